@@ -39,6 +39,10 @@ pub enum Mutant {
     FormFirst,
     /// A log's index changes in a transaction of its own.
     IndexApart,
+    /// Names that are not filed yet are in memory alone.
+    RecentInMemory,
+    /// The rows of recent names stay when those are filed.
+    RecentStays,
 }
 
 #[cfg(any(test, feature = "testkit"))]
@@ -53,7 +57,7 @@ mod active {
 
     impl Mutant {
         /// All of them.
-        pub const ALL: [Self; 17] = [
+        pub const ALL: [Self; 19] = [
             Self::NoFolderFlush,
             Self::NoValueFlush,
             Self::MarkerFirst,
@@ -71,6 +75,8 @@ mod active {
             Self::KindFirst,
             Self::FormFirst,
             Self::IndexApart,
+            Self::RecentInMemory,
+            Self::RecentStays,
         ];
 
         /// Runs `with` this thread's stores broken so.

@@ -63,8 +63,8 @@ pub(crate) struct Form {
     pub(crate) cache_bytes: usize,
     /// Makes its tables.
     pub(crate) make: Change,
-    /// The form of rows that is taken as well, and what makes this one of it. It may have been done before.
-    pub(crate) older: Option<(u32, Change)>,
+    /// The forms of rows that are taken as well, and what makes this one of them. It may have been done before.
+    pub(crate) older: Option<(&'static [u32], Change)>,
 }
 
 /// What is done in one transaction.
@@ -75,10 +75,11 @@ impl Form {
         settings(self.rows)
     }
 
-    /// What makes this form of the one that a folder's settings say, if they say the older one.
+    /// What makes this form of the one that a folder's settings say, if they say an older one.
     fn older_of(&self, said: &str) -> Option<Change> {
         let (rows, change) = self.older?;
-        (said == settings(rows)).then_some(change)
+        let older = rows.iter().any(|rows| said == settings(*rows));
+        older.then_some(change)
     }
 }
 

@@ -5,6 +5,9 @@ use std::ops::Range;
 
 use overlane_recon::{Fingerprint, Record};
 
+use super::order::{TOP_RECORD, floor};
+use super::recent::Unfiled;
+
 /// Fingerprints kept of a log in one order; beyond it all of them are forgotten.
 pub(super) const KEPT_MAX: usize = 8_192;
 
@@ -28,6 +31,17 @@ pub(super) struct Directory {
 struct Kept {
     last: Record,
     fingerprint: Fingerprint,
+}
+
+/// The part of an index that one leaf is for.
+#[derive(Debug)]
+pub(super) struct Span {
+    /// The lower bound in the leaf's key.
+    pub(super) leaf: Record,
+    pub(super) lower: Record,
+    pub(super) upper: Record,
+    /// Records of the index below it.
+    pub(super) before: usize,
 }
 
 impl FromIterator<(Record, usize)> for Directory {
@@ -57,9 +71,27 @@ impl Directory {
         self.leaf(leaf.checked_sub(1)?)
     }
 
-    /// The leaf that holds the record at a position, and the records before it.
-    pub(super) fn leaf_at(&self, position: usize) -> Option<(Record, usize)> {
-        self.leaf(self.ends.partition_point(|end| *end <= position))
+    /// The leaf in whose span the record at a position lies, with what is not filed.
+    pub(super) fn span_at(&self, position: usize, unfiled: &Unfiled) -> Option<Span> {
+        let upper = |leaf: usize| self.lowers.get(leaf + 1).unwrap_or(&TOP_RECORD);
+        let (mut leaf, mut beyond) = (0, self.ends.len());
+        while leaf < beyond {
+            let middle = leaf.midpoint(beyond);
+            if unfiled.below(upper(middle), *self.ends.get(middle)?) <= position {
+                leaf = middle + 1;
+            } else {
+                beyond = middle;
+            }
+        }
+        let (key, filed) = self.leaf(leaf)?;
+        // The leaves before the first one may be gone.
+        let lower = if leaf == 0 { floor(0) } else { key };
+        Some(Span {
+            leaf: key,
+            lower,
+            upper: *upper(leaf),
+            before: unfiled.below(&lower, filed),
+        })
     }
 
     fn leaf(&self, leaf: usize) -> Option<(Record, usize)> {
@@ -69,15 +101,10 @@ impl Directory {
         Some((*self.lowers.get(leaf)?, before?))
     }
 
-    /// Takes over how many records leaves have now, none for one that is gone; and which records came or went,
-    /// ascending.
-    pub(super) fn take_over(
-        &mut self,
-        changed: &BTreeMap<Record, Option<usize>>,
-        records: &[Record],
-    ) {
+    /// Takes over how many records leaves have now, none for one that is gone.
+    pub(super) fn take_over(&mut self, changed: &BTreeMap<Record, Option<usize>>) {
         let first = changed.keys().next();
-        let first = first.unwrap_or(&super::order::TOP_RECORD);
+        let first = first.unwrap_or(&TOP_RECORD);
         let unchanged = self.lowers.partition_point(|lower| lower < first);
         let lowers = self.lowers.split_off(unchanged);
         let ends = self.ends.split_off(unchanged);
@@ -93,6 +120,15 @@ impl Directory {
                 self.push(lower, records);
             }
         }
+    }
+
+    /// These records came or went.
+    pub(super) fn note_changed(&mut self, records: impl IntoIterator<Item = Record>) {
+        if self.kept.is_empty() {
+            return;
+        }
+        let mut records: Vec<Record> = records.into_iter().collect();
+        records.sort_unstable();
         self.kept.retain(|(first, _), kept| {
             let at = records.partition_point(|record| record < first);
             records.get(at).is_none_or(|record| *record > kept.last)
@@ -136,7 +172,6 @@ impl Directory {
 
 #[cfg(test)]
 mod tests {
-    use super::super::order::floor;
     use super::*;
 
     #[test]
@@ -144,23 +179,27 @@ mod tests {
         let leaves = [(floor(0), 3), (floor(10), 2), (floor(20), 4)];
         let mut directory: Directory = leaves.into_iter().collect();
         let of = |it: &Directory, seq| it.leaf_of(&floor(seq));
+        let at = |it: &Directory, position| {
+            let span = it.span_at(position, &Unfiled::default());
+            span.map(|it| (it.leaf, it.before))
+        };
         assert_eq!(of(&directory, 0), Some((floor(0), 0)));
         assert_eq!(of(&directory, 9), Some((floor(0), 0)));
         assert_eq!(of(&directory, 10), Some((floor(10), 3)));
         assert_eq!(of(&directory, 25), Some((floor(20), 5)));
-        assert_eq!(directory.leaf_at(4), Some((floor(10), 3)));
-        assert_eq!(directory.leaf_at(5), Some((floor(20), 5)));
+        assert_eq!(at(&directory, 4), Some((floor(10), 3)));
+        assert_eq!(at(&directory, 5), Some((floor(20), 5)));
         assert_eq!(directory.len(), 9);
-        assert_eq!(directory.leaf_at(9), None);
+        assert_eq!(at(&directory, 9), None);
         // The middle leaf goes, the last is split.
         let changed = [
             (floor(10), None),
             (floor(20), Some(3)),
             (floor(30), Some(2)),
         ];
-        directory.take_over(&changed.into_iter().collect(), &[]);
+        directory.take_over(&changed.into_iter().collect());
         assert_eq!(of(&directory, 19), Some((floor(0), 0)));
-        assert_eq!(directory.leaf_at(6), Some((floor(30), 6)));
+        assert_eq!(at(&directory, 6), Some((floor(30), 6)));
         assert_eq!(directory.len(), 8);
         let fresh = [(floor(0), 3), (floor(20), 3), (floor(30), 2)];
         let fresh: Directory = fresh.into_iter().collect();
@@ -177,7 +216,7 @@ mod tests {
         for (changed, stays) in [(9, true), (10, false), (15, false), (20, false), (21, true)] {
             let mut directory = Directory::default();
             directory.keep(floor(10), floor(20), &range, fingerprint);
-            directory.take_over(&BTreeMap::new(), &[floor(5), floor(changed), floor(30)]);
+            directory.note_changed([floor(5), floor(changed), floor(30)]);
             let kept = directory.kept(&floor(10), &range);
             assert_eq!(kept.is_some(), stays, "{changed}");
         }

@@ -10,7 +10,8 @@ use overlane_recon::{Fingerprint, RECORD_BYTES, Record, Storage, fingerprint, re
 use overlane_relay::log::LogId;
 
 use super::directory::Directory;
-use super::order::{Order, floor};
+use super::order::{Order, TOP_RECORD, floor};
+use super::recent::Unfiled;
 use crate::database::{Database, ReadOnlyBytes};
 
 /// The index of one log as it was committed when it was asked for.
@@ -20,6 +21,7 @@ pub struct LogIndex<'s> {
     database: &'s Database,
     leaves: ReadOnlyBytes,
     directory: &'s mut Directory,
+    unfiled: Unfiled,
     work_bytes: u64,
     rows_read: u64,
 }
@@ -30,6 +32,7 @@ impl<'s> LogIndex<'s> {
         database: &'s Database,
         leaves: ReadOnlyBytes,
         directory: &'s mut Directory,
+        unfiled: Unfiled,
     ) -> Self {
         Self {
             log,
@@ -37,6 +40,7 @@ impl<'s> LogIndex<'s> {
             database,
             leaves,
             directory,
+            unfiled,
             work_bytes: 0,
             rows_read: 0,
         }
@@ -47,17 +51,17 @@ impl<'s> LogIndex<'s> {
         self.rows_read
     }
 
-    /// Hands the records of a leaf to `read`.
+    /// Hands the records of a leaf to `read`, and what is not filed.
     fn leaf<T>(
         &mut self,
         lower: &Record,
-        read: impl FnOnce(&[Record]) -> T,
+        read: impl FnOnce(&[Record], &Unfiled) -> T,
     ) -> Result<T, StoreError> {
         self.rows_read += 1;
         let leaf = self.leaves.get(&self.order.key(&self.log, lower)[..]);
         let leaf = leaf.map_err(|error| self.database.named(&error.into()))?;
         let leaf = leaf.ok_or_else(|| self.damaged(lower, "is gone"))?;
-        Ok(read(leaf.value().as_chunks().0))
+        Ok(read(leaf.value().as_chunks().0, &self.unfiled))
     }
 
     fn damaged(&self, lower: &Record, what: &str) -> StoreError {
@@ -67,11 +71,10 @@ impl<'s> LogIndex<'s> {
     }
 
     fn record_at(&mut self, position: usize) -> Result<Option<Record>, StoreError> {
-        let Some((lower, before)) = self.directory.leaf_at(position) else {
-            return Ok(None);
-        };
-        self.work_bytes += RECORD_BYTES as u64;
-        self.leaf(&lower, |records| records.get(position - before).copied())
+        let mut found = None;
+        let one = position..position.saturating_add(1);
+        self.visit(one, &mut |records| found = records.first().copied())?;
+        Ok(found)
     }
 }
 
@@ -79,12 +82,13 @@ impl Storage for LogIndex<'_> {
     type Error = StoreError;
 
     fn position(&mut self, bound: u64) -> Result<usize, StoreError> {
-        let Some((lower, before)) = self.directory.leaf_of(&floor(bound)) else {
-            return Ok(0);
+        let bound = floor(bound);
+        let Some((lower, before)) = self.directory.leaf_of(&bound) else {
+            return Ok(self.unfiled.below(&bound, 0));
         };
         self.work_bytes += RECORD_BYTES as u64;
-        self.leaf(&lower, |records| {
-            before + records.partition_point(|record| record_seq(record) < bound)
+        self.leaf(&lower, |records, unfiled| {
+            unfiled.below(&bound, before + records.partition_point(|it| *it < bound))
         })
     }
 
@@ -101,18 +105,23 @@ impl Storage for LogIndex<'_> {
         self.work_bytes += (range.len() * RECORD_BYTES) as u64;
         let mut position = range.start;
         while position < range.end {
-            let Some((lower, before)) = self.directory.leaf_at(position) else {
+            let Some(span) = self.directory.span_at(position, &self.unfiled) else {
                 return Ok(());
             };
-            let read = self.leaf(&lower, |records| {
-                let from = position - before;
-                let to = records.len().min(range.end - before);
-                let run = records.get(from..to).unwrap_or_default();
-                each(run);
-                run.len()
+            let (mut at, mut read) = (span.before, 0);
+            self.leaf(&span.leaf, |records, unfiled| {
+                unfiled.merge((&span.lower, &span.upper), records, |run| {
+                    let to = run.len().min(range.end.saturating_sub(at));
+                    let asked = run.get(position.saturating_sub(at)..to);
+                    if let Some(asked @ [_, ..]) = asked {
+                        each(asked);
+                        read += asked.len();
+                    }
+                    at += run.len();
+                });
             })?;
             if read == 0 {
-                return Err(self.damaged(&lower, "has fewer records than its directory says"));
+                return Err(self.damaged(&span.leaf, "has fewer records than its directory says"));
             }
             position += read;
         }
@@ -120,7 +129,8 @@ impl Storage for LogIndex<'_> {
     }
 
     fn fingerprint(&mut self, range: Range<usize>) -> Result<Fingerprint, StoreError> {
-        let range = range.start..range.end.min(self.directory.len());
+        let len = self.unfiled.below(&TOP_RECORD, self.directory.len());
+        let range = range.start..range.end.min(len);
         if !Directory::keeps(&range) {
             return fingerprint::of_range(self, range);
         }

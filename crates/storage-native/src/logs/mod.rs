@@ -4,11 +4,11 @@
 //! Law (durable first): `commit` returns when all changes of a step are durable, and a step that it
 //! did not return from is whole or absent after the next open.
 //!
-//! Law (one index): the leaves hold exactly the numbers and names of the envelopes, once in the order of the numbers and
-//! once in that of the names. They change in the transaction that changes the envelopes.
+//! Law (one index): the leaves hold exactly the numbers and names of the envelopes, once in the order of the numbers and,
+//! with the recent names, once in that of the names. They change in the transaction that changes the envelopes.
 //!
 //! Law (small memory): beside the database's own cache, which is bounded, memory holds a line for each leaf of a
-//! bounded number of logs, and fingerprints up to a bound; never an envelope, never the index itself.
+//! bounded number of logs, and fingerprints and recent names up to their bounds; never an envelope, never the index itself.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -18,17 +18,19 @@
 //! | `directory` | log, lowest number of the leaf | how many records it has |
 //! | `name-leaves` | log, lowest name of the leaf | up to [`NAME_LEAF_RECORDS`] records of 40 bytes, each at its shared place |
 //! | `name-directory` | log, lowest name of the leaf | how many records it has |
+//! | `recent-names` | log, records in its rows before | records of 40 bytes that neither `names` nor the `name-` tables know of yet |
 //! | `rows` | any | any |
 //!
 //! A leaf's key is a lower bound of its numbers, or names; the first leaf's is zero. A leaf goes when it is empty, and is
 //! not joined to its neighbour before.
 //!
-//! Rows of form 1 had no `name-` tables, and could have records in leaves that are not theirs: the index is made anew in
-//! both orders as the store is opened, in one transaction.
+//! Rows of form 2 had no recent names, and those of form 1 no `name-` tables either. Both could have records in leaves
+//! that are not theirs: the index is made anew in both orders as the store is opened, in one transaction.
 
 mod directory;
 mod index;
 mod order;
+mod recent;
 mod upgrade;
 mod write;
 
@@ -47,6 +49,8 @@ use directory::Directory;
 pub use index::LogIndex;
 pub use order::{LEAF_RECORDS, NAME_LEAF_RECORDS};
 use order::{Order, TOP_RECORD, floor};
+pub use recent::{LARGE_LOG_ENVELOPES, RECENT_NAMES_MAX};
+use recent::{RECENT, Recent, Unfiled};
 
 const ENVELOPES: Bytes = TableDefinition::new("envelopes");
 const NAMES: Bytes = TableDefinition::new("names");
@@ -54,10 +58,10 @@ const ROWS: Bytes = TableDefinition::new("rows");
 
 const FORM: Form = Form {
     kind: "logs",
-    rows: 2,
+    rows: 3,
     cache_bytes: LOGS_CACHE_BYTES,
     make,
-    older: Some((1, upgrade::index_anew)),
+    older: Some((&[1, 2], upgrade::index_anew)),
 };
 
 /// How much of the file is kept in memory: the index of a million envelopes, and some room.
@@ -83,6 +87,7 @@ pub struct LogsStore {
     directories: BTreeMap<(LogId, Order), Directory>,
     /// How often a directory was used.
     uses: u64,
+    recent: Recent,
 }
 
 impl LogsStore {
@@ -101,13 +106,31 @@ impl LogsStore {
     /// # Errors
     /// As [`LogsStore::open`].
     pub fn open_on(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Self, StoreError> {
-        let database = Database::open(vfs, path, FORM)?;
+        Self::of(Database::open(vfs, path, FORM)?)
+    }
+
+    fn of(database: Database) -> Result<Self, StoreError> {
+        let recent = database.read(Recent::read)?;
         database.read(|transaction| warm(transaction, LOGS_WARMED_BYTES))?;
         Ok(Self {
             database,
             directories: BTreeMap::new(),
             uses: 0,
+            recent,
         })
+    }
+
+    /// With other bounds than [`LARGE_LOG_ENVELOPES`] and [`RECENT_NAMES_MAX`], for suites that cross them many times.
+    #[cfg(any(test, feature = "testkit"))]
+    #[must_use]
+    pub fn filing(mut self, large_envelopes: usize, recent_max: usize) -> Self {
+        (self.recent.large, self.recent.most) = (large_envelopes.max(1), recent_max);
+        self
+    }
+
+    /// Comings and goings of names that are durable and not filed yet: [`RECENT_NAMES_MAX`] at most.
+    pub fn recent_names(&self) -> usize {
+        self.recent.len()
     }
 
     /// Holds the index of a log, in both orders, against its envelopes.
@@ -190,7 +213,12 @@ impl LogsStore {
             cause: "a directory is gone".into(),
         };
         let directory = self.directories.get_mut(&key).ok_or(gone)?;
-        Ok(LogIndex::new(key, &self.database, leaves, directory))
+        let unfiled = match order {
+            Order::Numbers => Unfiled::default(),
+            Order::Names => self.recent.unfiled(log),
+        };
+        let database = &self.database;
+        Ok(LogIndex::new(key, database, leaves, directory, unfiled))
     }
 
     fn read_envelope<T>(
@@ -222,6 +250,9 @@ impl LogStore for LogsStore {
     }
 
     fn seq_of(&mut self, log: &LogId, id: &EnvelopeId) -> Result<Option<u64>, StoreError> {
+        if let Some(seq) = self.recent.seq_of(log, id) {
+            return self.database.check().map(|()| seq);
+        }
         self.database.read(|transaction| {
             let table = transaction.open_table(NAMES)?;
             let seq = table.get(&named(log, id)[..])?;
@@ -278,7 +309,7 @@ impl LogStore for LogsStore {
 }
 
 fn make(transaction: &WriteTransaction) -> Result<(), redb::Error> {
-    for table in [ENVELOPES, NAMES, ROWS] {
+    for table in [ENVELOPES, NAMES, RECENT, ROWS] {
         transaction.open_table(table)?;
     }
     for order in Order::BOTH {

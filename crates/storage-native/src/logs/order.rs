@@ -58,11 +58,15 @@ impl Order {
 
     /// The record of an envelope; none of one at the top, which is in no index.
     pub(super) fn record(self, seq: u64, id: EnvelopeId) -> Option<Record> {
-        let seq = match self {
-            Self::Numbers => seq,
-            Self::Names => shared_place(&id),
-        };
-        Item { seq, id }.record().ok()
+        match self {
+            Self::Numbers => Item { seq, id }.record().ok(),
+            Self::Names => Some(Self::by_name(&id)),
+        }
+    }
+
+    /// The record of an envelope in the order of the names.
+    pub(super) fn by_name(id: &EnvelopeId) -> Record {
+        record(shared_place(id), &id.0)
     }
 
     /// The key of the leaf with this lower bound.
@@ -81,7 +85,7 @@ impl Order {
             Self::Numbers => floor(super::number_of(key)),
             Self::Names => {
                 let id = *key.last_chunk().unwrap_or(&[0; 32]);
-                record(shared_place(&overlane_recon::Id(id)), &id)
+                Self::by_name(&overlane_recon::Id(id))
             }
         }
     }
@@ -95,7 +99,7 @@ impl Order {
     }
 }
 
-fn record(place: u64, id: &[u8; 32]) -> Record {
+pub(super) fn record(place: u64, id: &[u8; 32]) -> Record {
     let mut record = [0; RECORD_BYTES];
     let source = place.to_be_bytes().into_iter().chain(*id);
     record

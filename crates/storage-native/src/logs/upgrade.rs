@@ -1,7 +1,8 @@
-//! Rows of form 1: the index is made anew from the envelopes and their names.
+//! Rows of forms 1 and 2: the index is made anew from the envelopes and their names.
 //!
 //! Form 1 had no index by name. In its index by number a transaction over more logs than have their directories in memory
-//! put records into leaves that were not theirs, which nothing that such a store does later mends.
+//! put records into leaves that were not theirs, which nothing that such a store does later mends; some builds
+//! took such leaves over into form 2.
 
 use overlane_recon::Record;
 use overlane_relay::log::LogId;
@@ -14,6 +15,7 @@ use super::{ENVELOPES, NAMES, entry_in, number_of};
 /// changes numbers alone. Reads each envelope once, and holds one leaf in memory; the transaction's pages are in the
 /// database's cache, which is bounded.
 pub(super) fn index_anew(transaction: &WriteTransaction) -> Result<(), redb::Error> {
+    super::make(transaction)?;
     index_the_numbers(transaction)?;
     index_the_names(transaction)
 }
@@ -123,7 +125,7 @@ mod tests {
     use overlane_relay::log::{Change, Entry, EnvelopeId, LogStore as _};
 
     use super::super::directory::Directory;
-    use super::super::write::{write_envelopes, write_index};
+    use super::super::write::{write_envelopes, write_index, write_names};
     use super::super::{LOGS_CACHE_BYTES, LogsStore};
     use super::*;
     use crate::database::{Database, Form};
@@ -169,11 +171,7 @@ mod tests {
     /// A disk with what a store of form 1 held, of so many envelopes a log.
     fn first_form(disk: &Disk, envelopes: [u64; 3]) {
         let database = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap();
-        let mut store = LogsStore {
-            database,
-            directories: Default::default(),
-            uses: 0,
-        };
+        let mut store = LogsStore::of(database).unwrap();
         for (log, count) in LOGS.into_iter().zip(envelopes) {
             let changes = (1..=count).map(|seq| append(log, seq)).collect();
             store.commit(changes).unwrap();
@@ -212,8 +210,24 @@ mod tests {
             drop(again);
             // The program before does not take what it would not keep up.
             let older = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap_err();
-            assert!(older.to_string().contains("form 2"), "{older}");
+            assert!(older.to_string().contains("form 3"), "{older}");
         }
+    }
+
+    #[test]
+    fn law_logs_a_store_without_recent_names_is_taken_over() {
+        let (disk, second) = (Disk::new(), Form { rows: 2, ..FIRST });
+        let old = || Database::open(disk.vfs(), Path::new(FOLDER), second);
+        let mut store = LogsStore::of(old().unwrap()).unwrap();
+        let changes = (1..=3_000).map(|seq| append(LOGS[1], seq));
+        store.commit(changes.collect()).unwrap();
+        let forget = |it: &WriteTransaction| Ok(it.delete_table(super::super::RECENT)?);
+        assert!(store.database.write(forget).unwrap());
+        drop(store);
+        check(&disk, [0, 3_000, 0]).unwrap();
+        assert!(open(&disk).unwrap().recent_names() > 0);
+        // The program before would not see them.
+        assert!(old().unwrap_err().to_string().contains("form 3"));
     }
 
     /// What the program before changed after a making that was cut short is in the index.
@@ -228,6 +242,7 @@ mod tests {
             write_envelopes(transaction, &changes)?;
             let numbers = Order::Numbers;
             for (log, seq) in [(LOGS[0], 4), (LOGS[1], 201)] {
+                write_names(transaction, &log, &[(id(seq), Some(seq))])?;
                 let record = numbers.record(seq, id(seq));
                 let key = numbers.key(&log, &floor(0));
                 let mut leaves = transaction.open_table(numbers.leaves())?;
@@ -255,6 +270,9 @@ mod tests {
                 Change::Remove { seq, id, .. } => (*seq, *id, false),
                 Change::Row { .. } => panic!("no change of the index"),
             });
+            for (seq, id, comes) in records.clone() {
+                write_names(transaction, &key.0, &[(id, comes.then_some(seq))])?;
+            }
             let records = records.map(|(seq, id, comes)| (key.1.record(seq, id).unwrap(), comes));
             write_index(transaction, key, directory, &records.collect()).map(drop)
         };
@@ -285,11 +303,7 @@ mod tests {
         let disk = damaged();
         let mut database = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap();
         database.write(index_the_names).unwrap();
-        let mut store = LogsStore {
-            database,
-            directories: Default::default(),
-            uses: 0,
-        };
+        let mut store = LogsStore::of(database).unwrap();
         let words = store.verify(&LOGS[1]).unwrap_err().to_string();
         assert!(words.contains("by Numbers"), "{words}");
         drop(store);

@@ -1,7 +1,6 @@
 //! One transaction: envelopes, names, leaves and rows together.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::Writer;
@@ -11,6 +10,7 @@ use redb::{ReadableTable as _, WriteTransaction};
 
 use super::directory::Directory;
 use super::order::{Order, TOP_RECORD, floor};
+use super::recent::Naming;
 use super::{ENVELOPES, LogsStore, NAMES, ROWS, named, numbered};
 use crate::mutant::broken;
 
@@ -20,56 +20,122 @@ type IndexChange = Vec<(Record, bool)>;
 /// How many records each changed leaf has now, none for one that is gone.
 type Leaves = BTreeMap<Record, Option<usize>>;
 
+/// What a transaction does to the names and the index, by log.
+#[derive(Debug, Default)]
+struct Plan {
+    /// Names that stay recent.
+    late: BTreeMap<LogId, Vec<Naming>>,
+    /// Names that are filed, the recent ones before those of this transaction.
+    filed: BTreeMap<LogId, Vec<Naming>>,
+    /// What changes in leaves.
+    leaves: BTreeMap<(LogId, Order), IndexChange>,
+}
+
 impl LogsStore {
     pub(super) fn write(&mut self, changes: Vec<Change>) -> Result<(), StoreError> {
         if changes.is_empty() {
             return self.database.check();
         }
-        let mut index: BTreeMap<(LogId, Order), IndexChange> = BTreeMap::new();
-        for change in &changes {
-            let (log, seq, id, comes) = match change {
-                Change::Append { log, entry, .. } => (log, entry.seq, entry.id, true),
-                Change::Remove { log, seq, id } => (log, *seq, *id, false),
-                Change::Row { .. } => continue,
-            };
-            for order in Order::BOTH {
-                // An item at the top is in no index, and is refused before it comes here.
-                if let Some(record) = order.record(seq, id) {
-                    let changes = index.entry((*log, order)).or_default();
-                    changes.push((record, comes));
-                }
-            }
-        }
-        for (log, order) in index.keys() {
-            self.load_directory(log, *order)?;
-        }
+        let plan = self.plan(&changes)?;
         if broken!(IndexApart) {
             self.database.write(|it| write_envelopes(it, &changes))?;
         }
-        let directories = &self.directories;
-        let changed = self.database.write(|transaction| {
+        let (directories, recent) = (&self.directories, &self.recent);
+        let (mut changed, mut late) = (Vec::new(), Vec::new());
+        self.database.write(|transaction| {
             write_envelopes(transaction, &changes)?;
-            let mut changed = Vec::new();
-            for (key, change) in &index {
+            for (log, namings) in &plan.late {
+                late.push((*log, recent.write(transaction, log, namings)?));
+            }
+            for (log, namings) in &plan.filed {
+                recent.erase(transaction, log)?;
+                write_names(transaction, log, namings)?;
+            }
+            for (key, change) in &plan.leaves {
                 // All of them were loaded, and none is let go of in between.
                 let Some(directory) = directories.get(key) else {
                     return Err(redb::Error::Corrupted("a directory is gone".into()));
                 };
                 changed.push((*key, write_index(transaction, *key, directory, change)?));
             }
-            Ok(changed)
+            Ok(())
         })?;
         for (key, leaves) in changed {
-            let records = index.remove(&key).unwrap_or_default();
-            let mut records: Vec<Record> = records.into_iter().map(|it| it.0).collect();
-            records.sort_unstable();
             if let Some(directory) = self.directories.get_mut(&key) {
-                directory.take_over(&leaves, &records);
+                directory.take_over(&leaves);
             }
+        }
+        for (log, names) in late {
+            self.recent.take_over(log, names);
+        }
+        for log in plan.filed.keys() {
+            self.recent.forget(log);
         }
         self.let_directories_go(None);
         Ok(())
     }
+
+    /// Decides what is filed, loads the directories for it, and forgets the fingerprints that the changes make wrong.
+    fn plan(&mut self, changes: &[Change]) -> Result<Plan, StoreError> {
+        let mut plan = Plan::default();
+        for change in changes {
+            let (log, seq, id, comes) = match change {
+                Change::Append { log, entry, .. } => (*log, entry.seq, entry.id, true),
+                Change::Remove { log, seq, id } => (*log, *seq, *id, false),
+                Change::Row { .. } => continue,
+            };
+            // An item at the top is in no index, and is refused before it comes here.
+            let record = Order::Numbers.record(seq, id);
+            let numbers = plan.leaves.entry((log, Order::Numbers)).or_default();
+            numbers.extend(record.map(|record| (record, comes)));
+            let namings = plan.late.entry(log).or_default();
+            namings.push((id, comes.then_some(seq)));
+        }
+        for (&(log, order), change) in &plan.leaves {
+            self.load_directory(&log, order)?;
+            self.note_changed(log, order, change.iter().map(|it| it.0));
+        }
+        for (log, namings) in &plan.late {
+            let records = namings.iter().map(|it| Order::by_name(&it.0));
+            self.note_changed(*log, Order::Names, records);
+        }
+        let envelopes = |log: &LogId| {
+            let numbers = self.directories.get(&(*log, Order::Numbers));
+            numbers.map_or(0, Directory::len)
+        };
+        for log in self.recent.due(&plan.late, envelopes) {
+            self.load_directory(&log, Order::Names)?;
+            let now = plan.late.remove(&log).unwrap_or_default();
+            let namings: Vec<Naming> = self.recent.namings(&log).chain(now).collect();
+            let change = |(id, seq): &Naming| (Order::by_name(id), seq.is_some());
+            let change = namings.iter().map(change).collect();
+            plan.leaves.insert((log, Order::Names), change);
+            plan.filed.insert(log, namings);
+        }
+        Ok(plan)
+    }
+
+    fn note_changed(&mut self, log: LogId, order: Order, records: impl Iterator<Item = Record>) {
+        if let Some(directory) = self.directories.get_mut(&(log, order)) {
+            directory.note_changed(records);
+        }
+    }
+}
+
+pub(super) fn write_names(
+    transaction: &WriteTransaction,
+    log: &LogId,
+    namings: &[Naming],
+) -> Result<(), redb::Error> {
+    let mut names = transaction.open_table(NAMES)?;
+    for (id, seq) in namings {
+        let key = named(log, id);
+        match seq {
+            Some(seq) => names.insert(&key[..], &seq.to_be_bytes()[..])?,
+            None => names.remove(&key[..])?,
+        };
+    }
+    Ok(())
 }
 
 pub(super) fn write_envelopes(
@@ -77,7 +143,6 @@ pub(super) fn write_envelopes(
     changes: &[Change],
 ) -> Result<(), redb::Error> {
     let mut envelopes = transaction.open_table(ENVELOPES)?;
-    let mut names = transaction.open_table(NAMES)?;
     let mut rows = transaction.open_table(ROWS)?;
     for change in changes {
         match change {
@@ -88,11 +153,9 @@ pub(super) fn write_envelopes(
             } => {
                 let value = value_of(entry, envelope);
                 envelopes.insert(&numbered(log, entry.seq)[..], &value[..])?;
-                names.insert(&named(log, &entry.id)[..], &entry.seq.to_be_bytes()[..])?;
             }
-            Change::Remove { log, seq, id } => {
+            Change::Remove { log, seq, .. } => {
                 envelopes.remove(&numbered(log, *seq)[..])?;
-                names.remove(&named(log, id)[..])?;
             }
             Change::Row { key, value } => {
                 match value {
@@ -119,32 +182,29 @@ pub(super) fn write_index(
 ) -> Result<Leaves, redb::Error> {
     let mut table = transaction.open_table(order.leaves())?;
     let mut lines = transaction.open_table(order.lines())?;
-    let mut leaves: BTreeMap<Record, Vec<Record>> = BTreeMap::new();
-    let last = directory.leaf_of(&TOP_RECORD).map(|it| it.0);
-    let mut at_end = true;
-    for (record, comes) in change {
-        let lower = directory.leaf_of(record);
-        let lower = lower.map_or(floor(0), |it| it.0);
-        let leaf = match leaves.entry(lower) {
-            Entry::Occupied(leaf) => leaf.into_mut(),
-            Entry::Vacant(vacant) => {
-                let leaf = table.get(&order.key(&log, &lower)[..])?;
-                let leaf = leaf.map(|it| it.value().as_chunks().0.to_vec());
-                vacant.insert(leaf.unwrap_or_default())
-            }
-        };
-        let place = leaf.partition_point(|it| it < record);
-        let is_last = place == leaf.len() && last.is_none_or(|it| it == lower);
-        at_end &= *comes && is_last;
-        match (leaf.get(place) == Some(record), comes) {
-            (false, true) => leaf.insert(place, *record),
-            (true, false) => drop(leaf.remove(place)),
-            _ => {}
-        }
+    let mut by_leaf: BTreeMap<Record, IndexChange> = BTreeMap::new();
+    for &(record, comes) in change {
+        let lower = directory.leaf_of(&record).map_or(floor(0), |it| it.0);
+        by_leaf.entry(lower).or_default().push((record, comes));
     }
+    let last = directory.leaf_of(&TOP_RECORD).map(|it| it.0);
     let most = order.leaf_records();
     let mut counts = Leaves::new();
-    for (lower, leaf) in leaves {
+    // One leaf is in memory at a time, however many change.
+    for (lower, change) in by_leaf {
+        let leaf = table.get(&order.key(&log, &lower)[..])?;
+        let leaf = leaf.map(|it| it.value().as_chunks().0.to_vec());
+        let mut leaf: Vec<Record> = leaf.unwrap_or_default();
+        let mut at_end = last.is_none_or(|it| it == lower);
+        for (record, comes) in change {
+            let place = leaf.partition_point(|it| *it < record);
+            at_end &= comes && place == leaf.len();
+            match (leaf.get(place) == Some(&record), comes) {
+                (false, true) => leaf.insert(place, record),
+                (true, false) => drop(leaf.remove(place)),
+                _ => {}
+            }
+        }
         if leaf.is_empty() {
             let key = order.key(&log, &lower);
             table.remove(&key[..])?;
@@ -152,11 +212,11 @@ pub(super) fn write_index(
             counts.insert(lower, None);
             continue;
         }
-        // One that grows at its end leaves full leaves behind; one that grows inside is halved.
+        // One that grows at its end leaves full leaves behind; one that grows inside is parted evenly.
         let piece = if at_end || leaf.len() <= most {
             most
         } else {
-            most / 2
+            leaf.len().div_ceil(leaf.len().div_ceil(most))
         };
         let mut lower = lower;
         for (at, piece) in leaf.chunks(piece).enumerate() {

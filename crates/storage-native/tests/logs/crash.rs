@@ -103,6 +103,8 @@ fn after(step: &Step, held: &Held) -> Held {
     (envelopes, rows)
 }
 
+type Open = fn(&Disk) -> Result<LogsStore, StoreError>;
+
 fn open(disk: &Disk) -> Result<LogsStore, StoreError> {
     LogsStore::open_on(disk.vfs(), Path::new(FOLDER))
 }
@@ -128,10 +130,10 @@ struct Span {
     after: Held,
 }
 
-fn run(disk: &Disk) -> Result<Vec<Span>, String> {
+fn run(disk: &Disk, open: Open, steps: &[Step]) -> Result<Vec<Span>, String> {
     let mut spans: Vec<Span> = Vec::new();
     let mut store: Option<LogsStore> = None;
-    for step in [Step::Kill].iter().chain(&steps()) {
+    for step in [Step::Kill].iter().chain(steps) {
         let before = spans
             .last()
             .map(|span| span.after.clone())
@@ -158,7 +160,7 @@ fn run(disk: &Disk) -> Result<Vec<Span>, String> {
 }
 
 /// Opens what a crash left, and lets it go on.
-fn check(image: &Image, allowed: &[&Held]) -> Result<(), String> {
+fn check(image: &Image, open: Open, allowed: &[&Held]) -> Result<(), String> {
     let disk = Disk::from_image(image);
     let mut store = open(&disk).map_err(|error| format!("does not open: {error}"))?;
     let shown = held(&mut store).map_err(|error| format!("does not read: {error}"))?;
@@ -176,9 +178,9 @@ fn check(image: &Image, allowed: &[&Held]) -> Result<(), String> {
 }
 
 /// How many crash images were opened, all different.
-fn enumerate() -> Result<usize, String> {
+fn enumerate(open: Open, steps: &[Step]) -> Result<usize, String> {
     let disk = Disk::new();
-    let spans = run(&disk)?;
+    let spans = run(&disk, open, steps)?;
     let recording = disk.recording();
     let mut seen = HashSet::new();
     let mut violation = None;
@@ -194,7 +196,7 @@ fn enumerate() -> Result<usize, String> {
         };
         recording.crash_images(position, CHOICES, |image| {
             if violation.is_none() && seen.insert((allowed.len(), image.digest())) {
-                let why = check(&image, &allowed).err();
+                let why = check(&image, open, &allowed).err();
                 violation =
                     why.map(|why| format!("effect {position}, seed {}: {why}", CHOICES.seed));
             }
@@ -205,7 +207,7 @@ fn enumerate() -> Result<usize, String> {
 
 #[test]
 fn crash_logs_every_prefix_subset_and_tear_shows_one_of_two_states() {
-    let images = enumerate().unwrap_or_else(|why| panic!("{why}"));
+    let images = enumerate(open, &steps()).unwrap_or_else(|why| panic!("{why}"));
     println!("logs: {images} distinct crash images, 0 violations");
     assert!(images > 300, "{images}");
 }
@@ -213,12 +215,41 @@ fn crash_logs_every_prefix_subset_and_tear_shows_one_of_two_states() {
 /// Envelopes and their index apart, after a crash between the two.
 #[test]
 fn law_logs_an_index_that_changes_apart_is_caught_by_a_crash() {
-    let caught = Mutant::IndexApart.run(enumerate);
+    let caught = Mutant::IndexApart.run(|| enumerate(open, &steps()));
     assert!(caught.is_err(), "{caught:?}");
 }
 
 #[test]
 fn law_logs_a_store_that_does_not_flush_is_caught_by_a_crash() {
-    let caught = Mutant::NoDatabaseFlush.run(enumerate);
+    let caught = Mutant::NoDatabaseFlush.run(|| enumerate(open, &steps()));
     assert!(caught.is_err(), "{caught:?}");
+}
+
+/// Names stay recent over a kill, are filed at their bound, and as their log gets small.
+fn enumerate_with_recent_names() -> Result<usize, String> {
+    let steps = [
+        Step::Commit((1..=4).map(|seq| append(0, seq, 5)).collect()),
+        Step::Commit(vec![append(0, 5, 5), remove(0, 1)]),
+        Step::Kill,
+        Step::Commit(vec![append(0, 6, 5), append(0, 7, 5)]),
+        Step::Commit(vec![remove(0, 6), append(0, 1, 5)]),
+        Step::Commit(vec![remove(0, 2)]),
+        Step::Commit([3, 4, 5].map(|seq| remove(0, seq)).into()),
+    ];
+    enumerate(|disk| Ok(open(disk)?.filing(3, 5)), &steps)
+}
+
+#[test]
+fn crash_logs_recent_names_are_whole_wherever_they_are_written_or_filed() {
+    let images = enumerate_with_recent_names().unwrap_or_else(|why| panic!("{why}"));
+    println!("recent names: {images} distinct crash images, 0 violations");
+    assert!(images > 100, "{images}");
+}
+
+#[test]
+fn law_logs_recent_names_that_are_not_written_or_not_erased_are_caught_by_a_crash() {
+    for mutant in [Mutant::RecentInMemory, Mutant::RecentStays] {
+        let caught = mutant.run(enumerate_with_recent_names);
+        assert!(caught.is_err(), "{mutant:?}: {caught:?}");
+    }
 }

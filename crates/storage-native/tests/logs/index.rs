@@ -6,7 +6,9 @@ use overlane_core::Did;
 use overlane_recon::{Item, ItemSet, Limits, Storage, advance, initiate, respond};
 use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogStore, shared_place};
 use overlane_storage_native::testkit::Disk;
-use overlane_storage_native::{LEAF_RECORDS, LogIndex, LogsStore, NAME_LEAF_RECORDS};
+use overlane_storage_native::{
+    LARGE_LOG_ENVELOPES, LEAF_RECORDS, LogIndex, LogsStore, NAME_LEAF_RECORDS, RECENT_NAMES_MAX,
+};
 
 const FOLDER: &str = "/home/logs";
 const LOG: LogId = LogId([3; 32]);
@@ -267,4 +269,97 @@ fn law_logs_a_round_in_the_shared_space_reads_what_it_asks_about_and_not_the_log
     let after = rounds(&mut store, &mut lacking(&[77]));
     assert!(after[0].1 <= ENVELOPES / 2, "{after:?}");
     assert!(first[0].1 >= ENVELOPES, "{first:?}");
+}
+
+/// Names come, go, come again and are numbered anew, in two logs that share the bound; whole leaves go, the first too.
+#[test]
+fn law_logs_recent_names_are_answered_as_if_they_were_filed() {
+    const NAMES: u64 = 1_500;
+    const RECENT_MAX: usize = 500;
+    for seed in 0..4 {
+        println!("seed {seed}");
+        let (disk, mut rng) = (Disk::new(), Rng(seed));
+        let mut store = open(&disk).filing(50, RECENT_MAX);
+        let mut held = std::collections::BTreeMap::new();
+        let (mut next, mut with_recent) = (0, 0);
+        for round in 0..40 {
+            let mut names: Vec<EnvelopeId> = match round % 10 {
+                7 => held.keys().copied().take(held.len() * 2 / 3).collect(),
+                _ => Vec::new(),
+            };
+            if names.is_empty() {
+                names.extend((0..rng.below(300)).map(|_| id(rng.below(NAMES))));
+            }
+            let other = (1..=30).map(|it| append(LogId([9; 32]), 30 * round + it));
+            let mut changes: Vec<Change> = other.collect();
+            for id in names {
+                if let Some(seq) = held.remove(&id) {
+                    changes.push(Change::Remove { log: LOG, seq, id });
+                    continue;
+                }
+                next += 1;
+                let mut change = append(LOG, next);
+                if let Change::Append { entry, .. } = &mut change {
+                    entry.id = id;
+                }
+                held.insert(id, next);
+                changes.push(change);
+            }
+            store.commit(changes).unwrap();
+            let recent = store.recent_names();
+            assert!(recent <= RECENT_MAX, "{recent}");
+            with_recent += usize::from(recent > 0);
+            if rng.below(5) == 0 {
+                drop(store);
+                store = open(&disk).filing(50, RECENT_MAX);
+                assert_eq!(store.recent_names(), recent);
+            }
+            for id in (0..NAMES).map(id) {
+                assert_eq!(store.seq_of(&LOG, &id).unwrap(), held.get(&id).copied());
+            }
+            let items = held.iter().map(|(&id, &seq)| Item { seq, id });
+            compare(&mut store, &mut items.collect(), &mut rng);
+            store.verify(&LogId([9; 32])).unwrap();
+        }
+        assert!(with_recent > 20, "{with_recent}");
+    }
+}
+
+#[test]
+fn law_logs_a_recent_name_makes_the_fingerprint_of_its_range_another() {
+    let mut store = open(&Disk::new()).filing(1, 100);
+    let mut seen = Vec::new();
+    let all = (1..=500).map(|seq| append(LOG, seq)).collect();
+    for changes in [all, vec![remove(LOG, 7), append(LOG, 501)]] {
+        store.commit(changes).unwrap();
+        let mut index = store.shared_index(&LOG).unwrap();
+        seen.push((index.seq_at(0).unwrap(), index.fingerprint(0..500).unwrap()));
+    }
+    assert_eq!((store.recent_names(), seen[0].0), (2, seen[1].0));
+    assert_ne!(seen[0].1, seen[1].1);
+}
+
+/// No timing: calls to the disk are counted, those that file with them.
+#[test]
+fn law_logs_recent_names_are_bounded_and_save_most_writes_of_a_batch() {
+    const BEFORE: u64 = 4 * LARGE_LOG_ENVELOPES as u64;
+    let effects = |filing: fn(LogsStore) -> LogsStore| {
+        let disk = Disk::new();
+        let mut store = filing(open(&disk));
+        let changes = (1..=BEFORE).map(|seq| append(LOG, seq));
+        store.commit(changes.collect()).unwrap();
+        let (from, mut most) = (disk.position(), 0);
+        for batch in 0..=RECENT_NAMES_MAX as u64 / 64 {
+            let changes = (1..=64).map(|it| append(LOG, BEFORE + 64 * batch + it));
+            store.commit(changes.collect()).unwrap();
+            most = most.max(store.recent_names());
+        }
+        assert_eq!(store.recent_names(), 0);
+        store.verify(&LOG).unwrap();
+        (disk.position() - from, most)
+    };
+    let (late, most) = effects(|store| store);
+    let (at_once, _) = effects(|store| store.filing(1, 0));
+    assert_eq!(most, RECENT_NAMES_MAX);
+    assert!(3 * late < at_once, "{late} beside {at_once}");
 }

@@ -1,0 +1,242 @@
+//! Names that came to a large log, or left it, and are not filed in the order of the names yet.
+//!
+//! A name is a hash, so each of a batch belongs in another page of `names` and in another leaf: filed at once, 64 small
+//! envelopes rewrite most of a megabyte. A transaction writes them as one row instead, and thousands are filed together.
+//!
+//! Law (recent is durable): the row is written in the transaction of its envelopes, and goes in the one that files it.
+//! Law (few are recent): no more than [`RECENT_NAMES_MAX`] after any transaction, and none of a log that is not large.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use overlane_recon::{Id, Record, record_id, record_seq};
+use overlane_relay::log::{EnvelopeId, LogId};
+use redb::{ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
+
+use super::order::{Order, record};
+use super::{NAMES, named, numbered};
+use crate::database::Bytes;
+use crate::mutant::broken;
+
+pub(super) const RECENT: Bytes = TableDefinition::new("recent-names");
+
+/// Comings and goings of names that are not filed, of all logs; beyond it those of the log that has most are filed.
+pub const RECENT_NAMES_MAX: usize = 8_192;
+
+/// Envelopes from which on a log's names are filed late. Those of a smaller one, as any inbox is, lie in few pages.
+pub const LARGE_LOG_ENVELOPES: usize = 2_048;
+
+/// What stands in a row for the number of a name that left: no envelope has it.
+const GONE: u64 = 0;
+
+/// A name, and the number that it has from now on; none if it leaves.
+pub(super) type Naming = (EnvelopeId, Option<u64>);
+
+/// The recent names of all logs.
+#[derive(Debug)]
+pub(super) struct Recent {
+    logs: BTreeMap<LogId, OfLog>,
+    /// [`RECENT_NAMES_MAX`], but in tests.
+    pub(super) most: usize,
+    /// [`LARGE_LOG_ENVELOPES`], but in tests.
+    pub(super) large: usize,
+}
+
+#[derive(Debug, Default)]
+struct OfLog {
+    names: BTreeMap<EnvelopeId, Name>,
+    /// Records in its rows; a name that came and left has two.
+    written: usize,
+}
+
+/// What is so of a name by now.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Name {
+    seq: Option<u64>,
+    /// Whether the leaves have it.
+    filed: bool,
+}
+
+impl Recent {
+    /// What the rows say.
+    pub(super) fn read(transaction: &ReadTransaction) -> Result<Self, redb::Error> {
+        let mut this = Self {
+            logs: BTreeMap::new(),
+            most: RECENT_NAMES_MAX,
+            large: LARGE_LOG_ENVELOPES,
+        };
+        let filed = transaction.open_table(NAMES)?;
+        for row in transaction.open_table(RECENT)?.iter()? {
+            let (key, value) = row?;
+            let log = key.value().first_chunk().copied().map(LogId);
+            let (Some(log), (records, [])) = (log, value.value().as_chunks()) else {
+                return Err(redb::Error::Corrupted("recent names do not read".into()));
+            };
+            let seq = |record| Some(record_seq(record)).filter(|seq| *seq != GONE);
+            let namings = records.iter().map(|it| (Id(*record_id(it)), seq(it)));
+            this.take_over(log, look_up(&filed, &log, namings)?);
+        }
+        Ok(this)
+    }
+
+    /// Comings and goings that are not filed.
+    pub(super) fn len(&self) -> usize {
+        self.logs.values().map(|it| it.written).sum()
+    }
+
+    /// The number of a recent name, `Some(None)` if it left.
+    pub(super) fn seq_of(&self, log: &LogId, id: &EnvelopeId) -> Option<Option<u64>> {
+        Some(self.logs.get(log)?.names.get(id)?.seq)
+    }
+
+    /// What is to be filed of a log, ascending.
+    pub(super) fn namings(&self, log: &LogId) -> impl Iterator<Item = Naming> {
+        self.names(log).map(|(id, name)| (*id, name.seq))
+    }
+
+    /// What the leaves of a log's names lack, and have too much.
+    pub(super) fn unfiled(&self, log: &LogId) -> Unfiled {
+        let mut unfiled = Unfiled::default();
+        for (id, name) in self.names(log) {
+            match (name.filed, name.seq) {
+                (false, Some(_)) => unfiled.came.push(Order::by_name(id)),
+                (true, None) => unfiled.went.push(Order::by_name(id)),
+                _ => {}
+            }
+        }
+        unfiled
+    }
+
+    /// The logs whose names a transaction files, given what it changes and how many envelopes a log has before it.
+    pub(super) fn due(
+        &self,
+        changes: &BTreeMap<LogId, Vec<Naming>>,
+        envelopes: impl Fn(&LogId) -> usize,
+    ) -> BTreeSet<LogId> {
+        let mut due = BTreeSet::new();
+        let mut late: BTreeMap<_, _> = self.logs.iter().map(|it| (*it.0, it.1.written)).collect();
+        for (log, namings) in changes {
+            let leaving = namings.iter().filter(|it| it.1.is_none()).count();
+            if envelopes(log).saturating_sub(leaving) < self.large {
+                late.remove(log);
+                due.insert(*log);
+            } else {
+                *late.entry(*log).or_default() += namings.len();
+            }
+        }
+        while late.values().sum::<usize>() > self.most
+            && let Some((&log, _)) = late.iter().max_by_key(|it| it.1)
+        {
+            late.remove(&log);
+            due.insert(log);
+        }
+        due
+    }
+
+    /// Writes a row; what it gives is [taken over](Self::take_over) once that is durable.
+    pub(super) fn write(
+        &self,
+        transaction: &WriteTransaction,
+        log: &LogId,
+        namings: &[Naming],
+    ) -> Result<Vec<(EnvelopeId, Name)>, redb::Error> {
+        let records = namings.iter();
+        let records = records.map(|(id, seq)| record(seq.unwrap_or(GONE), &id.0));
+        let records: Vec<Record> = records.collect();
+        let before = self.logs.get(log).map_or(0, |it| it.written);
+        if !broken!(RecentInMemory) {
+            let mut rows = transaction.open_table(RECENT)?;
+            rows.insert(&numbered(log, before as u64)[..], records.as_flattened())?;
+        }
+        let filed = transaction.open_table(NAMES)?;
+        look_up(&filed, log, namings.iter().copied())
+    }
+
+    /// Removes the rows of a log that is filed; it is [forgotten](Self::forget) once that is durable.
+    pub(super) fn erase(
+        &self,
+        transaction: &WriteTransaction,
+        log: &LogId,
+    ) -> Result<(), redb::Error> {
+        if self.logs.contains_key(log) && !broken!(RecentStays) {
+            let (from, to) = (numbered(log, 0), numbered(log, u64::MAX));
+            let mut rows = transaction.open_table(RECENT)?;
+            rows.retain_in(&from[..]..=&to[..], |_, _| false)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn take_over(&mut self, log: LogId, names: Vec<(EnvelopeId, Name)>) {
+        let log = self.logs.entry(log).or_default();
+        log.written += names.len();
+        log.names.extend(names);
+    }
+
+    pub(super) fn forget(&mut self, log: &LogId) {
+        self.logs.remove(log);
+    }
+
+    fn names(&self, log: &LogId) -> impl Iterator<Item = (&EnvelopeId, &Name)> {
+        self.logs.get(log).into_iter().flat_map(|it| &it.names)
+    }
+}
+
+/// Finds out which of these are filed.
+fn look_up(
+    filed: &impl ReadableTable<&'static [u8], &'static [u8]>,
+    log: &LogId,
+    namings: impl Iterator<Item = Naming>,
+) -> Result<Vec<(EnvelopeId, Name)>, redb::Error> {
+    let look_up = |(id, seq)| {
+        let filed = filed.get(&named(log, &id)[..])?.is_some();
+        Ok((id, Name { seq, filed }))
+    };
+    namings.map(look_up).collect()
+}
+
+/// How an index differs from its leaves.
+#[derive(Debug, Default)]
+pub(super) struct Unfiled {
+    /// In no leaf, ascending.
+    came: Vec<Record>,
+    /// Still in a leaf, ascending.
+    went: Vec<Record>,
+}
+
+impl Unfiled {
+    /// Records of the index below a bound, of which the leaves have so many.
+    pub(super) fn below(&self, bound: &Record, filed: usize) -> usize {
+        let (came, went) = (split(&self.came, bound).0, split(&self.went, bound).0);
+        (filed + came.len()).saturating_sub(went.len())
+    }
+
+    /// Hands the records from `lower` up to `upper` to `each`, run by run, given the leaf that lies there. The work is
+    /// bounded by the leaf, however many names somebody aimed at it.
+    pub(super) fn merge(
+        &self,
+        (lower, upper): (&Record, &Record),
+        mut leaf: &[Record],
+        mut each: impl FnMut(&[Record]),
+    ) {
+        let within = |records| split(split(records, upper).0, lower).1;
+        let (mut came, mut went) = (within(&self.came), within(&self.went));
+        while let Some((first, rest)) = leaf.split_first() {
+            let (before, stay);
+            (before, came) = split(came, first);
+            each(before);
+            if went.first() == Some(first) {
+                (leaf, went) = (rest, went.get(1..).unwrap_or_default());
+                continue;
+            }
+            let next = came.first().into_iter().chain(went.first()).min();
+            let more = next.map_or(rest, |next| split(rest, next).0);
+            (stay, leaf) = leaf.split_at(1 + more.len());
+            each(stay);
+        }
+        each(came);
+    }
+}
+
+/// The records below a bound, and the others.
+fn split<'r>(records: &'r [Record], bound: &Record) -> (&'r [Record], &'r [Record]) {
+    records.split_at(records.partition_point(|it| it < bound))
+}
