@@ -71,6 +71,8 @@ impl Bucket {
     }
 
     fn refill(&mut self, now_ms: u64) {
+        // A clock that was set back refills nothing by that, and counts on from where it is.
+        self.updated_ms = self.updated_ms.map(|at_ms| at_ms.min(now_ms));
         let since = now_ms.saturating_sub(self.updated_ms.unwrap_or(now_ms));
         let added = i128::from(since) * i128::from(self.per_minute) / i128::from(MINUTE_MS);
         if added == 0 && self.updated_ms.is_some() {
@@ -80,7 +82,7 @@ impl Bucket {
             .left
             .saturating_add(added)
             .min(i128::from(self.per_minute));
-        self.updated_ms = Some(self.updated_ms.unwrap_or(now_ms).max(now_ms));
+        self.updated_ms = Some(now_ms);
     }
 
     fn above_zero(&self, of: &'static str) -> Result<(), Exhausted> {
@@ -107,6 +109,16 @@ mod tests {
         budget.charge(70_000, 10);
         let refusal = budget.ask(1_000).unwrap_err();
         assert_eq!(refusal.of, "work");
+        budget.ask(1_000 + refusal.retry_ms - 2).unwrap_err();
+        budget.ask(1_000 + refusal.retry_ms).unwrap();
+    }
+
+    #[test]
+    fn law_an_allowance_refills_after_the_clock_was_set_back() {
+        let mut budget = Budget::per_minute(60_000, 60_000);
+        budget.ask(86_400_000).unwrap();
+        budget.charge(70_000, 0);
+        let refusal = budget.ask(1_000).unwrap_err();
         budget.ask(1_000 + refusal.retry_ms - 2).unwrap_err();
         budget.ask(1_000 + refusal.retry_ms).unwrap();
     }

@@ -283,9 +283,10 @@ impl Initiator {
         self.end(End::GaveUp(Bound::Link));
     }
 
-    /// Time has come to `now_ms`: gives up if nothing moved for too long.
+    /// Time has come to `now_ms`: gives up if nothing moved for too long, or if the caller's clock was set back by as
+    /// much: an answer that was lost would else be waited for until the clock is there again.
     pub fn handle_timeout(&mut self, now_ms: u64) {
-        if self.poll_timeout().is_some_and(|due| now_ms >= due) {
+        if now_ms.abs_diff(self.progress_ms) >= self.patience.idle_ms {
             self.end(End::GaveUp(Bound::Idle));
         }
     }

@@ -384,12 +384,14 @@ impl<S: LogStore> Inboxes<S> {
         self.logs.handle_disconnected(account);
     }
 
-    /// Lets go of what is over: mail, outcomes nobody fetched. At every maintenance.
+    /// Lets go of what is over: mail, outcomes nobody fetched, peers that say nothing more. At every maintenance.
     ///
     /// # Errors
     /// The store fails.
     pub fn maintain(&mut self, now_ms: u64) -> Result<(), S> {
         self.logs.handle_timeout(now_ms);
+        // Most that ask come by way of others: no link of theirs ever goes down here.
+        self.logs.forget_idle(now_ms);
         let logs: Vec<LogId> = self.logs.rules().inboxes.keys().copied().collect();
         for log in logs {
             self.expire(&log, now_ms)?;

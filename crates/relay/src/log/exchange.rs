@@ -177,7 +177,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.exchanges.values().filter_map(due).min()
     }
 
-    /// Time has come to `now_ms`: a reconciliation whose peer is silent for too long is given up.
+    /// Time has come to `now_ms`: a reconciliation whose peer is silent for too long is given up, and so is one that
+    /// the clock was set back under by as much.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         let due: Vec<_> = self.exchanges.keys().copied().collect();
         for (log, with) in due {
@@ -186,11 +187,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             };
             match &mut exchange.opened {
                 Some((initiator, _)) => initiator.handle_timeout(now_ms),
-                None if exchange
-                    .since_ms
-                    .saturating_add(Patience::default().idle_ms)
-                    <= now_ms =>
-                {
+                None if now_ms.abs_diff(exchange.since_ms) >= Patience::default().idle_ms => {
                     self.end_unopened(log, with, Bound::Idle);
                     continue;
                 }

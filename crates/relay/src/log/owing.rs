@@ -72,7 +72,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     pub fn forget_idle(&mut self, now_ms: u64) {
         let exchanges = &self.exchanges;
         self.peers.retain(|did, peer| {
-            let idle = peer.heard_ms.saturating_add(PEER_IDLE_MS) < now_ms;
+            let idle = now_ms.abs_diff(peer.heard_ms) > PEER_IDLE_MS;
             let drives = exchanges.keys().any(|(_, with)| with == did);
             drives || !idle || !peer.owed.is_empty() || !peer.asked.is_empty()
         });

@@ -5,7 +5,8 @@ use overlane_core::wire::cbor::Writer;
 use overlane_recon::{Bound, End, Report};
 use overlane_relay::inbox::bounds::{DRAIN_IDLE_MS, DRAIN_PUSHES_MAX, DRAIN_ROUNDS_MAX};
 use overlane_relay::inbox::{Drain, DrainEvent};
-use overlane_relay::log::{Frame, LogId, Space, Turn};
+use overlane_relay::log::bounds::{PEER_IDLE_MS, PEERS_MAX};
+use overlane_relay::log::{Frame, LogId, Peer, Space, Turn};
 
 const LIAR: u8 = 9;
 const MAILS: u64 = 12;
@@ -156,4 +157,43 @@ fn mail_a_holder_that_gives_the_same_for_ever_is_left_as_one_that_is_silent() {
     };
     assert_eq!(report.end, Some(End::GaveUp(Bound::Idle)));
     assert_eq!((report.received, now_ms), (1, T0_MS + DRAIN_IDLE_MS));
+}
+
+/// Nobody takes a question that is dated ahead, and a holder that is being asked is not asked again.
+#[test]
+fn mail_a_holder_that_was_asked_while_the_clock_was_ahead_is_asked_again_once_it_is_right() {
+    let mut world = World::of(&[1]);
+    world.deposit(1, mail(20, 1, T0_MS), 20);
+    world.drain.set_holders([did(1)]);
+    world.drain.start(did(1), world.now_ms + 86_400_000);
+    assert!(world.drain.poll_log_transmit().is_some(), "and it is lost");
+    world.drain.handle_timeout(world.now_ms);
+    assert!(fetches(&mut world));
+}
+
+#[test]
+fn mail_strangers_that_spoke_once_do_not_keep_its_owner_from_a_holder_for_ever() {
+    for spoke_ms in [T0_MS - PEER_IDLE_MS - 1, T0_MS + 86_400_000] {
+        let mut world = World::of(&[1]);
+        world.deposit(1, mail(20, 1, T0_MS), 20);
+        for stranger in 0..PEERS_MAX as u64 {
+            let mut account = did(LIAR);
+            account.0[..8].copy_from_slice(&stranger.to_be_bytes());
+            let by = Peer { account, slot: 1 };
+            let heard = world.at(1).handle_log_frame(by, &push(b"no"), spoke_ms);
+            heard.unwrap();
+        }
+        assert!(!fetches(&mut world), "all places are taken");
+        world.drain.handle_disconnected(&did(1));
+        world.at(1).maintain(T0_MS).unwrap();
+        assert!(fetches(&mut world));
+    }
+}
+
+/// Whether the first holder gives the owner a mail when it is asked.
+fn fetches(world: &mut World) -> bool {
+    world.drain.start(did(1), world.now_ms);
+    world.settle();
+    let mut events = std::iter::from_fn(|| world.drain.poll_event());
+    events.any(|it| matches!(it, DrainEvent::Fetched(_)))
 }

@@ -241,6 +241,24 @@ fn law_an_exchange_whose_peer_is_silent_or_gone_ends_with_its_reason() {
 }
 
 #[test]
+fn law_an_exchange_begun_while_the_clock_was_ahead_ends_once_it_is_right() {
+    let ahead_ms = NOW_MS + 86_400_000;
+    for opened in [false, true] {
+        let mut mesh = behind(50, |_| false);
+        let follower = mesh.at(1);
+        follower.start_sync(LOG, did(9), ahead_ms).unwrap();
+        if opened {
+            follower.flush(ahead_ms).unwrap();
+        }
+        follower.handle_timeout(ahead_ms - 1_000);
+        assert!(follower.is_syncing(&LOG, &did(9)), "a small step back");
+        follower.handle_timeout(NOW_MS);
+        let report = mesh.reports(1).pop().unwrap();
+        assert_eq!(report.end, Some(End::GaveUp(Bound::Idle)));
+    }
+}
+
+#[test]
 fn law_a_host_that_numbered_anew_is_noticed_and_reconciled_in_the_shared_space() {
     let mut mesh = behind(3, |_| false);
     mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();
