@@ -229,6 +229,7 @@ impl Ring {
         if self.members.first() == Some(peer) {
             self.refresh(now_ms);
         }
+        self.check_successor(peer, now_ms);
         if self.members.predecessor() == Some(peer) {
             self.check_predecessor(now_ms);
         }
@@ -294,7 +295,7 @@ impl Ring {
         };
         // A neighbour is taken for gone after its time and its tries alone: where the ring is not
         // settled, a route to it may end today and not tomorrow.
-        if matches!(request.purpose, Purpose::Refresh | Purpose::Predecessor) {
+        if request.purpose.judges_a_neighbour() {
             return;
         }
         let to = request.to;
@@ -561,7 +562,10 @@ impl Ring {
         let round_trip_ms = now_ms.saturating_sub(asked_ms);
         match (purpose, message) {
             (
-                purpose @ (Purpose::Refresh | Purpose::Candidate | Purpose::Predecessor),
+                purpose @ (Purpose::Refresh
+                | Purpose::Candidate
+                | Purpose::Predecessor
+                | Purpose::Successor),
                 RingMessage::State {
                     predecessor,
                     successors,
@@ -572,7 +576,7 @@ impl Ring {
                     return Err(RingRefusal::Disordered { from });
                 }
                 self.requests.close(id);
-                if purpose != Purpose::Predecessor {
+                if matches!(purpose, Purpose::Refresh | Purpose::Candidate) {
                     self.neighbour_answered(from, predecessor, &successors, now_ms);
                 }
             }
@@ -670,7 +674,9 @@ impl Ring {
         };
         self.counters.unanswered = self.counters.unanswered.saturating_add(1);
         match purpose {
-            Purpose::Refresh => self.successor_is_gone(to, now_ms),
+            // It came back meanwhile.
+            Purpose::Successor if self.linked.contains(&to) => {}
+            Purpose::Refresh | Purpose::Successor => self.successor_is_gone(to, now_ms),
             Purpose::Candidate => self.candidate_is_gone(to, now_ms),
             Purpose::Predecessor => self.predecessor_is_gone(to, now_ms),
             Purpose::Lookup(lookup) => {

@@ -2,7 +2,7 @@
 //!
 //! The steps are those of Zave's corrected Chord ("How to make Chord correct", 2017): a successor list is
 //! taken over whole from a live node that was just asked, and put behind that node, never patched from
-//! what one remembers; a dead first successor is dropped, nothing else; a predecessor is taken only if it
+//! what one remembers; a dead successor is dropped, nothing else; a predecessor is taken only if it
 //! is nearer, or if there is none. Law (order): a list is in the order of the ring, without this node and without
 //! repetition, and holds no more than its bound.
 

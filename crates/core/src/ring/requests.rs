@@ -46,6 +46,8 @@ pub(super) enum Purpose {
     Candidate,
     /// Whether the predecessor is there.
     Predecessor,
+    /// Whether a farther successor is there.
+    Successor,
     /// A step of a lookup.
     Lookup(Lookup),
     /// Who comes behind the last node found of a chain.
@@ -54,6 +56,13 @@ pub(super) enum Purpose {
     Trace(Trace),
     /// The user's: a ping, an offer, a question for a key.
     User,
+}
+
+impl Purpose {
+    /// Whether who does not answer it is a neighbour no more: such a one is given its time and its tries.
+    pub(super) fn judges_a_neighbour(&self) -> bool {
+        matches!(self, Self::Refresh | Self::Predecessor | Self::Successor)
+    }
 }
 
 /// One request.
@@ -126,6 +135,18 @@ impl Requests {
         Some(request)
     }
 
+    /// The same of what is open for this with `to`.
+    pub(super) fn give_up_all(&mut self, purpose: &Purpose, to: Did) {
+        while let Some(id) = self.put(purpose, to) {
+            self.give_up(id);
+        }
+    }
+
+    fn put(&self, purpose: &Purpose, to: Did) -> Option<RequestId> {
+        let is_it = |it: &Request| it.purpose == *purpose && it.to == to;
+        self.all().find(|it| is_it(it.1)).map(|it| it.0)
+    }
+
     fn note_late(&mut self, id: RequestId, to: Did) {
         if self.late.len() >= LATE_MAX {
             self.late.pop_front();
@@ -141,6 +162,11 @@ impl Requests {
     /// Whether a request for this is open.
     pub(super) fn any(&self, of: impl Fn(&Purpose) -> bool) -> bool {
         self.open.values().any(|request| of(&request.purpose))
+    }
+
+    /// Whether a request for this is open with `to`.
+    pub(super) fn is_put(&self, purpose: &Purpose, to: Did) -> bool {
+        self.put(purpose, to).is_some()
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (RequestId, &Request)> {

@@ -8,7 +8,7 @@
 
 use super::bounds::{
     CANDIDATES_PER_ROUND, NEIGHBOUR_TRIES, REQUEST_MS, SELF_CHECK_ROUNDS, SILENT_MAX, SILENT_MS,
-    STABILISE_MS, STABILISE_QUICK_MS,
+    STABILISE_MS, STABILISE_QUICK_MS, SUCCESSORS_KEPT,
 };
 use super::error::RingRefusal;
 use super::machine::Ring;
@@ -87,6 +87,23 @@ impl Ring {
         }
     }
 
+    /// Asks a farther successor that gave cause for doubt whether it is there, unless a live link says so. Were that left
+    /// until it is first, neighbours that go together would be found out one after the other.
+    ///
+    /// That it never had a link is no cause: the way to it leads through the first successor, and fails when that does.
+    pub(super) fn check_successor(&mut self, node: Did, now_ms: u64) {
+        let mut farther = self.members.successors().iter().skip(1);
+        let asked = self.requests.all();
+        let asked = asked.filter(|it| it.1.purpose == Purpose::Successor);
+        if farther.any(|it| *it == node)
+            && !self.linked.contains(&node)
+            && asked.count() < SUCCESSORS_KEPT
+            && !self.requests.is_put(&Purpose::Successor, node)
+        {
+            self.ask_state(node, Purpose::Successor, now_ms);
+        }
+    }
+
     /// Asks the predecessor whether it is there, unless a live link says so.
     pub(super) fn check_predecessor(&mut self, now_ms: u64) {
         let under_way = self
@@ -101,10 +118,7 @@ impl Ring {
 
     /// Asks `node` whether it is there, if it would be the first successor.
     pub(super) fn consider(&mut self, node: Did, now_ms: u64) {
-        let under_way = self
-            .requests
-            .all()
-            .any(|(_, it)| it.purpose == Purpose::Candidate && it.to == node);
+        let under_way = self.requests.is_put(&Purpose::Candidate, node);
         let asks = self.members.is_nearer(node)
             && !self.is_silent(node)
             && !under_way
@@ -150,6 +164,12 @@ impl Ring {
             (false, _) => {
                 if self.members.adopt(from, its_successors) {
                     self.changed(now_ms);
+                    // Its list may be older than what was found out here.
+                    for &node in its_successors {
+                        if self.is_silent(node) {
+                            self.check_successor(node, now_ms);
+                        }
+                    }
                 }
             }
         }
@@ -214,7 +234,7 @@ impl Ring {
         let Some(request) = self.requests.get_mut(id) else {
             return false;
         };
-        let neighbour = matches!(request.purpose, Purpose::Refresh | Purpose::Predecessor);
+        let neighbour = request.purpose.judges_a_neighbour();
         if !neighbour || request.tries >= NEIGHBOUR_TRIES || request.due_ms > now_ms {
             return false;
         }
@@ -234,6 +254,8 @@ impl Ring {
         self.fingers.forget(node);
         self.changed(now_ms);
         if was_first {
+            // What it was asked as the first holds the next one up no longer.
+            self.requests.give_up_all(&Purpose::Refresh, node);
             self.refresh(now_ms);
         }
     }

@@ -1,7 +1,7 @@
 //! Nodes that lie: what they say changes nothing, and has its code.
 
 use overlane_core::Did;
-use overlane_core::ring::bounds::{REQUESTS_MAX, SILENT_MAX};
+use overlane_core::ring::bounds::{REQUEST_MS, REQUESTS_MAX, SILENT_MAX};
 use overlane_core::ring::{RequestId, Ring, RingAction, RingConfig, RingError, RingMessage};
 
 fn did(first: u8) -> Did {
@@ -214,4 +214,61 @@ fn nodes_that_do_not_answer_and_requests_of_users_are_bounded() {
     }
     assert_eq!(refused, Some(RingError::TooManyRequests));
     assert!(node.ring.waiting() <= REQUESTS_MAX);
+}
+
+impl Node {
+    /// The link to a node goes down.
+    fn loses(&mut self, node: u8) {
+        self.ring.handle_linked(did(node), self.now_ms);
+        self.ring.handle_unlinked(did(node), self.now_ms);
+    }
+
+    /// So long, in which these nodes alone answer, each with its successors. This node's own afterwards.
+    fn lives(&mut self, for_ms: u64, answering: &[(u8, &[u8])]) -> Vec<u8> {
+        for _ in 0..for_ms / 100 {
+            for (to, message) in self.drain() {
+                let answers = answering.iter().find(|it| did(it.0) == to);
+                if let (Some(&(from, list)), RingMessage::Ask { id }) = (answers, message) {
+                    self.hears(from, state(id, 100, list)).unwrap();
+                }
+            }
+            self.pass(100);
+        }
+        let successors = self.ring.members().successors().iter();
+        successors.map(|it| it.0[0]).collect()
+    }
+}
+
+#[test]
+fn law_successors_that_go_together_are_found_out_together() {
+    let mut node = Node::joined();
+    node.loses(150);
+    assert_eq!(node.lives(1_000, &[]), [150, 200, 220]);
+    node.loses(200);
+    assert_eq!(node.lives(2 * REQUEST_MS - 100, &[]), [200, 220]);
+    // The third never had a link and stays; it is asked as soon as it is first.
+    assert_eq!(node.lives(200, &[(220, &[230])]), [220, 230]);
+}
+
+#[test]
+fn law_a_farther_successor_stays_if_it_answers_or_is_linked_again() {
+    let first: (u8, &[u8]) = (150, &[200, 220]);
+    let mut node = Node::joined();
+    node.loses(200);
+    node.loses(220);
+    node.ring.handle_linked(did(220), node.now_ms);
+    let changes = node.ring.counters().changes;
+    node.lives(3 * REQUEST_MS, &[first, (200, &[220])]);
+    assert_eq!(node.ring.counters().changes, changes);
+}
+
+#[test]
+fn law_a_successor_that_an_old_list_brings_back_is_asked_again() {
+    let first: (u8, &[u8]) = (150, &[200, 220]);
+    let mut node = Node::joined();
+    node.loses(200);
+    assert_eq!(node.lives(2 * REQUEST_MS, &[first]), [150, 220]);
+    assert_eq!(node.lives(2_000, &[first]), [150, 200, 220]);
+    node.loses(150);
+    assert_eq!(node.lives(2 * REQUEST_MS, &[]), [220]);
 }
