@@ -10,7 +10,7 @@ use overlane_relay::refs::wire::{Body, Epoch, Frame, Outcome, Reason, Resume, Se
 use overlane_relay::refs::{Limits, SendError};
 
 use crate::SECRET;
-use crate::refs_net::{Net, broken, send};
+use crate::refs_net::{Net, broken, did, send};
 
 #[test]
 fn law_calls_of_one_sender_are_bounded_and_those_over_it_are_told() {
@@ -117,20 +117,6 @@ fn law_strangers_are_bounded_idle_ones_give_way_and_what_is_over_is_answered() {
     let mut net = Net::new(2, 0);
     let now = net.now();
     let refs: &mut References = &mut net.ends[0].refs;
-    let begin = |epoch: u64| {
-        let mut writer = Writer::new();
-        writer
-            .array(3)
-            .uint(0)
-            .value(&Epoch(epoch))
-            .value(&Limits::default());
-        writer.into_bytes()
-    };
-    let stranger = |number: usize| {
-        let mut did = [0xee; 20];
-        did[..8].copy_from_slice(&(number as u64).to_be_bytes());
-        Did(did)
-    };
     for number in 0..FARS_MAX {
         refs.handle_linked(stranger(number), now);
         refs.handle_message(stranger(number), 1, &begin(1), now);
@@ -167,4 +153,46 @@ fn law_strangers_are_bounded_idle_ones_give_way_and_what_is_over_is_answered() {
         over += usize::from(matches!(effect, Effect::Say { peer, .. } if peer == stranger(5)));
     }
     assert_eq!(over, STRAYS_MAX);
+}
+
+fn begin(epoch: u64) -> Vec<u8> {
+    let mut writer = Writer::new();
+    writer
+        .array(3)
+        .uint(0)
+        .value(&Epoch(epoch))
+        .value(&Limits::default());
+    writer.into_bytes()
+}
+
+fn stranger(number: usize) -> Did {
+    let mut did = [0xee; 20];
+    did[..8].copy_from_slice(&(number as u64).to_be_bytes());
+    Did(did)
+}
+
+#[test]
+fn law_who_knocked_in_vain_and_went_away_gives_way_and_who_was_let_in_does_not() {
+    for (secret, stays) in [(SECRET, true), ([0; 32], false)] {
+        let mut net = Net::new(2, 0);
+        net.share(0, SECRET);
+        net.ask(1, Ask::Redeem(did(0), secret));
+        let knocks = |net: &Net| {
+            let counters = net.ends[0].refs.counters();
+            counters.tickets_redeemed + counters.tickets_unknown
+        };
+        while knocks(&net) == 0 {
+            assert!(net.step());
+        }
+        // The answer is never acknowledged.
+        net.unlink(0, 1);
+        let now = net.now();
+        let refs = &mut net.ends[0].refs;
+        for number in 0..FARS_MAX {
+            refs.handle_linked(stranger(number), now);
+            refs.handle_message(stranger(number), 1, &begin(1), now);
+        }
+        assert_eq!(refs.fars().any(|far| far.did == did(1)), stays);
+        assert_eq!(refs.counters().refused_begins, u64::from(stays));
+    }
 }

@@ -622,3 +622,25 @@ fn law_what_is_missed_is_sent_again_once_a_pause() {
     mesh.deliver_all();
     assert_eq!(mesh.view(1, 0).recv, mesh.view(0, 1).sent);
 }
+
+/// Counts and timers are kept with the tables, and the next process may find its clock a day earlier.
+#[test]
+fn law_what_was_kept_by_a_clock_that_was_ahead_holds_nothing_up() {
+    let (mut mesh, ..) = target();
+    mesh.rest();
+    let right_ms = mesh.now_ms;
+    mesh.now_ms += 86_400_000;
+    mesh.say(0, 1);
+    mesh.forge(1, 0, 0, vec![deliver(ours(0), None, &[])]);
+    let tables = &mut mesh.nodes[0].tables;
+    drop(tables.handle_connected(link(1), right_ms));
+    for after_ms in [LIMITS.ack_delay_ms, LIMITS.probe_ms] {
+        let said = tables.handle_timeout(right_ms + after_ms).transmits;
+        assert_eq!(said.len(), 1, "after {after_ms} ms");
+    }
+    for second in 0..=u64::from(LIMITS.frames_per_s) {
+        mesh.now_ms = right_ms + LIMITS.probe_ms + 1_000 * second;
+        mesh.forge(1, 0, 0, vec![deliver(ours(0), None, &[])]);
+        assert_eq!(mesh.ended(0), None, "{second}");
+    }
+}

@@ -273,9 +273,10 @@ impl References {
         door
     }
 
-    /// Whether nothing is shared with a node but the doors.
+    /// Whether nothing is shared with a node but the doors. What one that only ever knocked in vain left behind, or was
+    /// answered, is nothing: anybody can do that, and never acknowledge it.
     fn is_idle(&self, link: LinkId, door: Option<LocalObject>) -> bool {
-        if door.is_none() {
+        if door.is_none() || !self.tables.has_introduced(link) {
             return true;
         }
         self.tables.link(link).is_none_or(|view| {

@@ -77,8 +77,13 @@ impl Tables {
     pub fn handle_connected(&mut self, link: LinkId, now_ms: u64) -> Step {
         self.infallible(now_ms, |tx| {
             if let Some(table) = tx.link_mut(link) {
+                let limits = table.limits;
                 let head = table.head.change();
                 head.connected_since_ms = Some(now_ms);
+                // These may be of a process whose clock was ahead.
+                let within = |ms| move |due_ms: u64| due_ms.min(now_ms.saturating_add(ms));
+                head.ack_due_ms = head.ack_due_ms.map(within(limits.ack_delay_ms));
+                head.probe_due_ms = head.probe_due_ms.map(within(limits.probe_ms));
                 (head.asked_ms, head.resent_ms) = (None, None);
                 tx.say_resume(link);
             }

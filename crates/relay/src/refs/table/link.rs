@@ -57,7 +57,8 @@ pub(super) struct Head {
 impl Head {
     /// Counts one more of what the peer may do so often in a second; whether that is too often.
     pub(super) fn is_over(since_ms: &mut u64, count: &mut u32, now_ms: u64, limit: u32) -> bool {
-        if now_ms.saturating_sub(*since_ms) >= RATE_WINDOW_MS {
+        // A second that was kept by a process whose clock was ahead is over too.
+        if now_ms.abs_diff(*since_ms) >= RATE_WINDOW_MS {
             *since_ms = now_ms;
             *count = 0;
         }

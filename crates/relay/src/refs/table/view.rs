@@ -99,6 +99,12 @@ impl Tables {
         all.filter(|concern| concern.own || concern.handles > 0)
     }
 
+    /// Whether this side ever named anything but its door in the link's epoch: gave an object or a promise, or asked.
+    pub fn has_introduced(&self, link: LinkId) -> bool {
+        let head = self.links.get(&link).map(|table| table.head.get());
+        head.is_some_and(|head| head.next_object > 1 || head.next_promise > 1)
+    }
+
     /// The names on a link, in order.
     pub fn names(&self, link: LinkId) -> impl Iterator<Item = Name> {
         let tables = self.links.get(&link).into_iter();
