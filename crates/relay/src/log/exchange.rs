@@ -467,6 +467,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         };
         let ready: Vec<_> = self.exchanges.iter().filter_map(ready).collect();
         for ((log, with), space) in ready {
+            self.welcome(&with);
             let index = match space {
                 Space::Shared => self.store.shared_index(&log),
                 Space::Numbered => self.store.index(&log),

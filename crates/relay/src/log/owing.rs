@@ -8,7 +8,7 @@ use super::id::LogId;
 use super::logs::{Closing, Logs};
 use super::mutant::Mutant;
 use super::refusal::Refusal;
-use super::rules::Rules;
+use super::rules::{Access, Rules};
 use super::store::LogStore;
 use super::told::{LogsError, Owed, PeerState, Transmit};
 use overlane_core::{Coded, Did};
@@ -87,6 +87,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> std::result::Result<(), Refusal> {
         let check = matches!(frame, Frame::Send { .. });
         let work = FRAME_WORK_BYTES + if check { CHECK_WORK_BYTES } else { 0 };
+        if self.rules.access(&frame.log(), account) != Access::None {
+            self.welcome(account);
+        }
         let peer = self.peer(account)?;
         peer.heard_ms = now_ms;
         peer.budget.ask(now_ms).map_err(|it| Refusal::Exhausted {
@@ -95,6 +98,19 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         })?;
         peer.budget.charge(work, 0);
         Ok(())
+    }
+
+    /// Gives a place to a peer that a log is shared with. Where none is free, the stranger heard longest ago gives way.
+    pub(super) fn welcome(&mut self, account: &Did) {
+        if self.peer(account).is_err() {
+            let strangers = self.peers.iter().filter(|it| !it.1.welcome);
+            if let Some((&stranger, _)) = strangers.min_by_key(|it| it.1.heard_ms) {
+                self.peers.remove(&stranger);
+            }
+        }
+        if let Ok(peer) = self.peer(account) {
+            peer.welcome = true;
+        }
     }
 
     pub(super) fn peer(&mut self, account: &Did) -> std::result::Result<&mut PeerState, Refusal> {
@@ -106,6 +122,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             owed: VecDeque::new(),
             asked: VecDeque::new(),
             heard_ms: 0,
+            welcome: false,
             budget: Budget::per_minute(allowance.work_bytes, allowance.push_bytes),
         }))
     }

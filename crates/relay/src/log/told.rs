@@ -176,6 +176,8 @@ pub(super) struct PeerState {
     pub(super) asked: VecDeque<(LogId, Space, Turn, Vec<u8>)>,
     /// When it was last heard.
     pub(super) heard_ms: u64,
+    /// Whether it spoke of a log that is open to it, or was asked about one.
+    pub(super) welcome: bool,
     pub(super) budget: Budget,
 }
 

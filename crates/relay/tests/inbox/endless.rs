@@ -172,21 +172,27 @@ fn mail_a_holder_that_was_asked_while_the_clock_was_ahead_is_asked_again_once_it
 }
 
 #[test]
-fn mail_strangers_that_spoke_once_do_not_keep_its_owner_from_a_holder_for_ever() {
+fn mail_strangers_keep_no_owner_from_its_holder_and_are_forgotten() {
+    let is_answered = |world: &mut World, stranger: usize, now_ms| {
+        let mut account = did(LIAR);
+        account.0[..8].copy_from_slice(&(stranger as u64).to_be_bytes());
+        let (log, envelope) = (log(), &b"no mail"[..]);
+        let frame = Frame::Send { log, envelope }.to_bytes();
+        let (holder, by) = (world.at(1), Peer { account, slot: 1 });
+        holder.handle_log_frame(by, &frame, now_ms).unwrap();
+        holder.poll_log_transmit().unwrap().is_some()
+    };
     for spoke_ms in [T0_MS - PEER_IDLE_MS - 1, T0_MS + 86_400_000] {
         let mut world = World::of(&[1]);
         world.deposit(1, mail(20, 1, T0_MS), 20);
-        for stranger in 0..PEERS_MAX as u64 {
-            let mut account = did(LIAR);
-            account.0[..8].copy_from_slice(&stranger.to_be_bytes());
-            let by = Peer { account, slot: 1 };
-            let heard = world.at(1).handle_log_frame(by, &push(b"no"), spoke_ms);
-            heard.unwrap();
+        for stranger in 0..=PEERS_MAX {
+            let answered = is_answered(&mut world, stranger, spoke_ms);
+            assert_eq!(answered, stranger < PEERS_MAX);
         }
-        assert!(!fetches(&mut world), "all places are taken");
-        world.drain.handle_disconnected(&did(1));
-        world.at(1).maintain(T0_MS).unwrap();
         assert!(fetches(&mut world));
+        assert!(!is_answered(&mut world, PEERS_MAX, T0_MS));
+        world.at(1).maintain(T0_MS).unwrap();
+        assert!(is_answered(&mut world, PEERS_MAX, T0_MS));
     }
 }
 

@@ -180,7 +180,7 @@ mod tests {
         let mut directory: Directory = leaves.into_iter().collect();
         let of = |it: &Directory, seq| it.leaf_of(&floor(seq));
         let at = |it: &Directory, position| {
-            let span = it.span_at(position, &Unfiled::default());
+            let span = it.span_at(position, Unfiled::NONE);
             span.map(|it| (it.leaf, it.before))
         };
         assert_eq!(of(&directory, 0), Some((floor(0), 0)));

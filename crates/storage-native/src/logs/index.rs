@@ -21,7 +21,7 @@ pub struct LogIndex<'s> {
     database: &'s Database,
     leaves: ReadOnlyBytes,
     directory: &'s mut Directory,
-    unfiled: Unfiled,
+    unfiled: &'s Unfiled,
     work_bytes: u64,
     rows_read: u64,
 }
@@ -32,7 +32,7 @@ impl<'s> LogIndex<'s> {
         database: &'s Database,
         leaves: ReadOnlyBytes,
         directory: &'s mut Directory,
-        unfiled: Unfiled,
+        unfiled: &'s Unfiled,
     ) -> Self {
         Self {
             log,
@@ -61,7 +61,7 @@ impl<'s> LogIndex<'s> {
         let leaf = self.leaves.get(&self.order.key(&self.log, lower)[..]);
         let leaf = leaf.map_err(|error| self.database.named(&error.into()))?;
         let leaf = leaf.ok_or_else(|| self.damaged(lower, "is gone"))?;
-        Ok(read(leaf.value().as_chunks().0, &self.unfiled))
+        Ok(read(leaf.value().as_chunks().0, self.unfiled))
     }
 
     fn damaged(&self, lower: &Record, what: &str) -> StoreError {
@@ -105,7 +105,7 @@ impl Storage for LogIndex<'_> {
         self.work_bytes += (range.len() * RECORD_BYTES) as u64;
         let mut position = range.start;
         while position < range.end {
-            let Some(span) = self.directory.span_at(position, &self.unfiled) else {
+            let Some(span) = self.directory.span_at(position, self.unfiled) else {
                 return Ok(());
             };
             let (mut at, mut read) = (span.before, 0);

@@ -214,7 +214,7 @@ impl LogsStore {
         };
         let directory = self.directories.get_mut(&key).ok_or(gone)?;
         let unfiled = match order {
-            Order::Numbers => Unfiled::default(),
+            Order::Numbers => Unfiled::NONE,
             Order::Names => self.recent.unfiled(log),
         };
         let database = &self.database;

@@ -7,6 +7,7 @@
 //! Law (few are recent): no more than [`RECENT_NAMES_MAX`] after any transaction, and none of a log that is not large.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use overlane_recon::{Id, Record, record_id, record_seq};
 use overlane_relay::log::{EnvelopeId, LogId};
@@ -46,6 +47,8 @@ struct OfLog {
     names: BTreeMap<EnvelopeId, Name>,
     /// Records in its rows; a name that came and left has two.
     written: usize,
+    /// Made of the names when a question first needs it.
+    unfiled: OnceLock<Unfiled>,
 }
 
 /// What is so of a name by now.
@@ -94,7 +97,14 @@ impl Recent {
     }
 
     /// What the leaves of a log's names lack, and have too much.
-    pub(super) fn unfiled(&self, log: &LogId) -> Unfiled {
+    pub(super) fn unfiled(&self, log: &LogId) -> &Unfiled {
+        let of_log = self.logs.get(log);
+        of_log.map_or(Unfiled::NONE, |it| {
+            it.unfiled.get_or_init(|| self.sort_out(log))
+        })
+    }
+
+    fn sort_out(&self, log: &LogId) -> Unfiled {
         let mut unfiled = Unfiled::default();
         for (id, name) in self.names(log) {
             match (name.filed, name.seq) {
@@ -169,6 +179,7 @@ impl Recent {
         let log = self.logs.entry(log).or_default();
         log.written += names.len();
         log.names.extend(names);
+        log.unfiled.take();
     }
 
     pub(super) fn forget(&mut self, log: &LogId) {
@@ -203,6 +214,11 @@ pub(super) struct Unfiled {
 }
 
 impl Unfiled {
+    pub(super) const NONE: &Self = &Self {
+        came: Vec::new(),
+        went: Vec::new(),
+    };
+
     /// Records of the index below a bound, of which the leaves have so many.
     pub(super) fn below(&self, bound: &Record, filed: usize) -> usize {
         let (came, went) = (split(&self.came, bound).0, split(&self.went, bound).0);
