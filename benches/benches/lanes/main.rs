@@ -9,7 +9,8 @@
 //! `Vec`, handed out whole at the other end and taken at once; at most 16 messages of the channel and
 //! 256 KiB untaken, granted again by the quarter; small messages leave 32 at a time, in 16 KiB at most.
 //! Not the same: a lane is one of four with turns, queues and bounds, and its ends are links of a node
-//! (`overlane_node::link`). Nothing is signed or verified here: that is of the messages, not of the lane.
+//! (`overlane_node::link`), which hand the datagrams of a message to the system in one call.
+//! Nothing is signed or verified here: that is of the messages, not of the lane.
 
 #![allow(
     missing_docs,

@@ -267,7 +267,7 @@ pub(super) const fn near(link_bytes: u64, early: bool) -> u64 {
     lag + FRAME_MAX_BYTES as u64
 }
 /// What is under way to a near peer beside a largest frame while grants come early.
-const NEAR_EARLY_BYTES: u64 = 5 * GRANT_EARLY_BYTES;
+const NEAR_EARLY_BYTES: u64 = 2 * GRANT_EARLY_BYTES;
 /// Whether a peer so far away is near: its way asks for less than what is used however near it is.
 pub(super) const fn is_near(link_bytes: u64, round_trip_ms: u64) -> bool {
     PIPE_BYTES_PER_MS.saturating_mul(round_trip_ms) < near(link_bytes, false)

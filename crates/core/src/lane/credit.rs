@@ -24,7 +24,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::bounds::{
-    GRANT_EARLY_BYTES, GRANT_FRACTION, LANE_PAYLOADS_MAX, PIPE_BYTES_PER_MS, near,
+    GRANT_EARLY_BYTES, GRANT_FRACTION, LANE_PAYLOADS_MAX, PIPE_BYTES_PER_MS, is_near, near,
 };
 use super::control::{Credit, Windows};
 use super::delegations::Came;
@@ -62,10 +62,13 @@ impl Outgoing {
             .unpassed_payloads(class)
             .saturating_add(payloads as u64);
         let size = size_bytes as u64;
+        let unscaled_bytes = windows.link_bytes();
         let windows = windows.times(self.passed.scale);
         let link_bytes = match (class, round_trip_ms) {
             (Class::Control, _) | (_, None) => windows.link_bytes,
             (_, Some(ms)) => {
+                // A fraction of a millisecond is measured as none or as one.
+                let ms = if is_near(unscaled_bytes, ms) { 0 } else { ms };
                 let pipe = PIPE_BYTES_PER_MS.saturating_mul(ms);
                 windows
                     .link_bytes

@@ -59,7 +59,7 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    /// Whether who does not answer it is a neighbour no more: such a one is given its time and its tries.
+    /// Whether who does not answer it is a neighbour no more: once sent, it has its time and its tries.
     pub(super) fn judges_a_neighbour(&self) -> bool {
         matches!(self, Self::Refresh | Self::Predecessor | Self::Successor)
     }

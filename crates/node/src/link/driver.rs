@@ -23,7 +23,7 @@ use overlane_core::lane::{
 use overlane_core::{Class, Did};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
 use super::count::Counted;
 use super::error::DownReason;
@@ -243,6 +243,8 @@ pub(super) struct Driver {
     deaf: bool,
     /// Resolves when a shutdown waits no longer for the node to take events.
     cut: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Runs to the session's next timeout. One for all waits: setting a timer takes a lock of the runtime.
+    timer: Pin<Box<Sleep>>,
     /// How the transport ended, if it did.
     transport_ended: Option<DownReason>,
     _task: Counted,
@@ -275,6 +277,7 @@ impl Driver {
             reserving: None,
             deaf: false,
             cut,
+            timer: Box::pin(tokio::time::sleep_until(Instant::now())),
             transport_ended: None,
             _task: task,
         }
@@ -456,6 +459,9 @@ impl Driver {
             (session.poll_timeout(), session.owes_room())
         };
         let due = timeout.map(|ms| self.link.epoch + Duration::from_millis(ms));
+        if let Some(due) = due.filter(|due| *due != self.timer.deadline()) {
+            self.timer.as_mut().reset(due);
+        }
         let ended = self.transport_ended.is_some();
         tokio::select! {
             event = self.transport_events.recv(), if !ended => self.take(event),
@@ -464,7 +470,7 @@ impl Driver {
             () = self.link.wake.notified() => {}
             _ = self.room.changed(), if owes_room => {}
             () = &mut self.cut, if !self.deaf => self.node_is_gone(),
-            () = until(due) => {
+            () = &mut self.timer, if due.is_some() => {
                 let now_ms = self.link.now_ms();
                 self.link.session().handle_timeout(now_ms);
             }
@@ -549,13 +555,6 @@ impl Driver {
 async fn reserved(reserving: &mut Option<Reserving>) -> Option<mpsc::OwnedPermit<LinkEvent>> {
     match reserving {
         Some(reserving) => reserving.await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn until(due: Option<Instant>) {
-    match due {
-        Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,
     }
 }

@@ -29,6 +29,7 @@ pub(crate) mod registry;
 mod relay;
 pub(crate) mod rule;
 pub mod sdp;
+mod segments;
 pub mod server;
 mod settings;
 pub mod signal;

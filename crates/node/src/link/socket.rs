@@ -7,6 +7,7 @@
 //!   back what the kernel granted, and the link's byte window is chosen from that.
 //! * A connection that is dropped without being closed leaves its driver running. Drivers and
 //!   sockets are counted, so that a leak shows, and file descriptors have a bound.
+//! * It sends the datagrams of a message one by one (`segments.rs`).
 //! * Those of its TURN client (`relay.rs`), and that it sets the address of a TURN server
 //!   without the brackets that an IPv6 address needs.
 
@@ -14,7 +15,7 @@ use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -28,8 +29,10 @@ use webrtc::runtime::{
 
 use super::beside::Beside;
 use super::count::{Counted, Held};
+use super::driver::lock;
 use super::ice::{Gathering, RESOLVE_DEADLINE_MS};
 use super::relay::{Rounds, asks_in_vain, is_channel_bind, is_renewal};
+use super::segments::Segments;
 
 /// The receive buffer that every link socket asks for.
 pub const RECEIVE_BUFFER_WANTED_BYTES: usize = 4 * 1024 * 1024;
@@ -116,6 +119,8 @@ pub(crate) struct LinkRuntime {
     gathering: Gathering,
     rounds: Rounds,
     beside: Beside,
+    /// The sending halves of its sockets.
+    segments: Arc<Mutex<Vec<Weak<Segments>>>>,
     #[cfg(test)]
     pub(crate) cable: Cable,
 }
@@ -157,6 +162,7 @@ impl LinkRuntime {
             gathering,
             rounds,
             beside: Beside::new(),
+            segments: Arc::default(),
             #[cfg(test)]
             cable: Cable::default(),
         }
@@ -189,8 +195,15 @@ impl LinkRuntime {
 }
 
 impl Runtime for LinkRuntime {
-    fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Box<dyn JoinHandle> {
+    fn spawn(&self, mut future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Box<dyn JoinHandle> {
         let counted = self.held.drivers.one();
+        let segments = Arc::clone(&self.segments);
+        let future = std::future::poll_fn(move |cx| {
+            let polled = future.as_mut().poll(cx);
+            // A socket that takes nothing now wakes the driver when it does.
+            lock(&segments).retain(|it| it.upgrade().map(|it| it.poll_flush(cx)).is_some());
+            polled
+        });
         self.beside.spawn(Rounds::driver(Box::pin(async move {
             let _counted = counted;
             future.await;
@@ -200,8 +213,12 @@ impl Runtime for LinkRuntime {
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let granted_bytes = size_receive_buffer(&socket, self.wanted_bytes)?;
         self.granted_bytes.store(granted_bytes, Ordering::Release);
+        let inner = self.inner.wrap_udp_socket(socket)?;
+        let segments = Arc::new(Segments::new(Arc::clone(&inner)));
+        lock(&self.segments).push(Arc::downgrade(&segments));
         Ok(Arc::new(LinkSocket {
-            inner: self.inner.wrap_udp_socket(socket)?,
+            inner,
+            segments,
             _counted: self.held.sockets.one(),
             far: self.far.clone(),
             gathering: self.gathering.clone(),
@@ -287,6 +304,7 @@ fn bare_ipv6(place: &str) -> Option<SocketAddr> {
 #[derive(Debug)]
 struct LinkSocket {
     inner: Arc<dyn AsyncUdpSocket>,
+    segments: Arc<Segments>,
     _counted: Counted,
     far: FarEnd,
     gathering: Gathering,
@@ -329,7 +347,7 @@ impl AsyncUdpSocket for LinkSocket {
         if !self.cable.lets_out(to_server) {
             return gone;
         }
-        match self.inner.poll_send(cx, transmit) {
+        match self.segments.poll_send(cx, transmit) {
             // No way there is no fault of this node's: it is one of the addresses that are tried.
             Poll::Ready(Err(cause)) if !to_server && leads_nowhere(&cause) => gone,
             sent => sent,
@@ -370,6 +388,38 @@ impl AsyncUdpSocket for LinkSocket {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// No short datagram ends the run, and the driver does nothing more.
+    #[tokio::test]
+    async fn law_datagrams_leave_together_once_the_driver_waits_or_ends() {
+        for waits in [true, false] {
+            let runtime = LinkRuntime::new(Held::default(), RECEIVE_BUFFER_WANTED_BYTES, false);
+            let [near, far] = [(); 2].map(|()| {
+                let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+                socket.set_nonblocking(true).unwrap();
+                runtime.wrap_udp_socket(socket).unwrap()
+            });
+            let to = far.local_addr().unwrap();
+            // Where the system can, what left in one call is read in one.
+            let together = near.max_gso_segments().min(far.max_gro_segments()).min(3);
+            let driver = runtime.spawn(Box::pin(async move {
+                for bytes in [1, 1_200, 1_200, 1_200] {
+                    near.send_to(&vec![7; bytes], to).await.unwrap();
+                }
+                if waits {
+                    std::future::pending::<()>().await;
+                }
+            }));
+            let (mut came, mut meta) = ([0; 4_096], [RecvMeta::default()]);
+            for bytes in [1, together * 1_200] {
+                let bufs = &mut [io::IoSliceMut::new(&mut came)];
+                let read = std::future::poll_fn(|cx| far.poll_recv(cx, bufs, &mut meta));
+                read.await.unwrap();
+                assert_eq!(meta[0].len, bytes);
+            }
+            driver.abort();
+        }
+    }
 
     #[test]
     fn the_window_is_chosen_from_what_the_kernel_granted() {

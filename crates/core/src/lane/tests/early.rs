@@ -6,6 +6,8 @@ use crate::ids::Class;
 use crate::lane::bounds::{
     ANSWER_DUE_FRAMES, LINK_WINDOW_DEFAULT_BYTES, STATEMENTS_ALONE_MAX, near,
 };
+use crate::lane::control::Windows;
+use crate::lane::credit::Outgoing;
 use crate::lane::rules::Rules;
 
 const DATA: [Class; 3] = [Class::Storage, Class::E2e, Class::Application];
@@ -171,4 +173,13 @@ fn a_sender_that_asks_not_whether_early_grants_find_a_place_waits() {
     };
     let law = caught(|seed| crossed(seed, [broken; 2]).map(drop));
     assert_eq!(law, Some("no wait"));
+}
+
+#[test]
+fn law_short_queues_are_as_short_where_the_round_trip_was_rounded_up() {
+    let mut outgoing = Outgoing::default();
+    let most = near(u64::from(LINK_WINDOW_DEFAULT_BYTES), true);
+    outgoing.sent(Class::Application, most as usize, 1);
+    let room = |ms| outgoing.has_room((Windows::default(), Some(ms), true), Class::E2e, 1, 1);
+    assert_eq!([0, 1, 2].map(room), [false, false, true]);
 }

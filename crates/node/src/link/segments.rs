@@ -1,0 +1,237 @@
+//! The datagrams of a message leave in one call to the system (UDP segmentation offload).
+//!
+//! The WebRTC crate does so for runs of 16 datagrams of one size and more. A batch or a chunk, 16 KiB at most, is 15 or
+//! fewer, so that each went through the kernel by itself, at both ends: two fifths of what a busy link cost.
+//!
+//! Law (the same datagrams): what leaves is what was given, in its order. Law (nothing lingers): a datagram waits for the
+//! next only while the crate's driver runs, or the socket takes nothing.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
+
+use webrtc::runtime::{AsyncUdpSocket, Transmit};
+
+use super::driver::lock;
+
+/// A shorter datagram is not full, so nothing of its message follows it.
+const SEGMENT_MIN_BYTES: usize = 1_000;
+
+/// What waits of a socket, at most.
+const RUN_MAX_BYTES: usize = 20 * 1024;
+
+/// The sending half of a socket.
+#[derive(Debug)]
+pub(super) struct Segments {
+    socket: Arc<dyn AsyncUdpSocket>,
+    run: Mutex<Option<Run>>,
+}
+
+/// Datagrams to one address, all of one size but the last.
+#[derive(Debug)]
+struct Run {
+    destination: SocketAddr,
+    segment_bytes: usize,
+    contents: Vec<u8>,
+}
+
+impl Segments {
+    pub(super) fn new(socket: Arc<dyn AsyncUdpSocket>) -> Self {
+        let run = Mutex::new(None);
+        Self { socket, run }
+    }
+
+    /// Sends a datagram, or keeps it until its run ends or [`poll_flush`](Self::poll_flush) is called.
+    pub(super) fn poll_send(
+        &self,
+        cx: &mut Context<'_>,
+        transmit: &Transmit<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let bytes = transmit.contents.len();
+        let most = self.socket.max_gso_segments();
+        let plain = transmit.segment_size.is_none() && transmit.ecn.is_none();
+        let mut waiting = lock(&self.run);
+        if let Some(run) = waiting.as_mut()
+            && plain
+            && run.takes(transmit, most)
+        {
+            run.contents.extend_from_slice(transmit.contents);
+            if bytes < run.segment_bytes {
+                // Should the socket take nothing now, the run stays, and this datagram is in it.
+                let _ = self.send_run(cx, &mut waiting);
+            }
+            return Poll::Ready(Ok(bytes));
+        }
+        ready!(self.send_run(cx, &mut waiting));
+        if !plain || most < 2 || !(SEGMENT_MIN_BYTES..RUN_MAX_BYTES).contains(&bytes) {
+            return self.socket.poll_send(cx, transmit);
+        }
+        let mut contents = Vec::with_capacity(RUN_MAX_BYTES);
+        contents.extend_from_slice(transmit.contents);
+        *waiting = Some(Run {
+            destination: transmit.destination,
+            segment_bytes: bytes,
+            contents,
+        });
+        Poll::Ready(Ok(bytes))
+    }
+
+    /// Sends what waits.
+    pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.send_run(cx, &mut lock(&self.run))
+    }
+
+    fn send_run(&self, cx: &mut Context<'_>, waiting: &mut Option<Run>) -> Poll<()> {
+        let Some(run) = waiting else {
+            return Poll::Ready(());
+        };
+        if ready!(self.socket.poll_send(cx, &run.transmit(&run.contents))).is_err() {
+            // Not every device cuts segments. What fails now is lost as on the way, and SCTP sends it again.
+            for datagram in run.contents.chunks(run.segment_bytes) {
+                let sent = self.socket.poll_send(cx, &run.transmit(datagram));
+                if !matches!(sent, Poll::Ready(Ok(_))) {
+                    tracing::debug!(?sent, "datagrams did not leave");
+                    break;
+                }
+            }
+        }
+        *waiting = None;
+        Poll::Ready(())
+    }
+}
+
+impl Drop for Segments {
+    fn drop(&mut self) {
+        // Nobody is left to wait for a socket that is full.
+        let _ = self.poll_flush(&mut Context::from_waker(Waker::noop()));
+    }
+}
+
+impl Run {
+    /// Whether a datagram may be the next of at most so many.
+    fn takes(&self, next: &Transmit<'_>, most: usize) -> bool {
+        let (held, more) = (self.contents.len(), next.contents.len());
+        next.destination == self.destination
+            && held.is_multiple_of(self.segment_bytes)
+            && (1..=self.segment_bytes).contains(&more)
+            && held + more <= RUN_MAX_BYTES.min(most.saturating_mul(self.segment_bytes))
+    }
+
+    fn transmit<'c>(&self, contents: &'c [u8]) -> Transmit<'c> {
+        Transmit {
+            destination: self.destination,
+            ecn: None,
+            contents,
+            segment_size: Some(self.segment_bytes).filter(|it| *it < contents.len()),
+            src_ip: None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use proptest::prelude::*;
+    use webrtc::runtime::RecvMeta;
+
+    use super::*;
+
+    type Datagram = (SocketAddr, Vec<u8>);
+
+    /// A socket that is full when it is told to be, and notes the datagrams of each call.
+    #[derive(Debug, Default)]
+    struct Noting {
+        segments_max: usize,
+        fails_to_cut: bool,
+        full: Mutex<VecDeque<bool>>,
+        calls: Mutex<Vec<Vec<Datagram>>>,
+    }
+
+    impl AsyncUdpSocket for Noting {
+        fn local_addr(&self) -> io::Result<SocketAddr> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        fn poll_send(&self, _: &mut Context<'_>, it: &Transmit<'_>) -> Poll<io::Result<usize>> {
+            if lock(&self.full).pop_front() == Some(true) {
+                return Poll::Pending;
+            }
+            if self.fails_to_cut && it.segment_size.is_some() {
+                return Poll::Ready(Err(io::ErrorKind::InvalidInput.into()));
+            }
+            let cut = it.contents.chunks(it.segment_size.unwrap_or(usize::MAX));
+            assert!(cut.len() <= self.segments_max && it.contents.len() <= RUN_MAX_BYTES);
+            lock(&self.calls).push(cut.map(|cut| (it.destination, cut.to_vec())).collect());
+            Poll::Ready(Ok(it.contents.len()))
+        }
+
+        fn poll_recv(
+            &self,
+            _: &mut Context<'_>,
+            _: &mut [io::IoSliceMut<'_>],
+            _: &mut [RecvMeta],
+        ) -> Poll<io::Result<usize>> {
+            Poll::Pending
+        }
+
+        fn max_gso_segments(&self) -> usize {
+            self.segments_max
+        }
+    }
+
+    /// Sends datagrams of these sizes to these ports, sees that just those left, and gives how many in each call.
+    fn calls(socket: Noting, datagrams: &[(u16, usize)]) -> Vec<usize> {
+        let socket = Arc::new(socket);
+        let segments = Segments::new(socket.clone());
+        let cx = &mut Context::from_waker(Waker::noop());
+        let mut given = Vec::new();
+        for (number, &(port, segment_bytes)) in datagrams.iter().enumerate() {
+            let one = Run {
+                destination: ([127, 0, 0, 1], port).into(),
+                segment_bytes,
+                contents: vec![number as u8; segment_bytes],
+            };
+            let transmit = one.transmit(&one.contents);
+            while segments.poll_send(cx, &transmit).is_pending() {}
+            given.push((one.destination, one.contents));
+        }
+        while segments.poll_flush(cx).is_pending() {}
+        let calls = lock(&socket.calls);
+        assert!(calls.concat() == given, "other datagrams left");
+        calls.iter().map(Vec::len).collect()
+    }
+
+    #[test]
+    fn law_a_message_leaves_in_one_call_where_the_system_cuts_segments() {
+        let socket = |segments_max, fails_to_cut| Noting {
+            segments_max,
+            fails_to_cut,
+            ..Noting::default()
+        };
+        let chunk = [&[(1, 1_225); 14][..], &[(1, 209), (1, 65)]].concat();
+        assert_eq!(calls(socket(64, false), &chunk), [15, 1]);
+        assert_eq!(calls(socket(1, false), &chunk), [1; 16]);
+        assert_eq!(calls(socket(64, true), &chunk), [1; 16]);
+        assert_eq!(calls(socket(64, false), &[(1, 1_225); 20]), [16, 4]);
+    }
+
+    proptest! {
+        #[test]
+        fn prop_the_same_datagrams_leave_in_their_order_whenever_the_socket_is_full(
+            datagrams in prop::collection::vec(
+                (
+                    prop_oneof![9 => Just(1), 1 => Just(2)],
+                    prop_oneof![4 => Just(1_225), 1 => 1..1_500_usize],
+                ),
+                0..80,
+            ),
+            full in prop::collection::vec_deque(any::<bool>(), 0..40),
+            segments_max in 1..20_usize,
+        ) {
+            let full = Mutex::new(full);
+            calls(Noting { segments_max, full, ..Noting::default() }, &datagrams);
+        }
+    }
+}
