@@ -1,6 +1,6 @@
 //! Sends with durable acknowledgements: each in a transaction of its own, and 64 in flight.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use overlane_relay::log::{Frame, Logs};
@@ -10,8 +10,10 @@ use crate::Args;
 use crate::rules::{LOG, Open, envelope, peer};
 
 const IN_FLIGHT: u64 = 64;
-const SINGLE: u64 = 1_000;
-const BATCHES: u64 = 300;
+/// Transactions of one kind in a row: the two take turns, as a disk's speed changes from second to second.
+const TURN: u64 = 50;
+/// Enough for recent names to be filed several times, which is part of the cost.
+const TURNS: u64 = 16;
 const BEFORE: u64 = 20_000;
 
 pub(crate) fn measure(args: &Args) -> Result<()> {
@@ -46,21 +48,18 @@ pub(crate) fn measure(args: &Args) -> Result<()> {
         send(&mut logs, 1_000)?;
     }
     println!("sends of {} bytes, after {BEFORE}:", args.envelope_bytes);
-    let one = {
-        let started = Instant::now();
-        for _ in 0..SINGLE {
-            send(&mut logs, 1)?;
+    let mut kinds = [(1, Duration::ZERO), (IN_FLIGHT, Duration::ZERO)];
+    for _ in 0..TURNS {
+        for (in_flight, took) in &mut kinds {
+            let started = Instant::now();
+            for _ in 0..TURN {
+                send(&mut logs, *in_flight)?;
+            }
+            *took += started.elapsed();
         }
-        SINGLE as f64 / started.elapsed().as_secs_f64()
-    };
+    }
+    let [one, many] = kinds.map(|(each, took)| (TURNS * TURN * each) as f64 / took.as_secs_f64());
     println!("  one transaction each: {one:.0}/s");
-    let many = {
-        let started = Instant::now();
-        for _ in 0..BATCHES {
-            send(&mut logs, IN_FLIGHT)?;
-        }
-        (BATCHES * IN_FLIGHT) as f64 / started.elapsed().as_secs_f64()
-    };
     let times = many / one;
     println!("  {IN_FLIGHT} in flight, a flush a batch: {many:.0}/s, {times:.1} times as many");
     println!("  transactions: {}", logs.counters().flushes);

@@ -100,12 +100,17 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Gives a place to a peer that a log is shared with. Where none is free, the stranger heard longest ago gives way.
+    /// Gives a place to a peer that a log is shared with. Where none is free, the stranger heard longest ago gives way;
+    /// or else, as anybody can have an inbox, one that waits for nothing.
     pub(super) fn welcome(&mut self, account: &Did) {
         if self.peer(account).is_err() {
-            let strangers = self.peers.iter().filter(|it| !it.1.welcome);
-            if let Some((&stranger, _)) = strangers.min_by_key(|it| it.1.heard_ms) {
-                self.peers.remove(&stranger);
+            let at_rest = |it: &PeerState| it.owed.is_empty() && it.asked.is_empty();
+            let spare = self
+                .peers
+                .iter()
+                .filter(|it| !it.1.welcome || at_rest(it.1));
+            if let Some((&other, _)) = spare.min_by_key(|it| (it.1.welcome, it.1.heard_ms)) {
+                self.peers.remove(&other);
             }
         }
         if let Ok(peer) = self.peer(account) {

@@ -277,3 +277,23 @@ fn law_group_authors_without_a_share_are_bounded() {
     let told = words(&owed(&mut host));
     assert!(told.iter().all(|it| it.starts_with("ack")), "{told:?}");
 }
+
+#[test]
+fn law_members_that_wait_for_nothing_give_their_place_to_another() {
+    let mut host = node(Plain::of(&[1], &[9]));
+    let frame = Frame::Send {
+        log: LOG,
+        envelope: b"no envelope",
+    };
+    for at in 0..PEERS_MAX as u32 {
+        let mut other = peer(2);
+        other.account.0[..4].copy_from_slice(&at.to_be_bytes());
+        host.rules().members.insert(other.account);
+        host.handle_frame(other, &frame.to_bytes(), NOW_MS).unwrap();
+    }
+    for (told, kept) in [(PEERS_MAX, 0), (1, 1)] {
+        send(&mut host, 1, &envelope(1, 1));
+        host.flush(NOW_MS).unwrap();
+        assert_eq!((owed(&mut host).len(), host.counters().kept), (told, kept));
+    }
+}

@@ -631,6 +631,8 @@ fn law_what_was_kept_by_a_clock_that_was_ahead_holds_nothing_up() {
     let right_ms = mesh.now_ms;
     mesh.now_ms += 86_400_000;
     mesh.say(0, 1);
+    // Half a window makes an acknowledgement due.
+    mesh.forge(1, 0, 0, vec![deliver(ours(0), None, &[])]);
     mesh.forge(1, 0, 0, vec![deliver(ours(0), None, &[])]);
     let tables = &mut mesh.nodes[0].tables;
     drop(tables.handle_connected(link(1), right_ms));

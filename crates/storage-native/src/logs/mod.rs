@@ -43,7 +43,7 @@ use overlane_core::wire::cbor::Reader;
 use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogStore, Row};
 use redb::{ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
 
-use crate::database::{Bytes, Database, Form};
+use crate::database::{Bytes, Database, Form, ReadOnlyBytes};
 use crate::vfs::{RealVfs, Vfs};
 use directory::Directory;
 pub use index::LogIndex;
@@ -83,11 +83,20 @@ pub const FINGERPRINTS_KEPT: usize = 65_536;
 /// The store of a node's logs and mail. One owner at a time; dropping it gives up its lock.
 #[derive(Debug)]
 pub struct LogsStore {
+    // Let go of before a transaction, and before the database is closed.
+    reading: Option<Reading>,
     database: Database,
     directories: BTreeMap<(LogId, Order), Directory>,
     /// How often a directory was used.
     uses: u64,
     recent: Recent,
+}
+
+/// The tables in which each envelope of a batch is looked for, opened once for all of them.
+#[derive(Debug)]
+struct Reading {
+    envelopes: ReadOnlyBytes,
+    names: ReadOnlyBytes,
 }
 
 impl LogsStore {
@@ -113,6 +122,7 @@ impl LogsStore {
         let recent = database.read(Recent::read)?;
         database.read(|transaction| warm(transaction, LOGS_WARMED_BYTES))?;
         Ok(Self {
+            reading: None,
             database,
             directories: BTreeMap::new(),
             uses: 0,
@@ -221,15 +231,29 @@ impl LogsStore {
         Ok(LogIndex::new(key, database, leaves, directory, unfiled))
     }
 
+    fn look_up<T>(
+        &mut self,
+        look: impl FnOnce(&Reading) -> Result<T, redb::Error>,
+    ) -> Result<T, StoreError> {
+        self.database.check()?;
+        let reading = match &mut self.reading {
+            Some(reading) => reading,
+            none => none.insert(Reading {
+                envelopes: self.database.begin(ENVELOPES)?,
+                names: self.database.begin(NAMES)?,
+            }),
+        };
+        look(reading).map_err(|error| self.database.named(&error))
+    }
+
     fn read_envelope<T>(
-        &self,
+        &mut self,
         log: &LogId,
         seq: u64,
         read: impl Fn(u64, &[u8]) -> Option<T>,
     ) -> Result<Option<T>, StoreError> {
-        let found = self.database.read(|transaction| {
-            let table = transaction.open_table(ENVELOPES)?;
-            let row = table.get(&numbered(log, seq)[..])?;
+        let found = self.look_up(|tables| {
+            let row = tables.envelopes.get(&numbered(log, seq)[..])?;
             Ok(row.map(|row| read(seq, row.value())))
         })?;
         let bad = || self.damaged(format!("envelope {seq} of log {log} does not read"));
@@ -253,9 +277,8 @@ impl LogStore for LogsStore {
         if let Some(seq) = self.recent.seq_of(log, id) {
             return self.database.check().map(|()| seq);
         }
-        self.database.read(|transaction| {
-            let table = transaction.open_table(NAMES)?;
-            let seq = table.get(&named(log, id)[..])?;
+        self.look_up(|tables| {
+            let seq = tables.names.get(&named(log, id)[..])?;
             Ok(seq.map(|seq| number_of(seq.value())))
         })
     }

@@ -36,6 +36,7 @@ impl LogsStore {
         if changes.is_empty() {
             return self.database.check();
         }
+        self.reading = None;
         let plan = self.plan(&changes)?;
         if broken!(IndexApart) {
             self.database.write(|it| write_envelopes(it, &changes))?;
