@@ -130,3 +130,17 @@ fn cli_support_bundle_holds_no_secret_and_names_nobody() {
         "a home without a node is what somebody may want help with: {nobody:?}"
     );
 }
+
+#[test]
+fn cli_a_node_that_is_stopped_warns_of_messages_that_nobody_took() {
+    let mut pair = Pair::linked();
+    for text in ["taken", "left"] {
+        pair.send(&[text, "--plain", "--receipt"]);
+    }
+    pair.take();
+    for (daemon, warns) in [(&mut pair.receiver, true), (&mut pair.sender, false)] {
+        assert_eq!(daemon.running.terminate(), Some(0));
+        let log = daemon.running.log();
+        assert_eq!(log.contains("nobody took"), warns, "{log}");
+    }
+}

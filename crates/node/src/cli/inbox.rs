@@ -69,6 +69,7 @@ fn in_words(report: &InboxReport, overlane: &str) -> String {
     match (waiting, custody) {
         (0, 0) => lines.push("no mail waits".to_owned()),
         (0, _) => {}
+        (1, _) => lines.push(format!("1 mail waits: {overlane} inbox take")),
         _ => lines.push(format!("{waiting} mails wait: {overlane} inbox take")),
     }
     if custody > waiting {

@@ -349,7 +349,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "replay/relay_custody_full",
         "As many mails wait for their application as may.",
-        "take them: `{overlane} watch`",
+        "take them: `{overlane} inbox take`",
     ),
     entry(
         "replay/replay",
