@@ -517,3 +517,30 @@ fn law_what_a_relay_drops_with_a_link_is_told_to_its_origin() {
     }
     assert_eq!(dropped, 1);
 }
+
+/// The newcomer is its contact's nearest peer before the successor, to which only another has a link.
+#[test]
+fn law_what_a_newcomer_asks_by_way_of_its_contact_does_not_come_back_to_it() {
+    for is_new in [true, false] {
+        let mut mesh = Mesh::new(4, 1);
+        let mut clockwise = [0, 1, 2, 3];
+        clockwise.sort_by_key(|&index| mesh.nodes[index].did);
+        let [contact, other, newcomer, successor] = clockwise;
+        mesh.link(contact, other);
+        mesh.link(contact, newcomer);
+        mesh.link(other, successor);
+        mesh.join_one(contact);
+        let via = mesh.nodes[contact].did;
+        let relay = RelayFields {
+            next_hop: via,
+            destination: via,
+            hop_budget: HOP_BUDGET_MAX,
+            handed_off: false,
+            reply_via: is_new.then_some(via),
+        };
+        let frame = carried(&mesh, newcomer, mesh.nodes[successor].did, newcomer, relay);
+        mesh.inject(newcomer, contact, Class::Storage, frame);
+        mesh.run_for(500);
+        assert_eq!(mesh.nodes[successor].taken.len(), usize::from(is_new));
+    }
+}

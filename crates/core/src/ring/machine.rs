@@ -189,6 +189,23 @@ impl Ring {
         route(self.own, &self.linked, destination, handed_off)
     }
 
+    /// The same of a request whose origin signed reply via: not back to that one, where another peer leads on.
+    ///
+    /// Of all peers of its contact a newcomer is mostly the nearest before its own successors. What it asks them by way
+    /// of that contact would come back to it, who has no link there yet, and end.
+    pub fn route_around(&self, origin: Did, destination: Did, handed_off: bool) -> Route {
+        let routed = self.route(destination, handed_off);
+        if routed.next_hop() != Some(origin) || destination == origin {
+            return routed;
+        }
+        let mut others = self.linked.clone();
+        others.remove(&origin);
+        match route(self.own, &others, destination, handed_off) {
+            Route::Ends => routed,
+            around => around,
+        }
+    }
+
     /// The node by way of which this one hears answers as long as the ring may not lead to it: its
     /// nearest linked successor that answers. `None` once it has a predecessor and its first successor has it for one.
     pub fn reply_via(&self) -> Option<Did> {

@@ -286,7 +286,11 @@ impl World {
     }
 
     fn forward(&mut self, at: Did, mut parcel: Parcel) {
-        let routed = self.nodes[&at].route(parcel.toward, parcel.handed_off);
+        let ring = &self.nodes[&at];
+        let routed = match parcel.reply_via {
+            Some(_) => ring.route_around(parcel.origin, parcel.toward, parcel.handed_off),
+            None => ring.route(parcel.toward, parcel.handed_off),
+        };
         let why = match routed {
             Route::Ends => Some(WhyUnreachable::NoRoute),
             _ if parcel.hops >= HOP_BUDGET_MAX => Some(WhyUnreachable::HopBudget),

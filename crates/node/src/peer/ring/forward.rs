@@ -136,7 +136,12 @@ impl Peer {
             relay.destination = payload.stream().destination;
             relay.handed_off = false;
         }
-        let routed = self.ring.route(relay.destination, relay.handed_off);
+        let routed = match &self.ring.ring {
+            Some(ring) if relay.reply_via.is_some() => {
+                ring.route_around(payload.origin(), relay.destination, relay.handed_off)
+            }
+            _ => self.ring.route(relay.destination, relay.handed_off),
+        };
         relay.next_hop = routed.next_hop().ok_or(WhyUnreachable::NoRoute)?;
         relay.handed_off |= matches!(routed, Route::Across(_));
         let link = self.links.to(relay.next_hop);
