@@ -51,19 +51,22 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
     panic!("not everything came: {all:?}");
 }
 
-/// In this run a taking is durable though its flush failed: its application is told that it has not, nothing waits
-/// again, and nobody is to blame.
+/// In this run a store fails under takings: the application is told that it has not. Whether such a mail waits again
+/// or the taking is durable all the same, nobody is to blame.
 #[test]
-fn sim_mail_whose_taking_a_failed_store_kept_is_no_loss_of_its_holders() {
-    let report = run(SimConfig {
-        nodes: 8,
-        minutes: 3,
-        seed: 2,
-        references_per_minute: 0,
-        ..SimConfig::default()
-    });
+fn sim_mail_whose_taking_met_a_failed_store_is_no_loss_of_its_holders() {
+    let config = SimConfig {
+        faults: "churn,disk".parse().unwrap(),
+        mails_per_minute: 30,
+        ..ring(5, 3, 1)
+    };
+    let mut met = false;
+    let tracer = |line: &str| {
+        met |= line.contains("could not take mail") && line.ends_with("replay/store_failed");
+    };
+    let report = Sim::traced(config, tracer).unwrap().run(|_| ());
     assert_kept(&report);
-    assert!(report.counts.stores_failed > 0);
+    assert!(report.counts.stores_failed > 0 && met);
 }
 
 #[test]
