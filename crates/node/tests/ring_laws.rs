@@ -544,3 +544,28 @@ fn law_what_a_newcomer_asks_by_way_of_its_contact_does_not_come_back_to_it() {
         assert_eq!(mesh.nodes[successor].taken.len(), usize::from(is_new));
     }
 }
+
+/// Were the newest to leave first, it would make all stale that are a window before it.
+#[test]
+fn law_what_waited_for_a_link_that_went_down_takes_another_in_its_order() {
+    let mut mesh = Mesh::new(2, 1);
+    let old = mesh.link(0, 1);
+    mesh.settle();
+    mesh.deaf.insert(1);
+    let to = mesh.nodes[1].did;
+    while !mesh.is_full(0) {
+        mesh.send(0, to, Class::Application, b"fills the lane");
+        mesh.settle();
+    }
+    for number in 0..40 {
+        mesh.send(0, to, Class::Application, &[number]);
+    }
+    mesh.settle();
+    mesh.link(0, 1);
+    mesh.cut(old);
+    mesh.deaf.clear();
+    mesh.run_for(1_000);
+    let waited = mesh.nodes[1].taken.iter().filter(|it| it.body.len() == 1);
+    let waited: Vec<u8> = waited.map(|it| it.body[0]).collect();
+    assert_eq!(waited, Vec::from_iter(0..40));
+}

@@ -92,7 +92,9 @@ impl Peer {
             if let Some(peer) = self.links.link(link).map(|link| link.peer) {
                 self.ring_links_changed(peer, now);
             }
-            self.place_elsewhere(link, placing, now);
+            if let Some(other) = self.place_elsewhere(link, placing, now) {
+                self.pump_out_lane(other, now);
+            }
             self.pump_out_lane(lane, now);
             return self.settle(now);
         }
@@ -202,8 +204,14 @@ impl Peer {
 
     /// A link went down: what waits for its lanes, and what waits for no other link.
     pub(super) fn abandon_lanes(&mut self, link: LinkId, peer: Did, now: Now) {
+        // Each is put before the one behind it, so none may leave until the oldest is in its place.
+        let mut lanes = Vec::new();
         for placing in self.outbound.drain_lanes(link).into_iter().rev() {
-            self.place_elsewhere(link, placing, now);
+            lanes.extend(self.place_elsewhere(link, placing, now));
+        }
+        lanes.dedup();
+        for lane in lanes {
+            self.pump_out_lane(lane, now);
         }
         if self.way(peer, (None, None)).is_none() {
             // What can be held is signed all the same when its turn comes.
@@ -226,10 +234,12 @@ impl Peer {
         self.pump_out_lane(lane, now);
     }
 
-    /// A link took no frame any more: another to the same neighbour does, if one is up.
-    fn place_elsewhere(&mut self, link: LinkId, mut placing: Placing, now: Now) {
+    /// A link took no frame any more: another to the same neighbour does, if one is up. Gives the lane that it
+    /// waits for now, which is to be pumped.
+    fn place_elsewhere(&mut self, link: LinkId, mut placing: Placing, now: Now) -> Option<LaneKey> {
         if self.outbound.is_withdrawn(placing.id) {
-            return self.take_back(placing);
+            self.take_back(placing);
+            return None;
         }
         // Which chunks came over the link that is gone, nobody knows.
         if let Some(cut) = &mut placing.cut {
@@ -257,7 +267,7 @@ impl Peer {
             Some(other) => {
                 let lane = (other, placing.receipt.stream.class);
                 self.outbound.queue_first(lane, placing);
-                self.pump_out_lane(lane, now);
+                return Some(lane);
             }
             None if placing.id == FORWARDED => self.drop_forwarded(&placing.receipt, now),
             // Signed as it is, it is held.
@@ -274,6 +284,7 @@ impl Peer {
                 self.abandon(placing.id, placing.bytes, placing.paced, destination);
             }
         }
+        None
     }
 
     fn note_way(&mut self, id: SendId, receipt: &Receipt, neighbour: Did, now: Now) {
