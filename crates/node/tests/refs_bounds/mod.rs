@@ -155,7 +155,7 @@ fn law_strangers_are_bounded_idle_ones_give_way_and_what_is_over_is_answered() {
     assert_eq!(over, STRAYS_MAX);
 }
 
-fn begin(epoch: u64) -> Vec<u8> {
+pub(crate) fn begin(epoch: u64) -> Vec<u8> {
     let mut writer = Writer::new();
     writer
         .array(3)

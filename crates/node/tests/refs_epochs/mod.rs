@@ -1,11 +1,10 @@
 //! Epochs of two nodes: begun when a store was lost or put back, once, and not again and again.
 
-use overlane_core::wire::cbor::Writer;
 use overlane_node::peer::refs::{Ask, EPOCH_PAUSE_MS, ReferenceError, Reply};
-use overlane_relay::refs::Limits;
-use overlane_relay::refs::wire::{Body, Epoch, Outcome, Reason};
+use overlane_relay::refs::wire::{Body, Outcome, Reason};
 
 use crate::SECRET;
+use crate::refs_bounds::begin;
 use crate::refs_net::{Net, broken, did, promise, said};
 
 #[test]
@@ -106,15 +105,6 @@ fn law_two_that_ask_at_once_begin_one_epoch() {
 #[test]
 fn law_epoch_pause_a_node_that_begins_again_and_again_makes_no_more_work() {
     let mut net = Net::new(2, 0);
-    let begin = |epoch: u64| {
-        let mut writer = Writer::new();
-        writer
-            .array(3)
-            .uint(0)
-            .value(&Epoch(epoch))
-            .value(&Limits::default());
-        writer.into_bytes()
-    };
     for epoch in 1..=50 {
         net.inject(1, 0, &begin(epoch));
     }
