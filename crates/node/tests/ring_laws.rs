@@ -545,27 +545,78 @@ fn law_what_a_newcomer_asks_by_way_of_its_contact_does_not_come_back_to_it() {
     }
 }
 
+/// Sends messages of one byte each, which is their number.
+fn send_numbers(mesh: &mut Mesh, from: usize, to: usize, numbers: std::ops::Range<u8>) {
+    for number in numbers {
+        mesh.send(from, mesh.nodes[to].did, Class::Application, &[number]);
+    }
+    mesh.run_for(10);
+}
+
+fn numbers_taken(mesh: &Mesh, by: usize) -> Vec<u8> {
+    let numbers = mesh.nodes[by].taken.iter().filter(|it| it.body.len() == 1);
+    numbers.map(|it| it.body[0]).collect()
+}
+
+/// A neighbour reads nothing any more, and the application lane to it is full.
+fn fill_lane(mesh: &mut Mesh, from: usize, to: usize) {
+    mesh.deaf.insert(to);
+    while !mesh.is_full(from) {
+        mesh.send(
+            from,
+            mesh.nodes[to].did,
+            Class::Application,
+            b"fills the lane",
+        );
+        mesh.run_for(10);
+    }
+}
+
 /// Were the newest to leave first, it would make all stale that are a window before it.
 #[test]
 fn law_what_waited_for_a_link_that_went_down_takes_another_in_its_order() {
-    let mut mesh = Mesh::new(2, 1);
-    let old = mesh.link(0, 1);
-    mesh.settle();
-    mesh.deaf.insert(1);
-    let to = mesh.nodes[1].did;
-    while !mesh.is_full(0) {
-        mesh.send(0, to, Class::Application, b"fills the lane");
+    // The node hears that the link is down, or its lane says so when it is given the next frame.
+    for by_its_lane in [false, true] {
+        let mut mesh = Mesh::new(2, 1);
+        let old = mesh.link(0, 1);
         mesh.settle();
+        fill_lane(&mut mesh, 0, 1);
+        send_numbers(&mut mesh, 0, 1, 0..100);
+        mesh.link(0, 1);
+        if by_its_lane {
+            mesh.leaving.insert(old);
+            let now = mesh.now(0);
+            mesh.peer(0).handle_lane_room(old, Class::Application, now);
+            mesh.run_for(1_000);
+        }
+        mesh.cut(old);
+        mesh.deaf.clear();
+        mesh.run_for(1_000);
+        assert_eq!(numbers_taken(&mesh, 1), Vec::from_iter(0..100));
     }
-    for number in 0..40 {
-        mesh.send(0, to, Class::Application, &[number]);
+}
+
+/// Left where it waits, it would be stale by the time that link reads again or is given up.
+#[test]
+fn law_what_waits_for_a_neighbour_follows_its_stream_to_a_new_route_and_goes_first() {
+    for is_passed_on in [false, true] {
+        // A line in the ring's order; no other link can be made by the nodes themselves.
+        let mut mesh = Mesh::new(4, 1);
+        let mut line = [0, 1, 2, 3];
+        line.sort_by_key(|&it| mesh.nodes[it].did);
+        let [before, near, stalled, far] = line;
+        for (one, other) in [(before, near), (near, stalled), (stalled, far)] {
+            mesh.link(one, other);
+        }
+        mesh.apart.extend(line);
+        mesh.join_ring();
+        mesh.run_for(MINUTE_MS);
+        fill_lane(&mut mesh, near, stalled);
+        let origin = if is_passed_on { before } else { near };
+        send_numbers(&mut mesh, origin, far, 0..40);
+        assert!(numbers_taken(&mesh, far).is_empty());
+        mesh.link(near, far);
+        send_numbers(&mut mesh, origin, far, 40..41);
+        assert_eq!(numbers_taken(&mesh, far), Vec::from_iter(0..41));
     }
-    mesh.settle();
-    mesh.link(0, 1);
-    mesh.cut(old);
-    mesh.deaf.clear();
-    mesh.run_for(1_000);
-    let waited = mesh.nodes[1].taken.iter().filter(|it| it.body.len() == 1);
-    let waited: Vec<u8> = waited.map(|it| it.body[0]).collect();
-    assert_eq!(waited, Vec::from_iter(0..40));
 }

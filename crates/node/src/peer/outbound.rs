@@ -16,7 +16,7 @@ use overlane_core::lane::bounds::{
 };
 use overlane_core::transaction::{Cutter, RelayFields};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
-use overlane_core::{Class, Did, TransactionDigest};
+use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
 use super::pace::{PIPE_BYTES, PIPE_FRAMES, Pace};
 use super::ring::is_own;
@@ -81,6 +81,9 @@ pub(super) struct Outbound {
     paced_streams: BTreeMap<OutKey, u64>,
     /// Lanes whose next chunk waits for its stream's pace, until then.
     paced_lanes: BTreeMap<LaneKey, u64>,
+    /// Streams of which something waits for a link that its route has left, each with the link that it leads to
+    /// now; `None` if links changed since that was looked at. No more than there were messages waiting.
+    pub(super) strays: Option<BTreeSet<(StreamKey, LinkId)>>,
 }
 
 /// Sends that have no result yet, and their destinations' shares of them.
@@ -115,6 +118,8 @@ struct OutStream {
 pub(super) struct Placing {
     pub(super) id: SendId,
     pub(super) receipt: Receipt,
+    /// What its next hop was chosen by, and is chosen by again if it has to take another.
+    pub(super) course: Course,
     /// The stream whose pace this message passed, and with how many bytes; `None` for bytes offered
     /// again.
     pub(super) paced: Option<Paced>,
@@ -122,6 +127,26 @@ pub(super) struct Placing {
     pub(super) cut: Option<Cut>,
     /// What it counts of the bytes pending.
     pub(super) bytes: u64,
+}
+
+/// What a message's next hop is chosen by.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Course {
+    /// Its relay fields before that choice: handed off only if an earlier hop did so.
+    pub(super) relay: RelayFields,
+    /// Its origin, where it is not to be led back there.
+    pub(super) around: Option<Did>,
+}
+
+impl Course {
+    /// That of a message whose way begins here.
+    pub(super) fn own(mut relay: RelayFields) -> Self {
+        relay.handed_off = false;
+        Self {
+            relay,
+            around: None,
+        }
+    }
 }
 
 /// How a message is cut, which chunk is next, and how it travels.
@@ -385,16 +410,25 @@ impl Outbound {
         self.full.remove(&lane);
     }
 
-    /// The link went down: everything that waits for its lanes.
-    pub(super) fn drain_lanes(&mut self, link: LinkId) -> Vec<Placing> {
-        let lanes = Class::ALL.map(|class| (link, class));
-        for lane in lanes {
-            self.in_hand.remove(&lane);
-            self.full.remove(&lane);
-            self.paced_lanes.remove(&lane);
-        }
-        let queues = lanes.map(|lane| self.lanes.remove(&lane));
-        queues.into_iter().flatten().flatten().collect()
+    /// The lane takes nothing any more: everything that waits for it.
+    pub(super) fn drain_lane(&mut self, lane: LaneKey) -> VecDeque<Placing> {
+        self.in_hand.remove(&lane);
+        self.full.remove(&lane);
+        self.paced_lanes.remove(&lane);
+        self.lanes.remove(&lane).unwrap_or_default()
+    }
+
+    /// All that waits for a lane: for which, and at which place.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (LaneKey, usize, &Placing)> {
+        self.lanes.iter().flat_map(|(&lane, queue)| {
+            let places = queue.iter().enumerate();
+            places.map(move |(at, placing)| (lane, at, placing))
+        })
+    }
+
+    /// Whether the message at this place is with the driver.
+    pub(super) fn is_in_hand(&self, lane: LaneKey, at: usize) -> bool {
+        at == 0 && self.in_hand.contains(&lane)
     }
 }
 
@@ -463,7 +497,8 @@ impl Outbound {
         }
     }
 
-    fn take_out(&mut self, lane: LaneKey, at: usize) -> Option<Placing> {
+    /// The message at this place leaves its queue.
+    pub(super) fn take_out(&mut self, lane: LaneKey, at: usize) -> Option<Placing> {
         let queue = self.lanes.get_mut(&lane)?;
         let placing = queue.remove(at);
         if queue.is_empty() {

@@ -1,5 +1,6 @@
 //! How a peer sends: one stream's messages in their order, from the pace to the lane.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Coded, Did, StreamKey};
 
 use super::counters::count;
-use super::outbound::{Cut, FORWARDED, LaneKey, Next, OutKey, Paced, Placed, Placing};
+use super::outbound::{Course, Cut, FORWARDED, LaneKey, Next, OutKey, Paced, Placed, Placing};
 use super::ring::is_own;
 use super::story::Step;
 use super::{
@@ -46,7 +47,7 @@ impl Peer {
     /// and now. The transaction stays as it is, unchecked, and no sequence is reserved: the
     /// destination judges it as it judges any.
     pub fn offer_again(&mut self, id: SendId, signed: &[u8], via: Option<Did>, now: Now) {
-        let (receipt, link, neighbour, cut) = match self.carry_again(signed, via, now) {
+        let (receipt, link, relay, cut) = match self.carry_again(signed, via, now) {
             Ok(carried) => carried,
             Err(error) => return self.sent(id, Err(error)),
         };
@@ -54,6 +55,7 @@ impl Peer {
         if !self.outbound.begin(receipt.stream.destination, bytes) {
             return self.sent(id, Err(SendError::TooManyPending));
         }
+        let neighbour = relay.next_hop;
         self.note_sent(id, &receipt, neighbour);
         self.note_send(id, &receipt, Step::OfferedAgain, now);
         self.note_way(id, &receipt, neighbour, now);
@@ -61,6 +63,7 @@ impl Peer {
         let placing = Placing {
             id,
             receipt,
+            course: Course::own(relay),
             paced: None,
             cut,
             bytes,
@@ -92,10 +95,9 @@ impl Peer {
             if let Some(peer) = self.links.link(link).map(|link| link.peer) {
                 self.ring_links_changed(peer, now);
             }
-            if let Some(other) = self.place_elsewhere(link, placing, now) {
-                self.pump_out_lane(other, now);
-            }
-            self.pump_out_lane(lane, now);
+            let mut waiting = self.outbound.drain_lane(lane);
+            waiting.push_front(placing);
+            self.place_all_elsewhere(link, waiting, now);
             return self.settle(now);
         }
         let peer = self.links.link(link).map(|link| link.peer);
@@ -174,13 +176,14 @@ impl Peer {
         let signed = match (outcome, way) {
             (Outcome::Reserved(reservation), Some((link, relay))) => self
                 .sign(outgoing, &reservation, relay, now)
-                .map(|receipt| (link, relay.next_hop, receipt))
+                .map(|receipt| (link, relay, receipt))
                 .map_err(SendError::Sign),
             (Outcome::Refused { refusal, .. }, _) => Err(SendError::Replay(refusal)),
             (_, _) => Err(SendError::Unreachable { destination }),
         };
         match signed {
-            Ok((link, next_hop, (receipt, cut))) => {
+            Ok((link, relay, (receipt, cut))) => {
+                let next_hop = relay.next_hop;
                 self.note_sent(id, &receipt, next_hop);
                 self.note_send(id, &receipt, Step::Signed, now);
                 self.note_way(id, &receipt, next_hop, now);
@@ -188,6 +191,7 @@ impl Peer {
                 let placing = Placing {
                     id,
                     receipt,
+                    course: Course::own(relay),
                     paced: Some((stream, bytes)),
                     cut,
                     bytes,
@@ -204,15 +208,8 @@ impl Peer {
 
     /// A link went down: what waits for its lanes, and what waits for no other link.
     pub(super) fn abandon_lanes(&mut self, link: LinkId, peer: Did, now: Now) {
-        // Each is put before the one behind it, so none may leave until the oldest is in its place.
-        let mut lanes = Vec::new();
-        for placing in self.outbound.drain_lanes(link).into_iter().rev() {
-            lanes.extend(self.place_elsewhere(link, placing, now));
-        }
-        lanes.dedup();
-        for lane in lanes {
-            self.pump_out_lane(lane, now);
-        }
+        let lanes = Class::ALL.map(|class| self.outbound.drain_lane((link, class)));
+        self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
         if self.way(peer, (None, None)).is_none() {
             // What can be held is signed all the same when its turn comes.
             let stays = |id| self.mail.is_to_be_held(id);
@@ -223,15 +220,91 @@ impl Peer {
         }
     }
 
-    /// Signed bytes join their lane, behind what still waits for another link to this neighbour: that
-    /// one gives way, and what is older goes first.
-    pub(super) fn place(&mut self, lane: LaneKey, neighbour: Did, placing: Placing, now: Now) {
+    /// Signed bytes join their lane, behind all that they would overtake.
+    fn place(&mut self, lane: LaneKey, neighbour: Did, placing: Placing, now: Now) {
+        self.bring_along(lane, neighbour, &placing.receipt.stream, now);
+        self.outbound.queue(lane, placing);
+        self.pump_out_lane(lane, now);
+    }
+
+    /// A message of this stream is about to take this lane, and what is older goes first: all that waits for
+    /// another link to this neighbour, which gives way; and what of the stream waits for a neighbour that its
+    /// route has left since, where it would grow stale. The lane is to be pumped.
+    pub(super) fn bring_along(
+        &mut self,
+        lane: LaneKey,
+        neighbour: Did,
+        stream: &StreamKey,
+        now: Now,
+    ) {
         let (link, class) = lane;
         for other in self.links.others(neighbour, link) {
             self.outbound.move_lane((other, class), lane);
         }
-        self.outbound.queue(lane, placing);
-        self.pump_out_lane(lane, now);
+        if !self.take_stray(*stream, link) {
+            return;
+        }
+        let beside = self.outbound.waiting().filter(|&(from, at, it)| {
+            from != lane && it.receipt.stream == *stream && !self.outbound.is_in_hand(from, at)
+        });
+        let follows = |it: &Placing| self.steer(it.course).filter(|way| way.0 == link);
+        let following = beside.filter_map(|(from, at, it)| Some((from, at, follows(it)?.1)));
+        let following: Vec<_> = following.collect();
+        let mut moved = Vec::new();
+        // From behind, so that the places of the others stay.
+        for &(from, at, relay) in following.iter().rev() {
+            moved.extend(self.outbound.take_out(from, at).map(|it| (from, relay, it)));
+        }
+        for (from, relay, mut placing) in moved.into_iter().rev() {
+            let carried = self.redirect(&mut placing, relay, now);
+            self.outbound
+                .queue(if carried { lane } else { from }, placing);
+        }
+        for (from, ..) in following {
+            self.pump_out_lane(from, now);
+        }
+    }
+
+    /// Whether something of a stream is yet to be brought along to this link. What waits is looked through once after
+    /// links have changed, and not for each message.
+    fn take_stray(&mut self, stream: StreamKey, link: LinkId) -> bool {
+        let known = self.outbound.strays.take();
+        let strays = known.unwrap_or_else(|| {
+            let strays = self.outbound.waiting().filter_map(|((from, _), _, it)| {
+                let (to, _) = self.steer(it.course)?;
+                (to != from).then_some((it.receipt.stream, to))
+            });
+            strays.collect()
+        });
+        self.outbound.strays.insert(strays).remove(&(stream, link))
+    }
+
+    /// The same transaction goes to another neighbour, under another hop proof. Whether that could be signed.
+    fn redirect(&mut self, placing: &mut Placing, relay: RelayFields, now: Now) -> bool {
+        if let Some(cut) = &mut placing.cut {
+            (cut.relay, cut.next) = (relay, 0);
+        } else if let Some(receipt) = self.carry_elsewhere(&placing.receipt, relay, now) {
+            placing.receipt = receipt;
+        } else {
+            return false;
+        }
+        // Who was to be its last hop is not any more: that it does not arrive may be reported.
+        self.note_sent(placing.id, &placing.receipt, relay.next_hop);
+        self.note_way(placing.id, &placing.receipt, relay.next_hop, now);
+        true
+    }
+
+    /// What waited for a link that takes no frame any more takes others, in its order.
+    fn place_all_elsewhere(&mut self, link: LinkId, waiting: VecDeque<Placing>, now: Now) {
+        // Each is put before the one behind it, so none may leave until the oldest is in its place.
+        let mut lanes = Vec::new();
+        for placing in waiting.into_iter().rev() {
+            lanes.extend(self.place_elsewhere(link, placing, now));
+        }
+        lanes.dedup();
+        for lane in lanes {
+            self.pump_out_lane(lane, now);
+        }
     }
 
     /// A link took no frame any more: another to the same neighbour does, if one is up. Gives the lane that it
@@ -247,21 +320,9 @@ impl Peer {
         }
         let neighbour = self.links.link(link).map(|link| link.peer);
         let other = neighbour.and_then(|neighbour| self.links.to(neighbour));
-        // Otherwise the same transaction goes to another neighbour, under another hop proof.
         let other = other.or_else(|| {
-            if let Some(cut) = &mut placing.cut {
-                let (other, relay) = self.way(placing.receipt.stream.destination, (None, None))?;
-                cut.relay = relay;
-                self.note_sent(placing.id, &placing.receipt, relay.next_hop);
-                self.note_way(placing.id, &placing.receipt, relay.next_hop, now);
-                return Some(other);
-            }
-            let (other, receipt, neighbour) = self.carry_elsewhere(&placing.receipt, now)?;
-            placing.receipt = receipt;
-            // Who was to be its last hop is not any more: that it does not arrive may be reported.
-            self.note_sent(placing.id, &placing.receipt, neighbour);
-            self.note_way(placing.id, &placing.receipt, neighbour, now);
-            Some(other)
+            let (other, relay) = self.steer(placing.course)?;
+            self.redirect(&mut placing, relay, now).then_some(other)
         });
         match other {
             Some(other) => {
@@ -370,7 +431,7 @@ impl Peer {
         signed: &[u8],
         via: Option<Did>,
         now: Now,
-    ) -> Result<(Receipt, LinkId, Did, Option<Cut>), SendError> {
+    ) -> Result<(Receipt, LinkId, RelayFields, Option<Cut>), SendError> {
         let read = match signed.len() > FRAME_MAX_BYTES {
             true => Payload::from_whole(signed),
             false => Payload::from_frame(signed),
@@ -404,7 +465,7 @@ impl Peer {
             digest,
             signed,
         };
-        Ok((receipt, link, relay.next_hop, cut))
+        Ok((receipt, link, relay, cut))
     }
 
     /// Gives the driver the lane's next frame, one at a time.

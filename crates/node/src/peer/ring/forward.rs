@@ -13,13 +13,14 @@ use overlane_core::{Class, Coded, Did};
 
 use super::super::counters::count;
 use super::super::lanes::InboundLane;
-use super::super::outbound::{FORWARDED, Placing};
+use super::super::outbound::{Course, FORWARDED, Placing};
 use super::super::story::{Step, named, named_in};
 use super::super::{Now, Peer, Receipt, Refusal};
 use super::reports::Undelivered;
 use crate::link::LinkId;
 
-/// Messages of others that wait for one lane; more are dropped as `route/congested`.
+/// Messages of others that wait for one lane; more are dropped as `route/congested`. Those that had a place at
+/// another lane keep it when they move to this one.
 pub const FORWARDED_MAX: usize = 64;
 
 impl Peer {
@@ -47,8 +48,8 @@ impl Peer {
         payload: Verified<Payload>,
         now: Now,
     ) {
-        match self.next_hop(&payload) {
-            Ok((out, relay)) => {
+        match self.find_place(&payload, now) {
+            Ok((out, relay, course)) => {
                 let class = payload.class();
                 let carried = self.carry_on(payload, relay, now);
                 match carried {
@@ -56,8 +57,9 @@ impl Peer {
                         let neighbour = relay.next_hop;
                         let step = Step::Way { neighbour, class };
                         self.note_step(named_in(&receipt), step, now);
-                        let placing = Placing::forwarded(receipt);
-                        self.place((out, class), relay.next_hop, placing, now);
+                        let placing = Placing::forwarded(receipt, course);
+                        self.outbound.queue((out, class), placing);
+                        self.pump_out_lane((out, class), now);
                     }
                     Err(error) => tracing::error!(%error, "a verified payload cannot be carried"),
                 }
@@ -81,51 +83,74 @@ impl Peer {
         // Who hears by way of this node is sought from here.
         let via = via.filter(|&via| via != self.did);
         let toward = via.unwrap_or(destination);
-        let routed = self.ring.route(toward, false);
-        let next_hop = routed.next_hop()?;
-        if self.ring.ring.is_none() && next_hop != destination {
-            // Who is in no ring knows nobody who passes things on.
-            return None;
-        }
         let relay = RelayFields {
-            next_hop,
+            next_hop: toward,
             destination: toward,
             hop_budget: overlane_core::transaction::HOP_BUDGET_MAX,
-            handed_off: matches!(routed, Route::Across(_)),
+            handed_off: false,
             reply_via,
         };
-        Some((self.links.to(next_hop)?, relay))
+        let way = self.next_hop(Course::own(relay));
+        way.filter(|way| self.may_reach(destination, way.1.next_hop))
     }
 
-    /// The same frame for another next hop, where its link took it no more.
+    /// The link and the relay fields of a message that has waited here, by the links as they are now.
+    pub(in crate::peer) fn steer(&self, course: Course) -> Option<(LinkId, RelayFields)> {
+        let way = self.next_hop(course);
+        way.filter(|way| self.may_reach(course.relay.destination, way.1.next_hop))
+    }
+
+    /// Who is in no ring knows nobody who passes things on.
+    fn may_reach(&self, destination: Did, next_hop: Did) -> bool {
+        self.ring.ring.is_some() || next_hop == destination
+    }
+
+    fn next_hop(&self, Course { mut relay, around }: Course) -> Option<(LinkId, RelayFields)> {
+        let routed = match self.ring.ring.as_ref().zip(around) {
+            Some((ring, origin)) => ring.route_around(origin, relay.destination, relay.handed_off),
+            None => self.ring.route(relay.destination, relay.handed_off),
+        };
+        relay.next_hop = routed.next_hop()?;
+        relay.handed_off |= matches!(routed, Route::Across(_));
+        Some((self.links.to(relay.next_hop)?, relay))
+    }
+
+    /// The same frame for another next hop.
     pub(in crate::peer) fn carry_elsewhere(
         &self,
         receipt: &Receipt,
+        relay: RelayFields,
         now: Now,
-    ) -> Option<(LinkId, Receipt, Did)> {
+    ) -> Option<Receipt> {
         let payload = Payload::from_frame(&receipt.signed).ok()?;
-        let mut relay = *payload.relay();
-        let routed = self.ring.route(relay.destination, relay.handed_off);
-        relay.next_hop = routed.next_hop()?;
-        if self.ring.ring.is_none() && relay.next_hop != relay.destination {
-            // As in `way`: who is in no ring knows nobody who passes things on.
-            return None;
-        }
-        relay.handed_off |= matches!(routed, Route::Across(_));
-        let link = self.links.to(relay.next_hop)?;
-        let transaction = payload.into_transaction();
-        let signed = self.sign_hop(transaction, relay, now).ok()?;
-        let receipt = Receipt {
+        let signed = self.sign_hop(payload.into_transaction(), relay, now).ok()?;
+        Some(Receipt {
             signed: signed.to_frame(|_| false).into(),
             ..receipt.clone()
-        };
-        Some((link, receipt, relay.next_hop))
+        })
     }
 
-    fn next_hop(
-        &self,
+    /// The next hop of a message, if its lane has a place behind all that goes first.
+    fn find_place(
+        &mut self,
         payload: &Verified<Payload>,
-    ) -> Result<(LinkId, RelayFields), WhyUnreachable> {
+        now: Now,
+    ) -> Result<(LinkId, RelayFields, Course), WhyUnreachable> {
+        let course = self.course(payload)?;
+        let (link, relay) = self.next_hop(course).ok_or(WhyUnreachable::NoRoute)?;
+        let lane = (link, payload.class());
+        let has_room = |peer: &Self| peer.outbound.forwarded(lane) < FORWARDED_MAX;
+        if has_room(self) {
+            self.bring_along(lane, relay.next_hop, &payload.stream(), now);
+            self.pump_out_lane(lane, now);
+        }
+        match has_room(self) {
+            true => Ok((link, relay, course)),
+            false => Err(WhyUnreachable::Congested),
+        }
+    }
+
+    fn course(&self, payload: &Verified<Payload>) -> Result<Course, WhyUnreachable> {
         let mut relay = *payload.relay();
         if relay.hop_budget <= 1 {
             return Err(WhyUnreachable::HopBudget);
@@ -136,20 +161,8 @@ impl Peer {
             relay.destination = payload.stream().destination;
             relay.handed_off = false;
         }
-        let routed = match &self.ring.ring {
-            Some(ring) if relay.reply_via.is_some() => {
-                ring.route_around(payload.origin(), relay.destination, relay.handed_off)
-            }
-            _ => self.ring.route(relay.destination, relay.handed_off),
-        };
-        relay.next_hop = routed.next_hop().ok_or(WhyUnreachable::NoRoute)?;
-        relay.handed_off |= matches!(routed, Route::Across(_));
-        let link = self.links.to(relay.next_hop);
-        let link = link.ok_or(WhyUnreachable::NoRoute)?;
-        if self.outbound.forwarded((link, payload.class())) >= FORWARDED_MAX {
-            return Err(WhyUnreachable::Congested);
-        }
-        Ok((link, relay))
+        let around = relay.reply_via.map(|_| payload.origin());
+        Ok(Course { relay, around })
     }
 
     fn carry_on(
@@ -205,10 +218,11 @@ impl Peer {
 
 impl Placing {
     /// Bytes of another's message.
-    fn forwarded(receipt: Receipt) -> Self {
+    fn forwarded(receipt: Receipt, course: Course) -> Self {
         Self {
             id: FORWARDED,
             receipt,
+            course,
             paced: None,
             cut: None,
             bytes: 0,

@@ -170,6 +170,7 @@ impl Peer {
 
     /// The links to `peer` may have changed.
     pub(super) fn ring_links_changed(&mut self, peer: Did, now: Now) {
+        self.outbound.strays = None;
         let carries = self.links.to(peer).is_some();
         let changed = if carries {
             let changed = self.ring.linked.insert(peer);
