@@ -68,6 +68,11 @@ pub(crate) fn measure(args: &Args) -> Result<()> {
             "    first answer after opening: {median:.1?} ({least:.1?} to {most:.1?} of {}); the same again: {warm:.2?}",
             colds.len()
         );
+        let pass = one_pass(&items);
+        println!(
+            "    {:.1} times one BLAKE3 over the log's records in memory ({pass:.1?})",
+            median.div_duration_f64(pass)
+        );
         catch_up(&mut host, &mut set(), &items)?;
         let (opened, memory) = (host.opened, host.memory()?);
         println!(
@@ -75,6 +80,18 @@ pub(crate) fn measure(args: &Args) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// The limit of a first answer, which hashes every record once, and those of ranges that differ twice. The median of five.
+fn one_pass(items: &[Item]) -> Duration {
+    let records: Vec<_> = items.iter().flat_map(Item::record).collect();
+    let mut passes = [(); 5].map(|()| {
+        let started = Instant::now();
+        std::hint::black_box(blake3::hash(records.as_flattened()));
+        started.elapsed()
+    });
+    passes.sort_unstable();
+    passes[2]
 }
 
 /// Makes the log, unless it is there.
