@@ -1,7 +1,7 @@
 //! Full tables: every stream that a node may have, each as a stream in use is.
 
 use overlane_core::replay::record::{ReceiverRecord, Record, SenderRecord};
-use overlane_core::replay::{Introducer, STREAM_CAPACITY, Window, spent_ms};
+use overlane_core::replay::{Gaps, Introducer, STREAM_CAPACITY, Window, spent_ms};
 use overlane_core::{Class, Did, NetworkId, StreamKey, TransactionDigest};
 
 /// The network of the streams.
@@ -57,6 +57,7 @@ pub fn receiver(number: u64) -> ReceiverRecord {
         custody: Vec::new(),
         introducer: Introducer::Own,
         spent_ms: spent_ms(stream.class, NOW_MS + 600_000),
+        gaps: Gaps::below(0),
     }
 }
 

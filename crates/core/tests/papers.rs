@@ -196,6 +196,8 @@ fn the_page_tells_every_bound_as_it_is() {
                 OWN_SHARE,
                 QUOTA_RECORDS,
                 CUSTODY_CAPACITY,
+                GAPS_MAX,
+                GAPS_MAX_BYTES,
                 VOLATILE_STREAMS,
                 DELEGATING_NAMESPACES,
                 FORK_LOG_CAPACITY,

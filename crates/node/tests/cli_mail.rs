@@ -336,3 +336,28 @@ async fn cli_mail_that_made_room_is_told_to_its_sender_as_evicted() {
     );
     assert_eq!(list.matches("held for ").count(), 1, "{list}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_mail_that_was_taken_after_a_backup_does_not_come_again_when_that_is_put_back() {
+    let mut nodes = ring_of(2, MAILS_KEPT).await;
+    let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
+    receiver.stop();
+    sender.until(|seen| seen.holders.is_empty()).await;
+    says(&sender, &["send", &receiver.did_key, "once", "--wait", "0"]);
+    receiver.start().await;
+    receiver.until(|seen| seen.came > 0).await;
+    // Its holder does not hear that it is taken.
+    sender.stop();
+    says(&receiver, &["backup", "copy"]);
+    assert!(words(&receiver, &["inbox", "take"]).contains("once"));
+    receiver.stop();
+    let home = receiver.place.home();
+    std::fs::remove_dir_all(&home).expect("removed");
+    says(&receiver, &["restore", "copy"]);
+    std::fs::write(home.join("restored.json"), r#"{"until_ms": 1}"#).expect("its time has passed");
+    receiver.start().await;
+    sender.start().await;
+    says(&receiver, &["peer", "add", &sender.url()]);
+    receiver.until(|seen| seen.came + seen.lost > 0).await;
+    assert!(receiver.inbox().await.waiting.is_empty());
+}

@@ -166,6 +166,42 @@ fn law_mail_comes_once() {
     assert!(said.contains("all that was told to be held"), "{said}");
 }
 
+/// The first message after its sender's restart is a lease ahead of the mail, and comes before any holder is asked.
+#[test]
+fn law_mail_comes_once_though_live_messages_overtook_it() {
+    let mut mesh = ring_of(6, 1, INBOX_MAILS);
+    let (away, from, holders) = cast(&mesh);
+    let to = mesh.nodes[away].did;
+    mesh.crash(away, true);
+    mesh.run_for(2 * MINUTE_MS);
+    let ids = letters(&mut mesh, from, away, 4);
+    mesh.run_for(MINUTE_MS);
+    let last = mesh.nodes[from].sent[&ids[3]].clone().unwrap();
+    mesh.crash(from, true);
+    comes_back(&mut mesh, from, holders[0]);
+    mesh.run_for(2 * MINUTE_MS);
+    mesh.start(away, true);
+    mesh.link(away, from);
+    // One of them comes live as well, while its window has a place for it.
+    mesh.offer(from, &last.signed, Some(to));
+    mesh.send(from, to, Class::Application, b"overtakes");
+    mesh.run_for(10);
+    let live = mesh.nodes[away].taken.iter();
+    let live = live.filter(|it| it.class == Class::Application);
+    assert_eq!(live.count(), 2);
+    assert!(mesh.mail_of(away).waiting.is_empty());
+    mesh.join_one(away);
+    mesh.run_for(2 * MINUTE_MS);
+    assert_eq!(taken(&mut mesh, away), bodies(3));
+    mesh.run_for(2 * MINUTE_MS);
+    for holder in holders {
+        assert_eq!(mesh.held(holder, away), 0, "the copy is let go of too");
+    }
+    let lost = |event: &Event| matches!(event, Event::Mail(MailEvent::Lost { .. }));
+    assert!(!mesh.nodes[away].events.iter().any(lost));
+    assert!(mesh.mail_of(from).held.is_empty());
+}
+
 fn law_mail_that_was_told_to_be_held_is_durable() {
     for seed in SEEDS {
         let mut mesh = ring_of(5, seed, INBOX_MAILS);

@@ -34,7 +34,7 @@ counters! {
     first,
     /// Transactions that advanced a window.
     advance,
-    /// Transactions that filled a slot inside a window.
+    /// Transactions that filled a slot inside a window, and mail that filled a gap below one.
     late,
     /// Of the admitted: those judged by a link-local window.
     link_local,

@@ -82,11 +82,15 @@ pub fn full(name: RecordName, record: &Result<Record, Bad>) -> Value {
                     "spent_ms": entry.spent_ms,
                 })
             });
+            let gaps = record.gaps.iter();
+            let gaps = gaps.map(|gap| json!({"first": gap.start, "last": gap.end - 1}));
             json!({
                 "high": window.high(),
                 "lowest": window.lowest(),
                 "admitted": admitted.collect::<Vec<_>>(),
                 "custody": custody.collect::<Vec<_>>(),
+                "gaps": gaps.collect::<Vec<_>>(),
+                "gaps_known_from": record.gaps.known_from(),
                 "introducer": record.introducer.to_string(),
                 "spent_ms": record.spent_ms,
             })
@@ -276,7 +280,7 @@ pub fn cost(record: &Result<Record, Bad>) -> String {
     match record {
         Ok(Record::Receiver(record)) => format!(
             "Its stream starts again from First. What it admitted may be admitted once more, as \
-             long as its proof lives: none of it after {} ms of Unix time.",
+             long as its proof lives, and as mail 7 days longer: none of it after {} ms of Unix time.",
             record.spent_ms
         ),
         Ok(Record::Sender(_)) => SENDER.to_owned(),
@@ -292,7 +296,8 @@ pub fn cost(record: &Result<Record, Bad>) -> String {
         Err(_) => format!(
             "What it holds cannot be read, so which stream it is of is not known. If it is a \
              receiver's: the stream starts again from First, and what it admitted may be admitted \
-             once more as long as its proof lives. If it is a sender's: {SENDER}"
+             once more as long as its proof lives, and as mail 7 days longer. If it is a \
+             sender's: {SENDER}"
         ),
     }
 }

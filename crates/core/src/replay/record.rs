@@ -13,9 +13,10 @@ mod delta;
 pub use delta::{DELTA_OPS_MAX, DeltaError, Op, RecordImage, apply, apply_all};
 
 use super::custody::{CUSTODY_CAPACITY, CustodyEntry};
+use super::gaps::{GAPS_MAX_BYTES, Gaps};
 use super::slots::{Introducer, Slot};
-use super::window::Window;
-use crate::ids::StreamKey;
+use super::window::{Verdict, Window};
+use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::RecordName;
 use crate::wire::cbor::{CborError, Encode, Writer, from_slice, to_vec};
 
@@ -37,7 +38,7 @@ const _: () =
 
 /// Largest encodings, from the largest heads: 1 byte below 24, then 2, 3, 5 and 9.
 mod sizes {
-    use super::{CUSTODY_CAPACITY, EVIDENCE_MAX_BYTES};
+    use super::{CUSTODY_CAPACITY, EVIDENCE_MAX_BYTES, GAPS_MAX_BYTES};
     use crate::replay::window::WINDOW_SLOTS;
 
     const U64: usize = 9;
@@ -49,7 +50,7 @@ mod sizes {
     /// Array head, table, key, version.
     const HEAD: usize = 1 + 1 + KEY + U64;
 
-    pub(super) const RECEIVER: usize = HEAD + WINDOW + CUSTODY + INTRODUCER + U64;
+    pub(super) const RECEIVER: usize = HEAD + WINDOW + CUSTODY + INTRODUCER + U64 + GAPS_MAX_BYTES;
     pub(super) const SENDER: usize = HEAD + U64 + U64;
     pub(super) const FORK: usize = HEAD + U64 + 3 + EVIDENCE_MAX_BYTES;
 }
@@ -158,6 +159,28 @@ pub struct ReceiverRecord {
     pub introducer: Introducer,
     /// When everything the stream admitted is spent.
     pub spent_ms: u64,
+    /// What it passed over. Kept of application streams alone, as no others have mail.
+    pub gaps: Gaps,
+}
+
+impl ReceiverRecord {
+    /// Judges a transaction as the window does, and changes nothing; but `mail` in a gap is late however far
+    /// the window has moved.
+    pub fn classify(&self, sequence: u64, digest: TransactionDigest, mail: bool) -> Verdict {
+        match self.window.classify(sequence, digest) {
+            Verdict::Stale { .. } if mail && self.gaps.contains(sequence) => Verdict::Late,
+            verdict => verdict,
+        }
+    }
+
+    /// Whether the gaps tell that a transaction was admitted under this sequence, and it is not in custody.
+    /// Which one, only the window can say.
+    pub fn is_done_with(&self, sequence: u64) -> bool {
+        let known = self.gaps.known_from().map(|from| from..=self.window.high());
+        known.is_some_and(|known| known.contains(&sequence))
+            && !self.gaps.contains(sequence)
+            && self.custody_entry(sequence).is_none()
+    }
 }
 
 /// A sender stream: how far its signatures may have got.

@@ -25,7 +25,7 @@ pub enum Verdict {
         /// How many sequences were passed over.
         gap: u64,
     },
-    /// The sequence fills an empty slot inside the window.
+    /// The sequence fills an empty slot inside the window or, of mail, a place in a [gap](super::Gaps) below it.
     Late,
     /// The very transaction was admitted before.
     Replay,

@@ -10,6 +10,7 @@ mod support;
 
 mod bad_records;
 mod custody;
+mod gaps;
 mod group_commit;
 mod leases;
 mod link_local;

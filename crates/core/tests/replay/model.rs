@@ -63,6 +63,8 @@ impl Model {
         }
         let verdict = match (high, history.get(&item.sequence)) {
             (None, _) => "first",
+            // The steps are too few to have a gap forgotten.
+            (Some(high), None) if mail && item.sequence < high => "late",
             (Some(high), _) if item.sequence + WINDOW_SLOTS as u64 <= high => {
                 return "replay/stale";
             }

@@ -268,7 +268,14 @@ fn law_mail_floor_a_stream_that_started_again_admits_nothing_of_its_former_life(
         );
     }
     // Nor does it come back as live traffic, while no peer confirms the clock.
-    assert_eq!(watched.admit(mail, Introducer::Own), "replay/clock_suspect");
+    assert_eq!(
+        watched.admit(mail.clone(), Introducer::Own),
+        "replay/clock_suspect"
+    );
+    // Nor out of the gap below the new baseline, when the window has moved on.
+    let later = watched.node.item(stream(7), 600, 1);
+    assert_eq!(watched.admit(later, Introducer::Own), "advance");
+    assert_eq!(watched.admit(mail, Introducer::Inbox), "replay/spent_mail");
 }
 
 #[test]

@@ -218,7 +218,16 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
         {
             continue;
         }
-        let (word, says) = if sequence < window.lowest() {
+        let below = sequence < window.lowest();
+        let (word, says) = if below && record.gaps.contains(sequence) {
+            let says = "it was not admitted, and its stream's window has moved past it: it may still come as mail; \
+                        a live copy is refused as Stale";
+            ("below", says.to_owned())
+        } else if below && record.is_done_with(sequence) {
+            let says = "a message was admitted under this sequence, and its stream's window has moved past it; a \
+                        copy is refused as Stale";
+            ("below", says.to_owned())
+        } else if below {
             (
                 "below",
                 format!(

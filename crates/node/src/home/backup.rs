@@ -419,6 +419,12 @@ fn move_floors(home: &Home, now_ms: u64) -> Result<(), BackupError> {
                 sender.end = sender.end.max(above);
                 changes.push(write(&Record::Sender(sender)));
             }
+            // What was in custody may have been taken since, and custody asks no floor.
+            Ok(Record::Receiver(mut receiver)) if !receiver.custody.is_empty() => {
+                receiver.version = receiver.version.saturating_add(1);
+                receiver.custody.clear();
+                changes.push(write(&Record::Receiver(receiver)));
+            }
             Ok(Record::Floor(found)) => floor = found,
             // A record that does not restore refuses its own stream, here as before.
             Ok(_) | Err(_) => {}

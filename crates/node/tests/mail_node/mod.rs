@@ -38,6 +38,8 @@ pub(crate) struct Seen {
     pub(crate) ended: BTreeMap<String, String>,
     /// Mails that came into custody.
     pub(crate) came: usize,
+    /// Mails that can be admitted no more.
+    pub(crate) lost: usize,
 }
 
 impl Node {
@@ -132,6 +134,7 @@ async fn watch_mail(client: &Client) -> watch::Receiver<Seen> {
     let ended = report.ended.into_iter().map(|it| (it.digest, it.outcome));
     let (says, seen) = watch::channel(Seen {
         came: report.waiting.len(),
+        lost: 0,
         holders: report.holders.into_iter().map(|it| it.did).collect(),
         holds: holds.collect(),
         ended: ended.collect(),
@@ -150,6 +153,7 @@ async fn watch_mail(client: &Client) -> watch::Receiver<Seen> {
                     seen.ended.insert(digest, outcome);
                 }
                 EventLine::MailWaits { .. } => seen.came += 1,
+                EventLine::MailLost { .. } => seen.lost += 1,
                 EventLine::Missed { count } => panic!("{count} events were missed"),
                 _ => {}
             });

@@ -10,6 +10,7 @@ use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::{Class, StreamKey};
 use crate::replay::clock::Now;
 use crate::replay::custody::{CUSTODY_CAPACITY, CustodyEntry};
+use crate::replay::gaps::Gaps;
 use crate::replay::lease::{Lease, RESERVATION_MAX};
 use crate::replay::outcome::Candidate;
 use crate::replay::record::{Op, ReceiverRecord, Table};
@@ -65,6 +66,10 @@ impl State {
                 custody: mail.then_some(entry).into_iter().collect(),
                 introducer,
                 spent_ms: item_spent_ms,
+                gaps: match stream.class {
+                    Class::Application => Gaps::below(sequence),
+                    Class::Control | Class::Storage | Class::E2e => Gaps::default(),
+                },
             };
             self.create_receiver(record, used);
             return Ok(judged(mail, Verdict::First));
@@ -73,7 +78,7 @@ impl State {
         if in_custody(receiver.record.custody_entry(sequence), item) {
             return Ok(Judged::Hold(Verdict::Replay));
         }
-        let verdict = receiver.record.window.classify(sequence, digest);
+        let verdict = receiver.record.classify(sequence, digest, mail);
         refuse_verdict(verdict, item)?;
         self.check_floor(item, introducer, verdict, now)?;
         let used = self.charge(item, now)?;

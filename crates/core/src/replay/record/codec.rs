@@ -1,8 +1,8 @@
 //! The bytes of a record: `[table, key, version, …]`, structures as arrays in declared order.
 
-use super::{EVIDENCE_MAX_BYTES, Introducer, Slot, Window};
+use super::{EVIDENCE_MAX_BYTES, Gaps, Introducer, Slot, Window};
 use super::{FloorRecord, ForkRecord, ReceiverRecord, Record, SenderRecord, Table};
-use crate::ids::TransactionDigest;
+use crate::ids::{Class, TransactionDigest};
 use crate::replay::custody::{CUSTODY_CAPACITY, CustodyEntry};
 use crate::replay::window::WINDOW_SLOTS;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -23,8 +23,9 @@ impl<'a> Decode<'a> for Record {
         let at = reader.at();
         let items = reader.array()?;
         let table = reader.u8()?;
+        let has_gaps = items > RECEIVER_FIELDS;
         let fields = match table {
-            0 => RECEIVER_FIELDS,
+            0 => RECEIVER_FIELDS + usize::from(has_gaps),
             1 => SENDER_FIELDS,
             2 => FLOOR_FIELDS,
             3 => FORK_FIELDS,
@@ -34,7 +35,9 @@ impl<'a> Decode<'a> for Record {
             return Err(Reader::invalid(at, "the table's records have other fields"));
         }
         match table {
-            0 => decode_receiver(reader).map(Box::new).map(Self::Receiver),
+            0 => decode_receiver(reader, has_gaps)
+                .map(Box::new)
+                .map(Self::Receiver),
             1 => decode_sender(reader).map(Self::Sender),
             2 => decode_floor(reader).map(Self::Floor),
             _ => decode_fork(reader).map(Self::Fork),
@@ -42,6 +45,7 @@ impl<'a> Decode<'a> for Record {
     }
 }
 
+/// Without the gaps, which follow where any are kept.
 const RECEIVER_FIELDS: usize = 7;
 const SENDER_FIELDS: usize = 5;
 const FLOOR_FIELDS: usize = 5;
@@ -49,17 +53,22 @@ const FORK_FIELDS: usize = 5;
 
 impl Encode for ReceiverRecord {
     fn encode(&self, writer: &mut Writer) {
-        head(writer, RECEIVER_FIELDS, Table::Receiver)
+        let has_gaps = self.gaps.known_from().is_some();
+        let fields = RECEIVER_FIELDS + usize::from(has_gaps);
+        head(writer, fields, Table::Receiver)
             .value(&self.stream)
             .uint(self.version)
             .value(&self.window)
             .list(&self.custody)
             .value(&self.introducer)
             .uint(self.spent_ms);
+        if has_gaps {
+            writer.value(&self.gaps);
+        }
     }
 }
 
-fn decode_receiver(reader: &mut Reader<'_>) -> Result<ReceiverRecord, CborError> {
+fn decode_receiver(reader: &mut Reader<'_>, has_gaps: bool) -> Result<ReceiverRecord, CborError> {
     let stream = reader.value()?;
     let version = reader.uint()?;
     let window = reader.value()?;
@@ -72,14 +81,33 @@ fn decode_receiver(reader: &mut Reader<'_>) -> Result<ReceiverRecord, CborError>
     if !ascending {
         return Err(Reader::invalid(at, "custody ascends by sequence"));
     }
-    Ok(ReceiverRecord {
+    let mut record = ReceiverRecord {
         stream,
         version,
         window,
         custody,
         introducer: reader.value()?,
         spent_ms: reader.uint()?,
-    })
+        gaps: Gaps::default(),
+    };
+    if has_gaps {
+        record.gaps = decode_gaps(reader, &record)?;
+    }
+    Ok(record)
+}
+
+fn decode_gaps(reader: &mut Reader<'_>, of: &ReceiverRecord) -> Result<Gaps, CborError> {
+    let at = reader.at();
+    let gaps: Gaps = reader.value()?;
+    let held = of.custody.iter().map(|entry| entry.sequence);
+    let mut admitted = of.window.admitted().map(|it| it.0).chain(held);
+    let fits = of.stream.class == Class::Application
+        && gaps.ends_by(of.window.high())
+        && !admitted.any(|sequence| gaps.contains(sequence));
+    match fits {
+        true => Ok(gaps),
+        false => Err(Reader::invalid(at, "the gaps are not this stream's")),
+    }
 }
 
 impl Encode for SenderRecord {

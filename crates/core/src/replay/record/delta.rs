@@ -8,8 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{CustodyEntry, FloorRecord, ForkRecord, ReceiverRecord, Record, SenderRecord};
-use crate::ids::TransactionDigest;
+use crate::ids::{Class, TransactionDigest};
 use crate::replay::custody::CUSTODY_CAPACITY;
+use crate::replay::window::Verdict;
 use crate::store::{Image, Step};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
@@ -148,9 +149,15 @@ impl ReceiverRecord {
                     (true, Err(place)) if self.custody.len() < CUSTODY_CAPACITY => Some(place),
                     (true, _) => return Err(op.misfit()),
                 };
-                if !self.window.observe(sequence, digest).admits() {
-                    return Err(op.misfit());
+                match self.classify(sequence, digest, custody.is_some()) {
+                    Verdict::Advance { gap } if self.stream.class == Class::Application => {
+                        self.gaps.pass_over(sequence - gap..sequence);
+                    }
+                    Verdict::Advance { .. } => {}
+                    Verdict::Late => self.gaps.fill(sequence),
+                    _ => return Err(op.misfit()),
                 }
+                self.window.observe(sequence, digest);
                 self.spent_ms = self.spent_ms.max(spent_ms);
                 if let Some(place) = custody {
                     let entry = CustodyEntry {

@@ -30,6 +30,23 @@ fn window() -> impl Strategy<Value = Window> {
     })
 }
 
+/// Those of a stream that admitted nothing but what its window and its custody have.
+fn gaps_around(window: &Window, held: impl Iterator<Item = u64>) -> Gaps {
+    let mut gaps = Gaps::below(window.high());
+    let admitted = window.admitted().map(|it| it.0).chain(held);
+    admitted.for_each(|sequence| gaps.fill(sequence));
+    gaps
+}
+
+fn gaps_of(distances: &[u64]) -> Result<Gaps, CborError> {
+    let mut writer = Writer::new();
+    writer.array(distances.len());
+    for &distance in distances {
+        writer.uint(distance);
+    }
+    from_slice(writer.as_bytes())
+}
+
 fn receiver() -> impl Strategy<Value = ReceiverRecord> {
     let entries =
         prop::collection::btree_map(any::<u64>(), (any::<[u8; 32]>(), any::<u64>()), 0..8);
@@ -43,6 +60,7 @@ fn receiver() -> impl Strategy<Value = ReceiverRecord> {
         |(window, entries, introducer, spent_ms, version)| ReceiverRecord {
             stream: key(),
             version,
+            gaps: gaps_around(&window, entries.keys().copied()),
             window,
             custody: entries
                 .into_iter()
@@ -179,6 +197,7 @@ fn full_receiver() -> ReceiverRecord {
         custody: custody.collect(),
         introducer: Introducer::Slot(Slot::restored(u16::MAX)),
         spent_ms: u64::MAX,
+        gaps: gaps_of(&[&[1 << 40; 56][..], &[256, 24, 1]].concat()).unwrap(),
     }
 }
 
@@ -245,4 +264,34 @@ fn records_of_impossible_states_do_not_decode() {
         evidence: vec![0; EVIDENCE_MAX_BYTES + 1],
     };
     assert!(Record::decode(&to_vec(&fork)).is_err());
+}
+
+#[test]
+fn gaps_that_no_admissions_lead_to_do_not_decode() {
+    let crowded = [1; 2 * crate::replay::GAPS_MAX + 3];
+    let wrong: [&[u64]; 7] = [
+        &[],
+        &[0, 1],
+        &[0, 1, 0],
+        &[0, 0, 1, 0, 1],
+        &[u64::MAX, 0, 1],
+        &crowded,
+        &[1 << 40; 57],
+    ];
+    for distances in wrong {
+        assert!(gaps_of(distances).is_err(), "{distances:?}");
+    }
+    let mut in_custody = full_receiver();
+    in_custody.gaps = Gaps::below(u64::MAX - 62);
+    let mut in_window = full_receiver();
+    in_window.gaps = Gaps::below(u64::MAX);
+    in_window.custody.clear();
+    let mut above = full_receiver();
+    above.window = Window::first(5, TransactionDigest([1; 32]));
+    let mut without_mail = full_receiver();
+    without_mail.stream.class = Class::Control;
+    assert!(Record::decode(&to_vec(&full_receiver())).is_ok());
+    for record in [in_custody, in_window, above, without_mail] {
+        assert!(Record::decode(&to_vec(&record)).is_err());
+    }
 }

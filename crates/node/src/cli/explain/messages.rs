@@ -379,7 +379,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "replay/stale",
         "The sequence is below the stream's window of 32.",
-        "nothing: it came too late, and this node can no longer tell whether it came before",
+        "nothing: it came too late, or came before; mail that never came is refused so only if its gap was forgotten",
     ),
     entry(
         "replay/storage_unavailable",

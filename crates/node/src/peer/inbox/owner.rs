@@ -1,7 +1,7 @@
 //! The owner's side: what holders have for this node, from fetching it to its taking.
 //!
 //! Law **in order**: mail of a stream is admitted in the order of its sequences, when all holders that answer
-//! have given what they hold, and nothing more when asked again, so that no mail makes another stale. Law **custody**:
+//! have given what they hold, and nothing more when asked again; what comes later is admitted later. Law **custody**:
 //! a mail is admitted charged to the inbox's share, and into custody in the same batch; what finds no room waits where
 //! it is.
 //! Law **released when taken**: its holders are told to let go of a mail when its application has taken it,
@@ -312,7 +312,7 @@ impl Peer {
             });
             // Those that are with the engine are counted there.
             let room = self.engine.custody() < CUSTODY_CAPACITY;
-            // What is behind one that waits would make it stale.
+            // What is behind one that waits would overtake it.
             if !known && (!room || blocked.contains(&stream)) {
                 blocked.insert(stream);
                 continue;
@@ -365,6 +365,21 @@ impl Peer {
         }
     }
 
+    /// Whether a mail that was refused so came before: over a link, or as mail that was taken. Below the floor that is
+    /// not known: it may have left custody untaken, as when a home is put back.
+    fn had_before(&self, mail: &impl Candidate, refusal: &replay::Refusal) -> bool {
+        let stream = mail.stream();
+        let admitted = match refusal {
+            replay::Refusal::Replay { .. } => true,
+            replay::Refusal::Stale { sequence, .. } => {
+                let record = self.engine.receiver(&stream);
+                record.is_some_and(|it| it.is_done_with(*sequence))
+            }
+            _ => false,
+        };
+        admitted && replay::spent_ms(stream.class, mail.last_ms()) >= self.engine.floor().mail_ms
+    }
+
     fn mail_refused(
         &mut self,
         digest: TransactionDigest,
@@ -373,15 +388,17 @@ impl Peer {
         now: Now,
     ) {
         let code = refusal.code();
+        if item.as_ref().is_some_and(|it| self.had_before(it, refusal)) {
+            return self.release_mail(digest, now);
+        }
         match refusal {
-            // It was admitted before: over a link, or as mail that was taken.
-            replay::Refusal::Replay { .. } => self.release_mail(digest, now),
             replay::Refusal::RelayCustodyFull { .. } => {
                 self.mail.owner.left_some = true;
                 self.keep(Job::NotKept(digest), false, now);
             }
             // Nothing makes these right again: they are not fetched again.
-            replay::Refusal::Stale { .. }
+            replay::Refusal::Replay { .. }
+            | replay::Refusal::Stale { .. }
             | replay::Refusal::Fork(_)
             | replay::Refusal::SpentMail { .. } => {
                 self.keep(Job::Lost(digest), false, now);

@@ -2,7 +2,7 @@
 //!
 //! They travel in the storage class and not beside the mail itself, because every message of a class
 //! moves its stream's window: one who holds mail of its own for a node that comes back would otherwise
-//! make that mail stale by the very answers that bring it.
+//! overtake that mail by the very answers that bring it.
 
 use overlane_core::TransactionDigest;
 use overlane_core::transaction::{Data, Message};

@@ -10,7 +10,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
-use overlane_core::replay::WINDOW_SLOTS;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 
@@ -117,7 +116,6 @@ pub(in crate::sim) struct Mails {
     ahead: BTreeSet<TransactionDigest>,
     /// What was given to nodes over their own links and they have not handed over, in this life.
     near: BTreeMap<Did, BTreeSet<TransactionDigest>>,
-    highest: BTreeMap<StreamKey, u64>,
 }
 
 impl Mails {
@@ -129,17 +127,10 @@ impl Mails {
     pub(in crate::sim) fn see(&mut self, seen: &Seen<'_>) {
         match *seen {
             Seen::OnTheWire { signed, relay, .. } if signed.stream.class == Class::Application => {
-                let highest = self.highest.entry(signed.stream).or_default();
-                *highest = signed.sequence.max(*highest);
                 let to = signed.stream.destination;
                 if relay.next_hop == to {
                     self.near.entry(to).or_default().insert(signed.digest);
                 }
-            }
-            // What is held where it was signed is on no wire before it is fetched.
-            Seen::Receipt(signed) if signed.stream.class == Class::Application => {
-                let highest = self.highest.entry(signed.stream).or_default();
-                *highest = signed.sequence.max(*highest);
             }
             Seen::Dispatched { signed, .. } if signed.stream.class == Class::Application => {
                 self.gone.insert(signed.digest);
@@ -201,22 +192,19 @@ impl Mails {
         ))
     }
 
-    /// A node says that a mail of its own can be admitted no more: a window's worth of its stream came
-    /// before it, or a clock was wrong. Whether its application never had it.
+    /// A node says that a mail of its own can be admitted no more: it is spent, by a clock
+    /// that was wrong. Whether its application never had it.
     ///
     /// # Errors
-    /// Neither is so.
+    /// It has another reason: no live message makes a mail stale.
     pub(in crate::sim) fn lost(
         &mut self,
         (stream, sequence, digest): (StreamKey, u64, TransactionDigest),
         code: &str,
         wrong_clock: bool,
     ) -> Result<bool, Broke> {
-        let window = u64::try_from(WINDOW_SLOTS).unwrap_or(u64::MAX);
-        let highest = self.highest.get(&stream).copied().unwrap_or_default();
-        let overtaken = code == "replay/stale" && highest >= sequence.saturating_add(window);
         let first = self.gone.insert(digest);
-        if !first || overtaken || wrong_clock {
+        if !first || wrong_clock && code == "replay/spent_mail" {
             return Ok(first);
         }
         Err((
