@@ -306,6 +306,11 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
     sender.stop();
     sender.start().await;
     sender.until(|seen| seen.holders == [did.clone()]).await;
+    let told = words(
+        &sender,
+        &["explain", sent["digest"].as_str().expect("text")],
+    );
+    assert!(told.contains("how that ended: taken"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -169,6 +169,16 @@ fn law_mail_comes_once() {
 /// The first message after its sender's restart is a lease ahead of the mail, and comes before any holder is asked.
 #[test]
 fn law_mail_comes_once_though_live_messages_overtook_it() {
+    assert_eq!(copies_left_of_overtaken_mail(false), 0);
+}
+
+/// Its sequence alone does not tell a copy from another mail of a sender that was put back.
+#[test]
+fn mail_below_the_window_is_not_told_to_be_taken_unless_its_digest_is_known() {
+    assert_eq!(copies_left_of_overtaken_mail(true), 1);
+}
+
+fn copies_left_of_overtaken_mail(forgets_digests: bool) -> usize {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     let to = mesh.nodes[away].did;
@@ -190,16 +200,22 @@ fn law_mail_comes_once_though_live_messages_overtook_it() {
     let live = live.filter(|it| it.class == Class::Application);
     assert_eq!(live.count(), 2);
     assert!(mesh.mail_of(away).waiting.is_empty());
-    mesh.join_one(away);
+    if forgets_digests {
+        mesh.crash(away, true);
+        comes_back(&mut mesh, away, from);
+    } else {
+        mesh.join_one(away);
+    }
     mesh.run_for(2 * MINUTE_MS);
     assert_eq!(taken(&mut mesh, away), bodies(3));
     mesh.run_for(2 * MINUTE_MS);
+    let left = mesh.mail_of(from).held.len();
     for holder in holders {
-        assert_eq!(mesh.held(holder, away), 0, "the copy is let go of too");
+        assert_eq!(mesh.held(holder, away), left);
     }
     let lost = |event: &Event| matches!(event, Event::Mail(MailEvent::Lost { .. }));
-    assert!(!mesh.nodes[away].events.iter().any(lost));
-    assert!(mesh.mail_of(from).held.is_empty());
+    assert_eq!(mesh.nodes[away].events.iter().any(lost), left > 0);
+    left
 }
 
 fn law_mail_that_was_told_to_be_held_is_durable() {

@@ -585,9 +585,7 @@ fn law_what_waited_for_a_link_that_went_down_takes_another_in_its_order() {
         mesh.link(0, 1);
         if by_its_lane {
             mesh.leaving.insert(old);
-            let now = mesh.now(0);
-            mesh.peer(0).handle_lane_room(old, Class::Application, now);
-            mesh.run_for(1_000);
+            mesh.wake_lane(0, old, Class::Application);
         }
         mesh.cut(old);
         mesh.deaf.clear();

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
+use overlane_relay::inbox::OutcomeKind;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -161,7 +162,7 @@ fn is_delivered(story: &Story) -> bool {
     let mut steps = story.steps.iter();
     steps.any(|(_, step)| match step {
         Step::Delivered => true,
-        Step::Ended { kind, .. } => *kind == overlane_relay::inbox::OutcomeKind::Taken,
+        Step::Ended { kind, .. } => *kind == OutcomeKind::Taken,
         _ => false,
     })
 }
@@ -220,8 +221,8 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
         }
         let below = sequence < window.lowest();
         let (word, says) = if below && record.gaps.contains(sequence) {
-            let says = "it was not admitted, and its stream's window has moved past it: it may still come as mail; \
-                        a live copy is refused as Stale";
+            let says = "it is below its stream's window, in a gap: nothing was admitted under it since this record of the \
+                        stream began. Mail that is not spent may still come there; a live copy is refused as Stale";
             ("below", says.to_owned())
         } else if below && record.is_done_with(sequence) {
             let says = "a message was admitted under this sequence, and its stream's window has moved past it; a \
@@ -335,10 +336,19 @@ fn mail(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport
             facts.push(fact(("mail", "held"), says, None, Some(held.digest)));
         }
     }
+    for ended in mail.ended.iter().filter(|it| asked(it.digest)) {
+        let Some(end) = ended.end else { continue };
+        let says = ended_in_words(end.by, end.kind);
+        facts.push(fact(("mail", "ended"), says, None, Some(ended.digest)));
+    }
     for waits in mail.waiting.iter().filter(|it| asked(it.digest)) {
         let says = "it waits to be taken: overlane inbox take".to_owned();
         facts.push(fact(("mail", "waits"), says, None, Some(waits.digest)));
     }
+}
+
+fn ended_in_words(by: Did, kind: OutcomeKind) -> String {
+    format!("{by}, which held it, says how that ended: {}", kind.word())
 }
 
 fn story(story: &Story) -> StoryReport {
@@ -414,10 +424,7 @@ fn step((at_ms, step): &(u64, Step)) -> StepReport {
         Step::NotHeld { code } => {
             by_code(code, told("not_held", format!("nobody holds it ({code})")))
         }
-        Step::Ended { by, kind } => {
-            let says = format!("{by}, which held it, says how that ended: {}", kind.word());
-            with(by, told("ended", says))
-        }
+        Step::Ended { by, kind } => with(by, told("ended", ended_in_words(*by, *kind))),
         Step::Came { from, hops } => {
             let unit = if *hops == 1 { "hop" } else { "hops" };
             let says =

@@ -328,6 +328,7 @@ impl Peer {
     /// some.
     pub fn handle_link_leaving(&mut self, link: LinkId) {
         self.links.gone(link);
+        self.outbound.strays = None;
     }
 
     /// A link is gone. What it brought whole is still admitted, within

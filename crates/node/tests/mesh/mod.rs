@@ -524,6 +524,13 @@ impl Mesh {
         lanes.any(|(_, lane)| lane.frames.len() >= LANE_PLACES)
     }
 
+    /// Tells a node that a lane has room, whether it has or not.
+    pub(crate) fn wake_lane(&mut self, from: usize, link: LinkId, class: Class) {
+        let now = self.now(from);
+        self.peer(from).handle_lane_room(link, class, now);
+        self.drain(from);
+    }
+
     /// Asks a node to take a send back.
     pub(crate) fn cancel(&mut self, from: usize, id: SendId) {
         let in_hand = !self.nodes[from].placing.is_empty();

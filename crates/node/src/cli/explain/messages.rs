@@ -429,7 +429,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "send/unreachable",
         "No link leads to the destination.",
-        "stay linked to it: `{overlane} peer add URL`; see the links: `{overlane} peer list`",
+        "stay linked to it: `{overlane} peer add URL`; see the links: `{overlane} peer list`; to have mail held for one whose key is not known here, name it by its did:key",
     ),
     entry(
         "sign/life_too_long",

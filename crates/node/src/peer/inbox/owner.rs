@@ -371,9 +371,9 @@ impl Peer {
         let stream = mail.stream();
         let admitted = match refusal {
             replay::Refusal::Replay { .. } => true,
-            replay::Refusal::Stale { sequence, .. } => {
-                let record = self.engine.receiver(&stream);
-                record.is_some_and(|it| it.is_done_with(*sequence))
+            // That its sequence is in no gap is not enough: its origin may have signed another under it.
+            replay::Refusal::Stale { .. } => {
+                self.mail.admitted.digests.contains_key(&mail.digest())
             }
             _ => false,
         };
