@@ -76,6 +76,12 @@ impl World<'_> {
             match self.net.send(from, to, &mut self.chance) {
                 Way::Takes(ms) => self.under_way((link, side), class, ms, message),
                 Way::Breaks => {
+                    state.channel(side, class).given_up = true;
+                    self.trace.note(self.now_ms, &[b"given up"], || {
+                        format!(
+                            "the {class} channel from node {from} to node {to} gives a message up"
+                        )
+                    });
                     for side in [0, 1] {
                         let wait_ms = self.between(1, 2_000);
                         let words = "too much was lost";
@@ -449,6 +455,24 @@ mod tests {
         let ends = &world.nodes[0].running.as_ref().unwrap().links;
         let end = *ends.values().next().unwrap();
         (world, end)
+    }
+
+    /// Were the FIN to come without the frame before it, its receiver would rightly blame the sender.
+    #[test]
+    fn a_channel_that_gave_a_message_up_carries_nothing_behind_it() {
+        let (mut world, (link, side)) = linked();
+        let class = Class::Application;
+        let mut under_way = Vec::new();
+        for loss_permille in [0, 1_000, 0] {
+            world.net.lose(loss_permille);
+            let channel = world.links.get_mut(&link).unwrap().channel(side, class);
+            channel.under_way.clear();
+            channel.offered.push_back(PAYLOAD_MARKER.to_vec());
+            world.accept((link, side), class, 0);
+            let channel = world.links.get_mut(&link).unwrap().channel(side, class);
+            under_way.push(channel.under_way.len());
+        }
+        assert_eq!(under_way, [1, 0, 0]);
     }
 
     /// As `runtime::driver` does: within frames that came together as well, no more checks are out than may be, the

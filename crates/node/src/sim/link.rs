@@ -50,6 +50,8 @@ pub(super) struct Channel {
     pub(super) under_way: VecDeque<(u64, Vec<u8>)>,
     /// An arrival is scheduled.
     pub(super) scheduled: bool,
+    /// The transport gave a message up. The channel is ordered, so nothing behind that one arrives.
+    pub(super) given_up: bool,
 }
 
 impl End {
@@ -101,6 +103,6 @@ impl SimLink {
 impl Channel {
     /// Whether the send buffer takes another message.
     pub(super) fn has_room(&self) -> bool {
-        self.under_way.len() < SEND_BUFFER
+        !self.given_up && self.under_way.len() < SEND_BUFFER
     }
 }
