@@ -23,7 +23,7 @@ const EFFECTS_KEPT: usize = 256;
 
 /// What a process does on a store of logs.
 pub(super) trait OnDisk {
-    /// Whether nothing waits to be done.
+    /// Whether nothing waits to be done, and nothing that was done is in doubt.
     fn rests(&self) -> bool;
 
     /// Does what waits, and tells nobody.
@@ -63,6 +63,8 @@ pub(super) struct Mailroom {
     pub(super) sending: BTreeMap<SendId, Option<TransactionDigest>>,
     /// The latest that the node's clock showed when something was done that nobody looked at.
     acted_ms: u64,
+    /// A transaction failed. It may be durable all the same, which the next start shows.
+    in_doubt: bool,
 }
 
 impl Mailroom {
@@ -76,6 +78,7 @@ impl Mailroom {
             next_take: 0,
             sending: BTreeMap::new(),
             acted_ms: 0,
+            in_doubt: false,
         }
     }
 
@@ -87,7 +90,9 @@ impl Mailroom {
             self.acted_ms = self.acted_ms.max(now_ms);
             self.keeper.handle(work);
         }
-        self.keeper.flush(now_ms)
+        let told = self.keeper.flush(now_ms);
+        self.in_doubt |= told.iter().any(|it| matches!(it, Told::Failed(_)));
+        told
     }
 
     /// What the store has, if something changed since it was looked at. `None` also of one that failed.
@@ -112,7 +117,7 @@ impl Mailroom {
 
 impl OnDisk for Mailroom {
     fn rests(&self) -> bool {
-        self.work.is_empty()
+        self.work.is_empty() && !self.in_doubt
     }
 
     fn finish(&mut self) {
@@ -174,7 +179,7 @@ impl LogsDisk {
     pub(super) fn close(&mut self, mut room: impl OnDisk) {
         room.finish();
         self.acted_ms = self.acted_ms.max(room.acted_ms());
-        self.ended_at_rest = true;
+        self.ended_at_rest = room.rests();
     }
 
     /// The process ends at once; the system goes on. What waited may have been `handed` to the platform.
@@ -225,5 +230,36 @@ impl LogsDisk {
     /// The disk fails no more; whether it had.
     pub(super) fn heal(&mut self) -> bool {
         self.disk.heal()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_storage_native::disk::{FaultKind, FaultPlan};
+
+    use super::*;
+    use crate::peer::inbox::Job;
+
+    /// A holder that has handed on deletes; told that this failed, it may start without the mail all the same.
+    #[test]
+    fn a_process_whose_transaction_failed_does_not_end_at_rest() {
+        for fails in [false, true] {
+            let mut disk = LogsDisk::default();
+            let mut room = Mailroom::new(disk.open_mail(Did([1; 20]), 1).unwrap());
+            if fails {
+                disk.disk.fail(FaultPlan {
+                    kind: FaultKind::FileFlush,
+                    at: 1,
+                    for_good: false,
+                });
+            }
+            room.work.push_back(Work {
+                job: Job::Taken(TransactionDigest([2; 32])),
+                now_ms: 1,
+                holds_place: false,
+            });
+            disk.close(room);
+            assert_eq!(disk.ended_at_rest, !fails);
+        }
     }
 }

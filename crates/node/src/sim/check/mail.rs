@@ -38,7 +38,7 @@ pub(in crate::sim) enum Start {
     No,
     /// Its last process ended with nothing on its way to the store.
     AfterRest,
-    /// Something was on its way there.
+    /// Something was on its way there, or had failed on it and may have arrived.
     AfterWork,
 }
 
