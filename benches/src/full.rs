@@ -57,7 +57,10 @@ pub fn receiver(number: u64) -> ReceiverRecord {
         custody: Vec::new(),
         introducer: Introducer::Own,
         spent_ms: spent_ms(stream.class, NOW_MS + 600_000),
-        gaps: Gaps::below(0),
+        gaps: match stream.class {
+            Class::Application => Gaps::below(0),
+            _ => Gaps::default(),
+        },
     }
 }
 
@@ -74,4 +77,18 @@ pub fn records() -> impl Iterator<Item = Record> {
     });
     let receivers = streams.map(|number| Record::Receiver(Box::new(receiver(number))));
     receivers.chain(senders)
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::wire::cbor::to_vec;
+
+    use super::*;
+
+    #[test]
+    fn every_record_that_benches_run_on_restores() {
+        for record in records() {
+            assert_eq!(Record::decode(&to_vec(&record)), Ok(record));
+        }
+    }
 }
