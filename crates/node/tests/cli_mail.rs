@@ -366,3 +366,36 @@ async fn cli_mail_that_was_taken_after_a_backup_does_not_come_again_when_that_is
     receiver.until(|seen| seen.came + seen.lost > 0).await;
     assert!(receiver.inbox().await.waiting.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_mail_below_the_window_is_explained_as_waiting_admitted_or_in_a_gap() {
+    let mut nodes = ring_of(2, MAILS_KEPT).await;
+    let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
+    receiver.stop();
+    sender.until(|seen| seen.holders.is_empty()).await;
+    let sent = says(&sender, &["send", &receiver.did_key, "mail", "--wait", "0"]);
+    let mail = sent["sequence"].as_u64().expect("a number");
+    // What it signs next is a lease ahead.
+    sender.stop();
+    sender.start().await;
+    receiver.start().await;
+    says(&receiver, &["peer", "add", &sender.url()]);
+    receiver.until(|seen| seen.came > 0).await;
+    let sent = says(&sender, &["send", &receiver.did_key, "live"]);
+    assert_eq!(sent["arrived"]["state"], "delivered");
+    let explained = |sequence: u64| {
+        let sequence = sequence.to_string();
+        words(
+            &receiver,
+            &["explain", &sender.did, &sequence, "--class", "application"],
+        )
+    };
+    let waits = explained(mail);
+    assert!(
+        waits.contains("custody") && !waits.contains("Stale"),
+        "{waits}"
+    );
+    words(&receiver, &["inbox", "take"]);
+    assert!(explained(mail).contains("was admitted under this sequence"));
+    assert!(explained(mail + 1).contains("in a gap"));
+}

@@ -80,6 +80,16 @@ fn cli_replay_shows_a_sound_store_of_either_kind() {
             (&"restores".into(), &"receiver".into())
         );
         assert_eq!(shown["admitted"][0]["sequence"], shown["high"]);
+        let name = name_of(&pair.there, "application");
+        let shown = pair
+            .there
+            .overlane(["replay", "show", &name, "--json"])
+            .json();
+        let last = shown["high"].as_u64().expect("a number") - 1;
+        assert_eq!(
+            shown["gaps"],
+            serde_json::json!([{"first": 0, "last": last}])
+        );
         let sender = pair.here.overlane(["replay", "list", "--json"]);
         sender.is_refused(3, "home/in_use");
         pair.there

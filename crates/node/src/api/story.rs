@@ -214,6 +214,7 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
             continue;
         };
         if found
+            || record.custody.iter().any(|it| it.sequence == sequence)
             || record.stream.origin != did
             || class.is_some_and(|class| class != record.stream.class)
         {

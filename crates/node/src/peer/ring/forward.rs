@@ -122,8 +122,13 @@ impl Peer {
         relay: RelayFields,
         now: Now,
     ) -> Option<Receipt> {
-        let payload = Payload::from_frame(&receipt.signed).ok()?;
-        let signed = self.sign_hop(payload.into_transaction(), relay, now).ok()?;
+        let payload = Payload::from_frame(&receipt.signed)
+            .inspect_err(|error| tracing::error!(%error, "a frame that waited here is none"))
+            .ok()?;
+        let signed = self
+            .sign_hop(payload.into_transaction(), relay, now)
+            .inspect_err(|error| tracing::error!(%error, "a waiting frame cannot be carried"))
+            .ok()?;
         Some(Receipt {
             signed: signed.to_frame(|_| false).into(),
             ..receipt.clone()
