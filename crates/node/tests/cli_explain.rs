@@ -50,7 +50,16 @@ fn in_sources() -> BTreeSet<String> {
     for used in ["refs", "log", "inbox"] {
         collect(&workspace().join("crates/relay/src").join(used), &mut codes);
     }
-    for krate in ["core", "storage-native", "node"] {
+    for krate in [
+        "core",
+        "storage-native",
+        "peer",
+        "link",
+        "runtime",
+        "daemon",
+        "sim",
+        "node",
+    ] {
         collect(
             &workspace().join("crates").join(krate).join("src"),
             &mut codes,

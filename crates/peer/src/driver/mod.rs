@@ -1,0 +1,34 @@
+//! Rules and limits shared by every driver of a [`Peer`](crate::Peer): the tokio runtime and the
+//! simulator. Not part of the stable API.
+
+mod reason;
+mod redial;
+pub mod registry;
+pub mod rule;
+
+use overlane_core::identity::{CLOCK_SKEW_MS, Life};
+
+pub use redial::{Backoff, QUICK_PAUSE_MS};
+
+/// Peers that a node of the default profile is linked to at once.
+pub const PEERS_DEFAULT_MAX: usize = 32;
+
+/// Handshakes under way at once, in each direction.
+pub const HANDSHAKES_DEFAULT_MAX: usize = 16;
+
+/// How long a node may take to answer an offer.
+pub const SIGNAL_DEADLINE_MS: u64 = 10_000;
+
+/// Frames handed to the workers and not yet back. Beyond it the driver reads no link events:
+/// the credit of the links then holds the far side.
+pub const VERIFY_OUTSTANDING_MAX: usize = 1_024;
+
+/// Jobs that share a flush at most.
+pub const GATHERED_MAX: usize = 512;
+
+/// Whether a delegation of this life is to be followed by another: half of it is over, or the clock
+/// ran ahead when it was issued and is right now, so that nobody else takes it yet.
+pub fn is_rotation_due(life: Life, wall_ms: u64) -> bool {
+    let ahead = life.issued_ms > wall_ms.saturating_add(CLOCK_SKEW_MS);
+    ahead || wall_ms.saturating_sub(life.issued_ms) >= life.ttl_ms / 2
+}

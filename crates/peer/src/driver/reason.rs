@@ -1,0 +1,75 @@
+//! Why a handshake is refused or a link ended, whatever its transport.
+
+use overlane_core::Coded;
+use overlane_core::Did;
+use overlane_core::signal::SignalError;
+
+use crate::LinkId;
+
+/// Why a handshake is refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HandshakeError {
+    /// The link is not registered.
+    Unknown(LinkId),
+    /// The offer or answer is invalid.
+    Signal(SignalError),
+    /// A node other than the expected one signed it.
+    OtherSigner { wanted: Did, found: Did },
+    /// Both sides offered at once, and the peer's offer wins.
+    Crossed { peer: Did },
+    /// The link limit is reached.
+    LinksFull { max: usize },
+    /// The handshake limit is reached.
+    HandshakesFull { max: usize },
+    /// The offer's source has used its share of a limit.
+    ShareFull { held: usize, places: &'static str },
+    /// The node is shutting down.
+    ShuttingDown,
+}
+
+impl HandshakeError {
+    /// The stable error code.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Unknown(_) => "link/unknown",
+            Self::Signal(error) => error.code(),
+            Self::OtherSigner { .. } => "link/other_signer",
+            Self::Crossed { .. } => "link/crossed",
+            Self::LinksFull { .. } => "link/links_full",
+            Self::HandshakesFull { .. } => "link/handshakes_full",
+            Self::ShareFull { .. } => "link/share_full",
+            Self::ShuttingDown => "link/shutting_down",
+        }
+    }
+}
+
+impl From<SignalError> for HandshakeError {
+    fn from(error: SignalError) -> Self {
+        Self::Signal(error)
+    }
+}
+
+/// Why this node ends a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum EndReason {
+    /// The peer sent an invalid payload frame.
+    #[error("cut by this node: the peer broke the payload protocol ({code})")]
+    Payload { code: &'static str },
+    /// Another link to the same peer supersedes it.
+    #[error("link {by} to the same peer took its place")]
+    Replaced { by: LinkId },
+    /// The node is shutting down.
+    #[error("the node is shutting down")]
+    ShuttingDown,
+}
+
+impl EndReason {
+    /// The stable error code.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Payload { .. } => "link/payload_violation",
+            Self::Replaced { .. } => "link/replaced",
+            Self::ShuttingDown => "link/shutting_down",
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Messages for others: signed anew for their next hop, and put in its lane.
+//!
+//! Law (a relay keeps nothing): what is passed on was verified as what is admitted here is, but no replay
+//! state is read, charged or changed for it. Law (no hop waits for another): where the next hop's lane has
+//! no place, the message is dropped and its origin told; the lane that brought it goes on.
+
+use overlane_core::identity::{Life, Verified};
+use overlane_core::ring::{Route, WhyUnreachable, is_progress};
+use overlane_core::transaction::{
+    PROOF_TTL_DEFAULT_MS, Payload, RelayFields, SignError, Transaction,
+};
+use overlane_core::{Class, Coded, Did};
+
+use super::super::counters::count;
+use super::super::lanes::InboundLane;
+use super::super::outbound::{Course, FORWARDED, Placing};
+use super::super::story::{Step, named, named_in};
+use super::super::{Now, Peer, Receipt, Refusal};
+use super::reports::Undelivered;
+use crate::LinkId;
+
+/// Messages of others that wait for one lane; more are dropped as `route/congested`. Those that had a place at
+/// another lane keep it when they move to this one.
+pub const FORWARDED_MAX: usize = 64;
+
+impl Peer {
+    /// Whether a verified payload may go on from here: as an admission, or to its next hop.
+    pub(crate) fn may_go_on(&self, payload: &Verified<Payload>) -> Result<(), Refusal> {
+        let destination = payload.stream().destination;
+        let relay = payload.relay();
+        if destination == self.did {
+            return Ok(());
+        }
+        if relay.destination == self.did && relay.hop_budget <= 1 {
+            return Err(Refusal::WrongDestination { destination });
+        }
+        if relay.destination != self.did && !is_progress(payload.hop(), self.did, relay) {
+            return Err(Refusal::NoProgress { destination });
+        }
+        Ok(())
+    }
+
+    /// Passes a message for another node on.
+    pub(crate) fn forward(
+        &mut self,
+        link: LinkId,
+        lane: InboundLane,
+        payload: Verified<Payload>,
+        now: Now,
+    ) {
+        match self.find_place(&payload, now) {
+            Ok((out, relay, course)) => {
+                let class = payload.class();
+                let carried = self.carry_on(payload, relay, now);
+                match carried {
+                    Ok(receipt) => {
+                        let neighbour = relay.next_hop;
+                        let step = Step::Way { neighbour, class };
+                        self.note_step(named_in(&receipt), step, now);
+                        let placing = Placing::forwarded(receipt, course);
+                        self.outbound.queue((out, class), placing);
+                        self.pump_out_lane((out, class), now);
+                    }
+                    Err(error) => tracing::error!(%error, "a verified payload cannot be carried"),
+                }
+            }
+            Err(why) => {
+                let code = why.code();
+                self.note_step(named(&payload), Step::Refused { code }, now);
+                self.report(&Undelivered::of(&payload), why, now);
+                let destination = payload.stream().destination;
+                self.refuse(link, lane, Refusal::Route { destination, why });
+            }
+        }
+    }
+
+    /// The link and the relay fields of a transaction of this node's own, or one carried again.
+    pub(crate) fn way(
+        &self,
+        destination: Did,
+        (via, reply_via): (Option<Did>, Option<Did>),
+    ) -> Option<(LinkId, RelayFields)> {
+        // Who hears by way of this node is sought from here.
+        let via = via.filter(|&via| via != self.did);
+        let toward = via.unwrap_or(destination);
+        let relay = RelayFields {
+            next_hop: toward,
+            destination: toward,
+            hop_budget: overlane_core::transaction::HOP_BUDGET_MAX,
+            handed_off: false,
+            reply_via,
+        };
+        let way = self.next_hop(Course::own(relay));
+        way.filter(|way| self.may_reach(destination, way.1.next_hop))
+    }
+
+    /// The link and the relay fields of a message that has waited here, by the links as they are now.
+    pub(crate) fn steer(&self, course: Course) -> Option<(LinkId, RelayFields)> {
+        let way = self.next_hop(course);
+        way.filter(|way| self.may_reach(course.relay.destination, way.1.next_hop))
+    }
+
+    /// Who is in no ring knows nobody who passes things on.
+    fn may_reach(&self, destination: Did, next_hop: Did) -> bool {
+        self.ring.ring.is_some() || next_hop == destination
+    }
+
+    fn next_hop(&self, Course { mut relay, around }: Course) -> Option<(LinkId, RelayFields)> {
+        let routed = match self.ring.ring.as_ref().zip(around) {
+            Some((ring, origin)) => ring.route_around(origin, relay.destination, relay.handed_off),
+            None => self.ring.route(relay.destination, relay.handed_off),
+        };
+        relay.next_hop = routed.next_hop()?;
+        relay.handed_off |= matches!(routed, Route::Across(_));
+        Some((self.links.to(relay.next_hop)?, relay))
+    }
+
+    /// The same frame for another next hop.
+    pub(crate) fn carry_elsewhere(
+        &self,
+        receipt: &Receipt,
+        relay: RelayFields,
+        now: Now,
+    ) -> Option<Receipt> {
+        let payload = Payload::from_frame(&receipt.signed)
+            .inspect_err(|error| tracing::error!(%error, "a frame that waited here is none"))
+            .ok()?;
+        let signed = self
+            .sign_hop(payload.into_transaction(), relay, now)
+            .inspect_err(|error| tracing::error!(%error, "a waiting frame cannot be carried"))
+            .ok()?;
+        Some(Receipt {
+            signed: signed.to_frame(|_| false).into(),
+            ..receipt.clone()
+        })
+    }
+
+    /// The next hop of a message, if its lane has a place behind all that goes first.
+    fn find_place(
+        &mut self,
+        payload: &Verified<Payload>,
+        now: Now,
+    ) -> Result<(LinkId, RelayFields, Course), WhyUnreachable> {
+        let course = self.course(payload)?;
+        let (link, relay) = self.next_hop(course).ok_or(WhyUnreachable::NoRoute)?;
+        let lane = (link, payload.class());
+        let has_room = |peer: &Self| peer.outbound.forwarded(lane) < FORWARDED_MAX;
+        if has_room(self) {
+            self.bring_along(lane, relay.next_hop, &payload.stream(), now);
+            self.pump_out_lane(lane, now);
+        }
+        match has_room(self) {
+            true => Ok((link, relay, course)),
+            false => Err(WhyUnreachable::Congested),
+        }
+    }
+
+    fn course(&self, payload: &Verified<Payload>) -> Result<Course, WhyUnreachable> {
+        let mut relay = *payload.relay();
+        if relay.hop_budget <= 1 {
+            return Err(WhyUnreachable::HopBudget);
+        }
+        relay.hop_budget -= 1;
+        if relay.destination == self.did {
+            // It came by way of this node, and goes on to whom it is for.
+            relay.destination = payload.stream().destination;
+            relay.handed_off = false;
+        }
+        let around = relay.reply_via.map(|_| payload.origin());
+        Ok(Course { relay, around })
+    }
+
+    fn carry_on(
+        &self,
+        payload: Verified<Payload>,
+        relay: RelayFields,
+        now: Now,
+    ) -> Result<Receipt, SignError> {
+        let (stream, digest) = (payload.stream(), payload.digest());
+        let sequence = payload.sequence();
+        let transaction = payload.into_payload().into_transaction();
+        let payload = self.sign_hop(transaction, relay, now)?;
+        Ok(Receipt {
+            stream,
+            sequence,
+            digest,
+            signed: payload.to_frame(|_| false).into(),
+        })
+    }
+
+    fn sign_hop(
+        &self,
+        transaction: Transaction,
+        relay: RelayFields,
+        now: Now,
+    ) -> Result<Payload, SignError> {
+        let life = Life {
+            issued_ms: now.wall_ms,
+            ttl_ms: PROOF_TTL_DEFAULT_MS,
+        };
+        Payload::carry(transaction, relay, &self.signer, life)
+    }
+
+    /// A message of another's waited for a lane whose link is gone, and no other link leads on: it
+    /// is dropped, and its origin told.
+    pub(crate) fn drop_forwarded(&mut self, receipt: &Receipt, now: Now) {
+        let why = WhyUnreachable::NoRoute;
+        count(&mut self.counters.refused, why.code());
+        let step = Step::Refused { code: why.code() };
+        self.note_step(named_in(receipt), step, now);
+        match Undelivered::in_frame(receipt) {
+            Some(undelivered) => self.report(&undelivered, why, now),
+            None => tracing::error!("a frame of this node's own is none"),
+        }
+    }
+
+    /// A message of another's left by a lane.
+    pub(crate) fn was_forwarded(&mut self, class: Class) {
+        let forwarded = self.counters.forwarded.entry(class.name()).or_default();
+        *forwarded = forwarded.saturating_add(1);
+    }
+}
+
+impl Placing {
+    /// Bytes of another's message.
+    fn forwarded(receipt: Receipt, course: Course) -> Self {
+        Self {
+            id: FORWARDED,
+            receipt,
+            course,
+            paced: None,
+            cut: None,
+            bytes: 0,
+        }
+    }
+}

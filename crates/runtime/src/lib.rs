@@ -1,0 +1,44 @@
+//! Runs an Overlane peer on tokio: [`Node`], its builder and its store workers.
+//!
+//! Programs use it through the `overlane-node` crate.
+
+mod builder;
+mod error;
+pub mod groups;
+mod handlers;
+mod mail;
+mod messages;
+mod node;
+mod outcome;
+mod overlay;
+mod places;
+mod profile;
+mod receipts;
+pub mod refs;
+mod runtime;
+mod sending;
+mod session;
+pub mod share;
+mod status;
+mod store_times;
+mod watch;
+
+pub use builder::NodeBuilder;
+pub use error::NodeError;
+pub use handlers::HANDLER_DEADLINE_MS;
+pub use mail::SentMail;
+pub use messages::Messages;
+pub use node::Node;
+pub use outcome::{Outcome, Outcomes};
+pub use overlane_peer::inbox;
+pub use overlane_peer::{
+    Delivery, Event, Limits, NeighbourStatus, Receipt, Refusal, Role, SendError,
+};
+pub use overlay::Pong;
+pub use profile::Profile;
+pub use runtime::{EVENTS_KEPT_MAX, NEIGHBOURS_MAX, Neighbour, PEERS_MAX, Progress};
+pub use sending::{Sealing, Sending};
+pub use session::Session;
+pub use status::{PeerState, PeerStatus, QueueStatus, Status, StoreStatus};
+pub use store_times::{Distribution, StoreTimes};
+pub use watch::{Health, Waiting};
