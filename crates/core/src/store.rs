@@ -7,6 +7,7 @@
 //! missing, own-key, one-scan, budget, clear-one.
 
 pub mod envelope;
+pub mod queue;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 

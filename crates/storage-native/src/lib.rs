@@ -15,6 +15,7 @@ mod folder;
 pub mod journal;
 mod logs;
 mod mutant;
+mod queues;
 mod refs;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
@@ -34,6 +35,7 @@ pub use logs::{
     DIRECTORIES_CACHED, FINGERPRINTS_KEPT, LARGE_LOG_ENVELOPES, LEAF_RECORDS, LOGS_CACHE_BYTES,
     LOGS_WARMED_BYTES, LogIndex, LogsStore, NAME_LEAF_RECORDS, RECENT_NAMES_MAX,
 };
+pub use queues::{QUEUES_CACHE_BYTES, QueuesStore};
 pub use refs::{REFS_CACHE_BYTES, RefsStore};
 
 /// Opens the store of this kind in this folder of the platform's file system, and makes it if

@@ -6,6 +6,13 @@ use crate::ids::{StreamKey, TransactionDigest};
 use crate::transaction::{Message, Payload};
 use crate::wire::cbor::to_vec;
 
+/// The namespace of message delivery, which deduplicates by its own durable offsets.
+pub const DELIVERY_NAMESPACE: &str = "overlane/delivery";
+
+/// Sealing hides a namespace. A sealed transaction whose id starts with this declares that it is in
+/// [`DELIVERY_NAMESPACE`]; a node that admits it link-locally discards anything else inside.
+pub const LINK_LOCAL_TAG: [u8; 8] = *b"\xd7OLbndl1";
+
 impl Candidate for Verified<Payload> {
     fn stream(&self) -> StreamKey {
         self.stream()
@@ -32,6 +39,9 @@ impl Candidate for Verified<Payload> {
     }
 
     fn namespace(&self) -> Option<&str> {
+        if self.is_sealed() && self.transaction().tx_id().0.starts_with(&LINK_LOCAL_TAG) {
+            return Some(DELIVERY_NAMESPACE);
+        }
         match self.message() {
             Message::Application { namespace, .. } => Some(namespace.as_str()),
             _ => None,

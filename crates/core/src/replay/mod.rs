@@ -34,6 +34,7 @@ mod verdicts;
 mod volatile;
 mod window;
 
+pub use admissible::{DELIVERY_NAMESPACE, LINK_LOCAL_TAG};
 pub use bounds::Bound;
 pub use clock::{Now, WITNESS_LIFE_MS, WITNESS_WITHIN_MS};
 pub use counters::Counters;

@@ -2,7 +2,8 @@
 //!
 //! Law (release): an answer exists only once everything it depends on is durable. [`Admitted`],
 //! [`Custodial`] and [`Reservation`] have no public constructor and cannot be copied; they are made
-//! in `Staged::release` alone, for answers whose batch became durable.
+//! in `Staged::release` alone, for answers whose batch became durable. The receive queue stores a
+//! released admission and restores it for its reader.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -67,6 +68,11 @@ pub struct Admitted<T> {
 }
 
 impl<T> Admitted<T> {
+    /// An admission that was released earlier and has waited in the receive queue since.
+    pub(crate) const fn restored(item: T, verdict: Verdict) -> Self {
+        Self { item, verdict }
+    }
+
     /// What the window said. For mail, what it said to the copy that was taken: one that came
     /// again while in custody was a [`Verdict::Replay`].
     pub const fn verdict(&self) -> Verdict {

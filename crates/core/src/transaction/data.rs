@@ -141,6 +141,8 @@ pub struct Data {
     bytes: Vec<u8>,
     class: Class,
     body_bytes: usize,
+    /// The length that signatures cover.
+    pub(super) signed_bytes: usize,
     chunk: Option<ChunkHead>,
     /// BLAKE3 of the bytes, once someone asked.
     hash: OnceLock<[u8; 32]>,
@@ -163,7 +165,7 @@ impl Data {
         Self::parse_within(bytes, MESSAGE_MAX_BYTES)
     }
 
-    fn parse_within(bytes: Vec<u8>, bound: usize) -> Result<Self, CborError> {
+    pub(super) fn parse_within(bytes: Vec<u8>, bound: usize) -> Result<Self, CborError> {
         if bytes.len() > bound {
             let reason = CborReason::OverBound {
                 bound,
@@ -181,10 +183,17 @@ impl Data {
         Ok(Self {
             chunk,
             body_bytes,
+            signed_bytes: bytes.len(),
             class,
             hash: OnceLock::new(),
             bytes,
         })
+    }
+
+    /// Makes this a placeholder for signed data that was not kept.
+    pub(super) fn stand_for(&mut self, signed_bytes: usize, hash: [u8; 32]) {
+        self.signed_bytes = signed_bytes;
+        self.hash = hash.into();
     }
 
     /// The signed bytes.

@@ -22,6 +22,7 @@ mod header;
 mod named;
 mod payload;
 mod proof;
+mod stored;
 mod verify;
 
 pub use chunk::{Chunk, ChunkHead, Cutter};

@@ -54,7 +54,7 @@ pub struct Transaction {
     destination: Did,
     tx_id: TxId,
     sequence: u64,
-    data: Data,
+    pub(super) data: Data,
     proof: Proof,
 }
 
@@ -166,7 +166,7 @@ impl Transaction {
 }
 
 fn data_bytes(data: &Data) -> u64 {
-    u64::try_from(data.as_bytes().len()).unwrap_or(u64::MAX)
+    u64::try_from(data.signed_bytes).unwrap_or(u64::MAX)
 }
 
 fn check_ttl(life: Life) -> Result<(), SignError> {

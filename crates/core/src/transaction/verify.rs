@@ -101,7 +101,7 @@ impl Verified<Payload> {
 
     /// The size of its signed data, which is what quota is paid for.
     pub fn data_bytes(&self) -> usize {
-        self.transaction.data().as_bytes().len()
+        self.transaction.data().signed_bytes
     }
 
     /// Which part of which message it is, if it is no whole one. It is then reassembled, and not

@@ -52,6 +52,9 @@ pub(crate) type ReadOnlyBytes = redb::ReadOnlyTable<&'static [u8], &'static [u8]
 /// The database's one file.
 pub(crate) const DATABASE_FILE: &str = "database";
 
+/// Present while a database is closed and all of it is known to be durable.
+const CLEAN_FILE: &str = "clean";
+
 /// What a database holds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Form {
@@ -98,7 +101,7 @@ pub(crate) struct Database {
 
 impl Database {
     /// Opens the database in this folder, and makes it if the folder has none. The whole file is
-    /// checked, whatever its last process came to.
+    /// checked, unless its last process ended with [`close_clean`](Self::close_clean).
     pub(crate) fn open(vfs: Arc<dyn Vfs>, path: &Path, form: Form) -> Result<Self, StoreError> {
         let (mut folder, entries) =
             Folder::open(vfs, path, form.kind, |name| name == DATABASE_FILE)?;
@@ -125,9 +128,13 @@ impl Database {
             }
             None => make(&mut folder, form)?,
         }
+        let clean = has(CLEAN_FILE);
+        if clean {
+            folder.remove(CLEAN_FILE)?;
+        }
         // What an earlier process renamed and did not live to flush.
         folder.flush()?;
-        let (redb, file) = open_file(&folder, DATABASE_FILE, form)?;
+        let (redb, file) = open_file(&folder, DATABASE_FILE, form, clean)?;
         if let Some(upgrade) = older {
             if broken!(FormFirst) {
                 folder.mark_kind(form.kind, &form.settings())?;
@@ -178,11 +185,31 @@ impl Database {
     ) -> Result<T, StoreError> {
         self.check()?;
         let done = transact(&self.redb, change);
-        done.map_err(|error| {
-            let error = named(&error, &self.file, &self.folder.path);
-            self.poisoned = Some(error.to_string());
-            error
-        })
+        done.map_err(|error| self.poison(&error))
+    }
+
+    /// Shrinks the file to the rows that it holds. No read may be in progress.
+    pub(crate) fn compact(&mut self) -> Result<(), StoreError> {
+        self.check()?;
+        let done = self.redb.compact();
+        done.map(drop).map_err(|error| self.poison(&error.into()))
+    }
+
+    fn poison(&mut self, error: &redb::Error) -> StoreError {
+        let error = self.named(error);
+        self.poisoned = Some(error.to_string());
+        error
+    }
+
+    /// Closes the database and marks it, so that the next open neither reads nor rewrites it all.
+    pub(crate) fn close_clean(self) -> Result<(), StoreError> {
+        self.check()?;
+        let closed = self.redb.close();
+        closed.map_err(|error| named(&error.into(), &self.file, &self.folder.path))?;
+        match self.file.failure() {
+            Some(failure) => Err(failure),
+            None => self.folder.replace(CLEAN_FILE, b""),
+        }
     }
 
     /// Refuses what is asked of a poisoned database.
@@ -233,6 +260,7 @@ fn open_file(
     folder: &Folder,
     name: &str,
     form: Form,
+    clean: bool,
 ) -> Result<(redb::Database, Backend), StoreError> {
     let path = folder.path.join(name);
     let file = folder.vfs.open(&path, OpenMode::Update);
@@ -241,8 +269,12 @@ fn open_file(
     if file.length()? == 0 {
         return Err(damaged(&folder.path, &"it is empty"));
     }
-    file.settle()?;
-    let opened = builder(form).create_with_backend(file.clone());
+    if !clean {
+        file.settle()?;
+    }
+    let opened = builder(form)
+        .set_check_integrity_on_open(!clean)
+        .create_with_backend(file.clone());
     match opened {
         Ok(redb) => Ok((redb, file)),
         Err(error) => Err(named(&error.into(), &file, &folder.path)),

@@ -1,0 +1,36 @@
+//! The contract between message delivery and the store that holds its outbox and receive queue.
+
+use std::collections::BTreeMap;
+
+use super::StoreError;
+
+/// A key and its value.
+pub type Row = (Vec<u8>, Vec<u8>);
+
+/// New values by key. `None` deletes the row.
+pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
+/// An ordered key-value store with atomic, durable commits. Calls may block.
+///
+/// After any error the caller makes no further call until the store is reopened.
+pub trait QueueStore: Send {
+    /// The row with the smallest key in `from..=to`.
+    ///
+    /// # Errors
+    /// The store cannot be read, or the row is corrupt.
+    fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError>;
+
+    /// Applies all changes, and returns once they are durable.
+    ///
+    /// # Errors
+    /// The write failed. The reopened store holds either all of the changes or none.
+    fn commit(&mut self, changes: &Changes) -> Result<(), StoreError>;
+
+    /// Returns the space of deleted rows to the system. Called when the queues are idle.
+    ///
+    /// # Errors
+    /// The write failed. No row is lost.
+    fn compact(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! Keeps the proofs of an admitted transaction while its message waits in a receive queue.
+//!
+//! The stored form is `[payload without its data, data length, data hash, opened, verdict, gap]`.
+//! Signatures cover the data through its length and hash, so they can be checked again without
+//! keeping the ciphertext beside the plaintext.
+
+use super::data::{Data, Message, Namespace};
+use super::error::VerifyError;
+use super::payload::Payload;
+use super::proof::DelegationRef;
+use crate::identity::{Verified, VerifyContext};
+use crate::replay::{Admitted, Verdict};
+use crate::seal::SEALED_NAMESPACE;
+use crate::wire::cbor::{Reader, Writer, to_vec};
+
+impl Verified<Payload> {
+    /// The proofs of this payload, for [`Admitted::from_stored`].
+    #[doc(hidden)]
+    pub fn to_stored(&self, verdict: Verdict, opened: bool) -> Vec<u8> {
+        let transaction = self.transaction();
+        let (mut origin, mut hop) = (transaction.proof().clone(), self.hop.clone());
+        origin.delegation = DelegationRef::Known(self.origin_delegation().clone());
+        hop.delegation = match self.hop_delegation().digest() {
+            digest if digest == origin.delegation.digest() => DelegationRef::Digest(digest),
+            _ => DelegationRef::Known(self.hop_delegation().clone()),
+        };
+        let placeholder = Message::Application {
+            namespace: Namespace::new(SEALED_NAMESPACE).unwrap_or_default(),
+            body: &[],
+        };
+        let (verdict, gap) = match verdict {
+            Verdict::First => (0, 0),
+            Verdict::Advance { gap } => (1, gap),
+            Verdict::Late => (2, 0),
+            // Mail that was fetched again while in custody. Forks and stale ones are never admitted.
+            Verdict::Replay | Verdict::Fork { .. } | Verdict::Stale { .. } => (3, 0),
+        };
+        let mut writer = Writer::new();
+        writer.array(6).array(3).array(5);
+        writer
+            .value(&transaction.destination())
+            .value(&transaction.tx_id());
+        writer
+            .uint(self.sequence())
+            .bytes(&to_vec(&placeholder))
+            .value(&origin);
+        writer.value(&self.relay).value(&hop);
+        writer
+            .uint(self.data_bytes() as u64)
+            .value(transaction.data().hash());
+        writer.boolean(opened).uint(verdict).uint(gap);
+        writer.into_bytes()
+    }
+}
+
+impl Admitted<Verified<Payload>> {
+    /// Restores an admitted message from this node's own receive queue, checking both signatures
+    /// again. The ciphertext of a sealed message is not restored; its signed header is.
+    ///
+    /// # Errors
+    /// `stored` is corrupt, or `message` is not the plain message that was signed.
+    #[doc(hidden)]
+    pub fn from_stored(stored: &[u8], message: &Message<'_>) -> Result<Self, VerifyError> {
+        // A message that came in parts may be a few bytes larger than one transaction allows.
+        let message = Data::parse_within(to_vec(message), usize::MAX)?;
+        let mut reader = Reader::new(stored);
+        reader.expect_array(6)?;
+        let mut payload: Payload = reader.value()?;
+        let (signed_bytes, hash, opened) = (reader.uint_as()?, reader.value()?, reader.boolean()?);
+        let verdict = match (reader.uint()?, reader.uint()?) {
+            (0, _) => Verdict::First,
+            (1, gap) => Verdict::Advance { gap },
+            (2, _) => Verdict::Late,
+            _ => Verdict::Replay,
+        };
+        reader.finish()?;
+        let origin = payload.transaction.proof();
+        let inline = origin.delegation.delegation();
+        let network = inline.ok_or(Reader::invalid(0, "stored proof"))?.network();
+        // All four lifetimes overlapped at admission, so they overlap when the first one ends.
+        let ends = [origin, &payload.hop].into_iter().flat_map(|proof| {
+            let delegation = proof.delegation.delegation().map(|it| it.life());
+            [Some(proof.life), delegation]
+        });
+        let now_ms = ends
+            .flatten()
+            .map(|life| life.last_ms())
+            .min()
+            .unwrap_or_default();
+        let context = VerifyContext { network, now_ms };
+        if !opened {
+            payload.transaction.data = message;
+            return Ok(Self::restored(payload.verify(&context)?, verdict));
+        }
+        payload.transaction.data.stand_for(signed_bytes, hash);
+        let mut payload = payload.verify(&context)?;
+        payload.set_open(message);
+        Ok(Self::restored(payload, verdict))
+    }
+}
