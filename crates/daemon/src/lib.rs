@@ -1,8 +1,8 @@
-//! The parts of the Overlane daemon: its home folder, local HTTP API and log.
+//! The parts of the Overlane daemon: its local HTTP API and log.
 //!
 //! Programs use them through the `overlane-node` crate, with its `daemon` feature.
 
 pub mod api;
-pub mod home;
 pub mod logs;
-mod words;
+
+use overlane_runtime::{home, words};

@@ -2,7 +2,7 @@
 //! that drives a peer.
 
 #[cfg(feature = "daemon")]
-pub use overlane_daemon::{api, home, logs};
+pub use overlane_daemon::{api, logs};
 pub use overlane_link as link;
 pub use overlane_peer::{self as peer, policy};
 pub use overlane_runtime::*;

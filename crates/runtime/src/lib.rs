@@ -6,6 +6,7 @@ mod builder;
 mod error;
 pub mod groups;
 mod handlers;
+pub mod home;
 mod mail;
 mod messages;
 mod node;
@@ -22,6 +23,8 @@ pub mod share;
 mod status;
 mod store_times;
 mod watch;
+#[doc(hidden)]
+pub mod words;
 
 pub use builder::NodeBuilder;
 pub use error::NodeError;

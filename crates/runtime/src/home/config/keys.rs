@@ -1,5 +1,6 @@
 //! The table of every key: what `explain`, the written file and `docs/config.md` are made from.
 
+use crate::PEERS_MAX;
 use overlane_core::group::GROUP_MEMBERS_MAX;
 use overlane_core::lane::bounds::QUEUED_SHARED_BYTES;
 use overlane_core::lane::chunks::LINK_CHUNKS_MAX_BYTES;
@@ -9,7 +10,6 @@ use overlane_link::ports::PORTS_MIN;
 use overlane_peer::groups::{GONE_MAX_MS, GONE_MIN_MS};
 use overlane_relay::inbox::bounds::INBOX_MAILS_MAX;
 use overlane_relay::log::Retention;
-use overlane_runtime::PEERS_MAX;
 
 use super::ALLOWED_MAX;
 

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
+use crate::PEERS_MAX;
 use overlane_core::NetworkId;
 use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
-use overlane_runtime::PEERS_MAX;
 use overlane_storage_native::StoreKind;
 use toml_edit::{Array, InlineTable, Value};
 

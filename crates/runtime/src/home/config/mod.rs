@@ -20,22 +20,22 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use crate::Limits;
 use overlane_core::NetworkId;
 use overlane_link::ice::{IceServer, facing_the_network};
 use overlane_link::ports::Ports;
 use overlane_peer::groups::GONE_MS;
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::log::Retention;
-use overlane_runtime::Limits;
 use overlane_storage_native::StoreKind;
 
 use super::HomeError;
 use super::files::{OTHERS, PRIVATE};
 
+pub use crate::Profile;
 pub use keys::{KEYS, KeySpec, Kind};
 pub use layers::{Origin, Setting, Settings, Sources};
 pub use log::LogFilter;
-pub use overlane_runtime::Profile;
 pub use page::{config_page, key};
 pub use url::peer_url;
 pub(super) use write::write_peers;

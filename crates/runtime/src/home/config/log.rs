@@ -77,10 +77,9 @@ fn own(targets: &Targets) -> Targets {
 }
 
 /// Public module paths of `overlane-node`, and the targets that their code logs under.
-const ALIASES: [(&str, &str); 8] = [
+const ALIASES: [(&str, &str); 7] = [
     ("overlane_node", "overlane_runtime"),
     ("overlane_node::api", "overlane_daemon::api"),
-    ("overlane_node::home", "overlane_daemon::home"),
     ("overlane_node::link", "overlane_link"),
     ("overlane_node::logs", "overlane_daemon::logs"),
     ("overlane_node::peer", "overlane_peer"),

@@ -4,8 +4,8 @@ use std::fs;
 
 use super::keys::nearest;
 use super::*;
+use crate::PEERS_MAX;
 use crate::home::files;
-use overlane_runtime::PEERS_MAX;
 
 fn settings(text: &str, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
     layers::resolve(text, Path::new("config.toml"), sources)

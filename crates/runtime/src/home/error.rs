@@ -194,7 +194,8 @@ impl HomeError {
     }
 
     /// Names the file and the call in a refusal of the platform's.
-    pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
+    #[doc(hidden)]
+    pub fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();
         move |cause| Self::Io {
             action,

@@ -32,9 +32,9 @@ mod store;
 
 use std::path::{Path, PathBuf};
 
+use crate::Neighbour;
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::store::StoreError;
-use overlane_runtime::Neighbour;
 use overlane_storage_native::{LogsStore, RefsStore, StoreAdmin, StoreKind};
 
 pub use backup::{Backup, BackupError, Kept, Stillness, backup, check_ripe, check_start, restore};
@@ -140,7 +140,8 @@ impl Home {
     }
 
     /// Writes that token, for its owner's eyes only.
-    pub(crate) fn write_token(&self, token: &str) -> Result<(), HomeError> {
+    #[doc(hidden)]
+    pub fn write_token(&self, token: &str) -> Result<(), HomeError> {
         let line = zeroize::Zeroizing::new(format!("{token}\n"));
         files::replace(&self.token_path(), line.as_bytes(), 0o600)
     }

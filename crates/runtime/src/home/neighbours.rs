@@ -5,9 +5,9 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use crate::{NEIGHBOURS_MAX, Neighbour};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_runtime::{NEIGHBOURS_MAX, Neighbour};
 
 use super::{HomeError, files};
 
