@@ -5,6 +5,7 @@
 //! machine wants done goes out as values. The same code is driven natively, in a simulator and
 //! in a browser.
 
+mod backoff;
 pub mod e2e;
 pub mod fault;
 pub mod group;
@@ -21,5 +22,6 @@ pub mod store;
 pub mod transaction;
 pub mod wire;
 
+pub use backoff::Backoff;
 pub use fault::{Coded, Fault};
 pub use ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};

@@ -18,8 +18,8 @@ use overlane_core::{Class, Did, NetworkId};
 use overlane_peer::LinkId;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::driver::registry::{Handle, Registry};
-use overlane_peer::driver::{Backoff, VERIFY_OUTSTANDING_MAX};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
+use overlane_peer::driver::{Redial, VERIFY_OUTSTANDING_MAX};
 use overlane_peer::{AskId, Peer, PlaceId, SendId, VerifyJob, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
 use zeroize::Zeroizing;
@@ -75,7 +75,7 @@ pub(super) struct SimNode {
 /// A node that another keeps a link to.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
-    pub(super) backoff: Backoff,
+    pub(super) backoff: Redial,
     /// A dial is under way, or will be.
     pub(super) dialling: bool,
 }

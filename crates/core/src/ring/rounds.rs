@@ -15,13 +15,17 @@ use super::machine::Ring;
 use super::members::Members;
 use super::message::{RequestId, RingMessage};
 use super::requests::Purpose;
+use crate::Backoff;
 use crate::ids::Did;
+
+/// Rounds slow down while nothing changes.
+const INTERVAL: Backoff = Backoff::new(STABILISE_QUICK_MS, STABILISE_MS);
 
 /// When rounds are.
 #[derive(Debug, Clone)]
 pub(super) struct Rounds {
     pub(super) next_ms: u64,
-    pause_ms: u64,
+    since_change: u32,
     number: u64,
     candidates: u8,
 }
@@ -30,7 +34,7 @@ impl Rounds {
     pub(super) fn new(next_ms: u64) -> Self {
         Self {
             next_ms,
-            pause_ms: STABILISE_QUICK_MS,
+            since_change: 0,
             number: 0,
             candidates: 0,
         }
@@ -43,9 +47,8 @@ impl Ring {
         self.counters.rounds = self.counters.rounds.saturating_add(1);
         self.rounds.number = self.rounds.number.wrapping_add(1);
         self.rounds.candidates = 0;
-        let pause_ms = self.rounds.pause_ms;
+        let pause_ms = INTERVAL.next_ms(&mut self.rounds.since_change);
         self.rounds.next_ms = now_ms.saturating_add(self.chance.spread(pause_ms));
-        self.rounds.pause_ms = pause_ms.saturating_mul(2).min(STABILISE_MS);
         self.silent.retain(|_, until_ms| *until_ms > now_ms);
 
         let contact = self.contact();
@@ -74,7 +77,7 @@ impl Ring {
 
     /// The next round is soon.
     pub(super) fn hurry(&mut self, now_ms: u64) {
-        self.rounds.pause_ms = STABILISE_QUICK_MS;
+        self.rounds.since_change = 0;
         let soon_ms = now_ms.saturating_add(self.chance.spread(STABILISE_QUICK_MS));
         self.rounds.next_ms = self.rounds.next_ms.min(soon_ms);
     }

@@ -9,7 +9,10 @@ use super::bounds::{
     CONNECT_AGAIN_MAX_MS, CONNECT_AGAIN_MS, CONNECT_MS, CONNECTS_MAX, PREDECESSOR_DIALS_MS,
 };
 use super::chance::Chance;
+use crate::Backoff;
 use crate::ids::Did;
+
+const RECONNECT: Backoff = Backoff::new(CONNECT_AGAIN_MS, CONNECT_AGAIN_MAX_MS);
 
 /// What is wanted.
 #[derive(Debug, Clone, Default)]
@@ -94,9 +97,7 @@ impl Wants {
 
 impl Want {
     fn failed(&mut self, now_ms: u64, chance: &mut Chance) {
-        let pause_ms = CONNECT_AGAIN_MS.saturating_mul(1 << self.failures.min(20));
-        let pause_ms = chance.spread(pause_ms.min(CONNECT_AGAIN_MAX_MS));
-        self.failures = self.failures.saturating_add(1);
+        let pause_ms = chance.spread(RECONNECT.next_ms(&mut self.failures));
         self.asked = false;
         self.next_ms = now_ms.saturating_add(pause_ms);
     }

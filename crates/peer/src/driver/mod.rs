@@ -8,7 +8,7 @@ pub mod rule;
 
 use overlane_core::identity::{CLOCK_SKEW_MS, Life};
 
-pub use redial::{Backoff, QUICK_PAUSE_MS};
+pub use redial::{QUICK_PAUSE_MS, Redial};
 
 /// Peers that a node of the default profile is linked to at once.
 pub const PEERS_DEFAULT_MAX: usize = 32;

@@ -1,11 +1,11 @@
 //! When to dial a configured peer again.
 //!
 //! Five tries two seconds apart, then pauses that double up to a minute, each spread by up to a fifth so that
-//! nodes that lost the same peer do not come back at once. Protocol decision 7 says five minutes for the later
-//! ones: a pair whose second node was off for a minute then stayed apart for five more, and one small request a
-//! minute is a load to nobody.
+//! nodes that lost the same peer do not come back at once.
 
 use std::time::Duration;
+
+use overlane_core::Backoff;
 
 /// Tries two seconds apart after a peer was lost or a dial failed.
 const QUICK_TRIES: u32 = 5;
@@ -18,19 +18,15 @@ const JITTER_PART: u64 = 5;
 
 /// Counts the tries since the peer was last linked.
 #[derive(Debug, Default)]
-pub struct Backoff {
+pub struct Redial {
     tries: u32,
 }
 
-impl Backoff {
+impl Redial {
     /// The pause before the next try; `random` spreads it.
     pub fn pause(&mut self, random: u64) -> Duration {
-        let doublings = self
-            .tries
-            .saturating_add(1)
-            .saturating_sub(QUICK_TRIES)
-            .min(16);
-        let base_ms = (QUICK_PAUSE_MS << doublings).min(PAUSE_MAX_MS);
+        let doublings = self.tries.saturating_add(1).saturating_sub(QUICK_TRIES);
+        let base_ms = Backoff::new(QUICK_PAUSE_MS, PAUSE_MAX_MS).delay_ms(doublings);
         self.tries = self.tries.saturating_add(1);
         Duration::from_millis(base_ms + random % (base_ms / JITTER_PART + 1))
     }
@@ -47,7 +43,7 @@ mod tests {
 
     #[test]
     fn five_quick_tries_then_later_and_later_up_to_a_minute_until_linked() {
-        let mut backoff = Backoff::default();
+        let mut backoff = Redial::default();
         let mut seconds = |random| backoff.pause(random).as_millis();
         let pauses: Vec<u128> = (0..12).map(|_| seconds(0) / 1_000).collect();
         assert_eq!(pauses, [2, 2, 2, 2, 2, 4, 8, 16, 32, 60, 60, 60]);

@@ -9,7 +9,7 @@ use super::book::{Course, Stage, Want};
 use super::rows::{COMPLETE_ROWS, key};
 use super::wire::Said;
 use super::{
-    AskId, EVERY_MS, Effect, GREETING_MS, GroupEvent, Groups, GroupsError, PAUSE_MS, Reply,
+    AskId, EVERY_MS, Effect, GREETING_MS, GroupEvent, Groups, GroupsError, PAUSE_MS, RETRY, Reply,
     SYNCS_MAX,
 };
 use crate::Now;
@@ -309,9 +309,8 @@ impl<S: LogStore> Groups<S> {
         if course.stage == Stage::Idle {
             return;
         }
-        let doubled = PAUSE_MS.saturating_mul(1 << course.failures.min(6));
-        course.rests(now, doubled.min(EVERY_MS).saturating_add(jitter_ms));
-        course.failures = course.failures.saturating_add(1);
+        let pause_ms = RETRY.next_ms(&mut course.failures);
+        course.rests(now, pause_ms.saturating_add(jitter_ms));
         course.failing_since_ms.get_or_insert(now.steady_ms);
         course.error = Some(code.to_owned());
         let wants = std::mem::take(&mut course.wants);

@@ -13,6 +13,7 @@
 
 use std::collections::BTreeMap;
 
+use overlane_core::Backoff;
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster};
 use overlane_core::identity::{Verified, VerifyContext};
@@ -23,6 +24,9 @@ use super::book::{Course, Group};
 use super::rows::{EARLIER_ROWS, FLOOR_ROWS, key};
 use super::wire::Said;
 use super::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, PAUSE_MS};
+
+/// Retries of a request that the host could not serve; at most about 18 hours apart.
+const RETRY_MISSED: Backoff = Backoff::new(PAUSE_MS, PAUSE_MS << 16);
 use crate::Now;
 
 /// Rosters of epochs that are over which a host keeps of one group; beyond it the oldest is let go of.
@@ -114,8 +118,7 @@ impl EarlierRosters {
 impl Asking {
     /// The host does not have what was asked for. It may come to have it: it is asked again after a pause that grows.
     fn missed(&mut self, now: Now) {
-        let pause_ms = PAUSE_MS.saturating_mul(1 << self.missed.min(16));
-        self.missed = self.missed.saturating_add(1);
+        let pause_ms = RETRY_MISSED.next_ms(&mut self.missed);
         self.due_ms = now.steady_ms.saturating_add(pause_ms);
     }
 }

@@ -11,7 +11,7 @@ use overlane_relay::log::{LogId, LogStore};
 
 use super::rows::{LEAVING_ROWS, key};
 use super::wire::Said;
-use super::{EVERY_MS, Groups, PAUSE_MS};
+use super::{Groups, RETRY};
 use crate::Now;
 
 /// Groups that were left whose owner has not answered; the one whose word is given up first makes room.
@@ -67,9 +67,8 @@ impl<S: LogStore> Groups<S> {
         let mut due = Vec::new();
         for (log, leaving) in &mut self.leaving {
             if leaving.due_ms <= now.steady_ms {
-                let pause_ms = PAUSE_MS.saturating_mul(1 << leaving.tries.min(6));
-                leaving.tries = leaving.tries.saturating_add(1);
-                leaving.due_ms = now.steady_ms.saturating_add(pause_ms.min(EVERY_MS));
+                let pause_ms = RETRY.next_ms(&mut leaving.tries);
+                leaving.due_ms = now.steady_ms.saturating_add(pause_ms);
                 due.push((leaving.owner, *log));
             }
         }

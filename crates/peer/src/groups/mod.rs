@@ -41,6 +41,7 @@ mod wire;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use overlane_core::Backoff;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_core::seal::SealingSecret;
@@ -115,6 +116,9 @@ pub const EVERY_MS: u64 = 60_000;
 
 /// The first pause after a failure, in milliseconds; each doubles the last, up to [`EVERY_MS`].
 pub const PAUSE_MS: u64 = 1_000;
+
+/// Retries of requests to a host or an owner.
+const RETRY: Backoff = Backoff::new(PAUSE_MS, EVERY_MS);
 
 /// How long the host that a member asks may give no answer before the others are asked, in milliseconds, unless its
 /// user says otherwise ([`Groups::set_host_gone_ms`]).

@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_core::Did;
 use overlane_core::replay::Now;
+use overlane_core::{Backoff, Did};
 use overlane_relay::inbox::Outcome;
 
 use super::super::Peer;
@@ -30,6 +30,8 @@ pub const HEIRS_PAUSE_MAX_MS: u64 = 3_600_000;
 /// The first pause: a round.
 const PAUSE_MS: u64 = TICK_MS * ROUND_TICKS;
 
+const RETRY: Backoff = Backoff::new(PAUSE_MS, HEIRS_PAUSE_MAX_MS);
+
 /// What is known of them.
 #[derive(Debug, Default)]
 pub(super) struct Heirs {
@@ -45,7 +47,7 @@ pub(super) struct Heirs {
 struct Sought {
     /// When they are sought next, by the steady clock.
     due_ms: u64,
-    pause_ms: u64,
+    retries: u32,
     /// The ring was asked, and has not answered.
     asked: bool,
 }
@@ -58,7 +60,7 @@ impl Heirs {
         for &destination in open {
             self.sought.entry(destination).or_insert(Sought {
                 due_ms: now_ms,
-                pause_ms: PAUSE_MS,
+                retries: 0,
                 asked: false,
             });
         }
@@ -70,7 +72,7 @@ impl Heirs {
         due.truncate(HEIRS_SOUGHT_MAX.saturating_sub(asked));
         let begin = |(&destination, sought): (&Did, &mut Sought)| {
             sought.asked = true;
-            sought.due_ms = now_ms.saturating_add(sought.pause_ms);
+            sought.due_ms = now_ms.saturating_add(RETRY.delay_ms(sought.retries));
             destination
         };
         due.into_iter().map(begin).collect()
@@ -84,7 +86,7 @@ impl Heirs {
         };
         sought.asked = false;
         if known {
-            sought.pause_ms = sought.pause_ms.saturating_mul(2).min(HEIRS_PAUSE_MAX_MS);
+            sought.retries = sought.retries.saturating_add(1);
         }
         true
     }

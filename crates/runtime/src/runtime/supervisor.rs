@@ -1,7 +1,7 @@
 //! Keeps a link to each configured peer: dials, and dials again when the link is lost.
 //!
 //! These are the ring's bootstrap: while one of them is away, it is dialled later and later
-//! ([`Backoff`], at most a minute apart). A node that loses its last link has no ring to go by any more, and one
+//! ([`Redial`], at most a minute apart). A node that loses its last link has no ring to go by any more, and one
 //! that has its first again is on a network that others come back to as well: either dials all of them anew at
 //! once, however long they were away, but none of them more often than it does at first.
 
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use overlane_core::{Coded, Did};
 use overlane_link::{LinkId, Links};
-use overlane_peer::driver::{Backoff, QUICK_PAUSE_MS};
+use overlane_peer::driver::{QUICK_PAUSE_MS, Redial};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Duration, Instant, sleep, timeout};
@@ -141,7 +141,7 @@ impl Supervisor {
 
     async fn keep(self, url: String, mut did: Option<Did>) {
         let mut up = self.up.clone();
-        let mut backoff = Backoff::default();
+        let mut backoff = Redial::default();
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
             let linked = |links: &LinksUp| links.values().any(|peer| Some(*peer) == did);
@@ -220,7 +220,7 @@ async fn seek(supervisor: Supervisor) {
         neighbours,
         ..
     } = supervisor.clone();
-    let mut backoff = Backoff::default();
+    let mut backoff = Redial::default();
     loop {
         if !up.borrow().is_empty() {
             backoff.reset();
