@@ -14,6 +14,7 @@ use super::counters::count;
 use super::lanes::InboundLane;
 use super::links::Link;
 use super::story::{Step, named};
+use super::subsystem::{Inbound, Stage};
 use super::{Delivery, Effect, Event, Now, Peer, PlaceId, Refusal, Released, Staged, VerifyTicket};
 use crate::LinkId;
 
@@ -230,11 +231,15 @@ impl Peer {
             Outcome::Admitted(admitted) => {
                 let verdict = admitted.verdict();
                 self.note_step(named(admitted.item()), Step::Admitted { verdict }, now);
-                if self.is_about_mail(&admitted) {
-                    self.counters.own_received = self.counters.own_received.saturating_add(1);
-                    let slot = self.links.link(link).map(|link| link.slot.number());
-                    return self.take_said(&admitted, lane, slot, bytes, now);
-                }
+                let inbound = Inbound {
+                    delivery: admitted,
+                    link,
+                    lane,
+                };
+                let Some(admitted) = self.route_inbound(Stage::Admitted, inbound, bytes, now)
+                else {
+                    return;
+                };
                 if !self.is_for_ring(&admitted) {
                     self.note_admitted(&admitted, now);
                     self.tell_admitted(&admitted);
@@ -267,12 +272,18 @@ impl Peer {
     /// Hands an admitted message, opened where it was sealed, to whom it is for.
     pub(super) fn hand_over(
         &mut self,
+        link: LinkId,
         lane: InboundLane,
         bytes: u64,
         admitted: Delivery,
         now: Now,
     ) {
-        let Some(admitted) = self.keep_from_application(admitted, lane, bytes, now) else {
+        let inbound = Inbound {
+            delivery: admitted,
+            link,
+            lane,
+        };
+        let Some(admitted) = self.route_inbound(Stage::Opened, inbound, bytes, now) else {
             return;
         };
         let place = PlaceId(self.next_place);

@@ -14,11 +14,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::replay::Now;
-use overlane_core::transaction::Data;
-use overlane_core::{Class, Coded, Did};
+use overlane_core::transaction::{Data, Message};
+use overlane_core::{Coded, Did};
 
 use super::lanes::InboundLane;
-use super::{Delivery, Effect, Peer, Receipt, SendError};
+use super::subsystem::{Inbound, SendResult, Subsystem, namespace_of};
+use super::{Delivery, Effect, Peer, SendId};
 
 /// A machine beside the peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -73,20 +74,12 @@ pub(super) struct Keepers {
     attached: BTreeMap<Keeper, VecDeque<InboundLane>>,
 }
 
-impl Keepers {
-    /// The keeper that is there for this namespace.
-    pub(super) fn of(&self, namespace: &str) -> Option<Keeper> {
-        let mut keepers = self.attached.keys();
-        keepers.find(|it| it.namespace() == namespace).copied()
-    }
-}
-
 impl Peer {
     /// Carries the messages of a keeper from now on. `seed` is drawn at random: the names of
     /// transactions come from it.
     pub fn attach_keeper(&mut self, keeper: Keeper, seed: [u8; 32]) {
         self.keepers.attached.entry(keeper).or_default();
-        self.name_sends(seed);
+        self.name_own_messages(seed);
     }
 
     /// A keeper runs no more: what is for it is dropped, and its places are free.
@@ -108,54 +101,43 @@ impl Peer {
 
     /// Sends what a keeper says; what becomes of it comes back as [`Heard::Said`].
     pub fn say_for(&mut self, keeper: Keeper, to: Did, data: Data, now: Now) {
-        self.say(Some(keeper), to, data, now);
+        let owner = match keeper {
+            Keeper::Groups => &Keeper::Groups,
+        };
+        self.send_own(owner, to, data, now);
         self.settle(now);
     }
 
-    /// Gives a keeper what is for it.
-    pub(super) fn give_keeper(
-        &mut self,
-        keeper: Keeper,
-        admitted: Delivery,
-        lane: InboundLane,
-        bytes: u64,
-    ) {
-        if let Some(places) = self.keepers.attached.get_mut(&keeper) {
-            places.push_back(lane);
-        }
-        self.dispatch.free_bytes(Class::Application, lane.0, bytes);
-        let delivery = Box::new(admitted);
-        let by = lane.0;
-        let heard = Heard::Message { delivery, by };
-        self.effects.push_back(Effect::Keeper(keeper, heard));
-    }
-
-    pub(super) fn keepers_linked(&mut self, peer: Did) {
-        self.tell_keepers(|| Heard::Linked(peer));
-    }
-
-    pub(super) fn keepers_unlinked(&mut self, peer: Did) {
-        if self.links.to(peer).is_none() {
-            self.tell_keepers(|| Heard::Unlinked(peer));
-        }
-    }
-
-    pub(super) fn keeper_said(
-        &mut self,
-        keeper: Keeper,
-        to: Did,
-        result: &Result<Receipt, SendError>,
-    ) {
-        let result = result.as_ref().map(drop).map_err(Coded::code);
+    fn notify_keeper(&mut self, keeper: Keeper, heard: Heard) {
         if self.keepers.attached.contains_key(&keeper) {
-            let said = Heard::Said { to, result };
-            self.effects.push_back(Effect::Keeper(keeper, said));
+            self.effects.push_back(Effect::Keeper(keeper, heard));
         }
     }
+}
 
-    fn tell_keepers(&mut self, heard: impl Fn() -> Heard) {
-        let keepers = self.keepers.attached.keys();
-        let told = keepers.map(|keeper| Effect::Keeper(*keeper, heard()));
-        self.effects.extend(told);
+impl Subsystem for Keeper {
+    fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool {
+        peer.keepers.attached.contains_key(self) && namespace_of(message) == Some(self.namespace())
+    }
+
+    fn receive(&self, peer: &mut Peer, inbound: Inbound, _: Now) {
+        if let Some(places) = peer.keepers.attached.get_mut(self) {
+            places.push_back(inbound.lane);
+        }
+        let (delivery, by) = (Box::new(inbound.delivery), inbound.lane.0);
+        peer.notify_keeper(*self, Heard::Message { delivery, by });
+    }
+
+    fn link_up(&self, peer: &mut Peer, remote: Did, _: Now) {
+        peer.notify_keeper(*self, Heard::Linked(remote));
+    }
+
+    fn link_down(&self, peer: &mut Peer, remote: Did, _: Now) {
+        peer.notify_keeper(*self, Heard::Unlinked(remote));
+    }
+
+    fn own_send_done(&self, peer: &mut Peer, _: SendId, to: Did, result: &SendResult) {
+        let result = result.as_ref().map(drop).map_err(Coded::code);
+        peer.notify_keeper(*self, Heard::Said { to, result });
     }
 }

@@ -48,6 +48,7 @@ mod sending;
 mod session;
 mod share;
 mod story;
+mod subsystem;
 mod withdraw;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -81,8 +82,6 @@ pub use receipts::{
     ADMISSIONS_REMEMBERED_MAX, Admission, RECEIPTS_NAMESPACE, RECEIPTS_OWED_MAX,
     RECEIPTS_WAITED_MAX, ReceivedReceipt,
 };
-#[doc(hidden)]
-pub use references::is_reserved;
 pub use refusal::Refusal;
 pub use ring::{
     Ask, AskId, FORWARDED_MAX, LINKS_DEFAULT_MAX, OFFERS_MAX, OWN_SENDS_MAX, OfferId,
@@ -95,6 +94,8 @@ pub use send::{Outgoing, Receipt, SendError};
 #[doc(hidden)]
 pub use share::Shares;
 pub use story::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
+#[doc(hidden)]
+pub use subsystem::is_reserved;
 
 use dispatch::Dispatch;
 use inbound::Arrival;
@@ -109,6 +110,7 @@ use ring::RingPart;
 use seal::Sealing;
 use session::InSessions;
 use story::Stories;
+use subsystem::{OwnSends, SUBSYSTEMS};
 
 /// One node's protocol.
 #[derive(Debug)]
@@ -135,6 +137,7 @@ pub struct Peer {
     in_sessions: InSessions,
     counters: Counters,
     failure_told: bool,
+    own_sends: OwnSends,
     carried: Carried,
     keepers: Keepers,
     mail: MailPart,
@@ -192,6 +195,7 @@ impl Peer {
             in_sessions: InSessions::default(),
             counters: Counters::default(),
             failure_told: false,
+            own_sends: OwnSends::default(),
             carried: Carried::default(),
             keepers: Keepers::default(),
             mail: MailPart::default(),
@@ -259,7 +263,7 @@ impl Peer {
     /// Whether nothing is on its way to a store.
     pub fn is_durable(&self) -> bool {
         let staged = self.engine.pending() == 0 && self.staged.is_empty();
-        staged && self.references_settled()
+        staged && SUBSYSTEMS.iter().all(|it| it.is_durable(self))
     }
 
     /// Whether nothing is on its way to the store, to a lane or to a caller. Frames that are with
@@ -267,7 +271,7 @@ impl Peer {
     pub fn is_settled(&self) -> bool {
         let staged = self.engine.pending() == 0 && self.staged.is_empty();
         let sent = self.outbound.pending() == 0 && self.effects.is_empty();
-        let parts = self.references_settled() && self.mail.is_settled();
+        let parts = SUBSYSTEMS.iter().all(|it| it.is_settled(self));
         staged && sent && self.sealing.is_settled() && parts
     }
 
@@ -331,9 +335,9 @@ impl Peer {
         self.links.up(link, peer, slot, now.steady_ms);
         self.tell(Event::LinkUp { link, peer });
         self.ring_links_changed(peer, now);
-        self.references_linked(peer, now);
-        self.keepers_linked(peer);
-        self.mail_linked(peer, now);
+        for subsystem in SUBSYSTEMS {
+            subsystem.link_up(self, peer, now);
+        }
         self.settle(now);
     }
 
@@ -355,9 +359,11 @@ impl Peer {
         self.ring_links_changed(peer, now);
         self.handle_orphans(link, peer, now);
         self.abandon_lanes(link, peer, now);
-        self.references_unlinked(peer, now);
-        self.keepers_unlinked(peer);
-        self.mail_unlinked(peer, now);
+        if self.links.to(peer).is_none() {
+            for subsystem in SUBSYSTEMS {
+                subsystem.link_down(self, peer, now);
+            }
+        }
         self.settle(now);
     }
 
@@ -384,8 +390,9 @@ impl Peer {
         }
         self.sessions_timeout(now);
         self.ring_timeout(now);
-        self.references_timeout(now);
-        self.mail_timeout(now);
+        for subsystem in SUBSYSTEMS {
+            subsystem.timeout(self, now);
+        }
         for lane in self.outbound.due_lanes(now.steady_ms) {
             self.pump_out_lane(lane, now);
         }
@@ -417,7 +424,7 @@ impl Peer {
             let batch = self.gather.take_batch(&mut self.engine, verifying);
             batch.map(Effect::Write)
         });
-        next.or_else(|| self.references_commit())
+        next.or_else(|| SUBSYSTEMS.iter().find_map(|it| it.poll_commit(self)))
     }
 
     /// When [`handle_timeout`](Self::handle_timeout) is next due, by the steady clock.
@@ -425,10 +432,9 @@ impl Peer {
         let due = [
             self.outbound.due_ms(),
             self.ring_due_ms(),
-            self.references_due_ms(),
             self.sessions_due_ms(),
             self.chunks.due_ms(),
-            self.mail.due_ms(),
+            SUBSYSTEMS.iter().filter_map(|it| it.due_ms(self)).min(),
         ];
         due.into_iter().flatten().min()
     }
@@ -437,7 +443,7 @@ impl Peer {
     fn settle(&mut self, now: Now) {
         loop {
             self.settle_engine(now);
-            if !self.serve_references(now) && !self.serve_mail(now) {
+            if !SUBSYSTEMS.iter().any(|it| it.settle(self, now)) {
                 return;
             }
         }

@@ -21,7 +21,8 @@ use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
-use super::{Delivery, Effect, Peer, SendId};
+use super::subsystem::{Inbound, Subsystem, namespace_of};
+use super::{Delivery, Effect, Peer};
 
 pub use owed::RECEIPTS_OWED_MAX;
 
@@ -62,7 +63,6 @@ pub(super) struct Receipts {
     order: VecDeque<Admission>,
     owed: Owed,
     waited: BTreeSet<Admission>,
-    on_their_way: BTreeSet<SendId>,
 }
 
 impl Peer {
@@ -125,7 +125,7 @@ impl Peer {
     }
 
     /// Takes an admitted message about receipts.
-    pub(super) fn handle_receipts(&mut self, from: Did, body: &[u8], now: Now) {
+    fn handle_receipts(&mut self, from: Did, body: &[u8], now: Now) {
         match from_slice(body) {
             Ok(Said::Ask(class, sequence, digest)) => {
                 let stream = StreamKey {
@@ -200,11 +200,6 @@ impl Peer {
         }
     }
 
-    /// A message about receipts is in a lane, or lost: whoever misses it asks again.
-    pub(super) fn is_of_receipts(&mut self, id: SendId) -> bool {
-        self.receipts.on_their_way.remove(&id)
-    }
-
     fn say_of_receipts(&mut self, to: Did, said: &Said, now: Now) {
         let body = to_vec(said);
         let message = Message::Application {
@@ -212,13 +207,25 @@ impl Peer {
             body: &body,
         };
         match Data::parse(to_vec(&message)) {
-            Ok(data) => {
-                let id = self.next_own_send();
-                self.receipts.on_their_way.insert(id.0);
-                self.say_own(id, to, data, now);
-            }
+            Ok(data) => self.send_own(&ReceiptSubsystem, to, data, now),
             Err(error) => tracing::error!(%error, "a message about receipts is none"),
         }
+    }
+}
+
+/// Attaches receipts to the peer. It ignores send results: the origin retries a lost request.
+#[derive(Debug)]
+pub(super) struct ReceiptSubsystem;
+
+impl Subsystem for ReceiptSubsystem {
+    fn claims(&self, _: &Peer, message: &Message<'_>) -> bool {
+        namespace_of(message) == Some(RECEIPTS_NAMESPACE)
+    }
+
+    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
+        let payload = inbound.delivery.item();
+        peer.handle_receipts(payload.origin(), payload.message().body(), now);
+        peer.free_place(inbound.lane, 0, now);
     }
 }
 

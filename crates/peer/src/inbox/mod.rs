@@ -20,6 +20,7 @@ mod keeper;
 mod out;
 mod owner;
 mod sender;
+mod subsystem;
 mod types;
 mod wire;
 
@@ -27,18 +28,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::identity::Verified;
 use overlane_core::replay::{CUSTODY_CAPACITY, Now};
-use overlane_core::transaction::{Message, Payload};
+use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_relay::log::Peer as Bringer;
 
 use super::counters::count;
 use super::lanes::InboundLane;
+use super::subsystem::Subsystem;
 use super::{Delivery, Effect as PeerEffect, Event, Peer, SendId};
 use chains::{Chains, Deposit};
 use heirs::Heirs;
 use out::Out;
 use owner::Owner;
 use sender::Sender;
+pub(crate) use subsystem::MailSubsystem;
 
 use crate::policy::{Holding, PolicyRefusal};
 
@@ -174,22 +177,9 @@ impl MailPart {
         Some(InboxError::StoreFailed { cause })
     }
 
-    pub(super) fn is_settled(&self) -> bool {
-        self.places.is_empty() && self.out.is_empty() && self.begun.is_empty()
-    }
-
     /// Whether a send without a way is to be signed all the same, to be held.
     pub(super) fn is_to_be_held(&self, id: SendId) -> bool {
         self.sender.is_to_be_held(id)
-    }
-
-    pub(super) fn due_ms(&self) -> Option<u64> {
-        let due = [
-            self.open.then_some(self.next_tick_ms),
-            self.sender.due_ms(),
-            self.owner.due_ms(),
-        ];
-        due.into_iter().flatten().min()
     }
 }
 
@@ -355,31 +345,15 @@ impl Peer {
         }
     }
 
-    /// Whether an admitted message is about mail, and not for the application.
-    pub(super) fn is_about_mail(&self, delivery: &Delivery) -> bool {
-        self.is_own_matter(delivery.item())
-    }
-
-    /// The same of a payload that is not admitted yet.
+    /// Whether a payload belongs to the mail protocol.
     pub(super) fn is_own_matter(&self, payload: &Verified<Payload>) -> bool {
-        match payload.message() {
-            Message::Storage(body) => Said::is_said(body),
-            _ => false,
-        }
+        MailSubsystem.claims(self, &payload.message())
     }
 
     /// Takes what another node says about mail. Its place comes free when that is dealt with.
-    pub(super) fn take_said(
-        &mut self,
-        delivery: &Delivery,
-        lane: InboundLane,
-        slot: Option<u16>,
-        bytes: u64,
-        now: Now,
-    ) {
+    fn take_said(&mut self, delivery: &Delivery, lane: InboundLane, slot: Option<u16>, now: Now) {
         let payload = delivery.item();
         let from = payload.origin();
-        self.dispatch.free_bytes(lane.1, lane.0, bytes);
         let said = match Said::from_body(payload.message().body()) {
             Ok(said) if self.mail.open && self.mail.failure.is_none() => said,
             Ok(Said::Deposit(payload)) => {
@@ -476,19 +450,7 @@ impl Peer {
         self.free_place(deposit.lane, 0, now);
     }
 
-    pub(super) fn mail_linked(&mut self, peer: Did, now: Now) {
-        if self.mail.open {
-            self.keep(Job::Met(peer), false, now);
-        }
-    }
-
-    pub(super) fn mail_unlinked(&mut self, peer: Did, now: Now) {
-        if self.mail.open && self.links.to(peer).is_none() {
-            self.keep(Job::Unlinked(peer), false, now);
-        }
-    }
-
-    pub(super) fn mail_timeout(&mut self, now: Now) {
+    fn mail_timeout(&mut self, now: Now) {
         if !self.mail.open {
             return;
         }
@@ -510,7 +472,7 @@ impl Peer {
     }
 
     /// Moves mail on; whether there was anything.
-    pub(super) fn serve_mail(&mut self, now: Now) -> bool {
+    fn serve_mail(&mut self, now: Now) -> bool {
         if !self.mail.open {
             // Who keeps none still says what arrived.
             return self.pump_freed(now);

@@ -10,6 +10,7 @@ use overlane_core::{Did, TransactionDigest, TxId};
 
 use super::super::session::SESSION_SENDS;
 use super::super::{Outgoing, Peer, Receipt, SendError, SendId};
+use super::MailSubsystem;
 use super::wire::Said;
 use overlane_core::replay::Now;
 
@@ -36,7 +37,6 @@ const _: () = assert!(OWN_SENDS + (OWN_SENDS - 1) < SESSION_SENDS);
 pub(super) struct Out {
     seed: [u8; 32],
     drawn: u64,
-    on_their_way: BTreeMap<SendId, Did>,
     to: BTreeMap<Did, Lane>,
     bytes: usize,
     recent: VecDeque<TransactionDigest>,
@@ -94,13 +94,11 @@ impl Out {
         let name = blake3::keyed_hash(&self.seed, &self.drawn.to_be_bytes());
         self.drawn = self.drawn.wrapping_add(1) % OWN_SENDS;
         let name = name.as_bytes().first_chunk().copied().unwrap_or_default();
-        self.on_their_way.insert(id, to);
         Some((id, TxId(name), data))
     }
 
-    /// One is in its lane, or lost. Whose turn it is.
-    fn said(&mut self, id: SendId, result: &Result<Receipt, SendError>) -> Option<Did> {
-        let to = self.on_their_way.remove(&id)?;
+    /// Records the result of a send to `to`.
+    pub(super) fn send_done(&mut self, to: Did, result: &Result<Receipt, SendError>) {
         if let Some(lane) = self.to.get_mut(&to) {
             lane.on_its_way = lane.on_its_way.saturating_sub(1);
             if matches!(result, Err(SendError::Unreachable { .. })) {
@@ -117,7 +115,6 @@ impl Out {
             }
             self.recent.push_back(receipt.digest);
         }
-        Some(to)
     }
 }
 
@@ -135,27 +132,7 @@ impl Peer {
 
     pub(super) fn pump_mail(&mut self, to: Did, now: Now) {
         while let Some((id, name, data)) = self.mail.out.next(to) {
-            if let Err(error) = self.check_send(to, now) {
-                self.sent(id, Err(error));
-                continue;
-            }
-            let outgoing = Outgoing::new(to, data, name);
-            if self.outbound.begin(to, outgoing.data_bytes()) {
-                self.begin_send(id, outgoing, now);
-            } else {
-                self.sent(id, Err(SendError::TooManyPending));
-            }
-        }
-    }
-
-    /// Whether a send is one of these; its result is nobody else's.
-    pub(crate) fn said_of_mail(&mut self, id: SendId, result: &Result<Receipt, SendError>) -> bool {
-        match self.mail.out.said(id, result) {
-            Some(to) => {
-                self.mail.freed.insert(to);
-                true
-            }
-            None => false,
+            self.submit_own(&MailSubsystem, id, Outgoing::new(to, data, name), now);
         }
     }
 

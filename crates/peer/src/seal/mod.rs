@@ -295,7 +295,7 @@ impl Peer {
         match message {
             Ok(message) => {
                 if let Some(message) = self.take_for_session(link, lane, bytes, message, now) {
-                    self.hand_over(lane, bytes, *message, now);
+                    self.hand_over(link, lane, bytes, *message, now);
                 }
             }
             // It was admitted, so it is consumed; its place is free again.
