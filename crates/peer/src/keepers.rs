@@ -1,7 +1,7 @@
 //! Keepers: machines beside the peer that keep things for others, in stores whose every call waits
 //! for a disk.
 //!
-//! A keeper runs on a thread of its own (`runtime::keeper`), and the peer carries what it hears and
+//! A keeper runs on a thread of its own (`runtime::groups`), and the peer carries what it hears and
 //! says: application transactions in a namespace of its own.
 //!
 //! Law **its own namespace**: what comes under a keeper's namespace never reaches the application, and

@@ -1,4 +1,4 @@
-//! Groups, and the keeper of groups of each node. The simulated twin of `runtime::keeper`.
+//! Groups, and the keeper of groups of each node. The simulated twin of `runtime::groups`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

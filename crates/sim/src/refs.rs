@@ -1,5 +1,5 @@
 //! References: what applications share, fetch, call, let go of and take back, and the store's thread of each node. The
-//! simulated twin of `runtime::references` and `runtime::committer`.
+//! simulated twin of `runtime::references` and `runtime::reference_store`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

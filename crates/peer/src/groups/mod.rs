@@ -4,7 +4,7 @@
 //! of groups, in application transactions of a namespace of its own; it hosts the logs of groups
 //! whose rosters list this node as a host, and follows those of the others. It reads no clock and
 //! draws nothing at random; its store waits for a disk, so it runs beside the peer, on a thread of
-//! its own (`runtime::keeper`), and a test drives it on virtual time.
+//! its own (`runtime::groups`), and a test drives it on virtual time.
 //!
 //! Laws. **Durable first**: what came of a message or a request is said, told and answered after the
 //! transaction that holds it. **Fails closed**: after a transaction that failed nothing is said, told

@@ -9,7 +9,7 @@ use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Did};
 use overlane_link::{LinkError, LinkEvent, LinkHandle, LinkId, LinkUp, Links};
 use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
-use overlane_peer::inbox::{Arrived, InboxError, Told};
+use overlane_peer::inbox::{Arrived, InboxError};
 use overlane_peer::{Admission, ReceivedReceipt};
 use overlane_peer::{
     Ask, AskId, Effect, Event, Keeper, LaneAnswer, OfferId, Outgoing, Peer, Receipt, Refusal,
@@ -21,17 +21,16 @@ use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::clock::Clock;
-use super::committer::Committed;
 use super::courier::Courier;
-use super::handoff::{BatchDone, stopped};
+use super::groups::{GroupInput, GroupOutput};
 use super::identity::Identity;
-use super::keeper::{KeeperThread, Word};
 use super::mailroom::{MailHands, MailRequest};
 use super::neighbours::{Neighbour, Neighbours};
 use super::references::{Hands, Request};
+use super::stores::Stores;
 use super::supervisor::LinksUp;
 use super::verify::{Worked, Workers};
-use super::writer::Writer;
+use super::worker::Output;
 use crate::error::NodeError;
 use crate::messages::{Ended, Messages, Taken};
 use crate::places::Place;
@@ -129,12 +128,9 @@ pub(crate) struct Inbox {
     pub(crate) posted: mpsc::UnboundedReceiver<Posted>,
     pub(crate) links: mpsc::Receiver<LinkEvent>,
     pub(crate) worked: mpsc::UnboundedReceiver<Worked>,
-    pub(crate) batches: mpsc::UnboundedReceiver<BatchDone>,
+    pub(crate) stored: mpsc::UnboundedReceiver<Output>,
     pub(crate) taken: mpsc::UnboundedReceiver<Taken>,
-    pub(crate) committed: mpsc::UnboundedReceiver<Committed>,
-    pub(crate) told: mpsc::UnboundedReceiver<Vec<Told>>,
     pub(crate) dropped: mpsc::UnboundedReceiver<(Local, u32)>,
-    pub(crate) words: mpsc::UnboundedReceiver<(Keeper, Word)>,
 }
 
 /// The driver's hands.
@@ -146,7 +142,7 @@ pub(crate) struct Driver {
     /// The links that are up.
     pub(crate) handles: BTreeMap<LinkId, LinkHandle>,
     pub(crate) workers: Workers,
-    pub(crate) writer: Option<Writer>,
+    pub(crate) stores: Stores,
     pub(crate) store_watch: StoreWatch,
     pub(crate) messages: Messages,
     pub(crate) events: broadcast::Sender<Event>,
@@ -157,7 +153,6 @@ pub(crate) struct Driver {
     pub(crate) receipts: BTreeMap<Admission, ReceiptReply>,
     pub(crate) next_ask: u64,
     pub(crate) refs: Hands,
-    pub(crate) keepers: BTreeMap<Keeper, KeeperThread>,
     pub(crate) mail: MailHands,
     pub(crate) neighbours: Neighbours,
     /// Ends once the last of them is kept.
@@ -256,7 +251,7 @@ impl Driver {
             }
             let deadline = self.deadline(closing.as_ref());
             tokio::select! {
-                Some(done) = inbox.batches.recv() => self.handle_batch(done),
+                Some(output) = inbox.stored.recv() => self.handle_stored(output),
                 Some(worked) = inbox.worked.recv() => {
                     self.handle_worked(worked);
                     // What is there already shares the next batch.
@@ -264,12 +259,7 @@ impl Driver {
                         self.handle_worked(worked);
                     }
                 }
-                Some(done) = inbox.committed.recv() => self.handle_committed(done),
-                Some(told) = inbox.told.recv() => {
-                    self.peer.handle_kept(told, self.clock.now());
-                }
                 Some(dropped) = inbox.dropped.recv() => self.handle_dropped(dropped),
-                Some((keeper, word)) = inbox.words.recv() => self.handle_word(keeper, word),
                 Some(taken) = inbox.taken.recv() => self.handle_taken(&taken),
                 Some(posted) = inbox.posted.recv(), if closing.is_none() => {
                     self.handle_posted(posted);
@@ -308,12 +298,12 @@ impl Driver {
         while let Ok(taken) = inbox.taken.try_recv() {
             self.handle_taken(&taken);
         }
-        // So is what was sent before, and what the store of mail said.
+        // So is what was sent before, and what the stores reported.
         while let Ok(posted) = inbox.posted.try_recv() {
             self.handle_posted(posted);
         }
-        while let Ok(told) = inbox.told.try_recv() {
-            self.peer.handle_kept(told, self.clock.now());
+        while let Ok(output) = inbox.stored.try_recv() {
+            self.handle_stored(output);
         }
         let closing = match command {
             Some(Command::Shutdown(reply)) => Closing::begin(Some(reply)),
@@ -328,14 +318,17 @@ impl Driver {
         Some(closing)
     }
 
-    fn handle_batch(&mut self, (batch, result): BatchDone) {
+    fn handle_stored(&mut self, output: Output) {
         let now = self.clock.now();
-        self.store_watch.done(result.is_ok());
-        self.peer.handle_batch_done(batch, result, now);
-    }
-
-    fn handle_committed(&mut self, (commit, result): Committed) {
-        self.peer.handle_committed(commit, result, self.clock.now());
+        match output {
+            Output::Records(batch, result) => {
+                self.store_watch.done(result.is_ok());
+                self.peer.handle_batch_done(batch, result, now);
+            }
+            Output::References(commit, result) => self.peer.handle_committed(commit, result, now),
+            Output::Mail(told) => self.peer.handle_kept(told, now),
+            Output::Groups(output) => self.handle_groups(output),
+        }
     }
 
     fn handle_dropped(&mut self, (local, handles): (Local, u32)) {
@@ -343,13 +336,13 @@ impl Driver {
         self.peer.let_go_of(local, handles, self.clock.now());
     }
 
-    fn handle_word(&mut self, keeper: Keeper, word: Word) {
-        let now = self.clock.now();
-        match word {
-            Word::Say { to, data } => self.peer.say_for(keeper, to, data, now),
-            Word::Failed { cause } => self.teller.groups_failed(cause),
-            Word::Took => self.peer.handle_keeper_took(keeper, now),
-            Word::Ended => self.peer.detach_keeper(keeper, now),
+    fn handle_groups(&mut self, output: GroupOutput) {
+        let (keeper, now) = (Keeper::Groups, self.clock.now());
+        match output {
+            GroupOutput::Say { to, data } => self.peer.say_for(keeper, to, data, now),
+            GroupOutput::Failed { cause } => self.teller.groups_failed(cause),
+            GroupOutput::Took => self.peer.handle_keeper_took(keeper, now),
+            GroupOutput::Ended => self.peer.detach_keeper(keeper, now),
         }
     }
 
@@ -522,9 +515,8 @@ impl Driver {
             let cause = "it is another account's".to_owned();
             return Err(NodeError::Delegation { cause });
         }
-        for keeper in self.keepers.values() {
-            keeper.sign_with(self.identity.signer());
-        }
+        self.stores
+            .send_groups(GroupInput::Signer(self.identity.signer()));
         Ok(())
     }
 
@@ -634,13 +626,7 @@ impl Driver {
                 let engine = self.peer.engine();
                 let answers = engine.pending().saturating_sub(engine.gathered());
                 self.store_watch.handed_over(answers);
-                let written = match &self.writer {
-                    Some(writer) => writer.write(batch),
-                    None => Err((batch.id, Err(stopped()))),
-                };
-                if let Err(done) = written {
-                    self.handle_batch(done);
-                }
+                self.stores.send_records(batch);
             }
             Effect::Dispatch {
                 place,
@@ -687,23 +673,12 @@ impl Driver {
                     let _ = reply.send(receipt);
                 }
             }
-            Effect::Commit(commit) => {
-                if let Err(done) = self.refs.commit(commit) {
-                    self.handle_committed(done);
-                }
-            }
+            Effect::Commit(commit) => self.stores.send_references(commit),
             Effect::References(effect) => self.refs.do_effect(effect),
-            Effect::Keeper(keeper, heard) => {
-                let thread = self.keepers.get(&keeper);
-                if !thread.is_some_and(|thread| thread.hear(heard)) {
-                    self.peer.detach_keeper(keeper, self.clock.now());
-                }
+            Effect::Keeper(Keeper::Groups, heard) => {
+                self.stores.send_groups(GroupInput::Heard(heard))
             }
-            Effect::Keep(work) => {
-                if let Some(told) = self.mail.keep(work) {
-                    self.peer.handle_kept(told, self.clock.now());
-                }
-            }
+            Effect::Keep(work) => self.stores.send_mail(work),
             Effect::Mail(effect) => self.mail.do_effect(effect),
             Effect::Event(event) => self.tell(event),
         }
@@ -736,15 +711,8 @@ impl Driver {
     }
 
     async fn finish(self, closing: Option<Closing>, mut commands: mpsc::Receiver<Command>) {
-        drop(self.workers);
-        if let Some(writer) = self.writer {
-            writer.close().await;
-        }
-        self.refs.close().await;
-        for (_, keeper) in self.keepers {
-            keeper.close().await;
-        }
-        self.mail.close().await;
+        drop((self.workers, self.refs, self.mail));
+        self.stores.close().await;
         self.neighbours.close();
         if let Some(keeping) = self.keeping {
             let _ = keeping.await;

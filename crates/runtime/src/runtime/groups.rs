@@ -1,10 +1,12 @@
-//! Groups on their keeper's thread.
+//! Groups on their store worker.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_core::transaction::Message;
+use overlane_core::Did;
+use overlane_core::identity::Signer;
+use overlane_core::transaction::{Data, Message};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Ask, AskId, Effect, GONE_MS, GroupEvent, Groups, GroupsError, Own, Reply,
 };
@@ -12,11 +14,34 @@ use overlane_peer::{Heard, Now};
 use overlane_relay::log::{LogStore, Retention};
 use tokio::sync::{Semaphore, broadcast, oneshot};
 
-use super::keeper::{Inlet, Input, Machine, Word};
+use super::worker::{BoxMachine, Machine, Output, Worker};
 use crate::error::NodeError;
 
 /// Requests about groups that a node has taken and not answered; more wait in their callers.
 const GROUP_ASKS_MAX: usize = 2 * ASKS_WAITING_MAX;
+
+/// An input of the groups worker.
+pub(crate) enum GroupInput {
+    /// An event from the peer.
+    Heard(Heard),
+    /// The node's signer was rotated.
+    Signer(Arc<Signer>),
+    /// A request from an API caller.
+    Ask(GroupAsk),
+}
+
+/// An output of the groups worker.
+#[derive(Debug)]
+pub(crate) enum GroupOutput {
+    /// Send this message.
+    Say { to: Did, data: Data },
+    /// The oldest inbound message is processed; free its dispatch slot.
+    Took,
+    /// The store failed, and all further requests are refused.
+    Failed { cause: String },
+    /// The worker has ended.
+    Ended,
+}
 
 /// A request about groups, and who waits for its answer.
 pub(crate) struct GroupAsk {
@@ -49,7 +74,7 @@ pub(crate) type OpenGroups = Box<
             broadcast::Sender<GroupEvent>,
             GroupSettings,
             Now,
-        ) -> Result<Box<dyn Machine<Ask = GroupAsk>>, NodeError>
+        ) -> Result<BoxMachine<GroupInput>, NodeError>
         + Send,
 >;
 
@@ -60,41 +85,41 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
         let gone_ms = u64::try_from(settings.host_gone.as_millis()).unwrap_or(u64::MAX);
         groups.set_host_gone_ms(gone_ms);
         groups.set_retention(settings.retention);
-        Ok(Box::new(OnThread {
+        Ok(Box::new(GroupMachine {
             groups,
             asked: BTreeMap::new(),
             next_ask: 0,
             events,
-            words: VecDeque::new(),
+            outputs: VecDeque::new(),
         }))
     })
 }
 
 /// The way to a node's groups.
 pub(crate) struct GroupDoor {
-    inlet: Option<Inlet<GroupAsk>>,
+    worker: Option<Worker<GroupInput>>,
     asks: Semaphore,
     events: broadcast::Sender<GroupEvent>,
 }
 
 impl GroupDoor {
     pub(crate) fn new(
-        inlet: Option<Inlet<GroupAsk>>,
+        worker: Option<Worker<GroupInput>>,
         events: broadcast::Sender<GroupEvent>,
     ) -> Self {
         let asks = Semaphore::new(GROUP_ASKS_MAX);
         Self {
-            inlet,
+            worker,
             asks,
             events,
         }
     }
 
     pub(crate) async fn ask(&self, ask: Ask) -> Result<Reply, GroupsError> {
-        let inlet = self.inlet.as_ref().ok_or(GroupsError::NoStore)?;
+        let worker = self.worker.as_ref().ok_or(GroupsError::NoStore)?;
         let _permit = self.asks.acquire().await.map_err(|_| GroupsError::Closed)?;
         let (reply, answer) = oneshot::channel();
-        if !inlet.ask(GroupAsk { ask, reply }) {
+        if !worker.send(GroupInput::Ask(GroupAsk { ask, reply })) {
             return Err(GroupsError::Closed);
         }
         answer.await.unwrap_or(Err(GroupsError::Closed))
@@ -106,41 +131,42 @@ impl GroupDoor {
 
     /// Whether there is a store.
     pub(crate) fn is_open(&self) -> bool {
-        self.inlet.is_some()
+        self.worker.is_some()
     }
 }
 
-struct OnThread<S: LogStore> {
+struct GroupMachine<S: LogStore> {
     groups: Groups<S>,
     asked: BTreeMap<AskId, oneshot::Sender<Result<Reply, GroupsError>>>,
     next_ask: u64,
     events: broadcast::Sender<GroupEvent>,
-    words: VecDeque<Word>,
+    outputs: VecDeque<GroupOutput>,
 }
 
-impl<S: LogStore> Machine for OnThread<S> {
-    type Ask = GroupAsk;
+impl<S: LogStore> Machine for GroupMachine<S> {
+    type Input = GroupInput;
 
-    fn handle(&mut self, input: Input<GroupAsk>, now: Now) {
+    fn handle(&mut self, input: GroupInput, now: Now) {
         match input {
-            Input::Heard(Heard::Message { delivery, .. }) => {
+            GroupInput::Heard(Heard::Message { delivery, .. }) => {
                 let payload = delivery.item();
                 let Message::Application { body, .. } = payload.message() else {
-                    return self.words.push_back(Word::Took);
+                    return self.outputs.push_back(GroupOutput::Took);
                 };
                 self.groups.handle_message(payload.origin(), body, now);
             }
-            Input::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
-            Input::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
-            Input::Heard(Heard::Said { to, result }) => self.groups.handle_said(to, result, now),
-            Input::Signer(signer) => self.groups.sign_with(Arc::clone(&signer)),
-            Input::Ask(GroupAsk { ask, reply }) => {
+            GroupInput::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
+            GroupInput::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
+            GroupInput::Heard(Heard::Said { to, result }) => {
+                self.groups.handle_said(to, result, now)
+            }
+            GroupInput::Signer(signer) => self.groups.sign_with(Arc::clone(&signer)),
+            GroupInput::Ask(GroupAsk { ask, reply }) => {
                 let id = AskId(self.next_ask);
                 self.next_ask += 1;
                 self.asked.insert(id, reply);
                 self.groups.ask(id, ask, now);
             }
-            Input::End => {}
         }
     }
 
@@ -160,14 +186,24 @@ impl<S: LogStore> Machine for OnThread<S> {
         self.groups.flush(now);
     }
 
-    fn poll_word(&mut self) -> Option<Word> {
-        if let Some(word) = self.words.pop_front() {
-            return Some(word);
+    fn poll_output(&mut self) -> Option<Output> {
+        self.next_output().map(Output::Groups)
+    }
+
+    fn panic_output(&self) -> Option<Output> {
+        Some(Output::Groups(GroupOutput::Ended))
+    }
+}
+
+impl<S: LogStore> GroupMachine<S> {
+    fn next_output(&mut self) -> Option<GroupOutput> {
+        if let Some(output) = self.outputs.pop_front() {
+            return Some(output);
         }
         loop {
             match self.groups.poll_effect()? {
-                Effect::Say { to, data } => return Some(Word::Say { to, data }),
-                Effect::Taken => return Some(Word::Took),
+                Effect::Say { to, data } => return Some(GroupOutput::Say { to, data }),
+                Effect::Taken => return Some(GroupOutput::Took),
                 Effect::Answer(id, answer) => {
                     if let Some(reply) = self.asked.remove(&id) {
                         // Whoever asked may have gone.
@@ -180,7 +216,7 @@ impl<S: LogStore> Machine for OnThread<S> {
                 }
                 Effect::Failed { cause } => {
                     tracing::error!(cause, "the store of logs failed; start the node again");
-                    return Some(Word::Failed { cause });
+                    return Some(GroupOutput::Failed { cause });
                 }
             }
         }

@@ -1,21 +1,16 @@
-//! The one thread that owns the store of mail, and the driver's hands for mail.
-//!
-//! What is there when the thread looks is handled together and made durable by one flush, so the rate
-//! grows with what waits. What waits is bounded by the places that messages of other nodes hold.
+//! The mail store on its worker, and the callers that wait for mail results.
 
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc;
-use std::thread;
 
 use overlane_core::{Did, NetworkId, TransactionDigest};
 use overlane_peer::driver::GATHERED_MAX;
 use overlane_peer::inbox::{Arrived, Effect, InboxError, Keeper, TakeId, Told, Work};
 use overlane_peer::policy::Policies;
-use overlane_peer::{Delivery, SendId};
+use overlane_peer::{Delivery, Now, SendId};
 use overlane_relay::log::LogStore;
-use tokio::sync::{mpsc as tokio_mpsc, oneshot};
+use tokio::sync::oneshot;
 
+use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use crate::error::NodeError;
 
 /// A keeper of mail, whatever its store is.
@@ -65,80 +60,67 @@ impl InboxStore {
             Ok(Box::new(keeper) as Box<dyn AnyKeeper>)
         }))
     }
-}
 
-/// The handle to the thread. Dropping it closes the store once what waits is done.
-pub(crate) struct MailThread {
-    work: mpsc::Sender<Work>,
-    closed: oneshot::Receiver<()>,
-}
-
-impl MailThread {
-    /// Starts the thread, and opens the store on it.
-    ///
-    /// # Errors
-    /// [`NodeError`]: no thread, or a store that cannot be read.
-    pub(crate) async fn start(
-        store: InboxStore,
-        whose: Whose,
-        told: tokio_mpsc::UnboundedSender<Vec<Told>>,
-    ) -> Result<Self, NodeError> {
-        let (work, inbox) = mpsc::channel();
-        let (opening, opened) = oneshot::channel();
-        let (closing, closed) = oneshot::channel();
-        let thread = thread::Builder::new().name("overlane-inbox".to_owned());
-        let started = thread.spawn(move || {
-            let now_ms = whose.now_ms;
-            let open = || (store.0)(whose);
-            match catch_unwind(AssertUnwindSafe(open)).unwrap_or_else(|_| Err(stopped())) {
-                Ok(mut keeper) => {
-                    // What is held is known before anybody can ask for it.
-                    let known = told.send(keeper.flush(now_ms));
-                    if known.is_ok() && opening.send(Ok(())).is_ok() {
-                        serve(&mut *keeper, &inbox, &told);
-                    }
-                }
-                Err(cause) => drop(opening.send(Err(cause))),
-            }
-            // The store is closed by now: whoever waits may open it again.
-            let _ = closing.send(());
+    /// Opens the store. Also returns its contents, which the peer needs before any request.
+    pub(super) fn open(self, whose: Whose) -> Result<(BoxMachine<Work>, Vec<Told>), NodeError> {
+        let now_ms = whose.now_ms;
+        let opened = catch_panic(|| {
+            let mut keeper = (self.0)(whose)?;
+            Ok((keeper.flush(now_ms), keeper))
         });
-        started.map_err(|cause| NodeError::Thread {
-            cause: cause.to_string(),
-        })?;
-        let opened = opened.await.unwrap_or_else(|_| Err(stopped()));
-        opened.map_err(|cause| NodeError::InboxStore { cause })?;
-        Ok(Self { work, closed })
-    }
-
-    pub(crate) async fn close(self) {
-        drop(self.work);
-        let _ = self.closed.await;
+        let (held, keeper) = opened
+            .unwrap_or_else(|| Err(stopped()))
+            .map_err(|cause| NodeError::InboxStore { cause })?;
+        let machine = MailMachine {
+            keeper,
+            pending: 0,
+            now_ms,
+            output: None,
+        };
+        Ok((Box::new(machine), held))
     }
 }
 
-fn serve(
-    keeper: &mut dyn AnyKeeper,
-    inbox: &mpsc::Receiver<Work>,
-    told: &tokio_mpsc::UnboundedSender<Vec<Told>>,
-) {
-    while let Ok(first) = inbox.recv() {
-        let more = inbox.try_iter().take(GATHERED_MAX - 1);
-        let work: Vec<Work> = std::iter::once(first).chain(more).collect();
-        let done = catch_unwind(AssertUnwindSafe(|| {
-            let mut now_ms = 0;
-            for work in work {
-                now_ms = work.now_ms;
-                keeper.handle(work);
-            }
-            keeper.flush(now_ms)
-        }));
-        let panicked = done.is_err();
-        let tells = done.unwrap_or_else(|_| vec![Told::Failed(stopped())]);
-        if told.send(tells).is_err() || panicked {
-            return;
+struct MailMachine {
+    keeper: Box<dyn AnyKeeper>,
+    /// Jobs since the last flush.
+    pending: usize,
+    /// The wall time of the latest job.
+    now_ms: u64,
+    output: Option<Output>,
+}
+
+impl Machine for MailMachine {
+    type Input = Work;
+
+    fn handle(&mut self, work: Work, _: Now) {
+        self.pending += 1;
+        self.now_ms = work.now_ms;
+        self.keeper.handle(work);
+    }
+
+    fn is_full(&self) -> bool {
+        self.pending >= GATHERED_MAX
+    }
+
+    fn flush(&mut self, _: Now) {
+        if std::mem::take(&mut self.pending) > 0 {
+            self.output = Some(Output::Mail(self.keeper.flush(self.now_ms)));
         }
     }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.output.take()
+    }
+
+    fn panic_output(&self) -> Option<Output> {
+        Some(failure())
+    }
+}
+
+/// The output for a mail worker that has ended.
+pub(super) fn failure() -> Output {
+    Output::Mail(vec![Told::Failed(stopped())])
 }
 
 fn stopped() -> String {
@@ -148,7 +130,6 @@ fn stopped() -> String {
 /// Who waits for what became of mail.
 #[derive(Default)]
 pub(crate) struct MailHands {
-    thread: Option<MailThread>,
     takes: BTreeMap<TakeId, oneshot::Sender<Result<Delivery, InboxError>>>,
     next_take: u64,
     arrivals: BTreeMap<SendId, oneshot::Sender<Result<Arrived, InboxError>>>,
@@ -168,13 +149,6 @@ pub(crate) enum MailRequest {
 }
 
 impl MailHands {
-    pub(crate) fn new(thread: Option<MailThread>) -> Self {
-        Self {
-            thread,
-            ..Self::default()
-        }
-    }
-
     pub(crate) fn note_take(
         &mut self,
         reply: oneshot::Sender<Result<Delivery, InboxError>>,
@@ -198,15 +172,6 @@ impl MailHands {
         self.arrivals.remove(&id);
     }
 
-    /// Gives work to the thread; what it tells when it cannot take it.
-    pub(crate) fn keep(&self, work: Work) -> Option<Vec<Told>> {
-        let taken = self.thread.as_ref().map(|it| it.work.send(work));
-        match taken {
-            Some(Ok(())) => None,
-            _ => Some(vec![Told::Failed(stopped())]),
-        }
-    }
-
     pub(crate) fn do_effect(&mut self, effect: Effect) {
         // Whoever asked may have gone. A mail whose taker is gone is taken all the same: its
         // application asked for it, as with any message.
@@ -223,17 +188,12 @@ impl MailHands {
             }
         }
     }
-
-    pub(crate) async fn close(self) {
-        drop((self.takes, self.arrivals));
-        if let Some(thread) = self.thread {
-            thread.close().await;
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::clock::Clock;
+    use super::super::worker::StoreWorkers;
     use super::*;
     use overlane_peer::inbox::Job;
 
@@ -258,39 +218,24 @@ mod tests {
             now_ms: 0,
             policies: Policies::default(),
         };
-        let (told_out, mut told) = tokio_mpsc::unbounded_channel();
+        let (mut workers, mut outputs) = StoreWorkers::new(Clock::start());
         let store = InboxStore(Box::new(|_| Ok(Box::new(Breaks) as _)));
-        let thread = MailThread::start(store, whose, told_out).await.unwrap();
-        let hands = MailHands::new(Some(thread));
+        let (worker, held) = workers.spawn("inbox", |_| store.open(whose)).await.unwrap();
+        assert!(matches!(held[..], [Told::Done(0)]));
         let work = |holds_place| Work {
             job: Job::Maintain,
             now_ms: 0,
             holds_place,
         };
-        assert!(hands.keep(work(false)).is_none());
-        assert!(matches!(
-            told.recv().await.as_deref(),
-            Some([Told::Done(0)])
-        ));
-        assert!(matches!(
-            told.recv().await.as_deref(),
-            Some([Told::Done(0)])
-        ));
-        assert!(hands.keep(work(true)).is_none());
-        // One that breaks off says so last; what is given it later is refused here.
-        assert!(matches!(
-            told.recv().await.as_deref(),
-            Some([Told::Failed(_)])
-        ));
-        assert!(told.recv().await.is_none());
-        let refused = loop {
-            match hands.keep(work(true)) {
-                Some(refused) => break refused,
-                // Its thread is about to be gone.
-                None => tokio::task::yield_now().await,
-            }
+        let mut next = async || match outputs.recv().await {
+            Some(Output::Mail(told)) => told,
+            other => panic!("unexpected {other:?}"),
         };
-        assert!(matches!(&refused[..], [Told::Failed(_)]));
-        hands.close().await;
+        assert!(worker.send(work(false)));
+        assert!(matches!(next().await[..], [Told::Done(0)]));
+        assert!(worker.send(work(true)));
+        assert!(matches!(next().await[..], [Told::Failed(_)]));
+        assert!(!worker.send(work(true)));
+        workers.close().await;
     }
 }

@@ -6,21 +6,21 @@
 //! parts is bounded, or bounded by what the peer lets out.
 
 mod clock;
-mod committer;
 mod courier;
 mod driver;
 #[cfg(test)]
 mod fixture;
 mod groups;
-mod handoff;
 mod identity;
-mod keeper;
 mod mailroom;
 mod neighbours;
+mod records;
+mod reference_store;
 mod references;
+mod stores;
 mod supervisor;
 mod verify;
-mod writer;
+mod worker;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -31,9 +31,6 @@ use std::sync::atomic::AtomicU64;
 use overlane_core::e2e::Sessions;
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
-use overlane_peer::groups::{GroupEvent, Own};
-use overlane_peer::refs::{References, limits};
-use overlane_peer::{Keeper, Peer};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use zeroize::Zeroizing;
@@ -48,7 +45,6 @@ use crate::store_times::StoreWatch;
 use crate::watch::Teller;
 
 pub(crate) use clock::Clock;
-pub(crate) use committer::AnyStore;
 pub use driver::Progress;
 pub(crate) use driver::{Awaited, Command, Posted};
 pub(crate) use groups::{GroupDoor, GroupSettings, OpenGroups, opens};
@@ -57,18 +53,18 @@ pub(crate) use mailroom::{InboxStore, MailRequest};
 pub(crate) use neighbours::Keep;
 use neighbours::Neighbours;
 pub use neighbours::{NEIGHBOURS_MAX, Neighbour};
+pub(crate) use reference_store::AnyStore;
 pub(crate) use references::{Given, Request};
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
 
-use committer::Committer;
 use courier::Courier;
 use driver::{Driver, Inbox};
-use keeper::{Inlet, KeeperThread, Word};
-use mailroom::{MailHands, MailThread, Whose};
+use mailroom::MailHands;
 use references::Hands;
+use stores::Stores;
 use verify::Workers;
-use writer::Writer;
+use worker::StoreWorkers;
 
 /// Commands that wait for the driver. More wait in their callers.
 const COMMANDS_MAX: usize = 256;
@@ -77,14 +73,14 @@ const COMMANDS_MAX: usize = 256;
 pub const EVENTS_KEPT_MAX: usize = 1_024;
 
 /// Starts a node.
-pub(crate) async fn start(builder: NodeBuilder) -> Result<Node, NodeError> {
-    let peers: BTreeSet<_> = builder.peers.iter().collect();
+pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
+    let peers: BTreeSet<_> = builder.peers.drain(..).collect();
     if peers.len() > PEERS_MAX {
         return Err(NodeError::PeersFull);
     }
     let clock = Clock::start();
     let ttl_ms = builder.delegation_ttl_ms;
-    let identity = match (builder.account, builder.delegated) {
+    let identity = match (builder.account.take(), builder.delegated.take()) {
         (Some(account), _) => Identity::new(account, builder.network, ttl_ms),
         (None, Some((signer, sealing))) => Identity::delegated(signer, sealing, builder.network),
         (None, None) => Err(NodeError::NoAccount),
@@ -99,85 +95,15 @@ pub(crate) async fn start(builder: NodeBuilder) -> Result<Node, NodeError> {
     let workers = Workers::start(&worked_out).map_err(|error| NodeError::Thread {
         cause: error.to_string(),
     })?;
-    let (batches_out, batches) = mpsc::unbounded_channel();
-    let (writer, scan) = match builder.store {
-        Some(store) => {
-            let (writer, scan) = Writer::start(store, batches_out).await?;
-            (Some(writer), Some(scan))
-        }
-        None => (None, None),
-    };
-    let mut peer = Peer::new(identity.signer(), scan, clock.now());
-    let (committed_out, committed) = mpsc::unbounded_channel();
-    let begun = match delegate_replay(&mut peer, builder.delegating) {
-        Ok(()) => {
-            carry_references(
-                &mut peer,
-                builder.refs_store,
-                committed_out,
-                &identity,
-                clock,
-            )
-            .await
-        }
-        Err(refused) => Err(refused),
-    };
-    let (told_out, told) = mpsc::unbounded_channel();
-    let begun = match begun {
-        Ok(committer) => {
-            let whose = Whose {
-                network: builder.network,
-                own: identity.did(),
-                mails_max: builder.inbox_mails,
-                policies: builder.policies.clone(),
-                now_ms: clock.now().wall_ms,
-            };
-            let store = builder.inbox_store;
-            match keep_mail(&mut peer, store, whose, told_out, &identity, clock).await {
-                Ok(mail) => Ok((committer, mail)),
-                Err(refused) => {
-                    if let Some(committer) = committer {
-                        committer.close().await;
-                    }
-                    Err(refused)
-                }
-            }
-        }
-        Err(refused) => Err(refused),
-    };
-    let (words_out, words) = mpsc::unbounded_channel();
+    let (store_workers, stored) = StoreWorkers::new(clock);
+    let mut stores = Stores::new(store_workers);
     let (group_events, _) = broadcast::channel(EVENTS_KEPT_MAX);
-    let begun = match begun {
-        Ok((committer, mail)) => {
-            let told = group_events.clone();
-            let settings = builder.group_settings;
-            let groups = builder.groups;
-            match carry_groups(
-                &mut peer, groups, settings, told, words_out, &identity, clock,
-            )
-            .await
-            {
-                Ok(groups) => Ok((committer, mail, groups)),
-                Err(refused) => {
-                    if let Some(mail) = mail {
-                        mail.close().await;
-                    }
-                    if let Some(committer) = committer {
-                        committer.close().await;
-                    }
-                    Err(refused)
-                }
-            }
-        }
-        Err(refused) => Err(refused),
-    };
-    let (committer, mail, groups) = match begun {
-        Ok(begun) => begun,
-        Err(refused) => {
-            if let Some(writer) = writer {
-                writer.close().await;
-            }
-            return Err(refused);
+    let opened = stores.open(&mut builder, &identity, clock, group_events.clone());
+    let mut peer = match opened.await {
+        Ok(peer) => peer,
+        Err(error) => {
+            stores.close().await;
+            return Err(error);
         }
     };
     let limits = builder.limits;
@@ -239,17 +165,16 @@ pub(crate) async fn start(builder: NodeBuilder) -> Result<Node, NodeError> {
     let supervisor = Supervisor::new(links.clone(), up.clone(), neighbours.clone());
     let (dropped_out, dropped) = mpsc::unbounded_channel();
     let refs = Shared::new(dropped_out, commands.downgrade());
-    let (keepers, groups) = groups.unzip();
+    let groups = stores.groups.clone();
     let (teller, watches) = Teller::new(&peer);
     let driver = Driver {
         peer,
         teller,
-        keepers: keepers.into_iter().collect(),
         clock,
         identity: Arc::clone(&identity),
         links: links.clone(),
         workers,
-        writer,
+        stores,
         messages: messages.clone(),
         events: events.clone(),
         up: up_out,
@@ -257,8 +182,8 @@ pub(crate) async fn start(builder: NodeBuilder) -> Result<Node, NodeError> {
         questions: BTreeMap::new(),
         receipts: BTreeMap::new(),
         next_ask: 0,
-        refs: Hands::new(Arc::clone(&refs), committer),
-        mail: MailHands::new(mail),
+        refs: Hands::new(Arc::clone(&refs)),
+        mail: MailHands::default(),
         neighbours,
         keeping,
         replies: BTreeMap::new(),
@@ -275,18 +200,15 @@ pub(crate) async fn start(builder: NodeBuilder) -> Result<Node, NodeError> {
         posted,
         links: link_events,
         worked,
-        batches,
+        stored,
         taken,
-        committed,
-        told,
         dropped,
-        words,
     };
     tokio::spawn(watch_over(
         tokio::spawn(driver.run(inbox)),
         messages.clone(),
     ));
-    for peer in peers {
+    for peer in &peers {
         supervisor.add(peer);
     }
     supervisor.seek();
@@ -309,79 +231,6 @@ pub(crate) async fn start(builder: NodeBuilder) -> Result<Node, NodeError> {
         store_times,
         stop_listening,
     }))
-}
-
-/// Opens what a store of references holds, if there is one.
-async fn carry_references(
-    peer: &mut Peer,
-    store: Option<Box<dyn AnyStore>>,
-    done: mpsc::UnboundedSender<committer::Committed>,
-    identity: &Identity,
-    clock: Clock,
-) -> Result<Option<Committer>, NodeError> {
-    let Some(store) = store else {
-        return Ok(None);
-    };
-    let (committer, rows) = Committer::start(store, done).await?;
-    match References::open(peer.did(), limits(), &rows, clock.now()) {
-        Ok(references) => {
-            peer.carry(references, identity.nonce());
-            Ok(Some(committer))
-        }
-        Err(refused) => {
-            committer.close().await;
-            Err(refused.into())
-        }
-    }
-}
-
-/// Opens what a store of logs holds of groups on its thread, if there is one.
-async fn carry_groups(
-    peer: &mut Peer,
-    open: Option<OpenGroups>,
-    settings: GroupSettings,
-    events: broadcast::Sender<GroupEvent>,
-    words: mpsc::UnboundedSender<(Keeper, Word)>,
-    identity: &Identity,
-    clock: Clock,
-) -> Result<Option<((Keeper, KeeperThread), Inlet<groups::GroupAsk>)>, NodeError> {
-    let Some(open) = open else {
-        return Ok(None);
-    };
-    let own = Own {
-        signer: identity.signer(),
-        secret: identity.sealing_secret(),
-        seed: zeroize::Zeroizing::new(identity.nonce()),
-    };
-    let open = move |now| open(own, events, settings, now);
-    let (thread, inlet) = KeeperThread::start(Keeper::Groups, clock, open, words).await?;
-    peer.attach_keeper(Keeper::Groups, identity.nonce());
-    Ok(Some(((Keeper::Groups, thread), inlet)))
-}
-
-/// Opens a store of mail, if there is one.
-async fn keep_mail(
-    peer: &mut Peer,
-    store: Option<InboxStore>,
-    whose: Whose,
-    told: mpsc::UnboundedSender<Vec<overlane_peer::inbox::Told>>,
-    identity: &Identity,
-    clock: Clock,
-) -> Result<Option<MailThread>, NodeError> {
-    let Some(store) = store else {
-        return Ok(None);
-    };
-    let thread = MailThread::start(store, whose, told).await?;
-    peer.open_inbox(identity.nonce(), clock.now());
-    Ok(Some(thread))
-}
-
-fn delegate_replay(peer: &mut Peer, namespaces: Vec<String>) -> Result<(), NodeError> {
-    let mut beyond = namespaces.into_iter();
-    match beyond.find(|namespace| !peer.delegate_replay(namespace)) {
-        Some(namespace) => Err(NodeError::DelegatingFull { namespace }),
-        None => Ok(()),
-    }
 }
 
 async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), NodeError> {

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_peer::refs::{
-    Ask, AskId, Call as TableCall, CallId, Commit, Effect, Handle, ReferenceError, Reply, Token,
+    Ask, AskId, Call as TableCall, CallId, Effect, Handle, ReferenceError, Reply, Token,
 };
 use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
 use overlane_relay::refs::wire::{Body, Outcome, Slot};
 use tokio::sync::{mpsc, oneshot};
 
-use super::committer::{Committed, Committer, stopped};
 use crate::refs::{Call, Pending, Ref, Service, Shared, serve};
 
 /// A request about references.
@@ -41,7 +40,6 @@ struct Asked {
 
 pub(crate) struct Hands {
     shared: Arc<Shared>,
-    committer: Option<Committer>,
     asked: BTreeMap<AskId, Asked>,
     next_ask: u64,
     awaited: BTreeMap<LocalPromise, oneshot::Sender<Outcome<Ref>>>,
@@ -49,10 +47,9 @@ pub(crate) struct Hands {
 }
 
 impl Hands {
-    pub(crate) fn new(shared: Arc<Shared>, committer: Option<Committer>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared,
-            committer,
             asked: BTreeMap::new(),
             next_ask: 0,
             awaited: BTreeMap::new(),
@@ -76,17 +73,6 @@ impl Hands {
     pub(crate) fn dropped(&mut self, local: Local) {
         if let Local::Promise(promise) = local {
             self.awaited.remove(&promise);
-        }
-    }
-
-    /// Has a commit made durable.
-    ///
-    /// # Errors
-    /// Its result, when the thread cannot take it.
-    pub(crate) fn commit(&self, commit: Commit) -> Result<(), Committed> {
-        match &self.committer {
-            Some(committer) => committer.commit(commit),
-            None => Err((commit.id, Err(stopped()))),
         }
     }
 
@@ -118,13 +104,6 @@ impl Hands {
             }
             // The peer does these itself.
             Effect::Say { .. } | Effect::Taken => {}
-        }
-    }
-
-    pub(crate) async fn close(self) {
-        drop((self.services, self.awaited, self.asked));
-        if let Some(committer) = self.committer {
-            committer.close().await;
         }
     }
 

@@ -6,6 +6,7 @@ use overlane_peer::VerifyResult;
 
 use super::super::fixture::{NETWORK, account, frame, life};
 use super::super::verify::Job;
+use super::super::worker::StoreWorkers;
 use super::*;
 use crate::refs::Shared;
 
@@ -40,14 +41,11 @@ impl Driven {
         let (workers, jobs) = Workers::idle();
         let (links, _) = Links::start(LinkConfig::default(), Arc::clone(identity) as _);
         let (worked_out, worked) = mpsc::unbounded_channel();
-        let (_batches_out, batches) = mpsc::unbounded_channel();
+        let (store_workers, stored) = StoreWorkers::new(clock);
         let (taken_out, taken) = mpsc::unbounded_channel();
         let (commands_out, commands) = mpsc::channel(1);
         let (_posted_out, posted) = mpsc::unbounded_channel();
-        let (_committed_out, committed) = mpsc::unbounded_channel();
-        let (_told_out, told) = mpsc::unbounded_channel();
         let (dropped_out, dropped) = mpsc::unbounded_channel();
-        let (_words_out, words) = mpsc::unbounded_channel();
         let refs = Shared::new(dropped_out, commands_out.downgrade());
         let (links_out, link_events) = mpsc::channel(2 * VERIFY_OUTSTANDING_MAX);
         for event in waiting {
@@ -63,14 +61,13 @@ impl Driven {
             questions: BTreeMap::new(),
             receipts: BTreeMap::new(),
             next_ask: 0,
-            refs: Hands::new(refs, None),
-            keepers: BTreeMap::new(),
-            mail: MailHands::new(None),
+            refs: Hands::new(refs),
+            mail: MailHands::default(),
             neighbours: Neighbours::default(),
             keeping: None,
             links,
             workers,
-            writer: None,
+            stores: Stores::new(store_workers),
             messages: Messages::new(taken_out),
             events: broadcast::channel(1).0,
             up: watch::channel(LinksUp::new()).0,
@@ -87,12 +84,9 @@ impl Driven {
             posted,
             links: link_events,
             worked,
-            batches,
+            stored,
             taken,
-            committed,
-            told,
             dropped,
-            words,
         }));
         Self {
             links: links_out,

@@ -1,20 +1,25 @@
-//! The hand-off under a checker that decides who runs next: the very ends that a node runs, over
-//! channels of the checker's. Each fault put in here has to be caught.
+//! The worker loop and the record machine under a schedule checker, which must catch each
+//! injected fault.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use overlane_core::replay::record::{Record, Table};
-use overlane_core::replay::{Candidate, Engine, EngineConfig, Introducer, Now, Outcome, Ticket};
+use overlane_core::replay::{
+    BatchId, Candidate, Engine, EngineConfig, Introducer, Now, Outcome, Ticket,
+};
 use overlane_core::store::{Change, Found};
 use overlane_core::{Class, Did, NetworkId, StreamKey, TransactionDigest};
 use overlane_storage_native::testkit::MemoryStore;
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::scheduler::{PctScheduler, RandomScheduler, Scheduler};
-use shuttle::sync::mpsc::{self, TryRecvError, TrySendError};
+use shuttle::sync::mpsc::{self, TryRecvError};
 use shuttle::{Config, Runner, thread};
 
+use super::super::worker::{Next, Port, serve};
 use super::*;
 
 /// Decides every schedule.
@@ -104,7 +109,7 @@ impl Candidate for Offer {
 /// What comes to the driver.
 enum Told {
     Offer(Offer, mpsc::Sender<bool>),
-    Done(BatchDone),
+    Done(BatchId, Result<(), StoreError>),
     Shutdown,
 }
 
@@ -166,68 +171,64 @@ impl Drop for Slow {
 
 /// The driver's end, over the checker's channel.
 struct ToThread {
-    batches: mpsc::SyncSender<Batch>,
+    batches: mpsc::Sender<Batch>,
     /// Where a faulty end tells too early.
     early: Option<mpsc::Sender<Told>>,
 }
 
-impl Outbox for ToThread {
-    fn put(&self, batch: Batch) -> Result<(), Batch> {
+impl ToThread {
+    fn send(&self, batch: Batch) -> bool {
         if let Some(driver) = &self.early {
-            driver.send(Told::Done((batch.id, Ok(())))).unwrap();
+            driver.send(Told::Done(batch.id, Ok(()))).unwrap();
         }
-        self.batches.try_send(batch).map_err(|refused| {
-            let (TrySendError::Full(batch) | TrySendError::Disconnected(batch)) = refused;
-            batch
-        })
+        self.batches.send(batch).is_ok()
     }
 }
 
-/// The thread's end; whether it was idle for long is drawn.
-struct FromDriver {
+/// The worker's end. The checker decides whether a timeout fires.
+struct CheckedPort {
     batches: mpsc::Receiver<Batch>,
-    /// A faulty end looks first, then sleeps until it is woken after that.
-    deaf: bool,
+    driver: mpsc::Sender<Told>,
+    elapsed: Cell<Duration>,
+    fault: Fault,
 }
 
-impl Inbox for FromDriver {
-    fn next(&self, idle_ends: bool) -> Next {
-        if self.deaf {
-            return match self.batches.try_recv() {
-                Ok(batch) => Next::Write(batch),
-                Err(TryRecvError::Disconnected) => Next::HungUp,
-                Err(TryRecvError::Empty) => {
-                    thread::yield_now();
-                    // What came meanwhile is slept through: only a later batch wakes.
-                    let slept_through = self.batches.try_recv();
-                    let woken = self.batches.recv();
-                    match slept_through.or(woken.map_err(|_| TryRecvError::Disconnected)) {
-                        Ok(batch) => Next::Write(batch),
-                        Err(_) => Next::HungUp,
-                    }
-                }
-            };
-        }
-        if idle_ends && thread_rng().gen_bool(0.5) {
-            return match self.batches.try_recv() {
-                Ok(batch) => Next::Write(batch),
-                Err(TryRecvError::Empty) => Next::Idle,
-                Err(TryRecvError::Disconnected) => Next::HungUp,
-            };
-        }
-        self.batches.recv().map_or(Next::HungUp, Next::Write)
+impl Port<Batch> for CheckedPort {
+    fn now(&self) -> Now {
+        let steady_ms = self.elapsed.get().as_millis().try_into().unwrap();
+        Now { steady_ms, ..NOW }
     }
-}
 
-/// The way back, and whether it is used.
-struct ToDriver(mpsc::Sender<Told>, Fault);
+    fn recv(&self, timeout: Option<Duration>) -> Next<Batch> {
+        match self.batches.try_recv() {
+            Ok(batch) => return Next::Input(batch),
+            Err(TryRecvError::Disconnected) => return Next::Stop,
+            Err(TryRecvError::Empty) => {}
+        }
+        if self.fault == Fault::LosesAWakeUp {
+            thread::yield_now();
+            // Only a later batch wakes the worker.
+            let missed = self.batches.try_recv().ok();
+            let woken = self.batches.recv().ok();
+            return missed.or(woken).map_or(Next::Stop, Next::Input);
+        }
+        if let Some(timeout) = timeout
+            && (timeout.is_zero() || thread_rng().gen_bool(0.5))
+        {
+            self.elapsed.set(self.elapsed.get() + timeout);
+            return Next::Timeout;
+        }
+        self.batches.recv().map_or(Next::Stop, Next::Input)
+    }
 
-impl Results for ToDriver {
-    fn tell(&self, done: BatchDone) -> bool {
-        match self.1 {
-            Fault::TellsBeforeItWrites => true,
-            Fault::PanicsUntold if done.1.is_err() => false,
-            _ => self.0.send(Told::Done(done)).is_ok(),
+    fn emit(&self, output: Output) {
+        let Output::Records(id, result) = output else {
+            panic!("unexpected {output:?}")
+        };
+        match self.fault {
+            Fault::TellsBeforeItWrites => {}
+            Fault::PanicsUntold if result.is_err() => {}
+            _ => drop(self.driver.send(Told::Done(id, result))),
         }
     }
 }
@@ -254,12 +255,13 @@ struct Driver {
 }
 
 impl Driver {
-    fn run(&mut self, told: &mpsc::Receiver<Told>, outbox: &impl Outbox, fault: Fault) {
+    fn run(&mut self, told: &mpsc::Receiver<Told>, outbox: &ToThread, fault: Fault) {
         let mut closing = false;
         loop {
             while let Some(batch) = self.engine.take_batch() {
-                if let Err((id, result)) = hand_over(batch, outbox) {
-                    self.engine.batch_done(id, result).unwrap();
+                let id = batch.id;
+                if !outbox.send(batch) {
+                    self.engine.batch_done(id, Err(stopped())).unwrap();
                 }
             }
             self.release();
@@ -276,7 +278,7 @@ impl Driver {
                     self.callers.insert(ticket, caller);
                     self.staged.push_back(ticket);
                 }
-                Told::Done((id, result)) => self.engine.batch_done(id, result).unwrap(),
+                Told::Done(id, result) => self.engine.batch_done(id, result).unwrap(),
                 Told::Shutdown => closing = true,
             }
         }
@@ -316,21 +318,22 @@ fn world(does: Store, fault: Fault) {
     let memory = MemoryStore::new();
     let seen = Arc::new(Mutex::new(Seen::default()));
     let (driver_out, told) = mpsc::channel();
-    let (batches, inbox) = mpsc::sync_channel(1);
+    let (batches, inbox) = mpsc::channel();
     let store = Slow {
         memory: memory.clone(),
         seen: Arc::clone(&seen),
         does,
         marks: fault != Fault::ClosesUnmarked,
     };
-    let results = ToDriver(driver_out.clone(), fault);
-    let inbox = FromDriver {
+    let port = CheckedPort {
         batches: inbox,
-        deaf: fault == Fault::LosesAWakeUp,
+        driver: driver_out.clone(),
+        elapsed: Cell::default(),
+        fault,
     };
-    let mut guarded = Guarded::new(Box::new(store));
-    let scan = guarded.scan().unwrap();
-    let thread = thread::spawn(move || guarded.serve(&inbox, &results));
+    let mut records = Records::new(Box::new(store));
+    let scan = records.call(|store| store.scan()).unwrap();
+    let thread = thread::spawn(move || serve(&mut records, &port));
     let early = fault == Fault::TellsBeforeItWrites;
     let outbox = ToThread {
         batches,

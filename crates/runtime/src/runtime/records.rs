@@ -1,0 +1,104 @@
+//! The replay record store on its worker.
+//!
+//! Every batch gets one result, in order, and only after the store has returned. The store is
+//! sealed when idle and before it closes. After a panic in the store, every batch fails.
+
+#[cfg(test)]
+mod tests;
+
+use overlane_core::replay::{Batch, Now};
+use overlane_core::store::{RecordStore, Scan, StoreError};
+
+use super::worker::{BoxMachine, Machine, Output, catch_panic};
+use crate::error::NodeError;
+
+/// Idle time before the end of the written data is sealed.
+const SEAL_AFTER_MS: u64 = 5;
+
+/// Scans the store and returns its machine.
+pub(super) fn open(store: Box<dyn RecordStore>) -> Result<(BoxMachine<Batch>, Scan), NodeError> {
+    let mut records = Records::new(store);
+    let scan = records.call(|store| store.scan())?;
+    Ok((Box::new(records), scan))
+}
+
+struct Records {
+    store: Box<dyn RecordStore>,
+    /// A store that fails poisons itself. One that panicked is never called again.
+    panicked: bool,
+    result: Option<Output>,
+    seal_at_ms: Option<u64>,
+}
+
+impl Records {
+    fn new(store: Box<dyn RecordStore>) -> Self {
+        Self {
+            store,
+            panicked: false,
+            result: None,
+            seal_at_ms: None,
+        }
+    }
+
+    fn call<T>(
+        &mut self,
+        call: impl FnOnce(&mut dyn RecordStore) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        if self.panicked {
+            return Err(stopped());
+        }
+        let result = catch_panic(|| call(self.store.as_mut()));
+        self.panicked = result.is_none();
+        result.unwrap_or_else(|| Err(stopped()))
+    }
+
+    /// A failure poisons the store, so the next batch reports it.
+    fn seal(&mut self) {
+        if self.seal_at_ms.take().is_some()
+            && let Err(error) = self.call(|store| store.seal())
+        {
+            tracing::error!(%error, "the record store could not mark the end of what it wrote");
+        }
+    }
+}
+
+impl Machine for Records {
+    type Input = Batch;
+
+    fn handle(&mut self, batch: Batch, _: Now) {
+        let result = self.call(|store| store.write(&batch.changes));
+        self.result = Some(Output::Records(batch.id, result));
+    }
+
+    /// The replay engine has grouped the writes already.
+    fn is_full(&self) -> bool {
+        self.result.is_some()
+    }
+
+    fn flush(&mut self, now: Now) {
+        if self.result.is_some() {
+            self.seal_at_ms = Some(now.steady_ms.saturating_add(SEAL_AFTER_MS));
+        } else if self.seal_at_ms.is_some_and(|at_ms| at_ms <= now.steady_ms) {
+            self.seal();
+        }
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.result.take()
+    }
+
+    fn poll_timeout(&self) -> Option<u64> {
+        self.seal_at_ms
+    }
+
+    fn close(&mut self) {
+        self.seal();
+    }
+}
+
+/// The result of a batch whose worker has ended or whose store panicked.
+pub(super) fn stopped() -> StoreError {
+    StoreError::Poisoned {
+        cause: "the record store stopped in the middle of a call".to_owned(),
+    }
+}

@@ -1,0 +1,79 @@
+//! The reference store on its worker. After a failure or a panic, every commit fails.
+
+use overlane_peer::Now;
+use overlane_peer::refs::Commit;
+use overlane_relay::refs::store::{Row, Store};
+use overlane_relay::refs::table::Change;
+
+use super::worker::{BoxMachine, Machine, Output, catch_panic};
+use crate::error::NodeError;
+
+/// A store of references, whatever its errors are.
+pub(crate) trait AnyStore: Send {
+    fn rows(&mut self) -> Result<Vec<Row>, String>;
+    fn commit(&mut self, changes: Vec<Change>) -> Result<(), String>;
+}
+
+impl<S> AnyStore for S
+where
+    S: Store + Send,
+    S::Error: std::fmt::Display,
+{
+    fn rows(&mut self) -> Result<Vec<Row>, String> {
+        Store::rows(self).map_err(|error| error.to_string())
+    }
+
+    fn commit(&mut self, changes: Vec<Change>) -> Result<(), String> {
+        Store::commit(self, changes).map_err(|error| error.to_string())
+    }
+}
+
+/// Reads the store and returns its machine.
+pub(super) fn open(
+    mut store: Box<dyn AnyStore>,
+) -> Result<(BoxMachine<Commit>, Vec<Row>), NodeError> {
+    let rows = catch_panic(|| store.rows()).unwrap_or_else(|| Err(stopped()));
+    let rows = rows.map_err(|cause| NodeError::ReferenceStore { cause })?;
+    let machine = ReferenceMachine {
+        store: Some(store),
+        result: None,
+    };
+    Ok((Box::new(machine), rows))
+}
+
+struct ReferenceMachine {
+    /// Closed on the first failure.
+    store: Option<Box<dyn AnyStore>>,
+    result: Option<Output>,
+}
+
+impl Machine for ReferenceMachine {
+    type Input = Commit;
+
+    fn handle(&mut self, Commit { id, changes }: Commit, _: Now) {
+        let store = self.store.as_mut();
+        let result = store.and_then(|store| catch_panic(|| store.commit(changes)));
+        let result = result.unwrap_or_else(|| Err(stopped()));
+        self.result = Some(Output::References(id, result));
+    }
+
+    /// The peer has grouped the changes already.
+    fn is_full(&self) -> bool {
+        self.result.is_some()
+    }
+
+    fn flush(&mut self, _: Now) {
+        if let Some(Output::References(_, Err(_))) = self.result {
+            catch_panic(|| drop(self.store.take()));
+        }
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.result.take()
+    }
+}
+
+/// Why a commit is not known to be durable: the thread, or the store in a call, stopped.
+pub(crate) fn stopped() -> String {
+    "the store of references stopped in the middle of a call".to_owned()
+}
