@@ -6,10 +6,10 @@
 //! the message leaves the lane, so a peer cannot heap whole messages up. Chunks pay no quota and touch
 //! no window; the message does both once. Source: protocol decision 6 (chunks), seed 1.
 
-use overlane_core::identity::{Verified, VerifyContext};
+use overlane_core::identity::Verified;
 use overlane_core::lane::chunks::{ChunkRefusal, ChunksOf, Gathered};
 use overlane_core::replay;
-use overlane_core::transaction::{Message, Payload};
+use overlane_core::transaction::{Message, Payload, VerifyError};
 
 use super::inbound::{Subject, place_bytes};
 use super::lanes::InboundLane;
@@ -83,14 +83,18 @@ impl Peer {
 }
 
 /// Checks what chunks gave together: a payload, by the origin they are of, of their stream.
-pub(super) fn verify(bytes: Vec<u8>, of: &ChunksOf, context: &VerifyContext) -> VerifyResult {
+pub(super) fn verify(
+    bytes: Vec<u8>,
+    of: &ChunksOf,
+    verify: impl FnOnce(Payload) -> Result<Verified<Payload>, VerifyError>,
+) -> VerifyResult {
     let payload = Payload::from_whole(&bytes);
     drop(bytes);
     // Whoever carried the chunks could not see what they are together: this is the origin's doing.
     let not_whole = || Refusal::Chunk(ChunkRefusal::NotWhole);
     let mut payload = payload.map_err(|_| not_whole())?;
     payload.resolve(|_| None).map_err(|_| not_whole())?;
-    let verified = payload.verify(context).map_err(|_| not_whole())?;
+    let verified = verify(payload).map_err(|_| not_whole())?;
     if chunks_of(&verified) != *of || verified.hop() != of.origin {
         return Err(not_whole());
     }

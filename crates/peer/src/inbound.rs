@@ -5,7 +5,7 @@ use std::sync::Arc;
 use overlane_core::identity::{Delegation, Verified, VerifyContext};
 use overlane_core::lane::chunks::ChunksOf;
 use overlane_core::replay::{self, Forked, Introducer, Outcome};
-use overlane_core::transaction::{Accepted, ForkEvidence, Payload};
+use overlane_core::transaction::{Accepted, ForkEvidence, Payload, VerifyError};
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Class, Coded, Did};
 
@@ -50,9 +50,22 @@ impl VerifyJob {
     /// # Errors
     /// [`Refusal`]: what does not hold.
     pub fn run(self) -> VerifyResult {
+        self.run_with(Payload::verify)
+    }
+
+    /// Like [`run`](Self::run), with `verify` in place of [`Payload::verify`]. A simulation passes its
+    /// signature cache this way.
+    ///
+    /// # Errors
+    /// The same as `run`.
+    pub fn run_with(
+        self,
+        verify: impl FnOnce(Payload, &VerifyContext) -> Result<Verified<Payload>, VerifyError>,
+    ) -> VerifyResult {
+        let verify = |payload| verify(payload, &self.context);
         match self.subject {
-            Subject::Frame(payload) => Ok(Box::new(payload.verify(&self.context)?)),
-            Subject::Whole(bytes, of) => chunks::verify(bytes, &of, &self.context),
+            Subject::Frame(payload) => Ok(Box::new(verify(*payload)?)),
+            Subject::Whole(bytes, of) => chunks::verify(bytes, &of, verify),
         }
     }
 }

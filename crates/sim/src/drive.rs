@@ -387,6 +387,7 @@ impl World<'_> {
     /// A worker has checked a frame.
     pub(super) fn verified(&mut self, life: Life, mut ticket: VerifyTicket) {
         let swap = self.is_broken(Broken::SwappedAnswers);
+        let cache = self.signatures.clone();
         let now = self.now_at(life.node);
         let Some(running) = self.living(life) else {
             return;
@@ -398,7 +399,8 @@ impl World<'_> {
             running.jobs.insert(ticket, its_job);
             ticket = other;
         }
-        running.peer.handle_verified(ticket, job.run(), now);
+        let result = job.run_with(|payload, context| payload.verify_cached(context, &cache));
+        running.peer.handle_verified(ticket, result, now);
         self.dirty_nodes.insert(life.node);
     }
 

@@ -58,8 +58,6 @@ pub use names::{
 };
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 
-use overlane_core::identity::remembering;
-use overlane_core::ring::with_mutant;
 use trace::Trace;
 use world::World;
 
@@ -110,13 +108,7 @@ impl<'t> Sim<'t> {
 
     /// Runs it to its end; `minute` is told of each simulated minute.
     pub fn run(mut self, mut minute: impl FnMut(&Minute)) -> Report {
-        let broken = self.world.config.broken.and_then(Broken::of_ring);
-        let mut run = || self.world.run(&mut |world| minute(&world.minute()));
-        // What a hop checked, the next one checks again: once is enough here.
-        let _ = remembering(|| match broken {
-            Some(mutant) => with_mutant(mutant, run),
-            None => run(),
-        });
+        self.world.run(&mut |world| minute(&world.minute()));
         self.world.report()
     }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::identity::{
-    Account, AccountKey, DELEGATION_TTL_DEFAULT_MS, Delegatee, Delegation, Life, Signer,
-    VerifyContext,
+    Account, AccountKey, DELEGATION_TTL_DEFAULT_MS, Delegatee, Delegation, Life, SignatureCache,
+    Signer, VerifyContext,
 };
 use overlane_core::replay::Batch;
 use overlane_core::seal::SealingSecret;
@@ -40,6 +40,7 @@ pub(super) struct SimNode {
     pub(super) number: usize,
     pub(super) did: Did,
     account: Account,
+    signatures: SignatureCache,
     pub(super) clock: Clock,
     pub(super) store: SimStore,
     pub(super) mail: LogsDisk,
@@ -179,7 +180,12 @@ impl Handle for SimHandle {
 impl SimNode {
     /// A node that was never started, with a disk that is `forgetful` or not; `None` for a seed that makes no
     /// account.
-    pub(super) fn new(number: usize, forgetful: bool, chance: &mut Seeded) -> Option<Self> {
+    pub(super) fn new(
+        number: usize,
+        forgetful: bool,
+        signatures: &SignatureCache,
+        chance: &mut Seeded,
+    ) -> Option<Self> {
         let account = Account::ed25519(seed_of(chance)).ok()?;
         // Two honest clocks differ by the allowed skew at most.
         let half_skew_ms = overlane_core::identity::CLOCK_SKEW_MS / 2;
@@ -189,6 +195,7 @@ impl SimNode {
             number,
             did: account.did(),
             account,
+            signatures: signatures.clone(),
             clock: Clock {
                 started_ms: 0,
                 rate_ppm: chance.below(2 * SLOWEST + 1),
@@ -284,7 +291,8 @@ impl SimNode {
     /// Its account's signer under another delegatee.
     pub(super) fn signer(&self, now_ms: u64, chance: &mut Seeded) -> Option<Signer> {
         let delegatee = Delegatee::from_seed(seed_of(chance));
-        delegated(&self.account, delegatee, NETWORK, now_ms)
+        let signer = delegated(&self.account, delegatee, NETWORK, now_ms)?;
+        Some(signer.recording_in(&self.signatures))
     }
 
     /// The nodes that it is linked to now.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
+use overlane_core::ring::RingMutant;
 use overlane_core::ring::bounds::{NEIGHBOUR_TRIES, REQUEST_MS};
 
 use super::check::{Member, is_ideal, lets_another_join, of_ring};
@@ -43,8 +44,15 @@ impl World<'_> {
         if self.ring_watch.calm && !self.joins_by_the_ring(number) {
             self.ring_watch.calm = false;
         }
+        let mutant = self
+            .config
+            .broken
+            .and_then(crate::Broken::of_ring)
+            .or_else(RingMutant::scoped);
         if let Some(running) = self.running(number) {
-            running.peer.join_ring(seed, now);
+            running
+                .peer
+                .join_ring_with(seed, now, |ring| ring.with_mutant(mutant));
         }
         self.ring_watch.changes.remove(&number);
         self.ring_watch.placed.remove(&number);

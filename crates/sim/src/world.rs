@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use overlane_core::identity::SignatureCache;
 use overlane_core::identity::{Delegation, DelegationDigest, Verified};
 use overlane_core::signal::{Answer, Offer, OfferDigest};
 use overlane_core::transaction::Transaction;
@@ -148,6 +149,8 @@ pub(super) struct World<'t> {
     pub(super) chance: Seeded,
     pub(super) nodes: Vec<SimNode>,
     pub(super) by_did: BTreeMap<Did, usize>,
+    /// Shared by all nodes, so that each signature on a frame is verified at most once.
+    pub(super) signatures: SignatureCache,
     pub(super) links: BTreeMap<usize, SimLink>,
     pub(super) next_link: usize,
     pub(super) net: Net,
@@ -192,7 +195,9 @@ impl<'t> World<'t> {
     pub(super) fn new(config: SimConfig, trace: Trace<'t>) -> Self {
         let mut chance = Seeded::new(config.seed);
         let forgetful = config.broken == Some(Broken::ForgetfulDisk);
-        let drawn = (0..config.nodes).map(|number| SimNode::new(number, forgetful, &mut chance));
+        let signatures = SignatureCache::default();
+        let drawn = (0..config.nodes)
+            .map(|number| SimNode::new(number, forgetful, &signatures, &mut chance));
         let nodes: Vec<_> = drawn.flatten().collect();
         let by_did = nodes.iter().map(|node| (node.did, node.number)).collect();
         Self {
@@ -201,6 +206,7 @@ impl<'t> World<'t> {
             net: Net::new(chance.next_u64()),
             nodes,
             by_did,
+            signatures,
             links: BTreeMap::new(),
             next_link: 0,
             checks: Checks::new(

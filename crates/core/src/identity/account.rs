@@ -1,6 +1,6 @@
 //! The long-lived key pair, and its public half.
 
-use super::delegatee::{Signature, strict_key, verify_strict};
+use super::delegatee::{Signature, Verifier, strict_key};
 use crate::fault::{Coded, Fault};
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -255,11 +255,16 @@ impl AccountKey {
 
     /// Whether `signature` is this key's over `message`: strict Ed25519, or secp256k1 with a low
     /// `s` in DER.
-    pub(super) fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
+    pub(super) fn verifies_by(
+        &self,
+        verifier: &impl Verifier,
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
         match &self.inner {
             Inner::Ed25519(key) => signature
                 .try_into()
-                .is_ok_and(|bytes| verify_strict(key, message, &Signature(bytes))),
+                .is_ok_and(|bytes| verifier.verify(key, message, &Signature(bytes))),
             Inner::Secp256k1(key) => key.verify(message, signature),
         }
     }

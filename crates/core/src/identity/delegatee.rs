@@ -1,7 +1,5 @@
 //! The Ed25519 key that signs everything but delegations, and strict verification.
 
-#[cfg(feature = "sim")]
-use super::remembered::{made, verdict};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
 use std::fmt;
@@ -55,9 +53,7 @@ impl Delegatee {
     }
 
     pub(crate) fn sign(&self, transcript: &[u8; 32]) -> Signature {
-        let signature = Signature(self.0.sign(transcript).to_bytes());
-        made(self.0.verifying_key().as_bytes(), transcript, &signature);
-        signature
+        Signature(self.0.sign(transcript).to_bytes())
     }
 }
 
@@ -83,7 +79,16 @@ impl DelegateeKey {
     }
 
     pub(crate) fn verifies(&self, transcript: &[u8; 32], signature: &Signature) -> bool {
-        verify_strict(&self.0, transcript, signature)
+        self.verifies_by(&Strict, transcript, signature)
+    }
+
+    pub(crate) fn verifies_by(
+        &self,
+        verifier: &impl Verifier,
+        transcript: &[u8; 32],
+        signature: &Signature,
+    ) -> bool {
+        verifier.verify(&self.0, transcript, signature)
     }
 }
 
@@ -120,20 +125,17 @@ pub(super) fn strict_key(bytes: &[u8; 32]) -> Option<VerifyingKey> {
     (reduced && !key.is_weak()).then_some(key)
 }
 
-/// RFC 8032 without cofactor: `R` compared as bytes, `s` below the order, no small-order point.
-pub(super) fn verify_strict(key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
-    verdict(key.as_bytes(), message, signature, || {
-        let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
-        key.verify_strict(message, &signature).is_ok()
-    })
+/// Verifies Ed25519 signatures: [`Strict`] in a node, a cache in front of it in a simulation.
+pub(crate) trait Verifier {
+    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool;
 }
 
-/// Nothing is remembered.
-#[cfg(not(feature = "sim"))]
-fn made(_: &[u8; 32], _: &[u8; 32], _: &Signature) {}
+/// RFC 8032 without cofactor: `R` compared as bytes, `s` below the order, no small-order point.
+pub(crate) struct Strict;
 
-/// Nothing is remembered: what `check` finds.
-#[cfg(not(feature = "sim"))]
-fn verdict(_: &[u8; 32], _: &[u8], _: &Signature, check: impl FnOnce() -> bool) -> bool {
-    check()
+impl Verifier for Strict {
+    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+        let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
+        key.verify_strict(message, &signature).is_ok()
+    }
 }

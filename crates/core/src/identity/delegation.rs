@@ -1,7 +1,7 @@
 //! An account's word that a delegatee signs for it, on one network, for a while.
 
 use super::account::{ACCOUNT_SIGNATURE_MAX_BYTES, Account, AccountKey, KeyError};
-use super::delegatee::{Delegatee, DelegateeKey, Signature};
+use super::delegatee::{Delegatee, DelegateeKey, Signature, Strict, Verifier};
 use super::life::{Life, LifeError};
 use super::{Checked, Verified, VerifyContext, sealed, transcript};
 use crate::fault::{Coded, Fault};
@@ -190,15 +190,33 @@ impl Delegation {
 
     /// Checks both signatures, whatever the time and the network.
     pub(crate) fn check_signatures(&self) -> Result<(), DelegationError> {
+        self.check_signatures_by(&Strict)
+    }
+
+    /// [`Checked::check`] with the given verifier.
+    pub(crate) fn check_by(
+        &self,
+        verifier: &impl Verifier,
+        context: &VerifyContext,
+    ) -> Result<(), DelegationError> {
+        self.check_live(context)?;
+        self.check_signatures_by(verifier)
+    }
+
+    fn check_signatures_by(&self, verifier: &impl Verifier) -> Result<(), DelegationError> {
         let possessed = transcript(POSSESSION_DOMAIN, &self.terms);
-        if !self.terms.delegatee.verifies(&possessed, &self.possession) {
+        if !self
+            .terms
+            .delegatee
+            .verifies_by(verifier, &possessed, &self.possession)
+        {
             return Err(self.refuse(DelegationReason::WrongPossession));
         }
         let signed = transcript(DELEGATION_DOMAIN, &Possessed(&self.terms, &self.possession));
         if !self
             .terms
             .account
-            .verifies(&signed, &self.account_signature)
+            .verifies_by(verifier, &signed, &self.account_signature)
         {
             return Err(self.refuse(DelegationReason::BadSignature));
         }
@@ -219,8 +237,7 @@ impl Checked for Delegation {
     type Error = DelegationError;
 
     fn check(&self, context: &VerifyContext) -> Result<(), DelegationError> {
-        self.check_live(context)?;
-        self.check_signatures()
+        self.check_by(&Strict, context)
     }
 }
 

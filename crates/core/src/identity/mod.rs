@@ -13,12 +13,12 @@
 //! Source: protocol decision 1 (identity), threats 18 and 20.
 
 mod account;
+#[cfg(feature = "sim")]
+mod cache;
 mod delegatee;
 mod delegation;
 mod did_key;
 mod life;
-#[cfg(feature = "sim")]
-mod remembered;
 mod request;
 mod signer;
 mod statement;
@@ -27,6 +27,8 @@ mod vectors;
 mod verified;
 
 pub use account::{Account, AccountKey, KeyError, KeyKind};
+#[cfg(feature = "sim")]
+pub use cache::{REMEMBERED_MAX, Remembered, SignatureCache, remembering};
 pub use delegatee::{Delegatee, DelegateeKey, Signature};
 pub use delegation::{
     DELEGATION_TTL_DEFAULT_MS, DELEGATION_TTL_MAX_MS, Delegation, DelegationDigest,
@@ -34,13 +36,12 @@ pub use delegation::{
 };
 pub use libp2p_identity::PeerId;
 pub use life::{CLOCK_SKEW_MS, Life, LifeError};
-#[cfg(feature = "sim")]
-pub use remembered::{REMEMBERED_MAX, Remembered, remembering};
 pub use request::{DelegationRequest, GrantError, NotDelegationText};
 pub use signer::{OtherDelegatee, Signer};
 pub use statement::{Statement, StatementError, StatementReason, Subject};
 pub use verified::{Checked, Verified, VerifyContext};
 
+pub(crate) use delegatee::{Strict, Verifier};
 pub(crate) use verified::sealed;
 
 use crate::wire::cbor::{Encode, to_vec};

@@ -11,6 +11,8 @@ use std::sync::Arc;
 pub struct Signer {
     delegatee: Delegatee,
     delegation: Arc<Verified<Delegation>>,
+    #[cfg(feature = "sim")]
+    cache: Option<super::SignatureCache>,
 }
 
 /// A delegation to another key than the delegatee's.
@@ -34,7 +36,17 @@ impl Signer {
         Ok(Self {
             delegatee,
             delegation,
+            #[cfg(feature = "sim")]
+            cache: None,
         })
+    }
+
+    /// Records every signature that this signer makes as valid in `cache`.
+    #[cfg(feature = "sim")]
+    #[must_use]
+    pub fn recording_in(mut self, cache: &super::SignatureCache) -> Self {
+        self.cache = Some(cache.clone());
+        self
     }
 
     /// The account signed for.
@@ -53,6 +65,11 @@ impl Signer {
     }
 
     pub(crate) fn sign(&self, transcript: &[u8; 32]) -> Signature {
-        self.delegatee.sign(transcript)
+        let signature = self.delegatee.sign(transcript);
+        #[cfg(feature = "sim")]
+        if let Some(cache) = &self.cache {
+            cache.record((*self.delegatee.key().as_bytes(), *transcript, signature));
+        }
+        signature
     }
 }

@@ -14,7 +14,7 @@ fn check(vectors: &str, kind: KeyKind, key_bytes: fn(Vec<u8>) -> Vec<u8>) -> (us
             text => hex::decode(text).unwrap(),
         });
         let key = AccountKey::from_raw(kind, &key_bytes(key));
-        let verifies = key.is_ok_and(|key| key.verifies(&message, &signature));
+        let verifies = key.is_ok_and(|key| key.verifies_by(&super::Strict, &message, &signature));
         assert_eq!(verifies, *result == "valid", "{kind:?} {id}");
         *(if verifies { &mut valid } else { &mut invalid }) += 1;
     }
@@ -52,5 +52,5 @@ fn law_a_signature_whose_r_is_of_small_order_is_refused() {
     let message = [7; 32];
     assert!(ed25519_dalek::Verifier::verify(&lenient, &message, &parsed).is_ok());
     let key = AccountKey::from_raw(KeyKind::Ed25519, &key).unwrap();
-    assert!(!key.verifies(&message, &signature));
+    assert!(!key.verifies_by(&super::Strict, &message, &signature));
 }

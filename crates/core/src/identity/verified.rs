@@ -34,8 +34,8 @@ pub trait Checked: Sized + sealed::Sealed {
     fn check(&self, context: Self::Context<'_>) -> Result<Self::Facts, Self::Error>;
 }
 
-/// A value whose checks passed, with what they established. It can be made by
-/// [`Verified::verify`] alone.
+/// A value whose checks passed, with what they established. Only those checks can make one:
+/// see [`Verified::verify`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified<T: Checked> {
     value: T,
@@ -48,7 +48,15 @@ impl<T: Checked> Verified<T> {
     /// # Errors
     /// Those of the value's own checks.
     pub fn verify(value: T, context: T::Context<'_>) -> Result<Self, T::Error> {
-        let facts = value.check(context)?;
+        Self::verify_by(value, |value| value.check(context))
+    }
+
+    /// `check` must be the value's own whole check; only its signature verifier may differ.
+    pub(crate) fn verify_by(
+        value: T,
+        check: impl FnOnce(&T) -> Result<T::Facts, T::Error>,
+    ) -> Result<Self, T::Error> {
+        let facts = check(&value)?;
         Ok(Self { value, facts })
     }
 

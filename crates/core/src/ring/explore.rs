@@ -13,7 +13,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use super::machine::{Ring, RingAction, RingConfig};
 use super::members::Members;
 use super::message::RingMessage;
-use super::mutant::{Mutant, with};
+use super::mutant::Mutant;
 use super::place::{Distance, is_between};
 use crate::ids::Did;
 
@@ -43,6 +43,7 @@ struct World {
     outside: Vec<Did>,
     failures: usize,
     leaves: usize,
+    mutant: Option<Mutant>,
 }
 
 fn did(first: u8) -> Did {
@@ -61,6 +62,7 @@ impl World {
             outside: outside.iter().map(|&of| did(of)).collect(),
             failures,
             leaves,
+            mutant: None,
         };
         let members: Vec<Did> = members.iter().map(|&of| did(of)).collect();
         for (at, &own) in members.iter().enumerate() {
@@ -80,6 +82,14 @@ impl World {
             world.nodes.insert(own, ring);
         }
         world
+    }
+
+    fn broken(mut self, mutant: Mutant) -> Self {
+        self.mutant = Some(mutant);
+        for ring in self.nodes.values_mut() {
+            ring.members.mutant = self.mutant;
+        }
+        self
     }
 
     fn actions(&self) -> Vec<Action> {
@@ -139,7 +149,7 @@ impl World {
             }
             Action::Joins(node, member) => {
                 self.outside.retain(|&of| of != node);
-                self.nodes.insert(node, ring(node));
+                self.nodes.insert(node, ring(node).with_mutant(self.mutant));
                 self.link(node, member);
                 self.drain(node);
                 self.drain(member);
@@ -446,7 +456,7 @@ fn check(name: &str, world: impl Fn() -> World, depth: usize, broken: &[Mutant])
     }
     let mut escaped = Vec::new();
     for mutant in broken {
-        match with(*mutant, || explore(world(), depth, 11)) {
+        match explore(world().broken(*mutant), depth, 11) {
             Ok(_) => escaped.push(mutant),
             Err(violation) => println!("{name}: {mutant:?} caught: {violation}"),
         }

@@ -16,6 +16,8 @@ pub struct Members {
     kept: usize,
     successors: Vec<Did>,
     predecessor: Option<Did>,
+    #[cfg(any(test, feature = "sim"))]
+    pub(super) mutant: Option<super::RingMutant>,
 }
 
 impl Members {
@@ -25,6 +27,8 @@ impl Members {
             kept,
             successors: Vec::new(),
             predecessor: None,
+            #[cfg(any(test, feature = "sim"))]
+            mutant: None,
         }
     }
 
@@ -49,19 +53,23 @@ impl Members {
             Some(first) => is_between(self.own, node, first),
             None => true,
         };
-        node != self.own && (near || mutant!(TakesAnyCandidate))
+        node != self.own && (near || mutant!(self, TakesAnyCandidate))
     }
 
     /// `first` was asked just now and answered that `rest` come after it. Whether anything changed.
     pub(super) fn adopt(&mut self, first: Did, rest: &[Did]) -> bool {
         let old = self.successors.clone();
-        let rest = if mutant!(KeepsItsOldTail) { &old } else { rest };
+        let rest = if mutant!(self, KeepsItsOldTail) {
+            &old
+        } else {
+            rest
+        };
         let mut list: Vec<Did> = Vec::with_capacity(self.kept);
         for &node in std::iter::once(&first).chain(rest) {
             let reach = Distance::between(self.own, node);
             let behind = list.last().map(|&last| Distance::between(self.own, last));
             let past_itself = node == self.own || behind.is_some_and(|last| reach <= last);
-            if list.len() == self.kept || (past_itself && !mutant!(ListsRoundTheRing)) {
+            if list.len() == self.kept || (past_itself && !mutant!(self, ListsRoundTheRing)) {
                 break;
             }
             list.push(node);
@@ -74,7 +82,7 @@ impl Members {
     /// A successor is gone. Whether it was the first.
     pub(super) fn drop_successor(&mut self, node: Did) -> bool {
         let was_first = self.first() == Some(node);
-        if was_first && mutant!(DropsAllSuccessors) {
+        if was_first && mutant!(self, DropsAllSuccessors) {
             self.successors.clear();
         }
         self.successors.retain(|&successor| successor != node);
@@ -112,7 +120,7 @@ impl Members {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::mutant::{Mutant, with};
+    use crate::ring::mutant::Mutant;
 
     fn did(first: u8) -> Did {
         let mut bytes = [0; 20];
@@ -142,13 +150,14 @@ mod tests {
 
     #[test]
     fn law_a_list_that_comes_round_the_ring_ends_before_its_own_node() {
-        let list = || {
+        let list = |mutant| {
             let mut members = Members::new(did(100), 3);
+            members.mutant = mutant;
             members.adopt(did(200), &dids(&[100, 200]));
             Members::is_ordered(did(100), members.successors())
         };
-        assert!(list());
-        assert!(!with(Mutant::ListsRoundTheRing, list), "not caught");
+        assert!(list(None));
+        assert!(!list(Some(Mutant::ListsRoundTheRing)), "not caught");
     }
 
     #[test]

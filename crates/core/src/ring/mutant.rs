@@ -1,29 +1,27 @@
 //! Deliberately broken variants of the ring, for checkers to catch: the explorer's in this crate's own
 //! tests, and the simulator's, which turns on the feature `sim`. Without either, `mutant!` is the constant
-//! `false`; with `sim`, none is on but within [`with`].
+//! `false`; with `sim`, a ring is broken only by `Ring::with_mutant`.
 
-/// Whether this broken variant is on.
+/// Whether this broken variant is on in the ring of `$members`.
 macro_rules! mutant {
-    ($name:ident) => {{
+    ($members:expr, $name:ident) => {{
         #[cfg(any(test, feature = "sim"))]
-        let on = $crate::ring::mutant::is_on($crate::ring::mutant::Mutant::$name);
+        let on = $members.mutant == Some($crate::ring::mutant::Mutant::$name);
         #[cfg(not(any(test, feature = "sim")))]
         let on = false;
         on
     }};
 }
 
+#[cfg(feature = "sim")]
+pub use scope::with;
 #[cfg(any(test, feature = "sim"))]
-pub(super) use variants::is_on;
-#[cfg(any(test, feature = "sim"))]
-pub use variants::{Mutant, with};
+pub use variants::Mutant;
 
 #[cfg(any(test, feature = "sim"))]
 mod variants {
-    use std::cell::Cell;
-
     /// What is broken.
-    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum Mutant {
         /// Any predecessor that a successor names takes its place, wherever it lies.
         TakesAnyCandidate,
@@ -45,19 +43,40 @@ mod variants {
         SeesNoCandidates,
     }
 
+    impl crate::ring::Ring {
+        /// This ring with a deliberate fault, or with none.
+        #[must_use]
+        pub fn with_mutant(mut self, mutant: Option<Mutant>) -> Self {
+            self.members.mutant = mutant;
+            self
+        }
+    }
+}
+
+/// The scoped form of choosing a mutant. Only the simulator reads it; a ring never does.
+#[cfg(feature = "sim")]
+mod scope {
+    use std::cell::Cell;
+
+    use super::Mutant;
+
     thread_local! {
-        static ON: Cell<Option<Mutant>> = const { Cell::new(None) };
+        static SCOPED: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
 
-    pub(in crate::ring) fn is_on(mutant: Mutant) -> bool {
-        ON.get() == Some(mutant)
+    impl Mutant {
+        /// The mutant of the enclosing [`with_mutant`](crate::ring::with_mutant) call.
+        pub fn scoped() -> Option<Self> {
+            SCOPED.get()
+        }
     }
 
-    /// Runs `check` on the ring, broken so, in this thread.
+    /// Applies `mutant` to the simulations that `check` runs on this thread. To break any other
+    /// ring, use [`Ring::with_mutant`](crate::ring::Ring::with_mutant).
     pub fn with<R>(mutant: Mutant, check: impl FnOnce() -> R) -> R {
-        ON.set(Some(mutant));
+        let outer = SCOPED.replace(Some(mutant));
         let result = check();
-        ON.set(None);
+        SCOPED.set(outer);
         result
     }
 }

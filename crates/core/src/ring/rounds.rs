@@ -126,12 +126,12 @@ impl Ring {
             && !self.is_silent(node)
             && !under_way
             && self.rounds.candidates < CANDIDATES_PER_ROUND
-            && !mutant!(SeesNoCandidates);
+            && !mutant!(self.members, SeesNoCandidates);
         if !asks {
             return;
         }
         self.rounds.candidates += 1;
-        if mutant!(TakesCandidatesUnasked) {
+        if mutant!(self.members, TakesCandidatesUnasked) {
             self.members.adopt(node, &[]);
         }
         self.ask_state(node, Purpose::Candidate, now_ms);
@@ -160,7 +160,7 @@ impl Ring {
         }
         // Who has no successor is in no ring yet: its empty list would take the place of one that holds, and
         // the ring would hang on a node that leads nowhere.
-        let in_no_ring = its_successors.is_empty() && !mutant!(TakesWhoIsInNoRing);
+        let in_no_ring = its_successors.is_empty() && !mutant!(self.members, TakesWhoIsInNoRing);
         match (in_no_ring && self.members.first().is_some(), is_first) {
             (true, false) => return,
             (true, true) => {}
@@ -178,7 +178,9 @@ impl Ring {
         }
         self.in_its_place = its_predecessor == Some(self.own);
         let nearer = its_predecessor.filter(|&node| {
-            self.members.is_nearer(node) && !self.is_silent(node) && !mutant!(SeesNoCandidates)
+            self.members.is_nearer(node)
+                && !self.is_silent(node)
+                && !mutant!(self.members, SeesNoCandidates)
         });
         match nearer {
             Some(node) if self.rounds.candidates < CANDIDATES_PER_ROUND => {
@@ -273,7 +275,7 @@ impl Ring {
 
     /// The predecessor is gone; the next one will tell.
     pub(super) fn predecessor_is_gone(&mut self, node: Did, now_ms: u64) {
-        if !mutant!(KeepsADeadPredecessor) && self.members.drop_predecessor(node) {
+        if !mutant!(self.members, KeepsADeadPredecessor) && self.members.drop_predecessor(node) {
             self.note_silent(node, now_ms);
             self.changed(now_ms);
         }
@@ -311,7 +313,7 @@ impl Ring {
     }
 
     fn notify(&mut self, successor: Did) {
-        if !mutant!(NotifiesNobody) {
+        if !mutant!(self.members, NotifiesNobody) {
             self.send(successor, RingMessage::Notify);
         }
     }

@@ -7,7 +7,7 @@ use super::error::{Role, VerifyError};
 use super::header::{HeaderFacts, SignedHeader, check_once_signed};
 use super::proof::{DelegationRef, Proof};
 use crate::fault::{Coded, Fault};
-use crate::identity::{Checked, Delegation, Life, Signature, Signer, Verified, sealed};
+use crate::identity::{Checked, Delegation, Life, Signature, Signer, Strict, Verified, sealed};
 use crate::ids::{Did, StreamKey, TransactionDigest};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
@@ -119,7 +119,7 @@ impl ForkEvidence {
             signature: self.signature,
         };
         let subject = Subject(&self.accepted, &self.offered);
-        proof.check_signature(role, role.domain(), &subject, &self.reporter)
+        proof.check_signature(&Strict, role, role.domain(), &subject, &self.reporter)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::error::{Role, VerifyError};
 use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof};
 use crate::identity::{
-    Checked, Delegation, DelegationError, Life, Signature, Verified, sealed, transcript,
+    Checked, Delegation, DelegationError, Life, Signature, Strict, Verified, sealed, transcript,
 };
 use crate::ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -149,7 +149,7 @@ impl Checked for SignedHeader {
         let digest = transcript.digest();
         check_once_signed(role, &self.delegation, self.life, PROOF_TTL_MAX_MS)?;
         self.proof()
-            .check_signature(role, role.domain(), &digest, &self.delegation)?;
+            .check_signature(&Strict, role, role.domain(), &digest, &self.delegation)?;
         let stream = transcript.stream();
         Ok(HeaderFacts { stream, digest })
     }

@@ -2,7 +2,8 @@
 
 use super::error::{Role, VerifyError};
 use crate::identity::{
-    Delegation, DelegationDigest, Life, Signature, Signer, Verified, VerifyContext, transcript,
+    Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier, VerifyContext,
+    transcript,
 };
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
@@ -113,6 +114,7 @@ impl Proof {
     /// Checks life, delegation and signature, and gives the delegation back verified.
     pub(super) fn check(
         &self,
+        verifier: &impl Verifier,
         role: Role,
         subject: &impl Encode,
         context: &VerifyContext,
@@ -131,10 +133,10 @@ impl Proof {
             .and_then(|()| delegation.check_life(self.life.issued_ms))
             .map_err(|error| VerifyError::Delegation { role, error })?;
         // The signature before the delegation's two: a forger pays us the least work.
-        self.check_signature(role, role.domain(), subject, delegation)?;
+        self.check_signature(verifier, role, role.domain(), subject, delegation)?;
         match &self.delegation {
             DelegationRef::Known(known) => Ok(Arc::clone(known)),
-            _ => Verified::verify(delegation.clone(), context)
+            _ => Verified::verify_by(delegation.clone(), |it| it.check_by(verifier, context))
                 .map(Arc::new)
                 .map_err(|error| VerifyError::Delegation { role, error }),
         }
@@ -143,13 +145,17 @@ impl Proof {
     /// Checks the signature alone.
     pub(super) fn check_signature(
         &self,
+        verifier: &impl Verifier,
         role: Role,
         domain: &str,
         subject: &impl Encode,
         delegation: &Delegation,
     ) -> Result<(), VerifyError> {
         let signed = transcript(domain, &Signed(subject, delegation.digest(), self.life));
-        if delegation.delegatee().verifies(&signed, &self.signature) {
+        if delegation
+            .delegatee()
+            .verifies_by(verifier, &signed, &self.signature)
+        {
             return Ok(());
         }
         let did = delegation.did();

@@ -6,7 +6,7 @@ use super::error::{Role, VerifyError};
 use super::header::SignedHeader;
 use super::payload::{HopSubject, Payload};
 use super::proof::DelegationRef;
-use crate::identity::{Checked, Delegation, Verified, VerifyContext, sealed};
+use crate::identity::{Checked, Delegation, Strict, Verified, Verifier, VerifyContext, sealed};
 use crate::ids::{Class, Did, StreamKey, TransactionDigest};
 use std::sync::Arc;
 
@@ -30,6 +30,19 @@ impl Payload {
     pub fn verify(self, context: &VerifyContext) -> Result<Verified<Self>, VerifyError> {
         Verified::verify(self, context)
     }
+
+    /// Like [`verify`](Self::verify), but looks signatures up in `cache` first.
+    ///
+    /// # Errors
+    /// The same as `verify`.
+    #[cfg(feature = "sim")]
+    pub fn verify_cached(
+        self,
+        context: &VerifyContext,
+        cache: &crate::identity::SignatureCache,
+    ) -> Result<Verified<Self>, VerifyError> {
+        Verified::verify_by(self, |it| it.check_by(cache, context))
+    }
 }
 
 impl sealed::Sealed for Payload {}
@@ -40,6 +53,16 @@ impl Checked for Payload {
     type Error = VerifyError;
 
     fn check(&self, context: &VerifyContext) -> Result<PayloadFacts, VerifyError> {
+        self.check_by(&Strict, context)
+    }
+}
+
+impl Payload {
+    fn check_by(
+        &self,
+        verifier: &impl Verifier,
+        context: &VerifyContext,
+    ) -> Result<PayloadFacts, VerifyError> {
         let proof = self.transaction.proof();
         let claimed = proof.delegation();
         let unknown = VerifyError::UnknownDelegation {
@@ -58,11 +81,11 @@ impl Checked for Payload {
         if hop_proof.delegation.digest() == claimed.digest() {
             hop_proof.delegation = claimed.clone();
         }
-        let hop = hop_proof.check(Role::Hop, &subject, context)?;
+        let hop = hop_proof.check(verifier, Role::Hop, &subject, context)?;
         let mut proof = proof.clone();
         // One delegation under both proofs is verified once.
         proof.delegation.resolve(&hop);
-        let origin = proof.check(Role::Origin, &digest, context)?;
+        let origin = proof.check(verifier, Role::Origin, &digest, context)?;
         Ok(PayloadFacts {
             stream: transcript.stream(),
             digest,

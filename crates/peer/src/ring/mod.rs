@@ -131,9 +131,15 @@ impl Peer {
     /// Takes its place in the ring: asks for neighbours and fingers by way of whom it is linked to, and
     /// answers others. `seed` is drawn at random; it spreads pauses and names control messages.
     pub fn join_ring(&mut self, seed: [u8; 32], now: Now) {
+        self.join_ring_with(seed, now, |ring| ring);
+    }
+
+    /// Like [`join_ring`](Self::join_ring), but passes the new ring through `prepare` first. A
+    /// simulation injects faults this way.
+    pub fn join_ring_with(&mut self, seed: [u8; 32], now: Now, prepare: impl FnOnce(Ring) -> Ring) {
         let [a, b, c, d, e, f, g, h, ..] = seed;
         let config = RingConfig::new(u64::from_le_bytes([a, b, c, d, e, f, g, h]));
-        let mut ring = Ring::new(self.did, config, now.steady_ms);
+        let mut ring = prepare(Ring::new(self.did, config, now.steady_ms));
         for &peer in &self.ring.linked {
             ring.handle_linked(peer, now.steady_ms);
         }
