@@ -34,6 +34,7 @@ pub(crate) fn payload(bytes: &[u8]) {
         }
     }
     one_form::<Transaction>(bytes);
+    one_form::<overlane_core::lane::QuotaNotice>(bytes);
     if let Some(delegation) = one_form::<Delegation>(bytes) {
         let _ = delegation.verify(&CONTEXT);
     }

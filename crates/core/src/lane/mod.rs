@@ -12,6 +12,7 @@ mod control;
 mod credit;
 mod delegations;
 mod liveness;
+mod notice;
 mod numbers;
 mod per_lane;
 mod queue;
@@ -27,6 +28,7 @@ mod waiting;
 
 pub use control::{ControlFrame, Credit, Hello, Numbered, QuotaHint, Windows};
 pub use delegations::Statements;
+pub use notice::QuotaNotice;
 pub use per_lane::PerLane;
 pub use reason::{CloseReason, SendError, Violation};
 pub use session::{Phase, Session, SessionConfig, SessionEvent, Transmit};

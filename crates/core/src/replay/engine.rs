@@ -41,7 +41,7 @@ use super::clock::{Now, Witness};
 use super::counters::{Counters, add, bump};
 use super::forks::{FORK_LOG_CAPACITY, HeaderRing};
 use super::outcome::{Candidate, Custodial, Outcome, Staged, Ticket};
-use super::quota::{Quota, QuotaLimits};
+use super::quota::{Quota, QuotaLimits, RelayedLimits};
 use super::record::{EVIDENCE_MAX_BYTES, Table};
 use super::refusal::{PENDING_MAX, Refusal};
 use super::slots::{Introducer, SUCCESSORS, Slot, Slots, slot_count};
@@ -203,6 +203,11 @@ impl<T: Candidate> Engine<T> {
     /// key; `false` where as many as allowed are registered.
     pub fn delegate_replay(&mut self, namespace: &str) -> bool {
         self.state.volatile.register(namespace)
+    }
+
+    /// Applies the operator's limits, and stops charging direct traffic; see [`RelayedLimits`].
+    pub fn set_relayed_limits(&mut self, limits: RelayedLimits) {
+        self.state.quota.set_relayed(limits);
     }
 
     /// A peer proved, freshly (over a nonce of ours), that it signed at `issued_ms` by its clock.

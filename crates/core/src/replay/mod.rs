@@ -47,7 +47,7 @@ pub use gaps::{GAPS_MAX, GAPS_MAX_BYTES, Gaps};
 pub use gather::{GATHER_RESULTS, Gather};
 pub use lease::{LEASE_SEQUENCES, Lease, RESERVATION_MAX, START_SHIFT, SequencesExhausted};
 pub use outcome::{Admitted, Candidate, Custodial, Outcome, Reservation, Ticket};
-pub use quota::{Bucket, QUOTA_RECORDS, QuotaLimits, QuotaRefusal};
+pub use quota::{Bucket, QUOTA_RECORDS, QuotaLimits, QuotaRefusal, RelayedLimits};
 pub use refusal::{Forked, PENDING_MAX, Refusal};
 pub use slots::{
     INBOX_SHARE, Introducer, OWN_SHARE, SLOT_FLOOR, SLOT_POOL, SLOTS, STREAM_CAPACITY, SUCCESSORS,

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{Class, StreamKey};
+use crate::ids::{Class, Did, StreamKey};
 
 /// Quota records of one class.
 pub const QUOTA_RECORDS: usize = 1_024;
@@ -137,8 +137,14 @@ impl Bucket {
 
     /// From when on the buckets are full if nothing is taken.
     pub fn full_at_ms(&self, limits: &QuotaLimits) -> u64 {
-        let messages = limits.burst_messages.saturating_mul(MILLI) - self.milli_messages;
-        let bytes = limits.burst_bytes.saturating_mul(MILLI) - self.milli_bytes;
+        let messages = limits
+            .burst_messages
+            .saturating_mul(MILLI)
+            .saturating_sub(self.milli_messages);
+        let bytes = limits
+            .burst_bytes
+            .saturating_mul(MILLI)
+            .saturating_sub(self.milli_bytes);
         let longest =
             wait_ms(messages, limits.messages_per_s).max(wait_ms(bytes, limits.bytes_per_s));
         self.at_ms.saturating_add(longest)
@@ -172,10 +178,42 @@ const fn wait_ms(milli: u64, per_s: u64) -> u64 {
     }
 }
 
+/// The operator's limits for storage, E2E and application streams.
+///
+/// They apply to relayed messages and to mail. A message that arrives on its origin's own link is
+/// not charged: the engine's caller limits those by backpressure, which loses nothing. Control
+/// streams always keep the quota of the [`EngineConfig`](super::EngineConfig).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct RelayedLimits {
+    /// The limits of an origin that is not in `origins`.
+    pub default: QuotaLimits,
+    /// The limits of single origins.
+    pub origins: BTreeMap<Did, QuotaLimits>,
+}
+
+#[derive(Debug, Clone, Hash)]
+struct Limits {
+    base: QuotaLimits,
+    relayed: Option<RelayedLimits>,
+}
+
+impl Limits {
+    fn relayed(&self, class: Class) -> Option<&RelayedLimits> {
+        self.relayed.as_ref().filter(|_| class != Class::Control)
+    }
+
+    fn of(&self, stream: &StreamKey) -> QuotaLimits {
+        self.relayed(stream.class).map_or(self.base, |it| {
+            *it.origins.get(&stream.origin).unwrap_or(&it.default)
+        })
+    }
+}
+
 /// The buckets of every stream that has not rested.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Quota {
-    limits: QuotaLimits,
+    limits: Limits,
     classes: [Records; Class::ALL.len()],
 }
 
@@ -193,9 +231,21 @@ struct Records {
 impl Quota {
     pub(super) fn new(limits: QuotaLimits) -> Self {
         Self {
-            limits,
+            limits: Limits {
+                base: limits,
+                relayed: None,
+            },
             classes: Default::default(),
         }
+    }
+
+    pub(super) fn set_relayed(&mut self, limits: RelayedLimits) {
+        self.limits.relayed = Some(limits);
+    }
+
+    /// Whether messages of this class are free on their origin's own link.
+    pub(super) fn exempts_direct(&self, class: Class) -> bool {
+        self.limits.relayed(class).is_some()
     }
 
     /// Charges one message to the stream and returns its bucket as it was, for
@@ -206,8 +256,8 @@ impl Quota {
         data_bytes: u64,
         steady_ms: u64,
     ) -> Result<Option<Bucket>, QuotaRefusal> {
-        let limits = self.limits;
-        let Some(records) = self.records_mut(stream.class) else {
+        let limits = self.limits.of(stream);
+        let Some(records) = self.classes.get_mut(usize::from(stream.class.index())) else {
             return Err(QuotaRefusal::Records);
         };
         if let Some(bucket) = records.bucket_mut(stream) {
@@ -217,15 +267,15 @@ impl Quota {
         }
         let mut bucket = Bucket::full(&limits, steady_ms);
         bucket.take(&limits, data_bytes, steady_ms)?;
-        let place = records.make_room(&limits, steady_ms)?;
+        let place = records.make_room(&self.limits, steady_ms)?;
         records.put(place, *stream, bucket, &limits);
         Ok(None)
     }
 
     /// Puts a stream's bucket back to what it was before a charge.
     pub(super) fn restore(&mut self, stream: &StreamKey, before: Option<Bucket>) {
-        let limits = self.limits;
-        let Some(records) = self.records_mut(stream.class) else {
+        let limits = self.limits.of(stream);
+        let Some(records) = self.classes.get_mut(usize::from(stream.class.index())) else {
             return;
         };
         if let Some(place) = records.places.remove(stream) {
@@ -253,11 +303,7 @@ impl Quota {
     }
 
     pub(super) const fn limits(&self) -> &QuotaLimits {
-        &self.limits
-    }
-
-    fn records_mut(&mut self, class: Class) -> Option<&mut Records> {
-        self.classes.get_mut(usize::from(class.index()))
+        &self.limits.base
     }
 }
 
@@ -283,7 +329,7 @@ impl Records {
 
     /// A free place. Where all are in use, that of a fully rested stream, whose record is a new
     /// one's equal, so that nothing is forgotten.
-    fn make_room(&mut self, limits: &QuotaLimits, steady_ms: u64) -> Result<usize, QuotaRefusal> {
+    fn make_room(&mut self, limits: &Limits, steady_ms: u64) -> Result<usize, QuotaRefusal> {
         if self.places.len() < QUOTA_RECORDS {
             return Ok(self.free_place());
         }
@@ -296,7 +342,7 @@ impl Records {
             let Some((stream, bucket)) = self.buckets.get(place) else {
                 continue;
             };
-            let full_at_ms = bucket.full_at_ms(limits);
+            let full_at_ms = bucket.full_at_ms(&limits.of(stream));
             if full_at_ms <= steady_ms {
                 self.places.remove(stream);
                 return Ok(place);

@@ -9,7 +9,9 @@ use crate::log::{
     Mutant, Peer, Refusal, Rules, Transmit,
 };
 use overlane_core::identity::{Signer, Verified, VerifyContext};
-use overlane_core::mail::{HeldMail, HoldProof, MAIL_LIFE_DEFAULT_MS, Mail, Removal};
+use overlane_core::mail::{
+    HeldMail, HoldProof, MAIL_LIFE_DEFAULT_MS, MAIL_LIFE_MAX_MS, Mail, Removal,
+};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
@@ -110,6 +112,7 @@ struct HandOff {
 #[derive(Debug)]
 pub struct Inboxes<S: LogStore> {
     logs: Logs<S, InboxRules>,
+    lifetime_ms: u64,
     outcomes: BTreeMap<Did, BTreeMap<TransactionDigest, Outcome>>,
     outcomes_lost: u64,
     hand_offs: BTreeMap<LogId, HandOff>,
@@ -154,6 +157,7 @@ impl<S: LogStore> Inboxes<S> {
             }
         }
         let mut this = Self {
+            lifetime_ms: MAIL_LIFE_DEFAULT_MS,
             outcomes: BTreeMap::new(),
             outcomes_lost: 0,
             hand_offs: BTreeMap::new(),
@@ -178,6 +182,12 @@ impl<S: LogStore> Inboxes<S> {
     /// [`INBOX_MAILS_MAX`](super::bounds::INBOX_MAILS_MAX).
     pub fn set_mails_max(&mut self, mails: u64) {
         self.logs.rules().set_mails(mails);
+    }
+
+    /// Holds new deposits this long, at most [`MAIL_LIFE_MAX_MS`]. Mail that is already held, here or
+    /// by another holder, keeps the lifetime in its hold proof.
+    pub fn set_lifetime_ms(&mut self, lifetime_ms: u64) {
+        self.lifetime_ms = lifetime_ms.min(MAIL_LIFE_MAX_MS);
     }
 
     /// Asks `may_hold` from now on, of all mail that other holders hand on and that counts. What it refuses is
@@ -310,7 +320,7 @@ impl<S: LogStore> Inboxes<S> {
         }
         let mail = match self.held_mail(&log, &id)? {
             Some(hold) => return self.stage_receipt(origin, hold),
-            None => Mail::hold(payload, holder, now_ms, MAIL_LIFE_DEFAULT_MS),
+            None => Mail::hold(payload, holder, now_ms, self.lifetime_ms),
         };
         let mail = mail.map_err(InboxRefusal::from)?;
         let bytes = mail.to_held().to_bytes();

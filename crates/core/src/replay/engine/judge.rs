@@ -53,7 +53,7 @@ impl State {
         let item_spent_ms = spent_ms(stream.class, item.last_ms());
         let Some(receiver) = self.tables.receivers.get(&stream) else {
             self.check_new(item, introducer, now)?;
-            let used = self.charge(item, now)?;
+            let used = self.charge(item, introducer, now)?;
             let entry = CustodyEntry {
                 sequence,
                 digest,
@@ -81,7 +81,7 @@ impl State {
         let verdict = receiver.record.classify(sequence, digest, mail);
         refuse_verdict(verdict, item)?;
         self.check_floor(item, introducer, verdict, now)?;
-        let used = self.charge(item, now)?;
+        let used = self.charge(item, introducer, now)?;
         let op = Op::Admit {
             sequence,
             digest,
@@ -261,7 +261,7 @@ impl State {
         }
         let verdict = observe(&mut window, sequence, digest);
         refuse_verdict(verdict, item)?;
-        let used = self.charge(item, now)?;
+        let used = self.charge(item, Introducer::Slot(slot), now)?;
         if let Some(window) = window {
             self.set_window(slot, stream, window, used);
         }
@@ -269,8 +269,20 @@ impl State {
         Ok(Judged::Admit { verdict, local })
     }
 
-    fn charge(&mut self, item: &impl Candidate, now: Now) -> Result<Use, Refusal> {
+    fn charge(
+        &mut self,
+        item: &impl Candidate,
+        introducer: Introducer,
+        now: Now,
+    ) -> Result<Use, Refusal> {
         let stream = item.stream();
+        if self.quota.exempts_direct(stream.class)
+            && let Introducer::Slot(slot) = introducer
+            && self.tables.slots.peer(slot) == Some(stream.origin)
+        {
+            let bucket = self.quota.bucket(&stream);
+            return Ok(Use { now, bucket });
+        }
         let charged = self.quota.charge(&stream, item.data_bytes(), now.steady_ms);
         charged
             .map(|bucket| Use { now, bucket })

@@ -116,7 +116,7 @@ impl<T: Candidate> Engine<T> {
         self.state.quota.bucket(stream)
     }
 
-    /// The quota every origin has here.
+    /// The quota of every stream that no [`RelayedLimits`](crate::replay::RelayedLimits) cover.
     pub const fn quota_limits(&self) -> &QuotaLimits {
         self.state.quota.limits()
     }
