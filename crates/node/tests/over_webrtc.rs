@@ -529,3 +529,38 @@ async fn configured_peers_are_bounded_after_the_start_too() {
     assert_eq!(node.peers().len(), PEERS_MAX);
     node.shutdown().await;
 }
+
+/// A notice lifts the general quota for one peer; at 1 message/s this would take over half an hour.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_quota_replaces_the_direct_quota_over_webrtc() {
+    use overlane_node::Quota;
+
+    const COUNT: u32 = 2_200;
+    let here = builder(1, &MemoryStore::new()).spawn().await.unwrap();
+    let there = builder(2, &MemoryStore::new())
+        .direct_quota(Quota::per_second(1, 0))
+        .peer_quota(here.did(), Quota::UNLIMITED);
+    let there = there.spawn().await.unwrap();
+    here.connect(there.url().unwrap()).await.unwrap();
+    let send = async {
+        for number in 0..COUNT {
+            here.send(there.did(), Message::Storage(&number.to_be_bytes()))
+                .await
+                .unwrap();
+        }
+    };
+    let receive = async {
+        for number in 0..COUNT {
+            let delivery = there.messages().next().await.unwrap();
+            assert_eq!(delivery.item().message().body(), number.to_be_bytes());
+        }
+    };
+    tokio::join!(send, receive);
+    assert_eq!(here.status().await.unwrap().counters.own_received, 1);
+    assert_eq!(
+        there.status().await.unwrap().counters.refused,
+        BTreeMap::new()
+    );
+    here.shutdown().await;
+    there.shutdown().await;
+}

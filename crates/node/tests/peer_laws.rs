@@ -10,6 +10,7 @@
 
 mod mesh;
 mod peer_large;
+mod peer_quota;
 mod peer_receipts;
 mod peer_replay;
 mod peer_room;

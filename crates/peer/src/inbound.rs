@@ -168,7 +168,7 @@ impl Peer {
 
     /// Moves the lane's known frames on: refused ones out, good ones to the engine while the
     /// application's side has a place for their class.
-    fn pump_lane(&mut self, lane: InboundLane, now: Now) {
+    pub(crate) fn pump_lane(&mut self, lane: InboundLane, now: Now) {
         let (peer, class) = lane;
         while let Some(arrival) = self.arrivals.head(lane) {
             match arrival {
@@ -179,7 +179,11 @@ impl Peer {
                 }
                 Ok(payload) => {
                     let bytes = place_bytes(payload);
-                    if !self.dispatch.take_place(class, peer, bytes) {
+                    if self
+                        .quota
+                        .defers(lane, payload.origin(), bytes, now.steady_ms)
+                        || !self.dispatch.take_place(class, peer, bytes)
+                    {
                         return;
                     }
                 }
@@ -226,6 +230,8 @@ impl Peer {
         self.whole_staged(&payload);
         self.note_came(lane.0, &payload, now);
         let bytes = place_bytes(&payload);
+        self.quota
+            .charge(lane, payload.origin(), bytes, now.steady_ms);
         let ticket = self.engine.stage_admission(payload, introducer, now);
         self.staged
             .insert(ticket, Staged::Admission(link, lane, bytes));
@@ -242,6 +248,8 @@ impl Peer {
     ) {
         match outcome {
             Outcome::Admitted(admitted) => {
+                self.quota
+                    .observe(admitted.item().stream(), lane.0, false, now);
                 let verdict = admitted.verdict();
                 self.note_step(named(admitted.item()), Step::Admitted { verdict }, now);
                 let inbound = Inbound {
@@ -266,6 +274,9 @@ impl Peer {
                 self.free_place(lane, bytes, now);
             }
             Outcome::Refused { refusal, item } => {
+                if let replay::Refusal::Quota { stream, .. } = refusal {
+                    self.quota.observe(stream, lane.0, true, now);
+                }
                 if let (replay::Refusal::Fork(forked), Some(offered)) = (&refusal, &item) {
                     self.keep_evidence(forked, offered, now);
                 }

@@ -37,6 +37,7 @@ mod neighbour;
 mod outbound;
 mod pace;
 pub mod policy;
+mod quota;
 mod receipts;
 mod references;
 pub mod refs;
@@ -78,6 +79,7 @@ pub use outbound::{
 };
 pub use overlane_core::replay::Now;
 pub use pace::{PACE, PIPE_BYTES, PIPE_FRAMES};
+pub use quota::{QUOTA_NAMESPACE, Quota, Quotas};
 pub use receipts::{
     ADMISSIONS_REMEMBERED_MAX, Admission, RECEIPTS_NAMESPACE, RECEIPTS_OWED_MAX,
     RECEIPTS_WAITED_MAX, ReceivedReceipt,
@@ -104,6 +106,7 @@ use keepers::Keepers;
 use lanes::{InboundLane, InboundLanes};
 use links::LinkTable;
 use outbound::{OutKey, Outbound};
+use quota::QuotaState;
 use receipts::Receipts;
 use references::Carried;
 use ring::RingPart;
@@ -142,6 +145,7 @@ pub struct Peer {
     keepers: Keepers,
     mail: MailPart,
     receipts: Receipts,
+    quota: QuotaState,
     stories: Stories,
     policies: Policies,
     effects: VecDeque<Effect>,
@@ -200,6 +204,7 @@ impl Peer {
             keepers: Keepers::default(),
             mail: MailPart::default(),
             receipts: Receipts::default(),
+            quota: QuotaState::default(),
             stories: Stories::default(),
             policies: Policies::default(),
             effects: VecDeque::new(),

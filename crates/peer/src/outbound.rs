@@ -18,7 +18,7 @@ use overlane_core::transaction::{Cutter, RelayFields};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
-use super::pace::{PIPE_BYTES, PIPE_FRAMES, Pace};
+use super::pace::{PIPE_BYTES, PIPE_FRAMES, Pace, PaceLimits};
 use super::ring::is_own;
 use super::share::Shares;
 use super::{Outgoing, Receipt, SendId};
@@ -227,6 +227,12 @@ impl Outbound {
         self.freed.pop_first()
     }
 
+    /// Whether a stream other than control leads to `destination`.
+    pub(super) fn sends_to(&self, destination: Did) -> bool {
+        let mut classes = Class::ALL.into_iter().filter(|&it| it != Class::Control);
+        classes.any(|class| self.streams.contains_key(&(destination, class)))
+    }
+
     /// A message joins its stream.
     pub(super) fn wait(&mut self, key: OutKey, id: SendId, outgoing: Outgoing, steady_ms: u64) {
         if !self.streams.contains_key(&key) && self.streams.len() >= PACED_STREAMS_SWEEP {
@@ -245,7 +251,12 @@ impl Outbound {
     }
 
     /// The stream's next message, if it may be signed now.
-    pub(super) fn pass(&mut self, key: OutKey, steady_ms: u64) -> Option<(SendId, Outgoing)> {
+    pub(super) fn pass(
+        &mut self,
+        key: OutKey,
+        mut limits: PaceLimits,
+        steady_ms: u64,
+    ) -> Option<(SendId, Outgoing)> {
         let stream = self.streams.get_mut(&key)?;
         self.paced_streams.remove(&key);
         if stream.signing >= SIGNING_MAX || stream.signing_bytes >= SIGNING_MAX_BYTES {
@@ -253,6 +264,10 @@ impl Outbound {
         }
         let (_, outgoing) = stream.waiting.front()?;
         let bytes = outgoing.data_bytes();
+        if outgoing.via.is_some() {
+            limits.direct = None;
+        }
+        stream.pace.set_limits(limits, steady_ms);
         // A large one pays when its last chunk leaves.
         let paid = match outgoing.data.is_large() {
             true => Ok(()),

@@ -1,4 +1,4 @@
-//! The sender's pace: a stream is held to less than a destination's default quota *before*
+//! The sender's pace: a stream is held to less than its destination's quota *before*
 //! anything is signed, so that an honest sender loses no message to a quota.
 //!
 //! Law **pace**: whatever a stream signs under this pace, a destination at the default quota
@@ -6,8 +6,10 @@
 //! destination's bucket lie at most [`PIPE_FRAMES`] frames and [`PIPE_BYTES`] bytes (what is being
 //! signed, the outbound lane, the lane's credit); so in any interval the destination meets at most the burst here, what
 //! the rate gives, and the pipe. Hence burst here + pipe ≤ burst there, and the rate here stays a
-//! little under the rate there, so that two clocks of unequal speed add up to nothing. Source:
-//! protocol decision 4 (origin quota).
+//! little under the rate there, so that two clocks of unequal speed add up to nothing.
+//!
+//! The same margins apply to an announced relayed quota. A direct quota needs none, because the
+//! destination enforces it by backpressure.
 
 use overlane_core::replay::{Bucket, QuotaLimits, QuotaRefusal};
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
@@ -18,13 +20,21 @@ pub const PIPE_FRAMES: u64 = 896;
 /// Bytes of one stream that may lie there.
 pub const PIPE_BYTES: u64 = 6 * 1024 * 1024;
 
-/// What a stream is paced to.
-pub const PACE: QuotaLimits = QuotaLimits {
-    messages_per_s: QuotaLimits::DEFAULT.messages_per_s / 256 * 255,
-    burst_messages: QuotaLimits::DEFAULT.burst_messages - PIPE_FRAMES,
-    bytes_per_s: QuotaLimits::DEFAULT.bytes_per_s / 256 * 255,
-    burst_bytes: QuotaLimits::DEFAULT.burst_bytes - PIPE_BYTES,
-};
+/// The pace of a stream whose destination has announced no other quota.
+pub const PACE: QuotaLimits = pace_under(QuotaLimits::DEFAULT);
+
+/// The fastest pace that a destination with this quota never refuses.
+pub(crate) const fn pace_under(quota: QuotaLimits) -> QuotaLimits {
+    const fn less(limit: u64, margin: u64) -> u64 {
+        if limit > margin { limit - margin } else { 1 }
+    }
+    QuotaLimits {
+        messages_per_s: less(quota.messages_per_s, quota.messages_per_s.div_ceil(256)),
+        burst_messages: less(quota.burst_messages, PIPE_FRAMES),
+        bytes_per_s: less(quota.bytes_per_s, quota.bytes_per_s.div_ceil(256)),
+        burst_bytes: less(quota.burst_bytes, PIPE_BYTES),
+    }
+}
 
 const _: () = assert!(PACE.messages_per_s > 0);
 const _: () = assert!(PACE.messages_per_s < QuotaLimits::DEFAULT.messages_per_s);
@@ -34,23 +44,27 @@ const _: () = assert!(
     "any message can be paced"
 );
 
-/// How far one stream is ahead of its pace.
+/// A token bucket and its limits.
 #[derive(Debug, Clone)]
-pub(super) struct Pace {
+pub(crate) struct Meter {
+    limits: QuotaLimits,
     bucket: Bucket,
 }
 
-impl Pace {
-    /// A rested stream.
-    pub(super) fn new(steady_ms: u64) -> Self {
-        Self {
-            bucket: Bucket::full(&PACE, steady_ms),
-        }
+impl Meter {
+    /// A full bucket.
+    pub(crate) fn new(limits: QuotaLimits, steady_ms: u64) -> Self {
+        let bucket = Bucket::full(&limits, steady_ms);
+        Self { limits, bucket }
+    }
+
+    pub(crate) fn full_at_ms(&self) -> u64 {
+        self.bucket.full_at_ms(&self.limits)
     }
 
     /// Lets one message of `data_bytes` pass, or says at which steady millisecond to ask again.
     pub(super) fn take(&mut self, data_bytes: u64, steady_ms: u64) -> Result<(), u64> {
-        let taken = self.bucket.take(&PACE, data_bytes, steady_ms);
+        let taken = self.bucket.take(&self.limits, data_bytes, steady_ms);
         taken.map_err(|refusal| {
             let again_ms = match refusal {
                 QuotaRefusal::Messages { again_ms } | QuotaRefusal::Bytes { again_ms } => again_ms,
@@ -60,15 +74,67 @@ impl Pace {
             steady_ms.saturating_add(again_ms.max(1))
         })
     }
+}
+
+/// The limits of a stream on each route.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PaceLimits {
+    /// Set while the stream takes a direct link that has a quota of its own.
+    pub(crate) direct: Option<QuotaLimits>,
+    pub(crate) relayed: QuotaLimits,
+}
+
+impl Default for PaceLimits {
+    fn default() -> Self {
+        Self {
+            direct: None,
+            relayed: PACE,
+        }
+    }
+}
+
+/// One stream's pace. Like its destination, it meters the two routes separately.
+#[derive(Debug, Clone)]
+pub(super) struct Pace {
+    direct: Option<Meter>,
+    relayed: Meter,
+}
+
+impl Pace {
+    /// A rested stream.
+    pub(super) fn new(steady_ms: u64) -> Self {
+        Self {
+            direct: None,
+            relayed: Meter::new(PACE, steady_ms),
+        }
+    }
+
+    pub(super) fn set_limits(&mut self, limits: PaceLimits, steady_ms: u64) {
+        self.relayed.limits = limits.relayed;
+        if self.direct.as_ref().map(|it| it.limits) != limits.direct {
+            self.direct = limits.direct.map(|it| Meter::new(it, steady_ms));
+        }
+    }
+
+    fn current(&mut self) -> &mut Meter {
+        self.direct.as_mut().unwrap_or(&mut self.relayed)
+    }
+
+    /// [`Meter::take`] on the current route.
+    pub(super) fn take(&mut self, data_bytes: u64, steady_ms: u64) -> Result<(), u64> {
+        self.current().take(data_bytes, steady_ms)
+    }
 
     /// One message of so many bytes did not leave after all.
     pub(super) fn give_back(&mut self, data_bytes: u64) {
-        self.bucket.give_back(&PACE, data_bytes);
+        let meter = self.current();
+        meter.bucket.give_back(&meter.limits, data_bytes);
     }
 
     /// Whether the stream is rested: forgetting it now changes nothing.
     pub(super) fn is_rested(&self, steady_ms: u64) -> bool {
-        self.bucket.full_at_ms(&PACE) <= steady_ms
+        let mut meters = self.direct.iter().chain([&self.relayed]);
+        meters.all(|it| it.full_at_ms() <= steady_ms)
     }
 }
 

@@ -129,7 +129,8 @@ impl Peer {
 
     /// Reserves a sequence for each message of the stream that may be signed now.
     pub(super) fn reserve(&mut self, stream: OutKey, now: Now) {
-        while let Some((id, outgoing)) = self.outbound.pass(stream, now.steady_ms) {
+        let limits = self.pace_limits(stream, now);
+        while let Some((id, outgoing)) = self.outbound.pass(stream, limits, now.steady_ms) {
             let key = StreamKey {
                 network: self.network,
                 origin: self.did,

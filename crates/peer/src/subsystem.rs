@@ -15,6 +15,7 @@ use overlane_core::{Did, TxId};
 
 use crate::inbox::{MailSubsystem, Said};
 use crate::lanes::InboundLane;
+use crate::quota::QuotaSubsystem;
 use crate::receipts::ReceiptSubsystem;
 use crate::references::ReferenceSubsystem;
 use crate::refs::RESERVED_NAMESPACES;
@@ -26,6 +27,7 @@ pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
     &Keeper::Groups,
     &MailSubsystem,
     &ReceiptSubsystem,
+    &QuotaSubsystem,
 ];
 
 /// The result of a send: the message is in a lane, or it was not sent.

@@ -14,6 +14,7 @@ mod outcome;
 mod overlay;
 mod places;
 mod profile;
+mod quota;
 mod receipts;
 pub mod refs;
 mod runtime;
@@ -35,7 +36,7 @@ pub use node::Node;
 pub use outcome::{Outcome, Outcomes};
 pub use overlane_peer::inbox;
 pub use overlane_peer::{
-    Delivery, Event, Limits, NeighbourStatus, Receipt, Refusal, Role, SendError,
+    Delivery, Event, Limits, NeighbourStatus, Quota, Quotas, Receipt, Refusal, Role, SendError,
 };
 pub use overlay::Pong;
 pub use profile::Profile;

@@ -376,9 +376,9 @@ impl Driver {
                 peer,
                 witness,
                 account,
+                quota,
                 leaving,
                 dialed_url,
-                ..
             } => {
                 if let Some(account) = account {
                     self.peer.learn(&account, now);
@@ -393,6 +393,7 @@ impl Driver {
                 }
                 let witness_ms = witness.map(|witness| witness.at_ms(Instant::now()));
                 self.peer.handle_link_up(link, peer, witness_ms, now);
+                self.peer.handle_quota_hint(peer, quota);
                 if leaving {
                     self.peer.handle_link_leaving(link);
                 }

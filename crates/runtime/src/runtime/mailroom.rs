@@ -35,6 +35,7 @@ pub(crate) struct Whose {
     pub(crate) network: NetworkId,
     pub(crate) own: Did,
     pub(crate) mails_max: u64,
+    pub(crate) lifetime_ms: u64,
     pub(crate) policies: Policies,
     pub(crate) now_ms: u64,
 }
@@ -51,12 +52,14 @@ impl InboxStore {
                 network,
                 own,
                 mails_max,
+                lifetime_ms,
                 policies,
                 now_ms,
             } = whose;
             let keeper = Keeper::open(store, network, own, mails_max, now_ms);
             let mut keeper = keeper.map_err(|error| error.to_string())?;
             keeper.ask_policy(policies);
+            keeper.inboxes().set_lifetime_ms(lifetime_ms);
             Ok(Box::new(keeper) as Box<dyn AnyKeeper>)
         }))
     }
@@ -215,6 +218,7 @@ mod tests {
             network: NetworkId(7),
             own: Did([7; 20]),
             mails_max: 1,
+            lifetime_ms: 1,
             now_ms: 0,
             policies: Policies::default(),
         };

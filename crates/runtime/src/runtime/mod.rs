@@ -108,6 +108,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     };
     let limits = builder.limits;
     peer.set_limits(&limits);
+    peer.set_quotas(builder.quotas.clone());
     peer.open_with(identity.sealing());
     let sessions = Sessions::new(
         identity.network(),
@@ -134,6 +135,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let links_at = builder.connection.bind;
     let link_config = LinkConfig {
         peers_max: limits.links_max,
+        quota: builder.quotas.direct.direct_hint(),
         queued_max_bytes: limits.queued_max_bytes,
         listens: reached.and_then(|it| NonZeroU16::new(it.port())),
         connection: builder.connection,

@@ -73,6 +73,7 @@ impl Stores {
                 network: builder.network,
                 own: identity.did(),
                 mails_max: builder.inbox_mails,
+                lifetime_ms: builder.inbox_lifetime_ms,
                 policies: builder.policies.clone(),
                 now_ms: clock.now().wall_ms,
             };

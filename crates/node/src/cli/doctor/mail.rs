@@ -16,7 +16,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
     let Some(report) = report else {
         let step = Step::good("daemon", "ask it by its socket", "none runs here");
-        let meaning = "mail for this node waits with its holders, for a day at most";
+        let meaning = "mail for this node waits with its holders, for a day by default";
         let next = format!("{} run", output.overlane);
         return Ok(vec![step.but(Finding::Bad, meaning, next)]);
     };

@@ -1,0 +1,47 @@
+//! Builder methods for the resources that a node grants to others.
+
+use std::time::Duration;
+
+use overlane_core::Did;
+use overlane_core::mail::MAIL_LIFE_MAX_MS;
+
+use crate::{NodeBuilder, Quota, Quotas};
+
+/// The shortest mail lifetime: holders need some rounds to replicate a deposit.
+pub(crate) const MAIL_LIFE_MIN_MS: u64 = 600_000;
+
+impl NodeBuilder {
+    /// Limits each directly linked peer; unlimited by default. A faster sender is slowed down, and
+    /// its messages are not dropped.
+    pub fn direct_quota(mut self, quota: Quota) -> Self {
+        self.quotas.direct = quota;
+        self
+    }
+
+    /// Limits each origin whose messages other nodes forward; [`Quota::RELAYED`] by default. The
+    /// quota is announced to senders, and the excess is refused.
+    pub fn relayed_quota(mut self, quota: Quota) -> Self {
+        self.quotas.relayed = quota;
+        self
+    }
+
+    /// Replaces the direct and the relayed quota for one peer.
+    pub fn peer_quota(mut self, peer: Did, quota: Quota) -> Self {
+        self.quotas.peers.insert(peer, quota);
+        self
+    }
+
+    /// Replaces all quotas.
+    pub fn quotas(mut self, quotas: Quotas) -> Self {
+        self.quotas = quotas;
+        self
+    }
+
+    /// How long this node holds new mail for an offline peer; one day by default. The value is
+    /// clamped to between 10 minutes and 7 days.
+    pub fn inbox_lifetime(mut self, lifetime: Duration) -> Self {
+        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+        self.inbox_lifetime_ms = lifetime_ms.clamp(MAIL_LIFE_MIN_MS, MAIL_LIFE_MAX_MS);
+        self
+    }
+}
