@@ -5,6 +5,7 @@ use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
 use overlane_core::signal::{Answer, Offer, OfferDigest};
 use overlane_core::transaction::{ForkEvidence, Payload, SignedHeader, Transaction};
+use overlane_core::tunnel::{FRAGMENT_MAX_BYTES, PeerKey, Reassembler};
 use overlane_core::wire::cbor::{Decode, Encode, Value, from_slice, to_vec};
 use overlane_core::wire::frame::{Frame, PAYLOAD_MARKER};
 use overlane_core::{Class, NetworkId};
@@ -18,6 +19,24 @@ const CONTEXT: VerifyContext = VerifyContext {
 /// Bytes are the one form of a value, or refused.
 pub(crate) fn cbor(bytes: &[u8]) {
     let _: Option<Value> = one_form(bytes);
+}
+
+/// Tunnel records are rejected, or are the one encoding of their message. Each pair of input bytes
+/// gives a record's header and a length near one of the limits.
+pub(crate) fn tunnel(bytes: &[u8]) {
+    let _ = PeerKey::from_description(&String::from_utf8_lossy(bytes));
+    let (mut reassembler, mut records) = (Reassembler::default(), Vec::new());
+    for &[header, size] in bytes.as_chunks().0 {
+        let length = usize::from(size & 3) + usize::from(size >> 7) * FRAGMENT_MAX_BYTES;
+        let record = vec![header; length];
+        let Ok(message) = reassembler.push(&record) else {
+            return;
+        };
+        records.push(record);
+        if let Some(message) = message {
+            assert_eq!(message.fragments(), Ok(std::mem::take(&mut records)));
+        }
+    }
 }
 
 /// Bytes are read and verified as everything a stranger sends, or refused.

@@ -20,6 +20,7 @@ pub mod seal;
 pub mod signal;
 pub mod store;
 pub mod transaction;
+pub mod tunnel;
 pub mod wire;
 
 pub use backoff::Backoff;

@@ -17,10 +17,11 @@ use std::path::Path;
 
 type Harness = fn(&[u8]);
 
-const HARNESSES: [(&str, Harness); 3] = [
+const HARNESSES: [(&str, Harness); 4] = [
     ("cbor", harness::cbor),
     ("link", harness::link),
     ("payload", harness::payload),
+    ("tunnel", harness::tunnel),
 ];
 
 fn corpus(name: &str) -> Vec<Vec<u8>> {

@@ -18,7 +18,7 @@ mod error;
 mod frame;
 #[macro_use]
 mod mutant;
-mod noise;
+pub(crate) mod noise;
 mod sessions;
 
 #[cfg(test)]

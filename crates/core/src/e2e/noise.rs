@@ -15,10 +15,10 @@ use zeroize::Zeroizing;
 const PROTOCOL: &str = "Noise_IK_25519_ChaChaPoly_SHA256";
 
 /// Bytes of a key, public or secret.
-pub(super) const KEY_BYTES: usize = 32;
+pub(crate) const KEY_BYTES: usize = 32;
 
 /// Bytes of an authentication tag.
-pub(super) const TAG_BYTES: usize = 16;
+pub(crate) const TAG_BYTES: usize = 16;
 
 /// The first message of the handshake, without a payload: an ephemeral key, the initiator's own key and
 /// two tags.
@@ -35,7 +35,7 @@ pub(super) fn initiator(
     ephemeral: Zeroizing<[u8; KEY_BYTES]>,
 ) -> Result<HandshakeState, Error> {
     let secret = own.to_bytes();
-    builder(prologue, ephemeral)?
+    builder(PROTOCOL, prologue, ephemeral)?
         .local_private_key(secret.as_slice())?
         .remote_public_key(remote)?
         .build_initiator()
@@ -48,16 +48,18 @@ pub(super) fn responder(
     ephemeral: Zeroizing<[u8; KEY_BYTES]>,
 ) -> Result<HandshakeState, Error> {
     let secret = own.to_bytes();
-    builder(prologue, ephemeral)?
+    builder(PROTOCOL, prologue, ephemeral)?
         .local_private_key(secret.as_slice())?
         .build_responder()
 }
 
-fn builder<'a>(
+/// A builder for the named Noise protocol over this crate's primitives.
+pub(crate) fn builder<'a>(
+    protocol: &str,
     prologue: &'a [u8],
     ephemeral: Zeroizing<[u8; KEY_BYTES]>,
 ) -> Result<Builder<'a>, Error> {
-    let params: NoiseParams = PROTOCOL.parse()?;
+    let params: NoiseParams = protocol.parse()?;
     Builder::with_resolver(params, Box::new(Primitives(ephemeral))).prologue(prologue)
 }
 
