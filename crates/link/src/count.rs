@@ -48,7 +48,7 @@ impl Drop for Counted {
 pub struct Held {
     /// Drivers of the WebRTC stack, one for each connection.
     pub drivers: Count,
-    /// UDP sockets: one file descriptor for each connection.
+    /// UDP sockets and WebSockets: one file descriptor for each connection.
     pub sockets: Count,
     /// Tasks of this crate, one for each link.
     pub tasks: Count,

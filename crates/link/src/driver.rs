@@ -60,6 +60,7 @@ pub(super) struct Link {
     /// Where this node asked for it; `None` if the peer offered.
     pub(super) dialed_url: Option<String>,
     pub(super) byte_window: u32,
+    pub(super) is_websocket: bool,
     /// What the peer's clock showed when it answered; `None` if the peer offered.
     pub(super) witness: Option<ClockWitness>,
     account: Option<Box<AccountKey>>,
@@ -101,6 +102,7 @@ impl Link {
             peer,
             dialed_url: url,
             byte_window,
+            is_websocket: false,
             witness,
             account,
             listens,

@@ -18,27 +18,13 @@ use tokio::time::{Instant, timeout};
 
 use super::driver::{Asked, Driver, Link, lock};
 use super::error::{DownReason, LinkError};
-use super::http::{Posted, post_offer};
 use super::links::{ClockWitness, LinkUp, Links, Shared, Stopping};
 use super::listening;
 use super::transport::Transport;
 use super::transport::{Opened, TransportError};
+use super::websocket;
 
 impl Links {
-    /// Links to the node at `url`, `http://host:port`, and waits until the link is open. If the peer
-    /// dials at the same time, both nodes keep the same one of the two links, and it is given.
-    ///
-    /// # Errors
-    /// [`LinkError`].
-    pub async fn dial(&self, url: &str) -> Result<LinkUp, LinkError> {
-        let deadline = self.shared.config.signal_deadline();
-        let post = async |offer: Vec<u8>| match post_offer(url, offer, deadline).await? {
-            Posted::Answer(answer) => Ok(answer),
-            Posted::Refused(refusal) => Err(refusal.into_error(url)),
-        };
-        self.dial_by(Target::Url(url), post).await
-    }
-
     /// As [`dial`](Self::dial), to the node of this account: `carry` brings the offer there and the
     /// answer back, by whatever way, which need not be trusted.
     ///
@@ -52,12 +38,14 @@ impl Links {
     where
         F: Future<Output = Result<Vec<u8>, LinkError>>,
     {
-        self.dial_by(Target::Peer(peer), carry).await
+        let attempts_max = self.shared.config.dial_attempts;
+        self.dial_by(Target::Peer(peer), attempts_max, carry).await
     }
 
-    async fn dial_by<F>(
+    pub(super) async fn dial_by<F>(
         &self,
         target: Target<'_>,
+        attempts_max: u32,
         carry: impl Fn(Vec<u8>) -> F,
     ) -> Result<LinkUp, LinkError>
     where
@@ -67,7 +55,7 @@ impl Links {
         loop {
             match self.dial_once(target, &carry).await {
                 Err(LinkError::NotOpened { peer, reason })
-                    if attempts < self.shared.config.dial_attempts && reason.may_pass() =>
+                    if attempts < attempts_max && reason.may_pass() =>
                 {
                     tracing::debug!(%peer, %reason, attempts, "dialling again");
                     attempts += 1;
@@ -83,7 +71,7 @@ impl Links {
     /// # Errors
     /// [`LinkError`]; nothing of the offer is kept but that it came.
     pub async fn answer(&self, offer: &[u8], source: Source) -> Result<Vec<u8>, LinkError> {
-        self.answer_to(None, offer, source).await
+        self.answer_to(None, offer, source, None).await
     }
 
     /// As [`answer`](Self::answer), if `from` signed the offer.
@@ -96,14 +84,16 @@ impl Links {
         offer: &[u8],
         source: Source,
     ) -> Result<Vec<u8>, LinkError> {
-        self.answer_to(Some(from), offer, source).await
+        self.answer_to(Some(from), offer, source, None).await
     }
 
-    async fn answer_to(
+    /// Answers over the WebSocket that brought the offer, or else over a new connection.
+    pub(super) async fn answer_to(
         &self,
         from: Option<Did>,
         offer: &[u8],
         source: Source,
+        websocket: Option<Opened>,
     ) -> Result<Vec<u8>, LinkError> {
         let place = Place::begin(&self.shared, Direction::Inbound(source))?;
         let signer = self.shared.identity.signer();
@@ -122,10 +112,17 @@ impl Links {
         // What refuses and forgets goes before the guard, which must remember.
         let connector = &self.shared.connector;
         place.may_admit(peer, mark(&offer))?;
-        connector.check(offer.sdp()).map_err(TransportError::from)?;
+        if websocket.is_some() {
+            websocket::peer_key(offer.sdp())?;
+        } else {
+            connector.check(offer.sdp()).map_err(TransportError::from)?;
+        }
         lock(&self.shared.guard).admit(&offer, source, now_ms)?;
         place.admit(peer, mark(&offer))?;
-        let Opened { transport, events } = connector.open().await?;
+        let Opened { transport, events } = match websocket {
+            Some(opened) => opened,
+            None => connector.open().await?,
+        };
         let answered = async {
             let answer = transport.answer(offer.sdp());
             let sdp = self.within_signal_deadline(answer).await?;
@@ -167,8 +164,23 @@ impl Links {
             self.may_connect(peer, true)?;
         }
         let place = Place::begin(&self.shared, Direction::Outbound)?;
+        let opened = self.shared.connector.open().await?;
+        Box::pin(self.dial_over(place, opened, target, carry)).await
+    }
+
+    /// Offers `opened` to the target, and waits until the link is open.
+    pub(super) async fn dial_over<F>(
+        &self,
+        place: Place,
+        opened: Opened,
+        target: Target<'_>,
+        carry: impl FnOnce(Vec<u8>) -> F,
+    ) -> Result<LinkUp, LinkError>
+    where
+        F: Future<Output = Result<Vec<u8>, LinkError>>,
+    {
         let id = place.id;
-        let Opened { transport, events } = self.shared.connector.open().await?;
+        let Opened { transport, events } = opened;
         let asked = async {
             let (asked, sdp) = self.ask(&place, target, carry, transport.offer()).await?;
             transport.conclude(&sdp).await?;
@@ -205,7 +217,7 @@ impl Links {
         &self,
         place: &Place,
         target: Target<'_>,
-        carry: &impl Fn(Vec<u8>) -> F,
+        carry: impl FnOnce(Vec<u8>) -> F,
         offer: impl Future<Output = Result<String, TransportError>>,
     ) -> Result<(Asked, String), LinkError>
     where
@@ -312,14 +324,9 @@ impl Links {
         let session = Session::new(session, now_ms);
         let epoch = self.shared.epoch;
         let queued = Arc::clone(&self.shared.queued);
-        Arc::new(Link::new(
-            place.id,
-            asked,
-            byte_window,
-            session,
-            queued,
-            epoch,
-        ))
+        let mut link = Link::new(place.id, asked, byte_window, session, queued, epoch);
+        link.is_websocket = transport.is_websocket();
+        Arc::new(link)
     }
 
     /// Sets the link's driver to work, which then owns its place.
@@ -346,17 +353,19 @@ impl Links {
 
 /// Whom a dial is to reach.
 #[derive(Debug, Clone, Copy)]
-enum Target<'a> {
+pub(super) enum Target<'a> {
     /// Whoever answers there.
     Url(&'a str),
     /// The node of this account.
     Peer(Did),
+    /// The node of this account, at this URL.
+    PeerAt(Did, &'a str),
 }
 
 impl<'a> Target<'a> {
     const fn url(self) -> Option<&'a str> {
         match self {
-            Self::Url(url) => Some(url),
+            Self::Url(url) | Self::PeerAt(_, url) => Some(url),
             Self::Peer(_) => None,
         }
     }
@@ -364,7 +373,7 @@ impl<'a> Target<'a> {
     const fn peer(self) -> Option<Did> {
         match self {
             Self::Url(_) => None,
-            Self::Peer(peer) => Some(peer),
+            Self::Peer(peer) | Self::PeerAt(peer, _) => Some(peer),
         }
     }
 }
@@ -394,14 +403,14 @@ fn own_mark(signer: &Signer, offer: &Offer) -> Mark {
 
 /// A handshake's place in the registry, given back when it is dropped.
 #[derive(Debug)]
-struct Place {
+pub(super) struct Place {
     shared: Arc<Shared>,
-    id: LinkId,
+    pub(super) id: LinkId,
     kept: bool,
 }
 
 impl Place {
-    fn begin(shared: &Arc<Shared>, direction: Direction) -> Result<Self, LinkError> {
+    pub(super) fn begin(shared: &Arc<Shared>, direction: Direction) -> Result<Self, LinkError> {
         let id = lock(&shared.registry).begin(direction)?;
         Ok(Self {
             shared: Arc::clone(shared),

@@ -1,26 +1,32 @@
-//! Asking another node for an answer: one `POST /v1/offer` over plain HTTP, and the refusal that
-//! may come back.
+//! The client side of signalling: `POST /v1/offer` over HTTP or HTTPS, and the refusal that may
+//! come back.
 //!
-//! No TLS: the offer and the answer are signed, and hold nothing secret.
+//! Offers and answers are signed, so TLS adds only confidentiality: it hides the ICE password and
+//! private addresses in them.
 //!
 //! Bodies are deterministic CBOR: the offer, its answer, or a [`Refusal`].
 
-use std::time::Duration;
+pub(crate) mod client;
+mod eyeballs;
+mod tls;
+mod url;
 
-use axum::http::{Request, StatusCode, Uri, header, uri::Scheme};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use axum::http::StatusCode;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
 use overlane_core::{Coded, Did, Fault};
-use tokio::net::TcpStream;
 
 use super::error::LinkError;
 
+pub use self::url::{NodeUrl, URL_SEPARATOR};
+pub use client::{Client, REDIRECTS_MAX};
+pub use tls::Roots;
+
 /// The one path that offers are posted to.
 pub const OFFER_PATH: &str = "/v1/offer";
+
+/// The path of WebSocket links.
+pub const LINK_PATH: &str = "/v1/link";
 
 /// The content type of every body.
 pub const CONTENT_TYPE: &str = "application/cbor";
@@ -33,9 +39,6 @@ pub const REFUSAL_MESSAGE_MAX_BYTES: usize = 1024;
 
 /// The longest URL of a node, in bytes.
 pub const URL_MAX_BYTES: usize = 512;
-
-/// The port of a URL that names none. Source: RFC 9110, section 4.2.1.
-const HTTP_PORT: u16 = 80;
 
 const _: () = assert!(REFUSAL_CODE_MAX_BYTES + REFUSAL_MESSAGE_MAX_BYTES < SIGNAL_MAX_BYTES);
 
@@ -120,6 +123,12 @@ fn may_disorder(letter: char) -> bool {
         )
 }
 
+/// Untrusted text, shortened and safe to print in a terminal.
+fn printable(text: &str) -> String {
+    let letters = text.chars().filter(|letter| !may_disorder(*letter));
+    letters.take(URL_MAX_BYTES).collect()
+}
+
 /// Bounded text that cannot move a terminal's cursor or turn what stands beside it.
 fn words(
     reader: &mut Reader<'_>,
@@ -143,110 +152,6 @@ pub(crate) enum Posted {
     Refused(Refusal),
 }
 
-/// Posts an offer to the node at `url`, which is `http://host[:port]`, with or without
-/// [`OFFER_PATH`].
-///
-/// # Errors
-/// [`HttpError`].
-pub(crate) async fn post_offer(
-    url: &str,
-    offer: Vec<u8>,
-    deadline: Duration,
-) -> Result<Posted, HttpError> {
-    let target = Target::parse(url)?;
-    let asked = tokio::time::timeout(deadline, target.ask(offer)).await;
-    asked
-        .unwrap_or_else(|_| {
-            Err(Failure::Unreachable(format!(
-                "no answer within {} ms",
-                deadline.as_millis()
-            )))
-        })
-        .map_err(|failure| failure.at(url))
-}
-
-/// Where an offer goes.
-#[derive(Debug, PartialEq, Eq)]
-struct Target {
-    authority: String,
-    host: String,
-    port: u16,
-}
-
-impl Target {
-    fn parse(url: &str) -> Result<Self, HttpError> {
-        let refused = |cause: &str| HttpError::Url {
-            url: url.chars().take(URL_MAX_BYTES).collect(),
-            cause: cause.to_owned(),
-        };
-        if url.len() > URL_MAX_BYTES {
-            return Err(refused("too long"));
-        }
-        let uri: Uri = url.parse().map_err(|_| refused("not a URL"))?;
-        if uri.scheme() != Some(&Scheme::HTTP) {
-            return Err(refused("it must begin with http://"));
-        }
-        if !matches!(uri.path(), "" | "/" | OFFER_PATH) || uri.query().is_some() {
-            return Err(refused("give only http://host:port"));
-        }
-        let authority = uri.authority().ok_or_else(|| refused("no host"))?;
-        if authority.as_str().contains('@') {
-            return Err(refused("no user name belongs in it"));
-        }
-        let host = authority.host();
-        let names_port = authority.as_str().len() > host.len();
-        if names_port && authority.port_u16().is_none() {
-            return Err(refused("no such port"));
-        }
-        let bare = host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'));
-        Ok(Self {
-            authority: authority.as_str().to_owned(),
-            host: bare.unwrap_or(host).to_owned(),
-            port: authority.port_u16().unwrap_or(HTTP_PORT),
-        })
-    }
-
-    async fn ask(&self, offer: Vec<u8>) -> Result<Posted, Failure> {
-        let stream = TcpStream::connect((self.host.as_str(), self.port))
-            .await
-            .map_err(Failure::unreachable)?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(Failure::unreachable)?;
-        let request = Request::post(OFFER_PATH)
-            .header(header::HOST, &self.authority)
-            .header(header::CONTENT_TYPE, CONTENT_TYPE)
-            .body(Full::new(Bytes::from(offer)))
-            .map_err(Failure::unreachable)?;
-        // Driven here and not in a task of its own, so that giving up also hangs up.
-        let exchange = async {
-            let response = sender
-                .send_request(request)
-                .await
-                .map_err(Failure::unreachable)?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), SIGNAL_MAX_BYTES)
-                .collect()
-                .await
-                .map_err(|_| Failure::Status(status))?;
-            judge(status, &body.to_bytes())
-        };
-        let hang_up = async {
-            match connection.await {
-                Ok(()) => std::future::pending().await,
-                Err(error) => Err(Failure::unreachable(error)),
-            }
-        };
-        tokio::select! {
-            biased;
-            posted = exchange => posted,
-            failed = hang_up => failed,
-        }
-    }
-}
-
 fn judge(status: StatusCode, body: &[u8]) -> Result<Posted, Failure> {
     if status == StatusCode::OK {
         return Ok(Posted::Answer(body.to_vec()));
@@ -259,19 +164,35 @@ fn judge(status: StatusCode, body: &[u8]) -> Result<Posted, Failure> {
 
 /// A failure that does not know where yet.
 #[derive(Debug)]
-enum Failure {
+pub(crate) enum Failure {
     Unreachable(String),
     Status(StatusCode),
 }
 
 impl Failure {
-    fn unreachable(cause: impl std::fmt::Display) -> Self {
-        Self::Unreachable(cause.to_string())
+    pub(crate) fn unreachable(cause: impl std::fmt::Display) -> Self {
+        Self::Unreachable(printable(&cause.to_string()))
+    }
+
+    /// The failure that `status` means, if it is one that proxies report.
+    fn of_proxy(status: StatusCode) -> Option<Self> {
+        let meaning = match status {
+            StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+                "check USER:PASSWORD@ in the proxy variable"
+            }
+            _ if status.is_server_error() => "a proxy in between may be unable to reach the node",
+            _ => return None,
+        };
+        Some(Self::Unreachable(format!("{status}; {meaning}")))
     }
 
     fn at(self, url: &str) -> HttpError {
         let url = url.to_owned();
-        match self {
+        let failure = match self {
+            Self::Status(status) => Self::of_proxy(status).unwrap_or(self),
+            Self::Unreachable(_) => self,
+        };
+        match failure {
             Self::Unreachable(cause) => HttpError::Unreachable { url, cause },
             Self::Status(status) => HttpError::NotANode {
                 url,
@@ -332,36 +253,6 @@ mod tests {
     use overlane_core::wire::cbor::to_vec;
 
     use super::*;
-
-    #[test]
-    fn a_url_is_a_scheme_a_host_and_a_port() {
-        for (url, host, port) in [
-            ("http://127.0.0.1:7000", "127.0.0.1", 7000),
-            ("http://127.0.0.1:7000/", "127.0.0.1", 7000),
-            ("http://127.0.0.1:7000/v1/offer", "127.0.0.1", 7000),
-            ("http://seed.example", "seed.example", 80),
-            ("http://[::1]:7000", "::1", 7000),
-        ] {
-            let target = Target::parse(url).unwrap();
-            assert_eq!((target.host.as_str(), target.port), (host, port), "{url}");
-        }
-        for url in [
-            "",
-            "127.0.0.1:7000",
-            "https://127.0.0.1:7000",
-            "http://",
-            "http://me@127.0.0.1",
-            "http://127.0.0.1/v2/offer",
-            "http://127.0.0.1/?x",
-            "http://127.0.0.1:70000",
-            "/v1/offer",
-        ] {
-            let refused = Target::parse(url).unwrap_err();
-            assert_eq!(refused.code(), "link/url", "{url}");
-        }
-        let long = format!("http://{}", "a".repeat(URL_MAX_BYTES));
-        assert_eq!(Target::parse(&long).unwrap_err().code(), "link/url");
-    }
 
     #[test]
     fn a_refusal_is_bounded_and_cannot_move_a_cursor() {

@@ -24,6 +24,7 @@ use super::error::{DownReason, LinkError};
 use super::ice::{IceServers, LinkPath};
 use super::queued::Queued;
 use super::transport::Connector;
+use super::web::{WebConfig, WebSocketMode};
 
 /// Who this node is, and the clock and chance it goes by.
 pub trait LinkIdentity: fmt::Debug + Send + Sync + 'static {
@@ -163,6 +164,7 @@ pub(super) struct Shared {
     pub(super) epoch: Instant,
     /// Asked before a link is made; set once, before the first.
     pub(super) policies: OnceLock<Policies>,
+    web: WebConfig,
 }
 
 /// How far a shutdown came.
@@ -246,16 +248,40 @@ impl Links {
         config: LinkConfig,
         identity: Arc<dyn LinkIdentity>,
     ) -> (Self, mpsc::Receiver<LinkEvent>) {
-        let held = Held::default();
-        let connector = WebRtc::new(config.connection.clone(), held.clone());
-        Self::over(Arc::new(connector), held, config, identity)
+        Self::start_with(config, WebConfig::default(), identity)
     }
 
-    /// Links over transports of another make.
+    /// As [`Self::start`], with these settings for HTTP and WebSocket links.
+    pub fn start_with(
+        config: LinkConfig,
+        web: WebConfig,
+        identity: Arc<dyn LinkIdentity>,
+    ) -> (Self, mpsc::Receiver<LinkEvent>) {
+        let held = Held::default();
+        let connector = WebRtc::new(config.connection.clone(), held.clone());
+        Self::over_with(Arc::new(connector), held, config, web, identity)
+    }
+
+    /// Links over transports of another make, and no others: WebSocket links are off.
     pub fn over(
         connector: Arc<dyn Connector>,
         held: Held,
         config: LinkConfig,
+        identity: Arc<dyn LinkIdentity>,
+    ) -> (Self, mpsc::Receiver<LinkEvent>) {
+        let web = WebConfig {
+            websocket: WebSocketMode::Off,
+            ..WebConfig::default()
+        };
+        Self::over_with(connector, held, config, web, identity)
+    }
+
+    /// As [`Self::over`], with these settings for HTTP and WebSocket links.
+    pub fn over_with(
+        connector: Arc<dyn Connector>,
+        held: Held,
+        config: LinkConfig,
+        web: WebConfig,
         identity: Arc<dyn LinkIdentity>,
     ) -> (Self, mpsc::Receiver<LinkEvent>) {
         let (events, receiver) = mpsc::channel(EVENTS_WAITING_MAX);
@@ -276,6 +302,7 @@ impl Links {
             stopping: watch::Sender::new(Stopping::No),
             epoch: Instant::now(),
             policies: OnceLock::new(),
+            web,
         };
         let links = Self {
             shared: Arc::new(shared),
@@ -346,6 +373,15 @@ impl Links {
         &self.shared.config
     }
 
+    pub(super) fn web(&self) -> &WebConfig {
+        &self.shared.web
+    }
+
+    /// Whether the link runs over a WebSocket. Such a link has no [`LinkStatus::path`].
+    pub fn is_websocket(&self, link: LinkId) -> bool {
+        self.handle(link).is_some_and(|it| it.0.is_websocket)
+    }
+
     /// A handle to one link whose descriptions are exchanged; `None` if it is down.
     pub fn handle(&self, link: LinkId) -> Option<LinkHandle> {
         lock(&self.shared.registry).link(link).map(LinkHandle)
@@ -373,6 +409,9 @@ impl Links {
     /// before the end are told before it.
     pub async fn close(&self, link: LinkId) {
         let local = DownReason::Session(CloseReason::Local);
+        if let Some(retry) = self.webrtc_retry_of(link) {
+            lock(&self.shared.registry).leave(retry, local.clone());
+        }
         lock(&self.shared.registry).leave(link, local);
         let mut changes = self.shared.changes.subscribe();
         while lock(&self.shared.registry).link(link).is_some() && changes.changed().await.is_ok() {}

@@ -9,6 +9,9 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::map_response;
+use axum::response::Response;
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -61,6 +64,14 @@ impl Default for ServerLimits {
     }
 }
 
+/// The other end of a request's TCP connection.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Remote {
+    pub(super) address: IpAddr,
+    /// The source that the connection is charged to.
+    pub(super) source: Source,
+}
+
 /// Serves `router` on `listener` until `stop` resolves; connections that are open then are cut.
 pub async fn serve(
     listener: TcpListener,
@@ -76,9 +87,10 @@ pub(super) async fn serve_sources(
     listener: TcpListener,
     router: Router,
     limits: ServerLimits,
-    source: fn(IpAddr) -> Source,
+    source: impl Fn(IpAddr) -> Source,
     stop: impl Future<Output = ()>,
 ) {
+    let router = router.layer(map_response(close_after));
     let mut open: HashMap<Id, Source> = HashMap::new();
     // Dropping the set, by return or by cancellation, ends every connection.
     let mut connections = JoinSet::new();
@@ -98,7 +110,7 @@ pub(super) async fn serve_sources(
                     tracing::debug!(%address, held, "hung up on a source with its share of connections");
                     continue;
                 }
-                let router = router.clone().layer(Extension(source));
+                let router = router.clone().layer(Extension(Remote { address, source }));
                 let task = connections.spawn(connection(stream, router, limits));
                 open.insert(task.id(), source);
             }
@@ -129,14 +141,26 @@ fn is_of_one_connection(error: &io::Error) -> bool {
     )
 }
 
+/// Ends a connection after one request, so that no client keeps its slot. Disabling hyper's
+/// keep-alive instead would also overwrite `Connection: Upgrade`.
+async fn close_after(mut response: Response) -> Response {
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        response
+            .headers_mut()
+            .insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
+}
+
 async fn connection(stream: TcpStream, router: Router, limits: ServerLimits) {
+    // Small frames of a WebSocket link must not wait for an acknowledgement.
+    let _ = stream.set_nodelay(true);
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(limits.head_deadline)
         .max_buf_size(HEAD_MAX_BYTES)
-        // A client that asks again and again would never give its place back.
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
+        .with_upgrades();
     match timeout(limits.connection_deadline, served).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "connection of a stranger"),

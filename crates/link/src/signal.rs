@@ -1,55 +1,124 @@
-//! The HTTP side of signalling: `POST /v1/offer`.
+//! The server side of signalling: `POST /v1/offer`, and `GET /v1/link` for WebSocket links.
 //!
 //! The body is a signed offer, the response a signed answer or a [`Refusal`], all deterministic CBOR
-//! (`application/cbor`; a page in a browser cannot post that here without asking first, and nobody
-//! answers the question). The request's host is not looked at.
+//! (`application/cbor`). Pages of any origin may post offers: the signature is the only credential.
+//! The request's host is ignored.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::{DefaultBodyLimit, FromRequest, Request, State};
+use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
-use axum::{Extension, Router};
+use axum::routing::{get, post};
 use overlane_core::signal::Source;
+use overlane_core::tunnel::PROTOCOL;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Fault};
+use tokio::net::TcpListener;
 
 use super::error::LinkError;
-use super::http::{CONTENT_TYPE, OFFER_PATH, Refusal};
+use super::forwarded::Requests;
+use super::http::{CONTENT_TYPE, LINK_PATH, OFFER_PATH, Refusal};
 use super::links::Links;
+use super::server::{Remote, ServerLimits, serve_sources};
+use super::web::WebSocketMode;
+use super::websocket;
+
+/// How long a browser may cache a preflight response.
+const PREFLIGHT_MAX_AGE_SECONDS: &str = "7200";
 
 /// The routes that other nodes call.
 pub fn router(links: Links) -> Router {
     let deadline = links.config().signal_deadline();
     Router::new()
-        .route(OFFER_PATH, post(offer))
+        .route(OFFER_PATH, post(offer).options(preflight))
         .layer(DefaultBodyLimit::max(SIGNAL_MAX_BYTES))
         .layer(middleware::from_fn_with_state(
             (links.clone(), deadline),
             within_deadline,
         ))
-        .with_state(links)
+        .route_layer(middleware::map_response(allow_any_origin))
+        .route(LINK_PATH, get(link))
+        .with_state((links, Requests::default()))
 }
 
-async fn offer(
-    State(links): State<Links>,
-    source: Option<Extension<Source>>,
-    headers: HeaderMap,
-    body: Result<Bytes, BytesRejection>,
-) -> Response {
-    let is_cbor = headers
-        .get(header::CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes() == CONTENT_TYPE.as_bytes());
+/// Serves [`router`] until `stop` resolves. A trusted proxy may use all connections, as its
+/// clients are limited by request.
+pub async fn serve(listener: TcpListener, links: Links, stop: impl Future<Output = ()>) {
+    let proxies = links.web().trusted_proxies.clone();
+    let source = move |address| match proxies.contains(address) {
+        true => Source::Local,
+        false => Source::of(address),
+    };
+    serve_sources(
+        listener,
+        router(links),
+        ServerLimits::default(),
+        source,
+        stop,
+    )
+    .await;
+}
+
+async fn preflight() -> impl IntoResponse {
+    let headers = [
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "POST"),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, "content-type"),
+        (header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE_SECONDS),
+    ];
+    (StatusCode::NO_CONTENT, headers)
+}
+
+async fn allow_any_origin(response: Response) -> impl IntoResponse {
+    ([(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")], response)
+}
+
+/// The source that a request is charged to.
+fn source(links: &Links, request: &Request) -> Source {
+    let (proxies, headers) = (&links.web().trusted_proxies, request.headers());
+    let source = match request.extensions().get::<Remote>() {
+        Some(remote) => match Source::of(proxies.client(remote.address, headers)) {
+            Source::Local => remote.source,
+            client => client,
+        },
+        // An embedder's own listener may name the source.
+        None => request.extensions().get().copied().unwrap_or(Source::Local),
+    };
+    // Any web page can reach loopback, so pages do not get this machine's exemption.
+    if source == Source::Local && headers.contains_key(header::ORIGIN) {
+        return Source::V4(Ipv4Addr::LOCALHOST.octets());
+    }
+    source
+}
+
+async fn link(State((links, requests)): State<(Links, Requests)>, request: Request) -> Response {
+    if links.web().websocket == WebSocketMode::Off {
+        return refuse(&links, &RequestError::WebSocketOff);
+    }
+    match requests.acquire(source(&links, &request)) {
+        Ok(permit) => websocket::accept(links.clone(), permit, request)
+            .unwrap_or_else(|| refuse(&links, &RequestError::NoUpgrade)),
+        Err(error) => refuse(&links, &error),
+    }
+}
+
+async fn offer(State((links, requests)): State<(Links, Requests)>, request: Request) -> Response {
+    let permit = match requests.acquire(source(&links, &request)) {
+        Ok(permit) => permit,
+        Err(error) => return refuse(&links, &error),
+    };
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    let kind = kind.and_then(|it| it.to_str().ok()?.split(';').next());
+    let is_cbor = kind.is_some_and(|it| it.trim().eq_ignore_ascii_case(CONTENT_TYPE));
+    let body = Bytes::from_request(request, &()).await;
     if !is_cbor {
         return refuse(&links, &RequestError::ContentType);
     }
-    // The listener of `super::server` says where a request comes from; no other is for strangers.
-    let source = source.map_or(Source::Local, |Extension(source)| source);
     let body = match body {
         Ok(body) => body,
         Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
@@ -57,7 +126,7 @@ async fn offer(
         }
         Err(_) => return refuse(&links, &RequestError::Broken),
     };
-    match links.answer(&body, source).await {
+    match links.answer(&body, permit.source).await {
         Ok(answer) => cbor(StatusCode::OK, answer),
         Err(error) => {
             tracing::debug!(code = error.code(), %error, "offer refused");
@@ -103,6 +172,12 @@ enum RequestError {
     Broken,
     #[error("the request took too long")]
     Late,
+    #[error(
+        "expected a WebSocket upgrade for {PROTOCOL}; a reverse proxy must forward the Upgrade and Connection headers"
+    )]
+    NoUpgrade,
+    #[error("WebSocket links are turned off at this node (links.websocket)")]
+    WebSocketOff,
 }
 
 impl Coded for RequestError {
@@ -112,6 +187,8 @@ impl Coded for RequestError {
             Self::Oversized => "signal/oversized",
             Self::Broken => "signal/broken_request",
             Self::Late => "signal/late_request",
+            Self::NoUpgrade => "signal/no_upgrade",
+            Self::WebSocketOff => "signal/websocket_off",
         }
     }
 
@@ -125,7 +202,8 @@ impl Status for RequestError {
         match self {
             Self::ContentType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Oversized => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::Broken => StatusCode::BAD_REQUEST,
+            Self::Broken | Self::NoUpgrade => StatusCode::BAD_REQUEST,
+            Self::WebSocketOff => StatusCode::FORBIDDEN,
             Self::Late => StatusCode::REQUEST_TIMEOUT,
         }
     }

@@ -84,6 +84,11 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         None
     }
 
+    /// Whether the connection is a WebSocket. It then reports no [`TransportEvent::Path`].
+    fn is_websocket(&self) -> bool {
+        false
+    }
+
     /// Resolves once the class's channel has taken the message into its send buffer.
     ///
     /// # Errors

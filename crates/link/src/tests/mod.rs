@@ -11,6 +11,8 @@ mod opening;
 mod signalling;
 mod transport;
 mod turn;
+mod web;
+mod websocket;
 mod wrap;
 
 use std::time::Duration;

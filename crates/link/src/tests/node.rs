@@ -126,7 +126,7 @@ impl Node {
         Self::serve(identity, links, events).await
     }
 
-    async fn serve(
+    pub(super) async fn serve(
         identity: Arc<Identity>,
         links: Links,
         events: mpsc::Receiver<LinkEvent>,

@@ -91,7 +91,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "link/handshake_timeout",
         "The channels of a new link did not answer in time.",
-        "see that UDP passes between the two nodes; the dial is repeated by itself",
+        "allow UDP between the two nodes, or WebSockets on the signalling port; the dial is retried",
     ),
     entry(
         "link/handshakes_full",
@@ -211,7 +211,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "link/url",
         "Text is not the URL of a node.",
-        "give it as http://HOST:PORT",
+        "give it as http://HOST:PORT or https://HOST/PATH",
     ),
     entry(
         "link/wrong_channel",
@@ -349,6 +349,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
+        "signal/no_upgrade",
+        "A request for a WebSocket link arrived without the upgrade headers or the subprotocol.",
+        "make the reverse proxy forward the Upgrade and Connection headers over HTTP/1.1; see docs/proxies.md",
+    ),
+    entry(
         "signal/other_offer",
         "The answer is to another offer.",
         THEIRS,
@@ -374,6 +379,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "try again when some are over",
     ),
     entry(
+        "signal/websocket_off",
+        "The dialled node does not accept WebSocket links.",
+        "allow UDP between the nodes, or set links.websocket to fallback on that node",
+    ),
+    entry(
         "transport/closed",
         "The connection is closed.",
         "the dial is repeated by itself",
@@ -385,7 +395,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "transport/foreign_channel",
-        "The other side opened a channel of its own.",
+        "The other side opened a channel of its own, or broke the framing of a WebSocket link.",
         THEIRS,
     ),
     entry(
@@ -426,7 +436,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "transport/wrong_certificate",
-        "The other side's certificate is not the one that was signed for: somebody may be in between.",
+        "The other side's certificate, or its key on a WebSocket link, is not the one that was signed for: somebody may be in between.",
         "see the network between the two nodes; nothing was sent",
     ),
 ];

@@ -168,6 +168,10 @@ fn a_peer_url_has_one_form() {
     let one = Ok("http://127.0.0.1:7420".to_owned());
     assert_eq!(peer_url("http://127.0.0.1:7420"), one);
     assert_eq!(peer_url("http://127.0.0.1:7420/"), one);
+    assert_eq!(
+        peer_url("https://a:443/b/,http://c/d").as_deref(),
+        Ok("https://a/b,http://c:80/d")
+    );
     assert_eq!(peer_url("http://[::1]:1"), Ok("http://[::1]:1".to_owned()));
     for wrong in [
         "",
@@ -175,9 +179,8 @@ fn a_peer_url_has_one_form() {
         "127.0.0.1:7420",
         "http://:7420",
         "http://a",
-        "http://a:1/b",
         "http://a:1/?b",
-        "https://a:1",
+        "https://a:1,http://b",
     ] {
         assert!(peer_url(wrong).is_err(), "{wrong}");
     }

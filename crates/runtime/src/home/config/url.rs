@@ -1,23 +1,27 @@
 //! The address of a node.
 
-/// The one form of a node's signalling address: `http://HOST:PORT`.
+use crate::link::http::{HttpError, NodeUrl, URL_SEPARATOR};
+
+/// The canonical form of a peer's address: `http[s]://HOST[:PORT][/PATH]`, or up to four such URLs
+/// of one node separated by commas.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// A message that says what is wrong.
 pub fn peer_url(text: &str) -> Result<String, String> {
-    let wrong = |cause: &str| Err(format!("\"{text}\" is no peer URL: {cause}"));
-    let Ok(uri) = text.parse::<axum::http::Uri>() else {
-        return wrong("expected http://HOST:PORT");
-    };
-    match (uri.scheme_str(), uri.authority(), uri.port_u16()) {
-        (Some("http"), Some(authority), Some(_)) if authority.host().is_empty() => {
-            wrong("the host is missing, as in http://127.0.0.1:7420")
+    let invalid = |url: &str, cause: &str| format!("{url:?} is not a peer URL: {cause}");
+    let urls = NodeUrl::parse_list(text).map_err(|error| match error {
+        HttpError::Url { url, cause } => invalid(&url, &cause),
+        other => other.to_string(),
+    })?;
+    let canonical: Vec<String> = urls.iter().map(NodeUrl::to_string).collect();
+    // A bare `http://HOST` more likely lacks the node's port than means port 80.
+    for (given, url) in text.split(URL_SEPARATOR).zip(&canonical) {
+        if url.strip_suffix(":80") == Some(given.trim_end_matches('/')) {
+            return Err(invalid(
+                given,
+                "the port is missing, as in http://127.0.0.1:7420",
+            ));
         }
-        (Some("http"), Some(authority), Some(_)) => match uri.path_and_query() {
-            Some(more) if more != "/" => wrong("nothing may follow the port"),
-            _ => Ok(format!("http://{authority}")),
-        },
-        (Some("http"), ..) => wrong("the port is missing, as in http://127.0.0.1:7420"),
-        _ => wrong("it must begin with http://"),
     }
+    Ok(canonical.join(URL_SEPARATOR))
 }

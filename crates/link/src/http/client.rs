@@ -1,0 +1,363 @@
+//! The HTTP client for signalling: forward proxies, TLS and redirects around hyper.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::rt::TokioIo;
+use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
+
+use super::url::is_local;
+use super::{
+    CONTENT_TYPE, Failure, HttpError, NodeUrl, OFFER_PATH, Posted, Roots, eyeballs, judge,
+};
+
+/// The most redirects that one request follows.
+pub const REDIRECTS_MAX: usize = 5;
+
+const USER_AGENT: &str = concat!("overlane/", env!("CARGO_PKG_VERSION"));
+
+/// A byte stream: TCP, TLS, or a tunnel through a proxy.
+pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+pub(crate) type Stream = Box<dyn Io>;
+
+/// Sends requests to other nodes, each on a connection of its own.
+#[derive(Debug, Clone)]
+pub struct Client {
+    roots: Roots,
+    proxies: Arc<Matcher>,
+}
+
+impl Default for Client {
+    fn default() -> Self {
+        Self::new(Roots::default())
+    }
+}
+
+impl Client {
+    /// A client that trusts `roots` and obeys `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`.
+    pub fn new(roots: Roots) -> Self {
+        // The matcher applies `*` to names only, and nodes are often dialled by address.
+        let excluded = std::env::var("NO_PROXY").or_else(|_| std::env::var("no_proxy"));
+        if excluded.is_ok_and(|hosts| hosts.split(',').any(|it| it.trim() == "*")) {
+            return Self::with_proxies(roots, Matcher::builder().build());
+        }
+        Self::with_proxies(roots, Matcher::from_env())
+    }
+
+    pub(crate) fn with_proxies(roots: Roots, proxies: Matcher) -> Self {
+        Self {
+            roots,
+            proxies: Arc::new(proxies),
+        }
+    }
+
+    /// Races `urls`, and returns the first at which an HTTP server responds. No offer is sent.
+    ///
+    /// # Errors
+    /// [`HttpError::Unreachable`], with the cause for each URL.
+    pub async fn first_reachable(
+        &self,
+        urls: &[NodeUrl],
+        deadline: Duration,
+    ) -> Result<NodeUrl, HttpError> {
+        let probes = urls
+            .iter()
+            .map(|url| within(url, deadline, self.probe(url)))
+            .collect();
+        eyeballs::race(probes).await.map_err(|errors| {
+            let mut errors = errors.into_iter();
+            let mut first = errors
+                .next()
+                .unwrap_or_else(|| Failure::unreachable("no URL").at(""));
+            if let HttpError::Unreachable { cause, .. } = &mut first {
+                cause.extend(errors.map(|error| format!("; {error}")));
+            }
+            first
+        })
+    }
+
+    async fn probe(&self, url: &NodeUrl) -> Result<NodeUrl, Failure> {
+        let reply = self
+            .send(url, &Call::new(Method::OPTIONS, OFFER_PATH))
+            .await?;
+        Failure::of_proxy(reply.response.status()).map_or_else(|| Ok(url.clone()), Err)
+    }
+
+    /// Posts a signed offer.
+    pub(crate) async fn post_offer(
+        &self,
+        url: &NodeUrl,
+        offer: Vec<u8>,
+        deadline: Duration,
+    ) -> Result<Posted, HttpError> {
+        let mut call = Call::new(Method::POST, OFFER_PATH);
+        call.headers
+            .insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
+        call.body = offer.into();
+        within(url, deadline, async {
+            self.send(url, &call).await?.read().await
+        })
+        .await
+    }
+
+    /// Sends a request and follows redirects. The method and body are kept for 301 and 302 too,
+    /// as each route takes only one method.
+    pub(crate) async fn send(&self, url: &NodeUrl, call: &Call) -> Result<Reply, Failure> {
+        let (mut url, mut allow_local) = (url.clone(), true);
+        for _ in 0..=REDIRECTS_MAX {
+            let reply = match self.proxy_for(&url)? {
+                Some(proxy) => {
+                    allow_local = false;
+                    self.send_via(&proxy, &url, call).await?
+                }
+                None => {
+                    let (stream, local) = self.connect(&url, allow_local).await?;
+                    allow_local = is_local(local);
+                    exchange(stream, local, call.request(&url, url.path(call.route))?).await?
+                }
+            };
+            let Some(location) = reply.location() else {
+                return Ok(reply);
+            };
+            url = url.redirected(call.route, location).map_err(|cause| {
+                Failure::unreachable(format!("redirect not followed, as {cause}: {location}"))
+            })?;
+        }
+        Err(Failure::unreachable(format!(
+            "more than {REDIRECTS_MAX} redirects"
+        )))
+    }
+
+    fn proxy_for(&self, url: &NodeUrl) -> Result<Option<Proxy>, Failure> {
+        let uri = url.to_string().parse().map_err(Failure::unreachable)?;
+        let Some(proxy) = self.proxies.intercept(&uri).filter(|_| !url.is_local()) else {
+            return Ok(None);
+        };
+        if !matches!(proxy.uri().scheme_str(), Some("http" | "https")) {
+            tracing::warn!("SOCKS proxies are not supported; connecting directly");
+            return Ok(None);
+        }
+        // The value is not shown: a malformed one may contain a password.
+        let invalid =
+            |_| Failure::unreachable("a proxy variable is not http[s]://[USER:PASSWORD@]HOST:PORT");
+        Ok(Some(Proxy {
+            url: NodeUrl::parse(&proxy.uri().to_string()).map_err(invalid)?,
+            authorization: proxy.basic_auth().cloned(),
+        }))
+    }
+
+    async fn send_via(&self, proxy: &Proxy, url: &NodeUrl, call: &Call) -> Result<Reply, Failure> {
+        let (stream, local) = self
+            .connect(&proxy.url, true)
+            .await
+            .map_err(|it| proxy.failure(it))?;
+        // Proxies often allow CONNECT to port 443 only, so it is used only where it is needed.
+        if !url.is_tls() && !call.headers.contains_key(header::UPGRADE) {
+            let request = call.request(url, format!("{url}{}", call.route))?;
+            return exchange(stream, local, proxy.authorize(request)).await;
+        }
+        let stream = proxy
+            .tunnel(stream, local, url)
+            .await
+            .map_err(|it| proxy.failure(it))?;
+        let stream = self.secure(url, stream).await?;
+        exchange(stream, local, call.request(url, url.path(call.route))?).await
+    }
+
+    /// Returns a connection to `url` and this machine's address on it.
+    async fn connect(&self, url: &NodeUrl, allow_local: bool) -> Result<(Stream, IpAddr), Failure> {
+        let addresses = tokio::net::lookup_host((url.host(), url.port())).await;
+        let addresses: Vec<SocketAddr> = addresses.map_err(Failure::unreachable)?.collect();
+        if !allow_local && addresses.iter().any(|it| is_local(it.ip())) {
+            return Err(Failure::unreachable(
+                "redirect not followed, as it leads from another machine to loopback",
+            ));
+        }
+        let stream = eyeballs::connect(addresses)
+            .await
+            .map_err(Failure::unreachable)?;
+        let local = stream.local_addr().map_err(Failure::unreachable)?.ip();
+        Ok((self.secure(url, Box::new(stream)).await?, local))
+    }
+
+    async fn secure(&self, url: &NodeUrl, stream: Stream) -> Result<Stream, Failure> {
+        if !url.is_tls() {
+            return Ok(stream);
+        }
+        self.roots
+            .connect(url.host(), stream)
+            .await
+            .map_err(Failure::unreachable)
+    }
+}
+
+/// A forward proxy.
+struct Proxy {
+    url: NodeUrl,
+    authorization: Option<HeaderValue>,
+}
+
+impl Proxy {
+    fn authorize<B>(&self, mut request: Request<B>) -> Request<B> {
+        if let Some(value) = self.authorization.clone() {
+            request
+                .headers_mut()
+                .insert(header::PROXY_AUTHORIZATION, value);
+        }
+        request
+    }
+
+    async fn tunnel(&self, stream: Stream, local: IpAddr, to: &NodeUrl) -> Result<Stream, Failure> {
+        let target = to.host_and_port();
+        let request = Request::connect(&target)
+            .header(header::HOST, &target)
+            .body(Full::default());
+        let request = self.authorize(request.map_err(Failure::unreachable)?);
+        let reply = exchange(stream, local, request).await?;
+        match reply.response.status() {
+            status if status.is_success() => reply.upgrade().await,
+            status => Err(Failure::of_proxy(status).unwrap_or(Failure::Status(status))),
+        }
+    }
+
+    fn failure(&self, failure: Failure) -> Failure {
+        let cause = match failure {
+            Failure::Unreachable(cause) => cause,
+            Failure::Status(status) => format!("CONNECT was refused with {status}"),
+        };
+        Failure::unreachable(format!(
+            "proxy {}: {cause} (NO_PROXY lists hosts to dial directly)",
+            self.url
+        ))
+    }
+}
+
+/// A request to one of a node's routes, independent of the node's URL.
+pub(crate) struct Call {
+    method: Method,
+    route: &'static str,
+    pub(crate) headers: HeaderMap,
+    body: Bytes,
+}
+
+impl Call {
+    pub(crate) fn new(method: Method, route: &'static str) -> Self {
+        Self {
+            method,
+            route,
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+        }
+    }
+
+    fn request(&self, url: &NodeUrl, target: String) -> Result<Request<Full<Bytes>>, Failure> {
+        let mut request = Request::builder()
+            .method(&self.method)
+            .uri(target)
+            .header(header::HOST, url.authority())
+            .header(header::USER_AGENT, USER_AGENT)
+            .body(Full::new(self.body.clone()))
+            .map_err(Failure::unreachable)?;
+        request.headers_mut().extend(self.headers.clone());
+        Ok(request)
+    }
+}
+
+/// A response whose body is unread. Dropping it closes the connection.
+pub(crate) struct Reply {
+    pub(crate) response: Response<Incoming>,
+    /// This machine's address on the connection.
+    pub(crate) local: IpAddr,
+    _connection: JoinSet<hyper::Result<()>>,
+}
+
+impl Reply {
+    fn location(&self) -> Option<&str> {
+        let redirects = matches!(
+            self.response.status(),
+            StatusCode::MOVED_PERMANENTLY
+                | StatusCode::FOUND
+                | StatusCode::TEMPORARY_REDIRECT
+                | StatusCode::PERMANENT_REDIRECT
+        );
+        self.response
+            .headers()
+            .get(header::LOCATION)
+            .filter(|_| redirects)?
+            .to_str()
+            .ok()
+    }
+
+    /// Reads the body as an answer or a refusal.
+    pub(crate) async fn read(mut self) -> Result<Posted, Failure> {
+        let status = self.response.status();
+        let kind = self.response.headers().get(header::CONTENT_TYPE);
+        let is_page = kind.is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+        match Limited::new(self.response.body_mut(), SIGNAL_MAX_BYTES)
+            .collect()
+            .await
+        {
+            Ok(body) if !is_page => judge(status, &body.to_bytes()),
+            _ => Err(Failure::Status(status)),
+        }
+    }
+
+    /// Takes over the connection after a 101 response or a successful CONNECT.
+    pub(crate) async fn upgrade(mut self) -> Result<Stream, Failure> {
+        let upgraded = hyper::upgrade::on(&mut self.response).await;
+        Ok(Box::new(TokioIo::new(
+            upgraded.map_err(Failure::unreachable)?,
+        )))
+    }
+}
+
+async fn exchange(
+    stream: Stream,
+    local: IpAddr,
+    request: Request<Full<Bytes>>,
+) -> Result<Reply, Failure> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(Failure::unreachable)?;
+    let mut task = JoinSet::new();
+    task.spawn(connection.with_upgrades());
+    let response = sender
+        .send_request(request)
+        .await
+        .map_err(Failure::unreachable)?;
+    Ok(Reply {
+        response,
+        local,
+        _connection: task,
+    })
+}
+
+/// Limits a request to `deadline`, and names `url` in its error.
+pub(crate) async fn within<T>(
+    url: &NodeUrl,
+    deadline: Duration,
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, HttpError> {
+    let late = |_| {
+        Err(Failure::unreachable(format!(
+            "no answer within {} ms",
+            deadline.as_millis()
+        )))
+    };
+    let result = tokio::time::timeout(deadline, request)
+        .await
+        .unwrap_or_else(late);
+    result.map_err(|failure| failure.at(&url.to_string()))
+}

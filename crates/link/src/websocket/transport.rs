@@ -1,0 +1,122 @@
+//! The [`Transport`] of a WebSocket link: a handle to the [`Pump`] that owns the socket.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use overlane_core::Class;
+use overlane_core::lane::bounds::{LANES, LINK_WINDOW_DEFAULT_BYTES, WINDOW_SCALE_MAX};
+use overlane_core::tunnel::{Keys, Message, PeerKey};
+use overlane_core::wire::bounds::FRAME_MAX_BYTES;
+use tokio::sync::mpsc::error::SendTimeoutError;
+use tokio::sync::{mpsc, watch};
+use zeroize::Zeroizing;
+
+use super::pump::{Liveness, Pump, State};
+use crate::links::Shared;
+use crate::transport::{EVENTS_MAX, Opened, Transport, TransportError};
+
+/// Frames waiting for the socket. Each lane sends one at a time and the queue is fair, so lanes
+/// take turns when it is full.
+const QUEUED_FRAMES_MAX: usize = 2 * LANES;
+
+/// A transport with fresh keys, and the pump to run once the offer is answered.
+pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
+    let keys = Keys::new(secret()?, secret()?);
+    let (outgoing, outgoing_rx) = mpsc::channel(QUEUED_FRAMES_MAX);
+    let (events_tx, events) = mpsc::channel(EVENTS_MAX);
+    let (state, state_rx) = watch::channel(State::Signalling);
+    let transport = Arc::new(WebSocketTransport {
+        description: keys.description(),
+        outgoing,
+        state,
+    });
+    let pump = Pump {
+        keys,
+        outgoing: outgoing_rx,
+        events: events_tx,
+        state: state_rx,
+        liveness: Liveness::of(&shared.config.connection),
+        _socket: shared.held.sockets.one(),
+    };
+    Ok((Opened { transport, events }, pump))
+}
+
+fn secret() -> Result<Zeroizing<[u8; 32]>, TransportError> {
+    let mut secret = Zeroizing::new([0; 32]);
+    getrandom::fill(secret.as_mut_slice())
+        .map_err(|error| TransportError::Open(error.to_string()))?;
+    Ok(secret)
+}
+
+/// The key in the peer's verified description.
+pub(crate) fn peer_key(description: &str) -> Result<PeerKey, TransportError> {
+    PeerKey::from_description(description).map_err(|error| TransportError::Negotiation {
+        action: "open a WebSocket link",
+        cause: error.to_string(),
+    })
+}
+
+#[derive(Debug)]
+struct WebSocketTransport {
+    description: String,
+    outgoing: mpsc::Sender<Message>,
+    state: watch::Sender<State>,
+}
+
+#[async_trait]
+impl Transport for WebSocketTransport {
+    async fn offer(&self) -> Result<String, TransportError> {
+        Ok(self.description.clone())
+    }
+
+    async fn answer(&self, offer: &str) -> Result<String, TransportError> {
+        self.state.send_replace(State::Verified(peer_key(offer)?));
+        Ok(self.description.clone())
+    }
+
+    async fn conclude(&self, answer: &str) -> Result<(), TransportError> {
+        self.state.send_replace(State::Verified(peer_key(answer)?));
+        Ok(())
+    }
+
+    fn is_websocket(&self) -> bool {
+        true
+    }
+
+    async fn send(
+        &self,
+        class: Class,
+        message: Vec<u8>,
+        deadline: Duration,
+    ) -> Result<(), TransportError> {
+        let bytes = message.len();
+        if bytes > FRAME_MAX_BYTES {
+            return Err(TransportError::MessageTooLong { bytes });
+        }
+        let queued = self
+            .outgoing
+            .send_timeout(Message::Frame(class, message), deadline);
+        queued.await.map_err(|error| match error {
+            SendTimeoutError::Closed(_) => TransportError::Closed,
+            SendTimeoutError::Timeout(_) => TransportError::SendDeadline {
+                class,
+                deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
+            },
+        })
+    }
+
+    fn byte_window(&self) -> u32 {
+        LINK_WINDOW_DEFAULT_BYTES
+    }
+
+    fn window_scale_max(&self) -> u8 {
+        WINDOW_SCALE_MAX
+    }
+
+    async fn close(&self) {
+        self.state.send_replace(State::Closed);
+        // The link keeps its slot until the pump has released the socket.
+        self.outgoing.closed().await;
+    }
+}
