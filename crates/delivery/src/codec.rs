@@ -1,0 +1,161 @@
+//! Deterministic CBOR for frames and rows. Decoded bodies share the buffer that they came in.
+
+use bytes::Bytes;
+use overlane_core::wire::cbor::Kind;
+pub(crate) use overlane_core::wire::cbor::{CborError, Reader, Writer};
+use overlane_core::{Class, Did, TransactionDigest};
+
+/// A value with one encoding.
+pub(crate) trait Field: Sized {
+    fn write(&self, writer: &mut Writer);
+
+    /// `source` is the buffer that `reader` reads.
+    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError>;
+
+    fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        self.write(&mut writer);
+        writer.into_bytes()
+    }
+
+    fn from_bytes(source: &Bytes) -> Result<Self, CborError> {
+        let mut reader = Reader::new(source);
+        let value = Self::read(&mut reader, source)?;
+        reader.finish().map(|()| value)
+    }
+}
+
+macro_rules! plain {
+    ($($type:ty),*) => {$(
+        impl Field for $type {
+            fn write(&self, writer: &mut Writer) {
+                writer.value(self);
+            }
+
+            fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, CborError> {
+                reader.value()
+            }
+        }
+    )*};
+}
+
+plain!(
+    bool,
+    u32,
+    u64,
+    [u8; 12],
+    [u8; 32],
+    Class,
+    Did,
+    TransactionDigest
+);
+
+impl Field for Bytes {
+    fn write(&self, writer: &mut Writer) {
+        writer.bytes(self);
+    }
+
+    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+        reader.bytes().map(|bytes| source.slice_ref(bytes))
+    }
+}
+
+impl<T: Field> Field for Option<T> {
+    fn write(&self, writer: &mut Writer) {
+        match self {
+            Some(value) => value.write(writer),
+            None => _ = writer.null(),
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+        match reader.peek()? {
+            Kind::Null => reader.null().map(|()| None),
+            _ => T::read(reader, source).map(Some),
+        }
+    }
+}
+
+impl<A: Field, B: Field> Field for (A, B) {
+    fn write(&self, writer: &mut Writer) {
+        self.0.write(writer.array(2));
+        self.1.write(writer);
+    }
+
+    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+        reader.expect_array(2)?;
+        Ok((A::read(reader, source)?, B::read(reader, source)?))
+    }
+}
+
+impl<T: Field> Field for Vec<T> {
+    fn write(&self, writer: &mut Writer) {
+        writer.array(self.len());
+        self.iter().for_each(|item| item.write(writer));
+    }
+
+    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+        (0..reader.array()?)
+            .map(|_| T::read(reader, source))
+            .collect()
+    }
+}
+
+/// Declares a struct that is encoded as the array of its fields. Changing the fields changes a
+/// stored or wire format.
+macro_rules! record {
+    ($(#[$meta:meta])* $vis:vis struct $name:ident {
+        $($(#[$field_meta:meta])* $field_vis:vis $field:ident: $type:ty,)*
+    }) => {
+        $(#[$meta])* $vis struct $name {
+            $($(#[$field_meta])* $field_vis $field: $type,)*
+        }
+
+        impl $crate::codec::Field for $name {
+            fn write(&self, writer: &mut $crate::codec::Writer) {
+                writer.array([$(stringify!($field)),*].len());
+                $($crate::codec::Field::write(&self.$field, writer);)*
+            }
+
+            fn read(
+                reader: &mut $crate::codec::Reader<'_>,
+                source: &bytes::Bytes,
+            ) -> Result<Self, $crate::codec::CborError> {
+                reader.expect_array([$(stringify!($field)),*].len())?;
+                Ok(Self { $($field: $crate::codec::Field::read(reader, source)?,)* })
+            }
+        }
+    };
+}
+
+/// Declares an enum that is encoded as the number of its variant.
+macro_rules! numbered {
+    ($(#[$meta:meta])* $vis:vis enum $name:ident {
+        $($(#[$variant_meta:meta])* $variant:ident = $number:literal,)*
+    }) => {
+        $(#[$meta])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        $vis enum $name {
+            $($(#[$variant_meta])* $variant = $number,)*
+        }
+
+        impl $crate::codec::Field for $name {
+            fn write(&self, writer: &mut $crate::codec::Writer) {
+                writer.uint(*self as u64);
+            }
+
+            fn read(
+                reader: &mut $crate::codec::Reader<'_>,
+                _: &bytes::Bytes,
+            ) -> Result<Self, $crate::codec::CborError> {
+                let at = reader.at();
+                match reader.uint()? {
+                    $($number => Ok(Self::$variant),)*
+                    _ => Err($crate::codec::Reader::invalid(at, stringify!($name))),
+                }
+            }
+        }
+    };
+}
+
+pub(crate) use {numbered, record};

@@ -1,0 +1,139 @@
+//! Why a delivery request failed.
+
+use overlane_core::store::StoreError;
+use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
+use overlane_core::{Coded, Fault};
+
+use crate::{BODY_MAX_BYTES, CONVERSATIONS_MAX, KEY_MAX_BYTES, MessageId, SendState};
+
+/// Why a request to the outbox or the receive queue failed. A send that fails with anything but
+/// [`Uncertain`](Self::Uncertain) was not accepted and never arrives.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeliveryError {
+    /// The node has no queue store.
+    #[error("this node has no queue store: start it with Node::open, or give its builder one")]
+    NoStore,
+    /// The queue store failed earlier.
+    #[error("the queue store failed: {0}")]
+    StoreFailed(StoreError),
+    /// The request may or may not have been committed.
+    #[error(
+        "the request may or may not have taken effect ({cause}); after a restart, check the outbox or retry with the same idempotency key"
+    )]
+    Uncertain {
+        /// What interrupted it.
+        cause: String,
+    },
+    /// The outbox has no room now.
+    #[error(
+        "the outbox is full ({used_bytes} of {budget_bytes} bytes used, {needed_bytes} more needed): wait for deliveries, cancel messages or raise outbox.max_bytes"
+    )]
+    OutboxFull {
+        /// Bytes in use.
+        used_bytes: u64,
+        /// Bytes that the request needs.
+        needed_bytes: u64,
+        /// The budget.
+        budget_bytes: u64,
+    },
+    /// The outbox tracks as many destinations as it can.
+    #[error(
+        "the outbox already tracks {CONVERSATIONS_MAX} destinations: retry when idle ones have been dropped"
+    )]
+    TooManyDestinations,
+    /// The body is too large.
+    #[error(
+        "the message has {bytes} bytes and the limit is {BODY_MAX_BYTES}: share it as a file instead"
+    )]
+    TooLarge {
+        /// Its size.
+        bytes: usize,
+    },
+    /// The namespace is too long.
+    #[error("the namespace is longer than {NAMESPACE_MAX_BYTES} bytes: choose a shorter one")]
+    BadNamespace,
+    /// The namespace is reserved.
+    #[error("\"sealed\" and namespaces that start with \"overlane/\" are reserved: choose another")]
+    ReservedNamespace,
+    /// The destination is this node.
+    #[error("the destination is this node itself: name another node")]
+    ToItself,
+    /// The time to live is out of range.
+    #[error("the time to live must be between 1 millisecond and 30 days")]
+    BadTtl,
+    /// The idempotency key is empty or too long.
+    #[error("an idempotency key must have 1 to {KEY_MAX_BYTES} bytes")]
+    BadKey,
+    /// The idempotency key already names another message.
+    #[error(
+        "the idempotency key {key:?} was already used for a different message to this destination: use a new key"
+    )]
+    KeyReused {
+        /// The key.
+        key: String,
+    },
+    /// The text is not a message id.
+    #[error("{text:?} is not a message id: expected 24 hexadecimal digits, a hyphen and a number")]
+    BadId {
+        /// The start of the text.
+        text: String,
+    },
+    /// The outbox has no record of the message.
+    #[error(
+        "the outbox has no record of message {0}: check the id; final states are kept for 7 days"
+    )]
+    Unknown(MessageId),
+    /// The message cannot be cancelled any more.
+    #[error("message {id} cannot be cancelled: it is already {state}")]
+    NotPending {
+        /// The message.
+        id: MessageId,
+        /// Its final state.
+        state: SendState,
+    },
+    /// The node has shut down.
+    #[error("the node has shut down")]
+    Closed,
+}
+
+impl From<StoreError> for DeliveryError {
+    fn from(error: StoreError) -> Self {
+        Self::StoreFailed(error)
+    }
+}
+
+impl Coded for DeliveryError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::NoStore => "delivery/no_store",
+            Self::StoreFailed(_) => "delivery/store_failed",
+            Self::Uncertain { .. } => "delivery/uncertain",
+            Self::OutboxFull { .. } => "delivery/outbox_full",
+            Self::TooManyDestinations => "delivery/too_many_destinations",
+            Self::TooLarge { .. } => "delivery/too_large",
+            Self::BadNamespace => "delivery/bad_namespace",
+            Self::ReservedNamespace => "send/reserved_namespace",
+            Self::ToItself => "send/to_itself",
+            Self::BadTtl => "delivery/bad_ttl",
+            Self::BadKey => "delivery/bad_key",
+            Self::KeyReused { .. } => "delivery/key_reused",
+            Self::BadId { .. } => "delivery/bad_id",
+            Self::Unknown(_) => "delivery/unknown_message",
+            Self::NotPending { .. } => "delivery/not_pending",
+            Self::Closed => "node/closed",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::NoStore | Self::StoreFailed(_) | Self::Uncertain { .. } => {
+                Fault::StoreFailedClosed
+            }
+            Self::OutboxFull { .. } | Self::TooManyDestinations | Self::TooLarge { .. } => {
+                Fault::RefusedByBound
+            }
+            _ => Fault::Usage,
+        }
+    }
+}

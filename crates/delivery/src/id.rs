@@ -1,0 +1,83 @@
+//! Message ids.
+
+use std::fmt;
+use std::str::FromStr;
+
+use overlane_core::{Did, TransactionDigest};
+
+use crate::DeliveryError;
+use crate::codec::record;
+
+/// Names a conversation. It is a hash over both ends, so no sender can use another's ids.
+pub(crate) type ConversationId = [u8; 12];
+
+pub(crate) fn conversation_id(origin: Did, destination: Did, epoch: u64) -> ConversationId {
+    let mut hasher = blake3::Hasher::new_derive_key("overlane conversation id");
+    hasher
+        .update(&origin.0)
+        .update(&destination.0)
+        .update(&epoch.to_be_bytes());
+    hasher
+        .finalize()
+        .as_bytes()
+        .first_chunk()
+        .copied()
+        .unwrap_or_default()
+}
+
+record! {
+    /// Names a message, identically at its sender and its receiver. Its text form is 24 hexadecimal
+    /// digits, a hyphen and a number.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct MessageId {
+        pub(crate) conversation: ConversationId,
+        pub(crate) offset: u64,
+    }
+}
+
+impl MessageId {
+    pub(crate) const fn new(conversation: ConversationId, offset: u64) -> Self {
+        Self {
+            conversation,
+            offset,
+        }
+    }
+
+    /// The id of a single transaction that did not come from an outbox.
+    pub fn of_transaction(digest: TransactionDigest) -> Self {
+        Self::new(digest.0.first_chunk().copied().unwrap_or_default(), 0)
+    }
+}
+
+impl fmt::Display for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let digits = self
+            .conversation
+            .iter()
+            .fold(0, |all, &byte| all << 8 | u128::from(byte));
+        write!(f, "{digits:024x}-{}", self.offset)
+    }
+}
+
+impl fmt::Debug for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "MessageId({self})")
+    }
+}
+
+impl FromStr for MessageId {
+    type Err = DeliveryError;
+
+    /// Ignores surrounding whitespace and double quotes, as `jq` prints them.
+    fn from_str(text: &str) -> Result<Self, DeliveryError> {
+        let parse = || {
+            let (digits, offset) = text.trim().trim_matches('"').split_once('-')?;
+            let mut conversation = ConversationId::default();
+            hex::decode_to_slice(digits, &mut conversation).ok()?;
+            Some(Self::new(conversation, offset.parse().ok()?))
+        };
+        parse().ok_or_else(|| DeliveryError::BadId {
+            text: text.chars().take(64).collect(),
+        })
+    }
+}

@@ -1,0 +1,37 @@
+//! Message delivery from one program to another: a durable outbox and a durable receive queue.
+//!
+//! Replay admission lets one signed transaction through at most once. This layer sits above it and
+//! retransmits until the destination has stored the message. [`Queues`] is a state machine over a
+//! [`QueueStore`]: it reads no clock and opens no socket, and releases an [`Output`] only after the
+//! commit that the output depends on.
+//!
+//! The messages of one sender to one destination form a *conversation* and have increasing
+//! *offsets*. The destination commits bodies together with the next offset that it expects, so a
+//! message enters its queue once and in order, however many transactions carried it.
+
+mod codec;
+mod error;
+mod id;
+mod limits;
+mod machine;
+mod message;
+mod outbox;
+mod port;
+mod queue;
+mod request;
+mod rows;
+mod stats;
+pub mod wire;
+
+pub use error::DeliveryError;
+pub use id::MessageId;
+pub use limits::*;
+pub use machine::{Output, Queues, mark_restored};
+pub use message::{
+    Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, SendState, SendStatus,
+    Source,
+};
+pub use overlane_core::store::queue::{Changes, QueueStore, Row};
+pub use port::{Action, Arrival, Input, Outcome, Route};
+pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Until};
+pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats};

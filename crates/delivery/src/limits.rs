@@ -1,0 +1,84 @@
+//! The limits of delivery.
+
+use overlane_core::mail::MAIL_DATA_MAX_BYTES;
+use overlane_core::replay::MAIL_LIFE_MAX_MS;
+use overlane_core::wire::bounds::{DATA_MAX_BYTES, MESSAGE_MAX_BYTES};
+
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// The largest message body.
+pub const BODY_MAX_BYTES: usize = MESSAGE_MAX_BYTES;
+
+/// How long a message is retransmitted by default.
+pub const TTL_DEFAULT_MS: u64 = 7 * DAY_MS;
+
+/// The longest time to live of a message.
+pub const TTL_MAX_MS: u64 = 30 * DAY_MS;
+
+/// How long idempotency keys and final states are remembered, at least. A key is also kept while
+/// its message is pending.
+pub const REMEMBERED_MS: u64 = 7 * DAY_MS;
+
+/// The longest idempotency key.
+pub const KEY_MAX_BYTES: usize = 256;
+
+/// Larger bodies travel and are stored in parts of this size, each with an offset of its own. Part
+/// of the wire protocol.
+pub const PART_BYTES: usize = 30 * 1024;
+
+/// What each message or part counts against a budget beyond its namespace and body.
+pub const RECORD_OVERHEAD_BYTES: usize = 28;
+
+/// Conversations on each side. Incoming ones are shared among the links that introduce them.
+pub const CONVERSATIONS_MAX: usize = 65_536;
+
+/// Incoming conversations of one sender. A sender starts another when its outbox is new or restored.
+pub const EPOCHS_MAX: usize = 64;
+
+/// How long an idle conversation is kept: until no copy of its messages can still arrive.
+pub const CONVERSATION_IDLE_MS: u64 = TTL_MAX_MS + MAIL_LIFE_MAX_MS + DAY_MS;
+
+/// Messages that consumers hold unacknowledged at once. Further requests wait.
+pub const LEASES_MAX: usize = 65_536;
+
+/// Messages in one response.
+pub const BATCH_MAX: usize = 8_192;
+
+/// A batch ends once its bodies exceed this.
+pub const BATCH_MAX_BYTES: usize = 4 << 20;
+
+/// Digests of stored single transactions that can still get a receipt.
+pub const RECEIPTABLE_MAX: usize = 4_096;
+
+/// Room for a bundle's header and its seal.
+const ENVELOPE_BYTES: usize = 512;
+
+/// The records of one bundle, and of one outbox page.
+pub(crate) const BUNDLE_BYTES: usize = DATA_MAX_BYTES - ENVELOPE_BYTES;
+
+/// The records of one bundle that travels as mail.
+pub(crate) const MAIL_BUNDLE_BYTES: usize = MAIL_DATA_MAX_BYTES - ENVELOPE_BYTES;
+
+const _: () = assert!(PART_BYTES + ENVELOPE_BYTES <= MAIL_BUNDLE_BYTES);
+
+/// The limits that an operator sets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueLimits {
+    /// Budget of the outbox. One destination may use fifteen sixteenths of it.
+    pub outbox_bytes: u64,
+    /// Budget of the receive queue. A sender may hold as much as it leaves free for the others.
+    pub queue_bytes: u64,
+    /// A message is parked after this many failed attempts.
+    pub failures_max: u32,
+}
+
+impl Default for QueueLimits {
+    fn default() -> Self {
+        Self {
+            outbox_bytes: 1 << 30,
+            queue_bytes: 1 << 30,
+            failures_max: 5,
+        }
+    }
+}

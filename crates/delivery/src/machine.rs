@@ -1,0 +1,498 @@
+//! Both queues over one store: gathers inputs, commits once, then releases the outputs.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
+use std::mem::take;
+
+use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
+use overlane_core::store::StoreError;
+use overlane_core::{Did, TransactionDigest};
+
+use crate::codec::Field;
+use crate::outbox::Outbox;
+use crate::queue::ReceiveQueue;
+use crate::rows::{Rows, Stored, Table};
+use crate::wire::{Ack, Bundle, Flow, Frame, Position, Probe};
+use crate::{
+    Action, Arrival, DeliveryError, Input, NewMessage, QueueCounters, QueueLimits, QueueStats,
+    QueueStore, Request, RequestId, Response, Route,
+};
+
+/// The version of the rows, whichever store holds them.
+const ROWS_VERSION: u64 = 1;
+
+/// Input that shares one commit, at most.
+const ROUND_MAX_BYTES: usize = 4 << 20;
+
+/// What any input counts towards that.
+const INPUT_BYTES: usize = 512;
+
+/// Timers that fire in one round, at most.
+const ROUND_TIMERS_MAX: usize = 64;
+
+/// Timers follow the wall clock, which can jump, so it is read at least this often.
+const TIMER_CHECK_MS: u64 = 60_000;
+
+/// The store is compacted after this long without a commit, once it has shrunk to half of its peak
+/// and by at least [`COMPACT_MIN_BYTES`].
+const COMPACT_IDLE_MS: u64 = 1_000;
+const COMPACT_MIN_BYTES: u64 = 1 << 20;
+
+/// The token of a send whose result matters only if it fails.
+pub(crate) const UNTRACKED: u64 = 0;
+
+/// What [`Queues`] wants done.
+#[derive(Debug)]
+pub enum Output {
+    /// For the transport.
+    Action(Action),
+    /// For the caller of a request.
+    Response(RequestId, Result<Response, DeliveryError>),
+}
+
+/// What the outbox and the receive queue share.
+pub(crate) struct Context {
+    pub(crate) rows: Rows,
+    pub(crate) own: Did,
+    pub(crate) now: Now,
+    pub(crate) limits: QueueLimits,
+    pub(crate) counters: QueueCounters,
+    /// Bytes charged to the outbox's budget.
+    pub(crate) outbox_bytes: u64,
+    random: blake3::OutputReader,
+    last_token: u64,
+    /// Outputs that wait for the next commit.
+    staged: Vec<Output>,
+}
+
+impl Context {
+    pub(crate) fn act(&mut self, action: Action) {
+        self.staged.push(Output::Action(action));
+    }
+
+    pub(crate) fn send(&mut self, to: Did, token: u64, frame: &Frame, route: Route) {
+        let frame = frame.encode();
+        self.act(Action::Send {
+            to,
+            token,
+            frame,
+            route,
+        });
+    }
+
+    pub(crate) fn respond(&mut self, id: RequestId, response: Response) {
+        self.staged.push(Output::Response(id, Ok(response)));
+    }
+
+    pub(crate) fn random(&mut self) -> u64 {
+        let mut bytes = [0; 8];
+        self.random.fill(&mut bytes);
+        u64::from_be_bytes(bytes)
+    }
+
+    /// A number greater than all earlier ones.
+    pub(crate) fn token(&mut self) -> u64 {
+        self.last_token += 1;
+        self.last_token
+    }
+
+    /// The monotonic time after this delay.
+    pub(crate) fn after(&self, delay_ms: u64) -> u64 {
+        self.now.steady_ms.saturating_add(delay_ms)
+    }
+}
+
+/// A node's outbox and receive queue.
+///
+/// Give it inputs and requests until it [is full](Self::is_full) or none is left, call
+/// [`flush`](Self::flush), then drain [`poll_output`](Self::poll_output). Call `flush` also when
+/// [`poll_timeout`](Self::poll_timeout) is due.
+pub struct Queues {
+    cx: Context,
+    outbox: Outbox,
+    queue: ReceiveQueue,
+    /// Accepted together at the flush, so that they share pages.
+    sends: Vec<(RequestId, Did, Vec<NewMessage>)>,
+    unanswered: BTreeSet<RequestId>,
+    /// This round's arrivals that their senders retransmit.
+    retransmittable: Vec<u64>,
+    round_bytes: usize,
+    peak_bytes: u64,
+    committed_ms: u64,
+    failure: Option<StoreError>,
+    outputs: VecDeque<Output>,
+}
+
+impl fmt::Debug for Queues {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Queues")
+            .field("failure", &self.failure)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Marks a store that was restored from a backup. New messages then start a new epoch, so that no
+/// offset names two bodies, and queued messages count as possibly consumed already.
+///
+/// # Errors
+/// The store cannot be written.
+pub fn mark_restored(store: &mut dyn QueueStore) -> Result<(), StoreError> {
+    store.commit(&[(Table::Restored.key(&[]), Some(true.to_bytes()))].into())
+}
+
+impl Queues {
+    /// Opens the queues of node `own`. `seed` must be random. No message body is read.
+    ///
+    /// # Errors
+    /// The store fails, is corrupt, or has another format version.
+    pub fn open(
+        store: Box<dyn QueueStore>,
+        own: Did,
+        limits: QueueLimits,
+        seed: [u8; 32],
+        now: Now,
+    ) -> Result<Self, StoreError> {
+        let mut rows = Rows::new(store);
+        match rows.get(&Table::Version.key(&[]))? {
+            None => rows.lazily(|rows| rows.put(Table::Version.key(&[]), &ROWS_VERSION)),
+            Some(ROWS_VERSION) => {}
+            Some(version) => {
+                let cause =
+                    format!("it has format version {version}: use the release that wrote it");
+                return Err(StoreError::WrongKind {
+                    path: "the queue store".to_owned(),
+                    cause,
+                });
+            }
+        }
+        let restored = rows.get(&Table::Restored.key(&[]))? == Some(true);
+        if restored {
+            rows.delete(Table::Restored.key(&[]));
+        }
+        let mut cx = Context {
+            rows,
+            own,
+            now,
+            limits,
+            counters: QueueCounters::default(),
+            outbox_bytes: 0,
+            random: blake3::Hasher::new_keyed(&seed).finalize_xof(),
+            last_token: UNTRACKED,
+            staged: Vec::new(),
+        };
+        // Tokens are also probe nonces, which must differ from those of an earlier process.
+        cx.last_token = cx.random() >> 32;
+        let outbox = Outbox::open(&mut cx, restored)?;
+        let queue = ReceiveQueue::open(&mut cx, restored)?;
+        cx.rows.commit()?;
+        Ok(Self {
+            peak_bytes: cx.outbox_bytes + queue.bytes(),
+            cx,
+            outbox,
+            queue,
+            sends: Vec::new(),
+            unanswered: BTreeSet::new(),
+            retransmittable: Vec::new(),
+            round_bytes: 0,
+            committed_ms: now.steady_ms,
+            failure: None,
+            outputs: VecDeque::new(),
+        })
+    }
+
+    /// The latest single transactions that were stored and their senders, oldest first.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn receiptable(&mut self) -> Result<Vec<(Did, TransactionDigest)>, StoreError> {
+        self.cx.rows.all(Table::Receiptable)
+    }
+
+    /// How many received messages are unacknowledged: all, and those that waited as mail.
+    pub fn unread(&self) -> (u64, u64) {
+        self.queue.unread()
+    }
+
+    /// Why the store failed, if it did.
+    pub fn failure(&self) -> Option<&StoreError> {
+        self.failure.as_ref()
+    }
+
+    /// Whether it must flush before it takes more.
+    pub fn is_full(&self) -> bool {
+        self.round_bytes >= ROUND_MAX_BYTES
+    }
+
+    /// Takes a report from the transport.
+    pub fn handle(&mut self, input: Input, now: Now) {
+        self.cx.now = now;
+        self.round_bytes += INPUT_BYTES;
+        let handled = match input {
+            Input::Arrival(arrival) => self.handle_arrival(*arrival),
+            _ if self.failure.is_some() => Ok(()),
+            Input::Result(_, token, outcome) if self.queue.awaits(token) => {
+                self.queue.handle_result(&self.cx, token, &outcome);
+                Ok(())
+            }
+            input => self.outbox.handle(&mut self.cx, &input),
+        };
+        if let Err(error) = handled {
+            self.fail(error);
+        }
+    }
+
+    fn handle_arrival(&mut self, arrival: Arrival) -> Stored {
+        self.round_bytes += arrival.body.len();
+        let (cx, from) = (&mut self.cx, arrival.source.from);
+        let frame = if arrival.namespace == DELIVERY_NAMESPACE {
+            Frame::decode(&arrival.body).ok()
+        } else if let Some(position) = Position::of(arrival.tx_id).filter(|_| arrival.source.sealed)
+        {
+            Some(Frame::Bundle(Bundle::of_single(position, &arrival)))
+        } else if self.failure.is_some() {
+            // Nobody retransmits it, so it is never released: its sender is held back.
+            return Ok(());
+        } else {
+            return self.queue.store_single(cx, &arrival);
+        };
+        self.retransmittable.push(arrival.ticket);
+        match frame {
+            Some(Frame::Bundle(Bundle { epoch, .. }) | Frame::Probe(Probe { epoch, .. }))
+                if self.failure.is_some() =>
+            {
+                let ack = Ack {
+                    epoch,
+                    next: 0,
+                    flow: Flow::Failed,
+                    rejected: None,
+                    echo: None,
+                };
+                cx.send(from, UNTRACKED, &Frame::Ack(ack), Route::Control);
+            }
+            _ if self.failure.is_some() => {}
+            Some(Frame::Bundle(bundle)) if arrival.source.sealed => {
+                self.queue.store_bundle(cx, &arrival, bundle)?
+            }
+            Some(Frame::Probe(probe)) => self.queue.handle_probe(&arrival, probe),
+            Some(Frame::Ack(ack)) => {
+                self.outbox.handle_ack(cx, &arrival.source, ack)?;
+                if arrival.source.sealed {
+                    // Unless it is confirmed, it is also mailed.
+                    cx.act(Action::Stored {
+                        ticket: arrival.ticket,
+                        mail: false,
+                    });
+                }
+            }
+            _ => cx.counters.invalid_frames += 1,
+        }
+        Ok(())
+    }
+
+    /// Takes a request. `id` must differ from those of all unanswered requests.
+    pub fn request(&mut self, id: RequestId, request: Request, now: Now) {
+        self.cx.now = now;
+        self.round_bytes += INPUT_BYTES;
+        if let Some(failure) = self.failure.clone() {
+            let response = match request {
+                Request::Stats => Ok(Response::Stats(self.stats())),
+                _ => Err(failure.into()),
+            };
+            return self.outputs.push_back(Output::Response(id, response));
+        }
+        self.unanswered.insert(id);
+        let served = self.serve(id, request).transpose();
+        if let Some(Err(error)) = served.map(|response| self.stage(id, response)) {
+            self.fail(error);
+        }
+    }
+
+    fn stage(&mut self, id: RequestId, response: Result<Response, DeliveryError>) -> Stored {
+        match response {
+            Err(DeliveryError::StoreFailed(error)) => return Err(error),
+            response => self.cx.staged.push(Output::Response(id, response)),
+        }
+        Ok(())
+    }
+
+    /// `None` if the request is answered later.
+    fn serve(
+        &mut self,
+        id: RequestId,
+        request: Request,
+    ) -> Result<Option<Response>, DeliveryError> {
+        let Self {
+            cx, outbox, queue, ..
+        } = self;
+        let one = |status| Response::Statuses(vec![status]);
+        Ok(match request {
+            Request::Send(to, messages) => {
+                self.round_bytes += messages.iter().map(|it| it.body.len()).sum::<usize>();
+                self.sends.push((id, to, messages));
+                None
+            }
+            Request::Status(message, until) => outbox.status(cx, id, message, until)?.map(one),
+            Request::Cancel(message) => Some(one(outbox.cancel(cx, message)?)),
+            Request::ListOutbox {
+                to,
+                failed,
+                after,
+                limit,
+            } => Some(Response::Statuses(
+                outbox.list(cx, to, failed, after, limit)?,
+            )),
+            Request::Receive {
+                consumer,
+                filter,
+                limit,
+                lease_ms,
+                wait,
+            } => {
+                queue.receive(crate::queue::Demand {
+                    id,
+                    consumer,
+                    filter,
+                    limit,
+                    lease_ms,
+                    wait,
+                });
+                None
+            }
+            Request::Settle(ids, how, consumer) => {
+                Some(Response::Ids(queue.settle_all(cx, ids, how, consumer)?))
+            }
+            Request::Close(consumer) => {
+                queue.close(cx, consumer)?;
+                Some(Response::Done)
+            }
+            Request::ListQueue {
+                filter,
+                parked,
+                limit,
+            } => Some(Response::Messages(queue.list(cx, &filter, parked, limit)?)),
+            Request::Abandon(other) => {
+                if queue.abandon(other) || outbox.abandon(other) {
+                    cx.respond(other, Response::Done);
+                }
+                Some(Response::Done)
+            }
+            Request::Stats => {
+                let oldest_age_ms = queue.oldest_age_ms(cx)?;
+                let mut stats = self.stats();
+                stats.queue.oldest_age_ms = oldest_age_ms;
+                Some(Response::Stats(stats))
+            }
+        })
+    }
+
+    fn stats(&self) -> Box<QueueStats> {
+        let mut stats = QueueStats {
+            counters: self.cx.counters,
+            failure: self.failure.clone(),
+            ..QueueStats::default()
+        };
+        self.outbox.report(&self.cx, &mut stats);
+        self.queue.report(&self.cx, &mut stats);
+        Box::new(stats)
+    }
+
+    /// Runs due timers, commits pending writes, then releases the outputs that depend on them.
+    pub fn flush(&mut self, now: Now) {
+        self.cx.now = now;
+        self.round_bytes = 0;
+        if self.failure.is_none()
+            && let Err(error) = self.commit()
+        {
+            self.fail(error);
+        }
+        for output in self.cx.staged.drain(..) {
+            if let Output::Response(id, _) = &output {
+                self.unanswered.remove(id);
+            }
+            self.outputs.push_back(output);
+        }
+        let released = self.retransmittable.drain(..).map(Action::Release);
+        self.outputs.extend(released.map(Output::Action));
+    }
+
+    fn commit(&mut self) -> Stored {
+        for _ in 0..ROUND_TIMERS_MAX {
+            let Some(keys) = self.cx.rows.pop_timer(self.cx.now.wall_ms)? else {
+                break;
+            };
+            self.outbox.expire(&mut self.cx, keys)?;
+        }
+        for (id, to, messages) in take(&mut self.sends) {
+            let accepted = self
+                .outbox
+                .accept(&mut self.cx, to, messages, self.queue.knows(to));
+            self.stage(id, accepted.map(Response::Statuses))?;
+        }
+        self.outbox.advance(&mut self.cx)?;
+        self.queue.advance(&mut self.cx)?;
+        self.peak_bytes = self.peak_bytes.max(self.bytes());
+        let now_ms = self.cx.now.steady_ms;
+        if self.cx.rows.commit()? {
+            self.committed_ms = now_ms;
+        } else if self.compact_at_ms().is_some_and(|at_ms| at_ms <= now_ms) {
+            self.peak_bytes = self.bytes();
+            self.cx.rows.compact()?;
+        }
+        Ok(())
+    }
+
+    fn bytes(&self) -> u64 {
+        self.cx.outbox_bytes + self.queue.bytes()
+    }
+
+    fn compact_at_ms(&self) -> Option<u64> {
+        let freed = self.peak_bytes.saturating_sub(self.bytes());
+        (freed >= self.bytes().max(COMPACT_MIN_BYTES))
+            .then_some(self.committed_ms + COMPACT_IDLE_MS)
+    }
+
+    /// Fails closed: nothing that waited for the commit is released.
+    fn fail(&mut self, error: StoreError) {
+        tracing::error!(%error, "the queue store failed; fix the cause and restart the node");
+        for output in take(&mut self.cx.staged) {
+            if let Output::Response(id, Ok(_)) = output {
+                self.unanswered.remove(&id);
+                let cause = error.to_string();
+                self.outputs.push_back(Output::Response(
+                    id,
+                    Err(DeliveryError::Uncertain { cause }),
+                ));
+            }
+        }
+        for id in take(&mut self.unanswered) {
+            self.outputs
+                .push_back(Output::Response(id, Err(error.clone().into())));
+        }
+        self.sends.clear();
+        self.failure = Some(error);
+    }
+
+    /// The next output.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// When [`flush`](Self::flush) is next due, on the monotonic clock.
+    pub fn poll_timeout(&self) -> Option<u64> {
+        let cx = &self.cx;
+        let timer = cx
+            .rows
+            .next_timer_ms
+            .map(|at_ms| cx.after(at_ms.saturating_sub(cx.now.wall_ms).min(TIMER_CHECK_MS)));
+        let due = [
+            timer,
+            self.outbox.due_ms(),
+            self.queue.due_ms(),
+            self.compact_at_ms(),
+        ];
+        due.into_iter()
+            .flatten()
+            .min()
+            .filter(|_| self.failure.is_none())
+    }
+}

@@ -1,0 +1,252 @@
+//! Messages as programs send and receive them.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use overlane_core::identity::Verified;
+use overlane_core::replay::Admitted;
+use overlane_core::transaction::{Message, Namespace, Payload, VerifyError};
+use overlane_core::{Class, Did, TransactionDigest};
+
+use crate::codec::{numbered, record};
+use crate::{MessageId, TTL_DEFAULT_MS};
+
+/// A message for the outbox.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewMessage {
+    /// The body.
+    pub body: Bytes,
+    /// A label that consumers can filter by. `text` by default.
+    pub namespace: String,
+    /// The idempotency key. Keys are scoped to the destination.
+    pub key: Option<String>,
+    /// How long the message is retransmitted.
+    pub ttl_ms: u64,
+    /// Never bundle it with other messages, so that it has its own digest and can get a receipt.
+    pub alone: bool,
+}
+
+impl NewMessage {
+    /// A message with default options.
+    pub fn new(body: impl Into<Bytes>) -> Self {
+        Self {
+            body: body.into(),
+            namespace: "text".to_owned(),
+            key: None,
+            ttl_ms: TTL_DEFAULT_MS,
+            alone: false,
+        }
+    }
+}
+
+numbered! {
+    /// The state of a message that the outbox accepted.
+    #[non_exhaustive]
+    pub enum SendState {
+        /// Pending in the outbox.
+        Queued = 0,
+        /// Pending in the outbox, and mail holders have a copy for the offline destination.
+        Held = 1,
+        /// The destination confirmed that it stored the message.
+        Delivered = 2,
+        /// Cancelled before it was transmitted. It never arrives.
+        Cancelled = 3,
+        /// Expired before it was transmitted. It never arrives.
+        Expired = 4,
+        /// Too large for the destination. It never arrives.
+        Rejected = 5,
+        /// Cancelled after it was transmitted. It may have arrived, or still arrive as mail.
+        CancelledUnconfirmed = 6,
+        /// Expired after it was transmitted. It may have arrived, or still arrive as mail.
+        ExpiredUnconfirmed = 7,
+    }
+}
+
+impl SendState {
+    /// Whether the outbox is done with the message.
+    pub const fn is_final(self) -> bool {
+        !matches!(self, Self::Queued | Self::Held)
+    }
+
+    /// The state's name in JSON and on the command line.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Queued => "queued",
+            Self::Held => "held",
+            Self::Delivered => "delivered",
+            Self::Cancelled => "cancelled",
+            Self::Expired => "expired",
+            Self::Rejected => "rejected",
+            Self::CancelledUnconfirmed => "cancelled_unconfirmed",
+            Self::ExpiredUnconfirmed => "expired_unconfirmed",
+        }
+    }
+}
+
+impl fmt::Display for SendState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+record! {
+    /// A holder's promise to keep a mail.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Hold {
+        /// The holder. It is the sender itself when no other node is online.
+        pub by: Did,
+        /// When the holder drops the mail, in Unix milliseconds.
+        pub until_ms: u64,
+    }
+}
+
+record! {
+    /// The transaction that carried a message, or its last part.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Carrier {
+        /// Its sequence in its stream.
+        pub sequence: u64,
+        /// Its digest.
+        pub digest: TransactionDigest,
+    }
+}
+
+/// What the outbox knows about a message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SendStatus {
+    /// The message.
+    pub id: MessageId,
+    /// Its destination.
+    pub to: Did,
+    /// Its state.
+    pub state: SendState,
+    /// Whether this send repeated an earlier one with the same idempotency key.
+    pub duplicate: bool,
+    /// Why a pending message is waiting, as an error code.
+    pub problem: Option<&'static str>,
+    /// The holders of a held message.
+    pub held_by: Vec<Hold>,
+    /// The latest transaction of a message that travels [alone](NewMessage::alone).
+    pub carrier: Option<Carrier>,
+    /// Details of a pending message, in answers to queries.
+    pub info: Option<MessageInfo>,
+}
+
+/// Details of a pending message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MessageInfo {
+    /// Its namespace.
+    pub namespace: String,
+    /// The size of its body.
+    pub bytes: u64,
+    /// How much of a large body the destination has stored.
+    pub acked_bytes: u64,
+    /// When the outbox accepted it, in Unix milliseconds.
+    pub accepted_ms: u64,
+    /// When it expires, in Unix milliseconds.
+    pub expires_ms: u64,
+}
+
+record! {
+    /// Where a message waited while this node was offline.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct MailInfo {
+        /// The holder, or the sender if the message waited in its outbox.
+        pub holder: Did,
+        /// When the holder accepted it, in Unix milliseconds.
+        pub held_ms: u64,
+    }
+}
+
+record! {
+    /// How a message arrived. The messages of one bundle share it.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Source {
+        /// The sender.
+        pub from: Did,
+        /// The traffic class.
+        pub class: Class,
+        /// Whether it was encrypted end to end.
+        pub sealed: bool,
+        /// The transaction.
+        pub carrier: Carrier,
+        /// Set if it waited while this node was offline.
+        pub mail: Option<MailInfo>,
+        /// When it arrived, in Unix milliseconds.
+        pub received_ms: u64,
+        /// The transaction's signatures, in stored form.
+        pub proofs: Bytes,
+    }
+}
+
+/// A message in the receive queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueuedMessage {
+    /// The id, which is the same on every attempt.
+    pub id: MessageId,
+    /// The sender.
+    pub from: Did,
+    /// How often it was handed to a consumer, this time included.
+    pub attempt: u32,
+    /// Whether it is parked after too many failures.
+    pub parked: bool,
+    /// The size of the body.
+    pub bytes: u64,
+    /// The body. Empty in listings.
+    pub body: Bytes,
+    /// How it arrived.
+    pub source: Arc<Source>,
+    pub(crate) namespace: Bytes,
+}
+
+impl QueuedMessage {
+    /// The namespace. Empty outside the application class.
+    pub fn namespace(&self) -> &str {
+        str::from_utf8(&self.namespace).unwrap_or_default()
+    }
+
+    /// The body, if it is UTF-8.
+    pub fn text(&self) -> Option<&str> {
+        str::from_utf8(&self.body).ok()
+    }
+
+    /// The message with the admitted transaction that carried it. This checks the signatures again.
+    ///
+    /// # Errors
+    /// The stored proofs are corrupt.
+    pub fn to_delivery(&self) -> Result<Admitted<Verified<Payload>>, VerifyError> {
+        let body = &self.body;
+        let message = match self.source.class {
+            Class::Control => Message::Control(body),
+            Class::Storage => Message::Storage(body),
+            Class::E2e => Message::E2e(body),
+            Class::Application => Message::Application {
+                namespace: Namespace::new(self.namespace()).unwrap_or_default(),
+                body,
+            },
+        };
+        Admitted::from_stored(&self.source.proofs, &message)
+    }
+}
+
+/// Selects messages of the receive queue. The default selects all that are not parked.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Filter {
+    /// Only this sender's.
+    pub from: Option<Did>,
+    /// Only those in this namespace.
+    pub namespace: Option<String>,
+    /// Only those that waited while this node was offline.
+    pub mail: bool,
+    /// Only those that this transaction carried.
+    pub digest: Option<TransactionDigest>,
+    /// For readers that must never see a message twice: skips messages that such a reader may have
+    /// seen before a crash or a restore. Those stay in the queue for other consumers.
+    pub at_most_once: bool,
+}

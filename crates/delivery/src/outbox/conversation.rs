@@ -1,0 +1,449 @@
+//! The stored messages of one outgoing conversation, and their states.
+//!
+//! Pending records lie in pages, keyed by their last offset. A message that ends is cut out of its
+//! page. Everything below the lowest pending offset is delivered unless an `Ended` row says otherwise.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use overlane_core::{Did, TransactionDigest};
+
+use super::transmit::Transmitter;
+use crate::codec::record;
+use crate::id::{ConversationId, conversation_id};
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::Record;
+use crate::{
+    Action, BUNDLE_BYTES, Hold, MessageId, MessageInfo, NewMessage, PART_BYTES, REMEMBERED_MS,
+    RequestId, Response, SendState, SendStatus, Until,
+};
+
+record! {
+    /// A mail that holders keep, and the offsets that it covers.
+    pub(super) struct Deposit {
+        pub(super) first: u64,
+        pub(super) end: u64,
+        pub(super) digest: TransactionDigest,
+        pub(super) holds: Vec<Hold>,
+    }
+}
+
+impl Deposit {
+    pub(super) fn until_ms(&self) -> u64 {
+        self.holds
+            .iter()
+            .map(|hold| hold.until_ms)
+            .max()
+            .unwrap_or_default()
+    }
+}
+
+record! {
+    /// The durable state of a conversation.
+    pub(super) struct Head {
+        pub(super) to: Did,
+        pub(super) epoch: u64,
+        /// Orders the conversations to one destination.
+        pub(super) generation: u64,
+        pub(super) progress: Progress,
+    }
+}
+
+record! {
+    #[derive(Default)]
+    pub(super) struct Progress {
+        /// The offset of the next message.
+        pub(super) next: u64,
+        /// The lowest pending offset, or `next`.
+        pub(super) low: u64,
+        /// No record at or above this has left the node. `u64::MAX` after a restore.
+        pub(super) sent: u64,
+        /// The end of the last message that an acknowledgement covered.
+        pub(super) acked: u64,
+        /// Final states below this are forgotten.
+        pub(super) known_from: u64,
+        /// No `Ended` row is at or above this.
+        pub(super) ended_to: u64,
+        pub(super) messages: u64,
+        pub(super) bytes: u64,
+        /// When the oldest pending message was accepted, or else when the last one ended.
+        pub(super) since_ms: u64,
+        /// Whether the destination has shown, signed, that it deduplicates by offset.
+        pub(super) capable: bool,
+        /// Whether the destination acknowledged offsets that were never sent.
+        pub(super) diverged: bool,
+        pub(super) deposits: Vec<Deposit>,
+    }
+}
+
+record! {
+    /// Consecutive records that were accepted together.
+    pub(super) struct Page {
+        pub(super) accepted_ms: u64,
+        pub(super) expires_ms: u64,
+        pub(super) alone: bool,
+        pub(super) records: Vec<Record>,
+    }
+}
+
+record! {
+    /// Messages that ended other than by a cumulative acknowledgement.
+    pub(super) struct Ended {
+        pub(super) state: SendState,
+        pub(super) offsets: Vec<u64>,
+    }
+}
+
+pub(super) struct Conversation {
+    pub(super) id: ConversationId,
+    pub(super) head: Head,
+    /// Whether `head` must be written.
+    pub(super) changed: bool,
+    pub(super) tx: Transmitter,
+    /// The page that this round is filling, and its size.
+    tail: Option<(Page, usize)>,
+    /// Queries that wait, by their message's offset.
+    pub(super) waiters: BTreeMap<(u64, RequestId), Until>,
+    /// Queries that were answered in this round.
+    pub(super) answered: Vec<RequestId>,
+}
+
+impl Conversation {
+    pub(super) fn new(own: Did, head: Head) -> Self {
+        Self {
+            id: conversation_id(own, head.to, head.epoch),
+            tx: Transmitter::resuming(&head.progress),
+            head,
+            changed: false,
+            tail: None,
+            waiters: BTreeMap::new(),
+            answered: Vec::new(),
+        }
+    }
+
+    pub(super) fn progress(&self) -> &Progress {
+        &self.head.progress
+    }
+
+    pub(super) fn progress_mut(&mut self) -> &mut Progress {
+        self.changed = true;
+        &mut self.head.progress
+    }
+
+    /// The first page with a pending record at or above `offset`.
+    pub(super) fn page(&self, cx: &mut Context, offset: u64) -> Stored<Option<(u64, Page)>> {
+        if offset >= self.progress().next {
+            return Ok(None);
+        }
+        cx.rows
+            .seek(Table::OutboxPage, &self.id, offset.max(self.progress().low))
+    }
+
+    /// The first pending record at or above `offset`.
+    pub(super) fn record(&self, cx: &mut Context, offset: u64) -> Stored<Option<Record>> {
+        let page = self.page(cx, offset)?;
+        Ok(page.and_then(|(_, page)| page.records.into_iter().find(|it| it.offset >= offset)))
+    }
+
+    /// Appends a message and returns its offset. It is readable after [`seal`](Self::seal).
+    pub(super) fn append(&mut self, cx: &mut Context, message: NewMessage) -> u64 {
+        let (accepted_ms, alone) = (cx.now.wall_ms, message.alone);
+        let expires_ms = accepted_ms.saturating_add(message.ttl_ms);
+        let progress = self.progress_mut();
+        if progress.messages == 0 {
+            progress.since_ms = accepted_ms;
+        }
+        progress.messages += 1;
+        let offset = progress.next;
+        for record in Record::split(offset, Bytes::from(message.namespace), message.body) {
+            let joins = self.tail.as_ref().is_some_and(|(page, bytes)| {
+                let shares = record.part > 0 || !(alone || page.alone);
+                shares && page.expires_ms == expires_ms && bytes + record.cost() <= BUNDLE_BYTES
+            });
+            if !joins {
+                self.seal(cx);
+            }
+            self.head.progress.next += 1;
+            self.head.progress.bytes += record.cost() as u64;
+            cx.outbox_bytes += record.cost() as u64;
+            let empty = Page {
+                accepted_ms,
+                expires_ms,
+                alone,
+                records: Vec::new(),
+            };
+            let (page, bytes) = self.tail.get_or_insert((empty, 0));
+            *bytes += record.cost();
+            page.records.push(record);
+        }
+        cx.counters.accepted += 1;
+        offset
+    }
+
+    pub(super) fn seal(&mut self, cx: &mut Context) {
+        if let Some((page, _)) = self.tail.take() {
+            self.write_page(cx, &page);
+        }
+    }
+
+    fn write_page(&self, cx: &mut Context, page: &Page) {
+        if let Some(last) = page.records.last() {
+            cx.rows.put_until(
+                Table::OutboxPage.at(&self.id, last.offset),
+                page,
+                page.expires_ms,
+            );
+        }
+    }
+
+    /// Ends the pending messages in `starts` as `unsent`, or as `sent` if they may have left.
+    pub(super) fn give_up(
+        &mut self,
+        cx: &mut Context,
+        starts: Range<u64>,
+        unsent: SendState,
+        sent: SendState,
+    ) -> Stored {
+        let split = self.progress().sent.clamp(starts.start, starts.end);
+        self.finish(cx, starts.start, sent, |record| record.start() < split)?;
+        self.finish(cx, starts.start, unsent, |record| {
+            record.start() < starts.end
+        })
+    }
+
+    pub(super) fn finish_one(&mut self, cx: &mut Context, offset: u64, state: SendState) -> Stored {
+        self.finish(cx, offset, state, |record| record.start() == offset)
+    }
+
+    /// Ends the pending messages from offset `from` on, as long as `within` holds for their records.
+    pub(super) fn finish(
+        &mut self,
+        cx: &mut Context,
+        from: u64,
+        state: SendState,
+        within: impl Fn(&Record) -> bool,
+    ) -> Stored {
+        let oldest = from <= self.progress().low;
+        let mut at = from;
+        while let Some((last, mut page)) = self.page(cx, at)? {
+            let mut ended = page
+                .records
+                .split_off(page.records.partition_point(|it| it.offset < from));
+            let later = ended.split_off(ended.iter().take_while(|it| within(it)).count());
+            let stays = later.first().map(|record| record.offset);
+            if !ended.is_empty() {
+                cx.rows
+                    .delete_early(Table::OutboxPage.at(&self.id, last), page.expires_ms);
+                self.write_page(cx, &page);
+                self.write_page(
+                    cx,
+                    &Page {
+                        records: later,
+                        ..page
+                    },
+                );
+                self.record_end(cx, &ended, page.alone, state, oldest)?;
+            }
+            if let Some(offset) = stays {
+                if oldest {
+                    self.raise_low(offset, page.accepted_ms);
+                }
+                return Ok(());
+            }
+            at = last + 1;
+        }
+        if oldest {
+            self.raise_low(self.progress().next, cx.now.wall_ms);
+        }
+        Ok(())
+    }
+
+    fn raise_low(&mut self, low: u64, since_ms: u64) {
+        if low > self.progress().low {
+            let progress = self.progress_mut();
+            (progress.low, progress.since_ms) = (low, since_ms);
+            progress.deposits.retain(|deposit| deposit.end > low);
+        }
+    }
+
+    fn record_end(
+        &mut self,
+        cx: &mut Context,
+        records: &[Record],
+        alone: bool,
+        state: SendState,
+        oldest: bool,
+    ) -> Stored {
+        let bytes = records.iter().map(Record::cost).sum::<usize>() as u64;
+        let firsts = records.iter().filter(|record| record.part == 0);
+        let offsets: Vec<u64> = firsts.map(|record| record.offset).collect();
+        let (progress, messages) = (self.progress_mut(), offsets.len() as u64);
+        progress.messages -= messages;
+        progress.bytes -= bytes;
+        cx.outbox_bytes -= bytes;
+        let (Some(&first), Some(&last)) = (offsets.first(), offsets.last()) else {
+            return Ok(());
+        };
+        let delivered = state == SendState::Delivered;
+        if delivered {
+            cx.counters.delivered += messages;
+            if progress.capable {
+                progress.acked = progress.acked.max(last + 1);
+            }
+            if alone && let Some(carrier) = cx.rows.get(&Table::Carrier.at(&self.id, first))? {
+                cx.act(Action::Delivered(carrier));
+            }
+        } else {
+            cx.counters.undelivered += messages;
+            let id = MessageId::new(self.id, first);
+            tracing::warn!(to = %self.head.to, first = %id, messages, %state, "messages ended without confirmed delivery");
+        }
+        self.forget_signed(cx, first..last + 1)?;
+        let waiting = self
+            .waiters
+            .range((first, RequestId(0))..(last + 1, RequestId(0)));
+        for (offset, request) in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
+            let status = if alone {
+                self.with_carrier(cx, offset, state)?
+            } else {
+                self.status(offset, state)
+            };
+            self.answer(cx, request, status);
+        }
+        if !(delivered && oldest) {
+            self.head.progress.ended_to = self.progress().ended_to.max(last + 1);
+            let until_ms = cx.now.wall_ms.saturating_add(REMEMBERED_MS);
+            cx.rows.put_until(
+                Table::Ended.at(&self.id, last),
+                &Ended { state, offsets },
+                until_ms,
+            );
+        }
+        Ok(())
+    }
+
+    fn answer(&mut self, cx: &mut Context, request: RequestId, status: SendStatus) {
+        self.waiters.remove(&(status.id.offset, request));
+        self.answered.push(request);
+        cx.respond(request, Response::Statuses(vec![status]));
+    }
+
+    /// Answers the queries whose message is now held, or waits for a known reason.
+    pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
+        let stalled = self.tx.is_stalled() || self.progress().diverged;
+        if !stalled && self.progress().deposits.is_empty() {
+            return Ok(());
+        }
+        let waiting = self
+            .waiters
+            .iter()
+            .filter(|(_, until)| **until == Until::Settled);
+        for (offset, request) in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
+            if let Some(status) = self.query(cx, offset)?
+                && (stalled || status.state == SendState::Held)
+            {
+                self.answer(cx, request, status);
+            }
+        }
+        Ok(())
+    }
+
+    /// The state of a message without reading its page. Every pending message is `Queued` here.
+    pub(super) fn state(&self, cx: &mut Context, offset: u64) -> Stored<Option<SendState>> {
+        let progress = self.progress();
+        if offset < progress.ended_to
+            && let Some((_, ended)) = cx.rows.seek::<Ended>(Table::Ended, &self.id, offset)?
+            && ended.offsets.contains(&offset)
+        {
+            return Ok(Some(ended.state));
+        }
+        let state = if offset < progress.low {
+            SendState::Delivered
+        } else {
+            SendState::Queued
+        };
+        Ok((progress.known_from..progress.next)
+            .contains(&offset)
+            .then_some(state))
+    }
+
+    pub(super) fn problem(&self) -> Option<&'static str> {
+        self.progress()
+            .diverged
+            .then_some("delivery/diverged")
+            .or(self.tx.problem)
+    }
+
+    pub(super) fn status(&self, offset: u64, state: SendState) -> SendStatus {
+        SendStatus {
+            id: MessageId::new(self.id, offset),
+            to: self.head.to,
+            state,
+            duplicate: false,
+            problem: self.problem().filter(|_| !state.is_final()),
+            held_by: Vec::new(),
+            carrier: None,
+            info: None,
+        }
+    }
+
+    pub(super) fn with_carrier(
+        &self,
+        cx: &mut Context,
+        offset: u64,
+        state: SendState,
+    ) -> Stored<SendStatus> {
+        let carrier = cx.rows.get(&Table::Carrier.at(&self.id, offset))?;
+        Ok(SendStatus {
+            carrier,
+            ..self.status(offset, state)
+        })
+    }
+
+    /// Everything known about the message at `offset`.
+    pub(super) fn query(&self, cx: &mut Context, offset: u64) -> Stored<Option<SendStatus>> {
+        let state = self.state(cx, offset)?;
+        if state != Some(SendState::Queued) {
+            return state
+                .map(|state| self.with_carrier(cx, offset, state))
+                .transpose();
+        }
+        let Some((_, page)) = self.page(cx, offset)? else {
+            return Ok(None);
+        };
+        let record = page
+            .records
+            .iter()
+            .find(|it| it.offset == offset && it.part == 0);
+        record
+            .map(|record| self.pending(cx, &page, record))
+            .transpose()
+    }
+
+    pub(super) fn pending(
+        &self,
+        cx: &mut Context,
+        page: &Page,
+        record: &Record,
+    ) -> Stored<SendStatus> {
+        let mut status = self.with_carrier(cx, record.offset, SendState::Queued)?;
+        if let Some(deposit) = self.deposit_of(record.end() - 1) {
+            (status.state, status.held_by) = (SendState::Held, deposit.holds.clone());
+        }
+        status.info = Some(MessageInfo {
+            namespace: String::from_utf8_lossy(&record.namespace).into_owned(),
+            bytes: record.total_bytes.into(),
+            acked_bytes: self.tx.expected.saturating_sub(record.offset) * PART_BYTES as u64,
+            accepted_ms: page.accepted_ms,
+            expires_ms: page.expires_ms,
+        });
+        Ok(status)
+    }
+
+    pub(super) fn deposit_of(&self, offset: u64) -> Option<&Deposit> {
+        let mut deposits = self.progress().deposits.iter();
+        deposits.find(|deposit| (deposit.first..deposit.end).contains(&offset))
+    }
+}

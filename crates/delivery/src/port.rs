@@ -1,0 +1,139 @@
+//! What the queues and the node's transport say to each other.
+
+use bytes::Bytes;
+use overlane_core::{Did, TxId};
+
+use crate::wire::Position;
+use crate::{Carrier, Hold, Source};
+
+/// An admitted and opened transaction: a message, or a frame in the delivery namespace.
+#[derive(Debug, Clone)]
+pub struct Arrival {
+    /// Names it in [`Action::Stored`] and [`Action::Release`].
+    pub ticket: u64,
+    /// The linked peer or holder that brought it.
+    pub via: Did,
+    /// The transaction's id.
+    pub tx_id: TxId,
+    /// Its sender and proofs.
+    pub source: Source,
+    /// Its namespace.
+    pub namespace: Bytes,
+    /// Its body.
+    pub body: Bytes,
+}
+
+/// What the transport reports.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Input {
+    /// A transaction arrived.
+    Arrival(Box<Arrival>),
+    /// A link to this node came up.
+    Linked(Did),
+    /// The last link to this node went down.
+    Unlinked(Did),
+    /// This node answered an [`Action::Ping`].
+    Online(Did),
+    /// No route leads to this node.
+    Unreachable(Did),
+    /// The result of the action with this token, addressed to this node.
+    Result(Did, u64, Outcome),
+    /// This node signed a receipt for a transaction.
+    Confirmed(Did, Carrier),
+    /// A holder no longer has a mail.
+    MailEnded {
+        /// The mail's destination.
+        to: Did,
+        /// The mail.
+        digest: overlane_core::TransactionDigest,
+        /// Whether the holder claims that the destination fetched it.
+        taken: bool,
+    },
+}
+
+/// The one result of an action with a token.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// A link has the transaction.
+    Sent(Carrier),
+    /// The transaction is signed and has not left this node.
+    Signed(Carrier, Bytes),
+    /// Holders keep the transaction.
+    Held(Carrier, Vec<Hold>),
+    /// The destination confirmed the transaction.
+    Delivered,
+    /// It failed with this error code.
+    Failed(&'static str),
+}
+
+/// How a frame travels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// Signed but not sealed: acknowledgements and probes.
+    Control,
+    /// Sealed; admitted without a disk write on a direct link.
+    Live,
+    /// Sealed and admitted durably, so that it can get a receipt.
+    Receiptable,
+    /// Sealed, to the destination's mail holders.
+    Mail,
+    /// Sealed; to the mail holders if the destination does not confirm it.
+    LiveOrMail,
+}
+
+/// What the transport is to do.
+#[derive(Debug, Clone)]
+pub enum Action {
+    /// Send a frame in the delivery namespace.
+    Send {
+        /// The destination.
+        to: Did,
+        /// Names the [`Input::Result`].
+        token: u64,
+        /// The encoded frame.
+        frame: Bytes,
+        /// How it travels.
+        route: Route,
+    },
+    /// Seal and sign a message as a single transaction, without sending it.
+    Sign {
+        /// The destination.
+        to: Did,
+        /// Names the [`Input::Result`].
+        token: u64,
+        /// Goes in the transaction id.
+        position: Position,
+        /// The message's namespace.
+        namespace: Bytes,
+        /// The message's body.
+        body: Bytes,
+    },
+    /// Send a signed transaction, to the mail holders if the destination does not confirm it.
+    Offer {
+        /// The destination.
+        to: Did,
+        /// Names the [`Input::Result`].
+        token: u64,
+        /// The transaction.
+        signed: Bytes,
+    },
+    /// Find out whether a node is online.
+    Ping(Did),
+    /// Ask a node for a receipt.
+    AskReceipt(Did, Carrier),
+    /// Everything in an arrival is durable, so it may be confirmed to its sender.
+    Stored {
+        /// The arrival.
+        ticket: u64,
+        /// Whether it added a message that waited while this node was offline.
+        mail: bool,
+    },
+    /// For tracing: the destination confirmed the message that travelled alone in this transaction.
+    Delivered(Carrier),
+    /// For tracing: consumers acknowledged all of this many messages of a transaction.
+    Consumed(Carrier, u64),
+    /// An arrival is dealt with. Until then it holds its sender back.
+    Release(u64),
+}

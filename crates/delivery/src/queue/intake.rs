@@ -1,0 +1,488 @@
+//! Stores arriving messages once and in order, and acknowledges them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use bytes::Bytes;
+use overlane_core::Did;
+use overlane_core::replay::{MAIL_LIFE_MAX_MS, RIPE_MS};
+
+use super::ReceiveQueue;
+use super::pages::{Pages, delete_parts, is_large};
+use crate::codec::record;
+use crate::id::{ConversationId, conversation_id};
+use crate::machine::{Context, UNTRACKED};
+use crate::outbox::REDEPOSIT;
+use crate::rows::{Stored, Table};
+use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
+use crate::{
+    Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, MailInfo, MessageId,
+    Outcome, RECEIPTABLE_MAX, Route,
+};
+
+/// Mails that are fetched together share one acknowledgement by mail.
+const MAIL_ACK_DELAY_MS: u64 = 200;
+
+/// Attempts to mail an acknowledgement. After that the sender deposits again and so asks for another.
+const MAIL_ACK_TRIES: u32 = 8;
+
+/// When space is short, a large message that has stalled this long must start again.
+const PARTIAL_IDLE_MS: u64 = 3_600_000;
+
+/// The least time between two searches for idle state.
+const SWEEP_EVERY_MS: u64 = 60_000;
+
+record! {
+    /// The durable state of an incoming conversation.
+    struct Incoming {
+        from: Did,
+        epoch: u64,
+        /// The linked peer or holder that it is charged to.
+        via: Did,
+        /// Every record below this offset is stored or was skipped.
+        next: u64,
+        /// No record at or above this offset was skipped.
+        skipped_to: u64,
+        rejected: Option<u64>,
+        /// The first record, without its body, of a large message that is incomplete.
+        partial: Option<Record>,
+        active_ms: u64,
+    }
+}
+
+impl Incoming {
+    fn id(&self, cx: &Context) -> ConversationId {
+        conversation_id(self.from, cx.own, self.epoch)
+    }
+
+    fn drop_partial(&mut self, cx: &mut Context, pages: &mut Pages) -> Stored {
+        let Some(first) = self.partial.take() else {
+            return Ok(());
+        };
+        delete_parts(cx, self.id(cx), first.offset..self.next);
+        self.next = first.offset;
+        pages.charge(cx, self.from, 0, first.message_cost())
+    }
+}
+
+/// A sender and its epoch.
+type Key = (Did, u64);
+
+#[derive(Default)]
+pub(super) struct Intake {
+    conversations: BTreeMap<Key, Incoming>,
+    /// Conversations by the peer that introduced them.
+    introduced: BTreeMap<Did, usize>,
+    /// Conversations that wait for this many bytes.
+    blocked: BTreeMap<Key, u64>,
+    /// Conversations whose latest bundle came out of order.
+    gaps: BTreeSet<Key>,
+    /// This round's acknowledgements, each with its introducer and the nonce to echo.
+    owed: BTreeMap<Key, (Did, Option<u64>)>,
+    /// Acknowledgements to mail: when, and after how many retries.
+    owed_by_mail: BTreeMap<Key, (u64, u32)>,
+    /// Mailed acknowledgements without a result, by token.
+    mailing: BTreeMap<u64, (Key, u32)>,
+    /// Single transactions that were stored beyond their sender's share and hold it back.
+    held: BTreeMap<Did, Vec<u64>>,
+    sweep_at_ms: u64,
+}
+
+impl Intake {
+    pub(super) fn open(cx: &mut Context) -> Stored<Self> {
+        let mut intake = Self::default();
+        for incoming in cx.rows.all(Table::Incoming)? {
+            intake.insert(incoming);
+        }
+        Ok(intake)
+    }
+
+    fn insert(&mut self, incoming: Incoming) {
+        *self.introduced.entry(incoming.via).or_default() += 1;
+        self.conversations
+            .insert((incoming.from, incoming.epoch), incoming);
+    }
+
+    pub(super) fn epochs(&self, from: Did) -> usize {
+        self.conversations
+            .range((from, 0)..=(from, u64::MAX))
+            .count()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.conversations.len()
+    }
+
+    pub(super) fn blocked_senders(&self) -> BTreeSet<Did> {
+        self.blocked
+            .keys()
+            .map(|key| &key.0)
+            .chain(self.held.keys())
+            .copied()
+            .collect()
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.owed_by_mail.values().map(|(at_ms, _)| *at_ms).min()
+    }
+
+    /// An introducer may hold as many conversations as it leaves free.
+    fn may_begin(&self, from: Did, via: Did) -> bool {
+        let own = self.introduced.get(&via).copied().unwrap_or_default();
+        own + self.len() < CONVERSATIONS_MAX && self.epochs(from) < EPOCHS_MAX
+    }
+
+    fn ack(&self, key: Key, via: Did, echo: Option<u64>) -> Ack {
+        let incoming = self.conversations.get(&key);
+        let flow = match incoming {
+            None if !self.may_begin(key.0, via) => Flow::TooManyConversations,
+            _ if self.blocked.contains_key(&key) => Flow::Full,
+            _ if self.gaps.contains(&key) => Flow::Gap,
+            _ => Flow::Open,
+        };
+        let (next, rejected) = incoming.map_or((0, None), |it| (it.next, it.rejected));
+        Ack {
+            epoch: key.1,
+            next,
+            flow,
+            rejected,
+            echo,
+        }
+    }
+}
+
+/// The record that stands for a large message in its page.
+fn without_body(record: &Record) -> Record {
+    Record {
+        namespace: Bytes::copy_from_slice(&record.namespace),
+        body: Bytes::new(),
+        ..*record
+    }
+}
+
+impl ReceiveQueue {
+    /// Stores a transaction that did not come from an outbox. It is admitted and will not come
+    /// again, so it is stored even beyond the budget; its sender is then held back.
+    pub(crate) fn store_single(&mut self, cx: &mut Context, arrival: &Arrival) -> Stored {
+        let (source, digest) = (&arrival.source, arrival.source.carrier.digest);
+        let (id, mail_key) = (
+            MessageId::of_transaction(digest),
+            Table::Mail.key(&digest.0),
+        );
+        // Mail is fetched again if the node crashes before it leaves custody.
+        let fetched = source.mail.is_some() && cx.rows.get::<bool>(&mail_key)?.is_some();
+        let new = !fetched && self.pages.find(cx, id)?.is_none();
+        if new {
+            if source.mail.is_some() {
+                cx.rows.put_until(
+                    mail_key,
+                    &true,
+                    cx.now.wall_ms.saturating_add(MAIL_LIFE_MAX_MS + RIPE_MS),
+                );
+            }
+            for mut record in Record::split(0, arrival.namespace.clone(), arrival.body.clone()) {
+                if is_large(&record) {
+                    cx.rows.put(
+                        Table::Part.at(&id.conversation, record.offset),
+                        &record.body,
+                    );
+                    record = without_body(&record);
+                }
+                if record.part == 0 {
+                    self.pages
+                        .charge(cx, source.from, record.message_cost(), 0)?;
+                    self.pages
+                        .append(cx, id.conversation, source.clone(), vec![record])?;
+                }
+            }
+        }
+        cx.counters.duplicates += u64::from(!new);
+        self.confirm(cx, arrival, new && source.mail.is_some());
+        if self.pages.room(cx, source.from)?.take(1) {
+            cx.act(Action::Release(arrival.ticket));
+        } else {
+            self.intake
+                .held
+                .entry(source.from)
+                .or_default()
+                .push(arrival.ticket);
+        }
+        Ok(())
+    }
+
+    fn confirm(&mut self, cx: &mut Context, arrival: &Arrival, mail: bool) {
+        cx.act(Action::Stored {
+            ticket: arrival.ticket,
+            mail,
+        });
+        if arrival
+            .tx_id
+            .0
+            .starts_with(&overlane_core::replay::LINK_LOCAL_TAG)
+        {
+            return;
+        }
+        let number = self.pages.totals.receiptable;
+        self.pages.totals.receiptable += 1;
+        self.pages.totals_changed = true;
+        cx.rows.put(
+            Table::Receiptable.number(number),
+            &(arrival.source.from, arrival.source.carrier.digest),
+        );
+        if let Some(oldest) = number.checked_sub(RECEIPTABLE_MAX as u64) {
+            cx.rows.delete(Table::Receiptable.number(oldest));
+        }
+    }
+
+    pub(crate) fn handle_probe(&mut self, arrival: &Arrival, probe: Probe) {
+        self.intake.owed.insert(
+            (arrival.source.from, probe.epoch),
+            (arrival.via, Some(probe.nonce)),
+        );
+    }
+
+    /// Stores the records that come next in their conversation, in the same commit as its offset.
+    pub(crate) fn store_bundle(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        bundle: Bundle,
+    ) -> Stored {
+        let (from, via, epoch, active_ms) = (
+            arrival.source.from,
+            arrival.via,
+            bundle.epoch,
+            cx.now.wall_ms,
+        );
+        let (key, intake) = ((from, epoch), &mut self.intake);
+        intake.owed.entry(key).or_insert((via, None));
+        if !intake.conversations.contains_key(&key) && intake.may_begin(from, via) {
+            intake.insert(Incoming {
+                from,
+                epoch,
+                via,
+                next: 0,
+                skipped_to: 0,
+                rejected: None,
+                partial: None,
+                active_ms,
+            });
+        }
+        let Some(incoming) = intake.conversations.get_mut(&key) else {
+            return Ok(());
+        };
+        if arrival.source.mail.is_some() {
+            intake
+                .owed_by_mail
+                .insert(key, (cx.after(MAIL_ACK_DELAY_MS), 0));
+        }
+        if bundle.from > incoming.next {
+            intake.gaps.insert(key);
+            return Ok(());
+        }
+        if bundle.acked > incoming.next {
+            cx.counters.restore_gaps += 1;
+            let at_most = bundle.acked - incoming.next;
+            tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
+        }
+        let before = incoming.next;
+        let taken = take_records(cx, &mut self.pages, incoming, bundle.records)?;
+        if incoming.next > before {
+            intake.gaps.remove(&key);
+            intake.blocked.remove(&key);
+        }
+        intake
+            .blocked
+            .extend(taken.needed_bytes.map(|bytes| (key, bytes)));
+        incoming.active_ms = active_ms;
+        let id = incoming.id(cx);
+        cx.rows.put(Table::Incoming.key(&id), incoming);
+        let mut source = arrival.source.clone();
+        if bundle.delayed {
+            source.mail.get_or_insert(MailInfo {
+                holder: from,
+                held_ms: active_ms,
+            });
+        }
+        if taken.all {
+            self.confirm(
+                cx,
+                arrival,
+                source.mail.is_some() && !taken.messages.is_empty(),
+            );
+        }
+        self.pages.append(cx, id, source, taken.messages)
+    }
+
+    pub(crate) fn awaits(&self, token: u64) -> bool {
+        self.intake.mailing.contains_key(&token)
+    }
+
+    pub(crate) fn handle_result(&mut self, cx: &Context, token: u64, outcome: &Outcome) {
+        if let (Some((key, retries)), Outcome::Failed(_)) =
+            (self.intake.mailing.remove(&token), outcome)
+            && retries < MAIL_ACK_TRIES
+        {
+            let again = (cx.after(REDEPOSIT.delay_ms(retries)), retries + 1);
+            self.intake.owed_by_mail.entry(key).or_insert(again);
+        }
+    }
+
+    /// Resumes the senders that have room again.
+    pub(super) fn unblock(&mut self, cx: &mut Context) -> Stored {
+        let intake = &mut self.intake;
+        for (key, bytes) in take(&mut intake.blocked) {
+            if self.pages.room(cx, key.0)?.take(bytes) {
+                // What was refused is missing, so the sender must go back.
+                intake.gaps.insert(key);
+                intake.owed.entry(key).or_insert((key.0, None));
+            } else {
+                intake.blocked.insert(key, bytes);
+            }
+        }
+        for (from, tickets) in take(&mut intake.held) {
+            if self.pages.room(cx, from)?.take(1) {
+                tickets
+                    .into_iter()
+                    .for_each(|ticket| cx.act(Action::Release(ticket)));
+            } else {
+                intake.held.insert(from, tickets);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the acknowledgements that are due. They leave after the commit.
+    pub(super) fn acknowledge(&mut self, cx: &mut Context) -> Stored {
+        let (intake, mut refused) = (&mut self.intake, false);
+        for (key, (via, echo)) in take(&mut intake.owed) {
+            let ack = intake.ack(key, via, echo);
+            refused |= matches!(ack.flow, Flow::Full | Flow::TooManyConversations);
+            cx.send(key.0, UNTRACKED, &Frame::Ack(ack), Route::Control);
+        }
+        let due = intake
+            .owed_by_mail
+            .iter()
+            .filter(|(_, (at_ms, _))| *at_ms <= cx.now.steady_ms);
+        for (key, retries) in due
+            .map(|(key, (_, retries))| (*key, *retries))
+            .collect::<Vec<_>>()
+        {
+            let token = cx.token();
+            intake.owed_by_mail.remove(&key);
+            intake.mailing.insert(token, (key, retries));
+            cx.send(
+                key.0,
+                token,
+                &Frame::Ack(intake.ack(key, key.0, None)),
+                Route::LiveOrMail,
+            );
+        }
+        if refused && intake.sweep_at_ms <= cx.now.steady_ms {
+            intake.sweep_at_ms = cx.after(SWEEP_EVERY_MS);
+            self.sweep(cx)?;
+        }
+        Ok(())
+    }
+
+    /// Evicts idle state. This happens only when a limit is reached, so that a clock that jumps
+    /// ahead does not erase the offsets that prevent duplicates.
+    fn sweep(&mut self, cx: &mut Context) -> Stored {
+        self.intake.introduced.clear();
+        for (key, mut incoming) in take(&mut self.intake.conversations) {
+            let idle_ms = cx.now.wall_ms.saturating_sub(incoming.active_ms);
+            if idle_ms > PARTIAL_IDLE_MS && incoming.partial.is_some() {
+                incoming.drop_partial(cx, &mut self.pages)?;
+                cx.rows
+                    .put(Table::Incoming.key(&incoming.id(cx)), &incoming);
+            }
+            // Unread messages keep their conversation: a new one could reuse their ids.
+            if idle_ms > CONVERSATION_IDLE_MS
+                && cx
+                    .rows
+                    .seek::<u64>(Table::Index, &incoming.id(cx), 0)?
+                    .is_none()
+            {
+                cx.rows.delete(Table::Incoming.key(&incoming.id(cx)));
+                self.intake.gaps.remove(&key);
+                self.intake.blocked.remove(&key);
+            } else {
+                self.intake.insert(incoming);
+            }
+        }
+        self.pages.write(cx)
+    }
+}
+
+/// What a bundle added to its conversation.
+struct Taken {
+    /// The messages that are now complete.
+    messages: Vec<Record>,
+    /// Whether every record of the bundle is stored.
+    all: bool,
+    /// The space that the next message waits for.
+    needed_bytes: Option<u64>,
+}
+
+fn take_records(
+    cx: &mut Context,
+    pages: &mut Pages,
+    incoming: &mut Incoming,
+    records: Vec<Record>,
+) -> Stored<Taken> {
+    let (id, mut room, mut charged) = (incoming.id(cx), pages.room(cx, incoming.from)?, 0);
+    let (mut messages, mut needed_bytes, mut missing) = (Vec::new(), None, records.len());
+    for record in records {
+        if record.offset < incoming.next {
+            cx.counters.duplicates += u64::from(record.part == 0);
+            missing -= usize::from(record.offset >= incoming.skipped_to);
+            continue;
+        }
+        if record.part == 0 {
+            if incoming.partial.is_some() {
+                pages.charge(cx, incoming.from, take(&mut charged), 0)?;
+                incoming.drop_partial(cx, pages)?;
+                room = pages.room(cx, incoming.from)?;
+            }
+            if record.offset > incoming.next {
+                (incoming.next, incoming.skipped_to) = (record.offset, record.offset);
+            }
+            let cost = record.message_cost();
+            if cost > cx.limits.queue_bytes || incoming.rejected == Some(record.offset) {
+                incoming.rejected = Some(record.offset);
+                break;
+            }
+            if !room.take(cost) {
+                needed_bytes = Some(cost);
+                break;
+            }
+            charged += cost;
+            incoming.partial = is_large(&record).then(|| without_body(&record));
+        } else {
+            let begun = incoming
+                .partial
+                .as_ref()
+                .map(|it| (it.offset, it.total_bytes));
+            if record.offset != incoming.next || begun != Some((record.start(), record.total_bytes))
+            {
+                cx.counters.invalid_frames += 1;
+                break;
+            }
+        }
+        incoming.next += 1;
+        missing -= 1;
+        if is_large(&record) {
+            cx.rows
+                .put(Table::Part.at(&id, record.offset), &record.body);
+            messages.extend(incoming.partial.take_if(|_| record.is_last()));
+        } else {
+            messages.push(record);
+        }
+    }
+    pages.charge(cx, incoming.from, charged, 0)?;
+    Ok(Taken {
+        messages,
+        all: missing == 0,
+        needed_bytes,
+    })
+}

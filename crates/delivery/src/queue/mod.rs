@@ -1,0 +1,87 @@
+//! The receive queue: one durable FIFO for live messages and mail. A message leaves it only when a
+//! consumer acknowledges it.
+
+mod consume;
+mod intake;
+mod pages;
+
+use overlane_core::Did;
+
+use crate::machine::Context;
+use crate::rows::Stored;
+use crate::{Depth, QueueStats};
+use consume::Consumers;
+pub(crate) use consume::Demand;
+use intake::Intake;
+use pages::Pages;
+
+pub(crate) struct ReceiveQueue {
+    pages: Pages,
+    intake: Intake,
+    consumers: Consumers,
+    high_water_bytes: u64,
+}
+
+impl ReceiveQueue {
+    pub(crate) fn open(cx: &mut Context, restored: bool) -> Stored<Self> {
+        Ok(Self {
+            pages: Pages::open(cx, restored)?,
+            intake: Intake::open(cx)?,
+            consumers: Consumers::default(),
+            high_water_bytes: 0,
+        })
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.pages.totals.bytes
+    }
+
+    pub(crate) fn unread(&self) -> (u64, u64) {
+        (self.pages.totals.messages, self.pages.totals.mails)
+    }
+
+    /// Whether this node has sent from an outbox, and so deduplicates too.
+    pub(crate) fn knows(&self, node: Did) -> bool {
+        self.intake.epochs(node) > 0
+    }
+
+    /// Ends a round: serves consumers, writes, and answers senders.
+    pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
+        self.high_water_bytes = self.high_water_bytes.max(self.bytes());
+        self.serve(cx)?;
+        self.pages.write(cx)?;
+        if std::mem::take(&mut self.pages.freed) {
+            self.unblock(cx)?;
+        }
+        self.acknowledge(cx)
+    }
+
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        [self.consumers.due_ms(), self.intake.due_ms()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    pub(crate) fn oldest_age_ms(&mut self, cx: &mut Context) -> Stored<u64> {
+        self.pages.write(cx)?;
+        let oldest = self.pages.load(cx, 0)?;
+        Ok(oldest.map_or(0, |page| {
+            cx.now.wall_ms.saturating_sub(page.source.received_ms)
+        }))
+    }
+
+    pub(crate) fn report(&self, cx: &Context, stats: &mut QueueStats) {
+        stats.queue = Depth {
+            messages: self.pages.totals.messages,
+            bytes: self.bytes(),
+            high_water_bytes: self.high_water_bytes.max(self.bytes()),
+            budget_bytes: cx.limits.queue_bytes,
+            oldest_age_ms: 0,
+        };
+        stats.leased = self.consumers.leases.len() as u64;
+        stats.parked = self.pages.totals.parked;
+        stats.blocked_senders = self.intake.blocked_senders().into_iter().collect();
+        stats.conversations = self.intake.len() as u64;
+    }
+}

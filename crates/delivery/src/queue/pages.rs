@@ -1,0 +1,360 @@
+//! The stored messages of the receive queue, numbered in order of arrival.
+//!
+//! The messages of one transaction share a page, which is written once and deleted when all of them
+//! are acknowledged. Attempts and acknowledgements go in a small row of marks beside it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use overlane_core::Did;
+
+use crate::codec::record;
+use crate::id::ConversationId;
+use crate::machine::Context;
+use crate::rows::{Stored, Table, corrupt};
+use crate::wire::{Record, parts};
+use crate::{Action, MessageId, QueuedMessage, Source};
+
+/// Decoded pages in memory, at most.
+const CACHED_MAX: usize = 128;
+
+/// What a page costs beyond its messages and proofs.
+const PAGE_OVERHEAD_BYTES: usize = 192;
+
+record! {
+    #[derive(Default)]
+    pub(super) struct Totals {
+        /// The number of the next message.
+        pub(super) next: u64,
+        pub(super) messages: u64,
+        pub(super) mails: u64,
+        pub(super) parked: u64,
+        pub(super) bytes: u64,
+        /// Messages below this number came back from a backup.
+        pub(super) restored_to: u64,
+        /// The number of the next `Receiptable` row.
+        pub(super) receiptable: u64,
+    }
+}
+
+record! {
+    struct PageRow {
+        conversation: ConversationId,
+        source: Source,
+        /// One for each message. A large message has an empty body here and rows for its parts.
+        records: Vec<Record>,
+    }
+}
+
+/// The state of one message: three flags, then 13 bits of attempts and 16 of failures.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Mark {
+    pub(super) acked: bool,
+    pub(super) parked: bool,
+    /// An at-most-once reader has had it.
+    pub(super) shown: bool,
+    pub(super) attempts: u32,
+    pub(super) failures: u32,
+}
+
+impl Mark {
+    fn pack(&self) -> u32 {
+        let flags =
+            u32::from(self.acked) | u32::from(self.parked) << 1 | u32::from(self.shown) << 2;
+        flags | self.attempts.min(0x1fff) << 3 | self.failures.min(0xffff) << 16
+    }
+
+    fn unpack(bits: u32) -> Self {
+        Self {
+            acked: bits & 1 != 0,
+            parked: bits & 2 != 0,
+            shown: bits & 4 != 0,
+            attempts: bits >> 3 & 0x1fff,
+            failures: bits >> 16,
+        }
+    }
+}
+
+pub(super) struct Page {
+    /// The number of its first message.
+    pub(super) first: u64,
+    pub(super) conversation: ConversationId,
+    pub(super) source: Arc<Source>,
+    pub(super) entries: Vec<(Record, Mark)>,
+    /// Whether the marks must be written.
+    pub(super) changed: bool,
+    had_parked: bool,
+}
+
+impl Page {
+    fn new(last: u64, row: PageRow, marks: Vec<u32>) -> Self {
+        let marks = marks
+            .into_iter()
+            .chain(std::iter::repeat(0))
+            .map(Mark::unpack);
+        let entries: Vec<_> = row.records.into_iter().zip(marks).collect();
+        Self {
+            first: (last + 1).saturating_sub(entries.len() as u64),
+            conversation: row.conversation,
+            source: Arc::new(row.source),
+            changed: false,
+            had_parked: entries.iter().any(|(_, mark)| mark.parked),
+            entries,
+        }
+    }
+
+    pub(super) fn end(&self) -> u64 {
+        self.first + self.entries.len() as u64
+    }
+
+    pub(super) fn id(&self, record: &Record) -> MessageId {
+        MessageId::new(self.conversation, record.offset)
+    }
+
+    pub(super) fn mark_mut(&mut self, number: u64) -> Option<&mut Mark> {
+        self.changed = true;
+        let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
+        self.entries.get_mut(index).map(|(_, mark)| mark)
+    }
+
+    pub(super) fn message(&self, (record, mark): &(Record, Mark), body: Bytes) -> QueuedMessage {
+        QueuedMessage {
+            id: self.id(record),
+            from: self.source.from,
+            attempt: mark.attempts,
+            parked: mark.parked,
+            bytes: record.total_bytes.into(),
+            body,
+            source: Arc::clone(&self.source),
+            namespace: record.namespace.clone(),
+        }
+    }
+
+    pub(super) fn body(&self, cx: &mut Context, record: &Record) -> Stored<Bytes> {
+        if !is_large(record) {
+            return Ok(record.body.clone());
+        }
+        let mut body = Vec::with_capacity(record.total_bytes as usize);
+        for offset in record.offset..record.end() {
+            let part = cx
+                .rows
+                .get::<Bytes>(&Table::Part.at(&self.conversation, offset))?;
+            body.extend_from_slice(&part.ok_or_else(|| corrupt("a part is missing"))?);
+        }
+        Ok(body.into())
+    }
+}
+
+pub(super) fn is_large(record: &Record) -> bool {
+    parts(record.total_bytes as usize) > 1
+}
+
+pub(super) fn delete_parts(
+    cx: &mut Context,
+    conversation: ConversationId,
+    offsets: std::ops::Range<u64>,
+) {
+    offsets.for_each(|offset| cx.rows.delete(Table::Part.at(&conversation, offset)));
+}
+
+fn overhead(source: &Source) -> u64 {
+    (PAGE_OVERHEAD_BYTES + source.proofs.len()) as u64
+}
+
+#[derive(Default)]
+pub(super) struct Pages {
+    pub(super) totals: Totals,
+    pub(super) totals_changed: bool,
+    /// By the number of their last message.
+    cache: BTreeMap<u64, Page>,
+    /// Whether space was freed since senders that wait for it were looked at.
+    pub(super) freed: bool,
+}
+
+impl Pages {
+    pub(super) fn open(cx: &mut Context, restored: bool) -> Stored<Self> {
+        let mut totals: Totals = cx.rows.get(&Table::Totals.key(&[]))?.unwrap_or_default();
+        if restored {
+            totals.restored_to = totals.next;
+            cx.rows.put(Table::Totals.key(&[]), &totals);
+        }
+        Ok(Self {
+            totals,
+            ..Self::default()
+        })
+    }
+
+    /// How many more bytes a sender may store now. It may hold as much as it leaves free, and one
+    /// that holds nothing may store one message of any size that fits.
+    pub(super) fn room(&self, cx: &mut Context, from: Did) -> Stored<Room> {
+        let own = cx.rows.get(&Table::Usage.key(&from.0))?.unwrap_or_default();
+        Ok(Room {
+            own,
+            free: cx.limits.queue_bytes.saturating_sub(self.totals.bytes),
+        })
+    }
+
+    pub(super) fn charge(
+        &mut self,
+        cx: &mut Context,
+        from: Did,
+        added: u64,
+        removed: u64,
+    ) -> Stored {
+        let key = Table::Usage.key(&from.0);
+        match (cx.rows.get::<u64>(&key)?.unwrap_or_default() + added).saturating_sub(removed) {
+            0 => cx.rows.delete(key),
+            bytes => cx.rows.put(key, &bytes),
+        }
+        self.totals.bytes = (self.totals.bytes + added).saturating_sub(removed);
+        self.totals_changed = true;
+        self.freed |= removed > 0;
+        Ok(())
+    }
+
+    /// Appends complete messages, whose own cost the caller has charged.
+    pub(super) fn append(
+        &mut self,
+        cx: &mut Context,
+        conversation: ConversationId,
+        source: Source,
+        records: Vec<Record>,
+    ) -> Stored {
+        let Some(last_offset) = records.last().map(|record| record.offset) else {
+            return Ok(());
+        };
+        self.charge(cx, source.from, overhead(&source), 0)?;
+        let count = records.len() as u64;
+        self.totals.next += count;
+        self.totals.messages += count;
+        self.totals.mails += source.mail.map_or(0, |_| count);
+        cx.counters.received += count;
+        let (last, row) = (
+            self.totals.next - 1,
+            PageRow {
+                conversation,
+                source,
+                records,
+            },
+        );
+        cx.rows.put(Table::QueuePage.number(last), &row);
+        cx.rows
+            .put(Table::Index.at(&conversation, last_offset), &last);
+        if self.cache.len() < CACHED_MAX {
+            self.cache.insert(last, Page::new(last, row, Vec::new()));
+        }
+        Ok(())
+    }
+
+    /// The page with message `number`, or else the next page.
+    pub(super) fn load(&mut self, cx: &mut Context, number: u64) -> Stored<Option<&mut Page>> {
+        if number >= self.totals.next {
+            return Ok(None);
+        }
+        let cached = self
+            .cache
+            .range(number..)
+            .next()
+            .filter(|(_, page)| page.first <= number);
+        if let Some((&last, _)) = cached {
+            return Ok(self.cache.get_mut(&last));
+        }
+        if self.cache.len() >= CACHED_MAX {
+            self.write(cx)?;
+            self.cache.clear();
+        }
+        let Some((last, row)) = cx.rows.seek(Table::QueuePage, &[], number)? else {
+            return Ok(None);
+        };
+        let marks = cx.rows.get(&Table::Marks.number(last))?.unwrap_or_default();
+        Ok(Some(
+            self.cache
+                .entry(last)
+                .or_insert_with(|| Page::new(last, row, marks)),
+        ))
+    }
+
+    /// The number of a message whose page is still stored.
+    pub(super) fn find(&mut self, cx: &mut Context, id: MessageId) -> Stored<Option<u64>> {
+        let Some((_, last)) = cx.rows.seek(Table::Index, &id.conversation, id.offset)? else {
+            return Ok(None);
+        };
+        Ok(self.load(cx, last)?.and_then(|page| {
+            let index = page
+                .entries
+                .binary_search_by_key(&id, |(record, _)| page.id(record));
+            Some(page.first + index.ok()? as u64)
+        }))
+    }
+
+    /// Writes changed marks, and deletes the pages that are fully acknowledged.
+    pub(super) fn write(&mut self, cx: &mut Context) -> Stored {
+        let mut done = Vec::new();
+        for (&last, page) in self.cache.iter_mut().filter(|(_, page)| page.changed) {
+            page.changed = false;
+            let marks = page.entries.iter().map(|(_, mark)| mark);
+            let parked = marks.clone().any(|mark| mark.parked);
+            match (std::mem::replace(&mut page.had_parked, parked), parked) {
+                (false, true) => cx.rows.put(Table::Parked.number(last), &true),
+                (true, false) => cx.rows.delete(Table::Parked.number(last)),
+                _ => {}
+            }
+            if marks.clone().all(|mark| mark.acked) {
+                done.push(last);
+            } else {
+                cx.rows.put(
+                    Table::Marks.number(last),
+                    &marks.map(Mark::pack).collect::<Vec<_>>(),
+                );
+            }
+        }
+        for last in done {
+            self.delete(cx, last)?;
+        }
+        if std::mem::take(&mut self.totals_changed) {
+            cx.rows.put(Table::Totals.key(&[]), &self.totals);
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, cx: &mut Context, last: u64) -> Stored {
+        let Some(page) = self.cache.remove(&last) else {
+            return Ok(());
+        };
+        let records = page.entries.iter().map(|(record, _)| record);
+        for record in records.clone().filter(|record| is_large(record)) {
+            delete_parts(cx, page.conversation, record.offset..record.end());
+        }
+        if let Some((record, _)) = page.entries.last() {
+            cx.rows
+                .delete(Table::Index.at(&page.conversation, record.offset));
+        }
+        cx.rows.delete(Table::QueuePage.number(last));
+        cx.rows.delete(Table::Marks.number(last));
+        cx.act(Action::Consumed(
+            page.source.carrier,
+            page.entries.len() as u64,
+        ));
+        let cost = overhead(&page.source) + records.map(Record::message_cost).sum::<u64>();
+        self.charge(cx, page.source.from, 0, cost)
+    }
+}
+
+/// A sender's share of the budget.
+pub(super) struct Room {
+    own: u64,
+    free: u64,
+}
+
+impl Room {
+    /// Takes `bytes` if they fit.
+    pub(super) fn take(&mut self, bytes: u64) -> bool {
+        let fits = self.own + bytes <= self.free;
+        if fits {
+            self.own += bytes;
+            self.free -= bytes;
+        }
+        fits
+    }
+}

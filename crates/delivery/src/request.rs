@@ -1,0 +1,108 @@
+//! What programs ask of the queues.
+
+use overlane_core::Did;
+
+use crate::{Filter, MessageId, NewMessage, QueueStats, QueuedMessage, SendStatus};
+
+/// Names a request until it is answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RequestId(pub u64);
+
+/// Names the owner of leases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConsumerId(pub u64);
+
+/// When a status query is answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    /// At once.
+    Now,
+    /// When the first attempt is over: the message is final, held, or waiting for a known reason.
+    Settled,
+    /// When the message has a final state.
+    Final,
+}
+
+/// What a consumer did with a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Disposition {
+    /// It is processed: delete it. Also deletes a parked message.
+    Ack,
+    /// Processing failed: redeliver it, or park it after too many failures.
+    Fail,
+    /// It was not looked at: redeliver it without counting the attempt.
+    Unread,
+    /// Return a parked message to the queue.
+    Retry,
+}
+
+/// A request. Each gets exactly one response, after the commit that it depends on.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Request {
+    /// Accept all of these messages to one destination, or none. Answered with `Statuses`.
+    Send(Did, Vec<NewMessage>),
+    /// Query a sent message. Answered with `Statuses`.
+    Status(MessageId, Until),
+    /// Stop retransmitting a message. Answered with `Statuses`.
+    Cancel(MessageId),
+    /// List sent messages by id. Answered with `Statuses`.
+    ListOutbox {
+        /// Only those to this destination.
+        to: Option<Did>,
+        /// List those that ended without delivery instead of the pending ones.
+        failed: bool,
+        /// Continue after this message.
+        after: Option<MessageId>,
+        /// The most to list.
+        limit: usize,
+    },
+    /// Lease the oldest matching messages. Answered with `Messages`.
+    Receive {
+        /// The owner of the leases.
+        consumer: ConsumerId,
+        /// Which messages.
+        filter: Filter,
+        /// The most to lease.
+        limit: usize,
+        /// How long the leases last. Without it they last until [`Request::Close`].
+        lease_ms: Option<u64>,
+        /// Whether to wait for a message instead of answering with none.
+        wait: bool,
+    },
+    /// Settle messages. With a consumer, `Fail` and `Unread` affect only its own leases. Answered
+    /// with the `Ids` that it did not apply to.
+    Settle(Vec<MessageId>, Disposition, Option<ConsumerId>),
+    /// End a consumer's leases. Its oldest message counts as failed. Answered with `Done`.
+    Close(ConsumerId),
+    /// List received messages without their bodies, oldest first. Answered with `Messages`.
+    ListQueue {
+        /// Which messages.
+        filter: Filter,
+        /// List the parked messages instead of the others.
+        parked: bool,
+        /// The most to list.
+        limit: usize,
+    },
+    /// Stop waiting: answers that request, if it still waits, and this one with `Done`.
+    Abandon(RequestId),
+    /// Answered with `Stats`.
+    Stats,
+}
+
+/// The answer to a [`Request`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Response {
+    /// States of sent messages.
+    Statuses(Vec<SendStatus>),
+    /// Received messages.
+    Messages(Vec<QueuedMessage>),
+    /// Message ids.
+    Ids(Vec<MessageId>),
+    /// Depths and counters.
+    Stats(Box<QueueStats>),
+    /// No data.
+    Done,
+}

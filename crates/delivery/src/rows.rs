@@ -1,0 +1,210 @@
+//! Typed access to the store, with the changes of the next commit laid over it.
+
+use bytes::Bytes;
+use overlane_core::store::StoreError;
+
+use crate::codec::Field;
+use crate::id::ConversationId;
+use crate::{Changes, QueueStore};
+
+pub(crate) type Stored<T = ()> = Result<T, StoreError>;
+
+/// The first byte of a key. `docs/store-format.md` describes the rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Table {
+    Version = 0,
+    Restored = 1,
+    Outgoing = 2,
+    Totals = 3,
+    Incoming = 4,
+    Usage = 5,
+    Marks = 6,
+    Index = 7,
+    Parked = 8,
+    Timer = 9,
+    OutboxPage = 10,
+    QueuePage = 11,
+    Part = 12,
+    Signed = 13,
+    Ended = 14,
+    Carrier = 15,
+    Key = 16,
+    Receiptable = 17,
+    Mail = 18,
+}
+
+impl Table {
+    pub(crate) fn key(self, rest: &[u8]) -> Vec<u8> {
+        [&[self as u8], rest].concat()
+    }
+
+    pub(crate) fn number(self, number: u64) -> Vec<u8> {
+        self.at(&[], number)
+    }
+
+    pub(crate) fn at(self, scope: &[u8], number: u64) -> Vec<u8> {
+        [&[self as u8], scope, &number.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn owns(self, key: &[u8]) -> bool {
+        key.first() == Some(&(self as u8))
+    }
+}
+
+/// The conversation and offset in a key made by [`Table::at`].
+pub(crate) fn position(key: &[u8]) -> Option<(ConversationId, u64)> {
+    Some((
+        *key.get(1..)?.first_chunk()?,
+        u64::from_be_bytes(*key.last_chunk()?),
+    ))
+}
+
+pub(crate) fn corrupt(cause: impl ToString) -> StoreError {
+    StoreError::Damaged {
+        path: "the queue store".to_owned(),
+        cause: cause.to_string(),
+    }
+}
+
+pub(crate) struct Rows {
+    store: Box<dyn QueueStore>,
+    changes: Changes,
+    /// Whether an output may depend on the changes.
+    urgent: bool,
+    /// No timer is due before this Unix time.
+    pub(crate) next_timer_ms: Option<u64>,
+}
+
+impl Rows {
+    pub(crate) fn new(store: Box<dyn QueueStore>) -> Self {
+        Self {
+            store,
+            changes: Changes::new(),
+            urgent: false,
+            next_timer_ms: Some(0),
+        }
+    }
+
+    fn first<T: Field>(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<(Vec<u8>, T)>> {
+        let mut changed = self.changes.range(from.to_vec()..=to.to_vec());
+        let changed = changed.find_map(|(key, value)| Some((key, value.as_ref()?)));
+        let (mut from, to) = (from.to_vec(), changed.map_or(to, |(key, _)| key));
+        let mut row = None;
+        while row.is_none() && *from <= *to {
+            if self.changes.contains_key(&from) {
+                from.push(0);
+                continue;
+            }
+            match self.store.first(&from, to)? {
+                Some((key, _)) if self.changes.contains_key(&key) => from = key,
+                Some(stored) => row = Some(stored),
+                None => break,
+            }
+        }
+        let row = row.or_else(|| changed.map(|(key, value)| (key.clone(), value.clone())));
+        row.map(|(key, value)| Ok((key, T::from_bytes(&value.into()).map_err(corrupt)?)))
+            .transpose()
+    }
+
+    pub(crate) fn get<T: Field>(&mut self, key: &[u8]) -> Stored<Option<T>> {
+        Ok(self.first(key, key)?.map(|(_, value)| value))
+    }
+
+    /// The first row of a scope whose number is at least `from`, and that number.
+    pub(crate) fn seek<T: Field>(
+        &mut self,
+        table: Table,
+        scope: &[u8],
+        from: u64,
+    ) -> Stored<Option<(u64, T)>> {
+        let row = self.first(&table.at(scope, from), &table.at(scope, u64::MAX))?;
+        Ok(row.and_then(|(key, value)| Some((u64::from_be_bytes(*key.last_chunk()?), value))))
+    }
+
+    /// All values of a table of bounded size.
+    pub(crate) fn all<T: Field>(&mut self, table: Table) -> Stored<Vec<T>> {
+        let (mut from, end) = (table.key(&[]), table.key(&[u8::MAX; 32]));
+        let mut values = Vec::new();
+        while let Some((key, value)) = self.first(&from, &end)? {
+            values.push(value);
+            from = key;
+            from.push(0);
+        }
+        Ok(values)
+    }
+
+    pub(crate) fn put(&mut self, key: Vec<u8>, value: &impl Field) {
+        self.urgent = true;
+        self.changes.insert(key, Some(value.to_bytes()));
+    }
+
+    pub(crate) fn delete(&mut self, key: Vec<u8>) {
+        self.urgent = true;
+        self.changes.insert(key, None);
+    }
+
+    /// Makes changes that may be lost in a crash, and so wait for a commit that is needed anyway.
+    pub(crate) fn lazily(&mut self, change: impl FnOnce(&mut Self)) {
+        let urgent = self.urgent;
+        change(self);
+        self.urgent = urgent;
+    }
+
+    /// Schedules the expiry of these rows. The first key names the timer.
+    pub(crate) fn expire_at(&mut self, wall_ms: u64, keys: Vec<Bytes>) {
+        if let Some(first) = keys.first() {
+            self.put(timer_key(wall_ms, first), &keys);
+            self.next_timer_ms = Some(self.next_timer_ms.map_or(wall_ms, |it| it.min(wall_ms)));
+        }
+    }
+
+    pub(crate) fn put_until(&mut self, key: Vec<u8>, value: &impl Field, wall_ms: u64) {
+        self.expire_at(wall_ms, vec![key.clone().into()]);
+        self.put(key, value);
+    }
+
+    /// Deletes a row of [`put_until`](Self::put_until) with its timer.
+    pub(crate) fn delete_early(&mut self, key: Vec<u8>, wall_ms: u64) {
+        self.delete(timer_key(wall_ms, &key));
+        self.delete(key);
+    }
+
+    /// Removes the earliest timer if it is due, and returns the keys of its rows.
+    pub(crate) fn pop_timer(&mut self, wall_ms: u64) -> Stored<Option<Vec<Bytes>>> {
+        let Some(from_ms) = self.next_timer_ms.filter(|&due_ms| due_ms <= wall_ms) else {
+            return Ok(None);
+        };
+        let row = self.first(
+            &Table::Timer.number(from_ms),
+            &Table::Timer.number(u64::MAX),
+        )?;
+        let due = row
+            .as_ref()
+            .and_then(|(key, _)| key.get(1..)?.first_chunk().copied());
+        self.next_timer_ms = due.map(u64::from_be_bytes);
+        Ok(row
+            .filter(|_| self.next_timer_ms <= Some(wall_ms))
+            .map(|(key, keys)| {
+                self.delete(key);
+                keys
+            }))
+    }
+
+    /// Commits if an output may depend on it, and says whether it did.
+    pub(crate) fn commit(&mut self) -> Stored<bool> {
+        let urgent = std::mem::take(&mut self.urgent);
+        if urgent {
+            self.store.commit(&std::mem::take(&mut self.changes))?;
+        }
+        Ok(urgent)
+    }
+
+    pub(crate) fn compact(&mut self) -> Stored {
+        self.store.compact()
+    }
+}
+
+fn timer_key(wall_ms: u64, first: &[u8]) -> Vec<u8> {
+    [&Table::Timer.number(wall_ms), first].concat()
+}

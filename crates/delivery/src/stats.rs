@@ -1,0 +1,84 @@
+//! Depths and counters of both queues.
+
+use overlane_core::Did;
+use overlane_core::store::StoreError;
+
+/// How full a queue is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Depth {
+    /// Messages in it.
+    pub messages: u64,
+    /// Bytes charged to its budget.
+    pub bytes: u64,
+    /// The most bytes since the node started.
+    pub high_water_bytes: u64,
+    /// Its budget.
+    pub budget_bytes: u64,
+    /// The age of its oldest message; zero if it is empty.
+    pub oldest_age_ms: u64,
+}
+
+/// The pending messages to one destination.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DestinationStats {
+    /// The destination.
+    pub to: Did,
+    /// Pending messages.
+    pub messages: u64,
+    /// The age of the oldest.
+    pub oldest_age_ms: u64,
+    /// Why they are waiting, as an error code.
+    pub problem: Option<&'static str>,
+}
+
+/// Counts since the node started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueCounters {
+    /// Messages that the outbox accepted.
+    pub accepted: u64,
+    /// Messages that their destination confirmed.
+    pub delivered: u64,
+    /// Messages that expired, were cancelled or were rejected.
+    pub undelivered: u64,
+    /// Bundles that were sent again.
+    pub retransmitted: u64,
+    /// Messages that entered the receive queue.
+    pub received: u64,
+    /// Copies of messages that were discarded.
+    pub duplicates: u64,
+    /// Messages that consumers acknowledged.
+    pub acked: u64,
+    /// Messages that were handed to a consumer again.
+    pub redelivered: u64,
+    /// Malformed frames, and acknowledgements of messages that were never sent.
+    pub invalid_frames: u64,
+    /// Conversations in which this node had acknowledged more than its restored store knows.
+    pub restore_gaps: u64,
+}
+
+/// The state of the outbox and the receive queue.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueStats {
+    /// The outbox.
+    pub outbox: Depth,
+    /// Destinations with pending messages, oldest first.
+    pub destinations: Vec<DestinationStats>,
+    /// The receive queue, leased and parked messages included.
+    pub queue: Depth,
+    /// Messages that consumers hold.
+    pub leased: u64,
+    /// Messages that are parked.
+    pub parked: u64,
+    /// Senders that are held back because their share is full.
+    pub blocked_senders: Vec<Did>,
+    /// Incoming conversations.
+    pub conversations: u64,
+    /// Counts since the node started.
+    pub counters: QueueCounters,
+    /// Why the store failed. Both queues then refuse everything until a restart.
+    pub failure: Option<StoreError>,
+}

@@ -1,0 +1,267 @@
+//! The frames of the delivery namespace, and positions in transaction ids.
+
+use bytes::Bytes;
+use overlane_core::TxId;
+use overlane_core::seal::SEALED_NAMESPACE;
+use overlane_core::wire::bounds::{DATA_MAX_BYTES, NAMESPACE_MAX_BYTES};
+
+use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
+use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
+
+/// The version that every frame starts with.
+pub const VERSION: u64 = 1;
+
+/// Epochs and offsets are below this, so that both fit in a transaction id.
+pub const POSITION_END: u64 = 1 << 40;
+
+/// The top 47 bits of a transaction id that carries a position.
+const POSITION_TAG: u128 = 0xd74f_4c70_6f72 >> 1;
+
+record! {
+    /// A message, or one part of a large message.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Record {
+        /// Its offset in the conversation.
+        pub offset: u64,
+        /// Which part of the message it is, from zero.
+        pub part: u32,
+        /// The size of the whole body.
+        pub total_bytes: u32,
+        /// The message's namespace, in UTF-8.
+        pub namespace: Bytes,
+        /// This part of the body.
+        pub body: Bytes,
+    }
+}
+
+/// How many records a body of this size has.
+pub(crate) fn parts(body_bytes: usize) -> u64 {
+    body_bytes.div_ceil(PART_BYTES).max(1) as u64
+}
+
+/// What a whole message counts against a budget.
+pub(crate) fn message_cost(namespace_bytes: usize, body_bytes: usize) -> u64 {
+    parts(body_bytes) * (RECORD_OVERHEAD_BYTES + namespace_bytes) as u64 + body_bytes as u64
+}
+
+/// Checks that an application may use this namespace.
+pub(crate) fn check_namespace(namespace: &[u8]) -> Result<(), DeliveryError> {
+    if namespace.len() > NAMESPACE_MAX_BYTES || str::from_utf8(namespace).is_err() {
+        return Err(DeliveryError::BadNamespace);
+    }
+    if namespace == SEALED_NAMESPACE.as_bytes() || namespace.starts_with(b"overlane/") {
+        return Err(DeliveryError::ReservedNamespace);
+    }
+    Ok(())
+}
+
+impl Record {
+    /// The records of the message that starts at `offset`.
+    pub fn split(offset: u64, namespace: Bytes, mut body: Bytes) -> impl Iterator<Item = Self> {
+        let total_bytes = u32::try_from(body.len()).unwrap_or(u32::MAX);
+        (0..)
+            .zip(offset..offset + parts(body.len()))
+            .map(move |(part, offset)| Self {
+                offset,
+                part,
+                total_bytes,
+                namespace: namespace.clone(),
+                body: body.split_to(body.len().min(PART_BYTES)),
+            })
+    }
+
+    /// The offset of its message's first record.
+    pub(crate) fn start(&self) -> u64 {
+        self.offset - u64::from(self.part)
+    }
+
+    /// The offset after its message's last record.
+    pub(crate) fn end(&self) -> u64 {
+        self.start() + parts(self.total_bytes as usize)
+    }
+
+    pub(crate) fn is_last(&self) -> bool {
+        self.offset + 1 == self.end()
+    }
+
+    /// An upper bound of its encoded size.
+    pub(crate) fn cost(&self) -> usize {
+        RECORD_OVERHEAD_BYTES + self.namespace.len() + self.body.len()
+    }
+
+    pub(crate) fn message_cost(&self) -> u64 {
+        message_cost(self.namespace.len(), self.total_bytes as usize)
+    }
+
+    fn is_valid(&self) -> bool {
+        let (total, part) = (self.total_bytes as usize, u64::from(self.part));
+        total <= BODY_MAX_BYTES
+            && part < parts(total)
+            && (part..POSITION_END).contains(&self.offset)
+            && self.body.len() == (total - self.part as usize * PART_BYTES).min(PART_BYTES)
+            && check_namespace(&self.namespace).is_ok()
+    }
+}
+
+record! {
+    /// Consecutive pending records of one conversation.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Bundle {
+        /// The conversation's epoch.
+        pub epoch: u64,
+        /// The bundle has every pending record from this offset up to its last one. Zero if nothing
+        /// before it is pending, so cancelled and expired messages never block later ones.
+        pub from: u64,
+        /// Everything below this was acknowledged. A restored receiver learns from it what it lost.
+        pub acked: u64,
+        /// Whether the records waited for a destination that was offline.
+        pub delayed: bool,
+        /// The records, by increasing offset.
+        pub records: Vec<Record>,
+    }
+}
+
+numbered! {
+    /// What a receiver reports about a conversation.
+    pub enum Flow {
+        /// It accepts more.
+        Open = 0,
+        /// It discarded a bundle that came out of order.
+        Gap = 1,
+        /// The sender's share of its queue is full.
+        Full = 2,
+        /// Its conversation table is full.
+        TooManyConversations = 3,
+        /// Its queue store failed.
+        Failed = 4,
+    }
+}
+
+record! {
+    /// A cumulative acknowledgement.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Ack {
+        /// The conversation's epoch.
+        pub epoch: u64,
+        /// Every record below this offset is durable at the receiver, or was skipped by the sender.
+        pub next: u64,
+        /// Whether the receiver accepts more.
+        pub flow: Flow,
+        /// The offset of a message that exceeds the receiver's whole budget and is never accepted.
+        pub rejected: Option<u64>,
+        /// The nonce of the probe that this answers.
+        pub echo: Option<u64>,
+    }
+}
+
+record! {
+    /// Asks for an acknowledgement.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Probe {
+        /// The conversation's epoch.
+        pub epoch: u64,
+        /// Returned in [`Ack::echo`].
+        pub nonce: u64,
+    }
+}
+
+/// The body of a transaction in the delivery namespace: `[version, kind, fields]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Frame {
+    /// Kind 0.
+    Bundle(Bundle),
+    /// Kind 1.
+    Ack(Ack),
+    /// Kind 2.
+    Probe(Probe),
+}
+
+impl Frame {
+    /// The frame's one encoding.
+    pub fn encode(&self) -> Bytes {
+        let records = match self {
+            Self::Bundle(bundle) => bundle.records.iter().map(Record::cost).sum(),
+            _ => 0,
+        };
+        let mut writer = Writer::append(Vec::with_capacity(records + 64));
+        writer.array(3).uint(VERSION);
+        match self {
+            Self::Bundle(bundle) => bundle.write(writer.uint(0)),
+            Self::Ack(ack) => ack.write(writer.uint(1)),
+            Self::Probe(probe) => probe.write(writer.uint(2)),
+        }
+        writer.into_bytes().into()
+    }
+
+    /// Parses a frame.
+    ///
+    /// # Errors
+    /// It is oversized, of another version, not canonical, or has inconsistent records.
+    pub fn decode(source: &Bytes) -> Result<Self, CborError> {
+        if source.len() > DATA_MAX_BYTES {
+            return Err(Reader::invalid(0, "delivery frame size"));
+        }
+        let mut reader = Reader::new(source);
+        reader.expect_array(3)?;
+        let frame = match (reader.uint()?, reader.uint()?) {
+            (VERSION, 0) => Self::Bundle(Field::read(&mut reader, source)?),
+            (VERSION, 1) => Self::Ack(Field::read(&mut reader, source)?),
+            (VERSION, 2) => Self::Probe(Field::read(&mut reader, source)?),
+            _ => return Err(Reader::invalid(1, "delivery frame version or kind")),
+        };
+        reader.finish()?;
+        if let Self::Bundle(Bundle { from, records, .. }) = &frame {
+            let valid = records.first().is_some_and(|first| *from <= first.offset)
+                && records.is_sorted_by(|one, next| one.offset < next.offset)
+                && records.iter().all(Record::is_valid);
+            if !valid {
+                return Err(Reader::invalid(0, "bundle"));
+            }
+        }
+        Ok(frame)
+    }
+}
+
+/// The position of a message that travels as a single transaction. It is carried in the signed
+/// transaction id, which nodes without a receive queue ignore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// The conversation's epoch.
+    pub epoch: u64,
+    /// The message's first offset.
+    pub offset: u64,
+    /// Whether no earlier message is pending.
+    pub oldest: bool,
+}
+
+impl Position {
+    /// 47 bits of tag, the flag, and 40 bits each of epoch and offset.
+    pub fn to_tx_id(self) -> TxId {
+        let head = POSITION_TAG << 1 | u128::from(self.oldest);
+        TxId((head << 80 | u128::from(self.epoch) << 40 | u128::from(self.offset)).to_be_bytes())
+    }
+
+    /// The position in a transaction id, if it has one.
+    pub fn of(tx_id: TxId) -> Option<Self> {
+        let bits = u128::from_be_bytes(tx_id.0);
+        (bits >> 81 == POSITION_TAG).then_some(Self {
+            epoch: (bits >> 40) as u64 % POSITION_END,
+            offset: bits as u64 % POSITION_END,
+            oldest: bits >> 80 & 1 == 1,
+        })
+    }
+}
+
+impl Bundle {
+    /// The bundle that a single transaction with a position stands for.
+    pub(crate) fn of_single(position: Position, arrival: &crate::Arrival) -> Self {
+        let (namespace, body) = (arrival.namespace.clone(), arrival.body.clone());
+        Self {
+            epoch: position.epoch,
+            from: if position.oldest { 0 } else { position.offset },
+            acked: 0,
+            delayed: false,
+            records: Record::split(position.offset, namespace, body).collect(),
+        }
+    }
+}
