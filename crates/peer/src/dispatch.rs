@@ -24,6 +24,11 @@ pub const DISPATCH_QUEUE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PlaceId(pub u64);
 
+impl PlaceId {
+    /// Stands for a message of the receive queue, which holds no dispatch slot.
+    pub const QUEUED: Self = Self(u64::MAX);
+}
+
 /// The places of all classes, and the lanes that wait for one.
 #[derive(Debug, Default)]
 pub(super) struct Dispatch {

@@ -16,7 +16,7 @@ use super::links::Link;
 use super::story::{Step, named};
 use super::subsystem::{Inbound, Stage};
 use super::{Delivery, Effect, Event, Now, Peer, PlaceId, Refusal, Released, Staged, VerifyTicket};
-use crate::LinkId;
+use crate::{Admission, LinkId, is_reserved};
 
 /// Frames of links that went down before their frames were admitted. Beyond it, the frames of
 /// the link that goes down next are dropped.
@@ -140,6 +140,9 @@ impl Peer {
 
     /// The application took a message that was dispatched: its place is free.
     pub fn handle_dispatch_taken(&mut self, place: PlaceId, now: Now) {
+        if place == PlaceId::QUEUED {
+            return;
+        }
         let Some((lane, bytes)) = self.dispatched.remove(&place) else {
             return tracing::error!(?place, "a place was given back twice");
         };
@@ -262,9 +265,7 @@ impl Peer {
                     return;
                 };
                 if !self.is_for_ring(&admitted) {
-                    self.note_admitted(&admitted, now);
-                    self.tell_admitted(&admitted);
-                    self.remember_admitted(&admitted, now);
+                    self.announce_admitted(&admitted, now);
                     return self.open_admitted(link, lane, bytes, admitted, now);
                 }
                 self.counters.ring_received = self.counters.ring_received.saturating_add(1);
@@ -288,6 +289,8 @@ impl Peer {
                 self.refuse(link, lane, refusal.into());
                 self.free_place(lane, bytes, now);
             }
+            // A live copy of a mail that is in custody already.
+            Outcome::InCustody(_) => self.free_place(lane, bytes, now),
             // Nothing else answers an admission from a link.
             other => tracing::error!(?other, "an admission was answered by something else"),
         }
@@ -302,6 +305,10 @@ impl Peer {
         admitted: Delivery,
         now: Now,
     ) {
+        if self.poses_as_bundle(admitted.item()) {
+            self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
+            return self.free_place(lane, bytes, now);
+        }
         let inbound = Inbound {
             delivery: admitted,
             link,
@@ -310,6 +317,9 @@ impl Peer {
         let Some(admitted) = self.route_inbound(Stage::Opened, inbound, bytes, now) else {
             return;
         };
+        if self.queue_port.attached {
+            return self.enqueue_live(&admitted, lane, bytes, now);
+        }
         let place = PlaceId(self.next_place);
         self.next_place += 1;
         self.dispatched.insert(place, (lane, bytes));
@@ -319,6 +329,20 @@ impl Peer {
             class: lane.1,
             delivery: Box::new(admitted),
         });
+    }
+
+    /// With a receive queue, the sender gets its confirmation only once the body is stored.
+    fn announce_admitted(&mut self, admitted: &Delivery, now: Now) {
+        let (payload, confirms) = (admitted.item(), !self.queue_port.attached);
+        if confirms {
+            self.note_admitted(payload.origin(), payload.digest(), now);
+        }
+        if !self.is_delivery_control(payload) {
+            self.tell_admitted(admitted);
+        }
+        if confirms && !is_reserved(&payload.message()) {
+            self.remember_admitted(Admission::of(payload), admitted.verdict(), now);
+        }
     }
 
     fn tell_admitted(&mut self, admitted: &Delivery) {

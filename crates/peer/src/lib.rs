@@ -37,6 +37,7 @@ mod neighbour;
 mod outbound;
 mod pace;
 pub mod policy;
+mod queues;
 mod quota;
 mod receipts;
 mod references;
@@ -52,7 +53,7 @@ mod story;
 mod subsystem;
 mod withdraw;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use overlane_core::identity::{Signer, Verified, VerifyContext};
@@ -106,6 +107,7 @@ use keepers::Keepers;
 use lanes::{InboundLane, InboundLanes};
 use links::LinkTable;
 use outbound::{OutKey, Outbound};
+use queues::QueuePort;
 use quota::QuotaState;
 use receipts::Receipts;
 use references::Carried;
@@ -144,6 +146,9 @@ pub struct Peer {
     carried: Carried,
     keepers: Keepers,
     mail: MailPart,
+    queue_port: QueuePort,
+    /// Sends that are signed and not routed.
+    sign_only: BTreeSet<SendId>,
     receipts: Receipts,
     quota: QuotaState,
     stories: Stories,
@@ -163,8 +168,8 @@ enum Staged {
     Reservation(OutKey, SendId, Box<Outgoing>),
     /// A mail that holders gave.
     Mail(TransactionDigest),
-    /// A mail that the application takes.
-    Take(TakeId, TransactionDigest),
+    /// A mail that the application takes, or else the receive queue.
+    Take(Option<TakeId>, TransactionDigest),
 }
 
 impl Peer {
@@ -203,6 +208,8 @@ impl Peer {
             carried: Carried::default(),
             keepers: Keepers::default(),
             mail: MailPart::default(),
+            queue_port: QueuePort::default(),
+            sign_only: BTreeSet::new(),
             receipts: Receipts::default(),
             quota: QuotaState::default(),
             stories: Stories::default(),
@@ -481,6 +488,7 @@ impl Peer {
     }
 
     fn tell(&mut self, event: Event) {
+        self.queue_port.observe(&event);
         self.effects.push_back(Effect::Event(event));
     }
 

@@ -16,13 +16,14 @@ use overlane_core::identity::{Life, Statement, Verified};
 use overlane_core::receipt::{
     self, AdmissionReceipt, AdmissionSubject, Entered, RECEIPT_TTL_MAX_MS,
 };
-use overlane_core::replay::Now;
-use overlane_core::transaction::{Data, Message, Namespace};
+use overlane_core::replay::{Now, Verdict};
+use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
+use overlane_delivery::{Carrier, Input};
 
 use super::subsystem::{Inbound, Subsystem, namespace_of};
-use super::{Delivery, Effect, Peer};
+use super::{Effect, Peer};
 
 pub use owed::RECEIPTS_OWED_MAX;
 
@@ -46,6 +47,16 @@ pub struct Admission {
     pub sequence: u64,
     /// The transaction's digest.
     pub digest: TransactionDigest,
+}
+
+impl Admission {
+    pub(crate) fn of(payload: &Verified<Payload>) -> Self {
+        Self {
+            stream: payload.stream(),
+            sequence: payload.sequence(),
+            digest: payload.digest(),
+        }
+    }
 }
 
 /// What a message about receipts says.
@@ -81,6 +92,15 @@ impl Peer {
         true
     }
 
+    /// Asks for a receipt on behalf of the outbox.
+    pub(crate) fn ask_receipt_of(&mut self, to: Did, of: Carrier, now: Now) {
+        self.say_of_receipts(
+            to,
+            &Said::Ask(Class::Application, of.sequence, of.digest),
+            now,
+        );
+    }
+
     /// Waits for the receipt no longer.
     pub fn give_up_receipt(&mut self, of: &Admission) {
         self.receipts.waited.remove(of);
@@ -98,18 +118,9 @@ impl Peer {
     }
 
     /// A transaction was admitted, durably: it is remembered, and whoever asked is answered.
-    pub(super) fn remember_admitted(&mut self, admitted: &Delivery, now: Now) {
-        let Some(entered) = Entered::of(admitted.verdict()) else {
+    pub(super) fn remember_admitted(&mut self, of: Admission, verdict: Verdict, now: Now) {
+        let Some(entered) = Entered::of(verdict) else {
             return;
-        };
-        let payload = admitted.item();
-        if super::is_reserved(&payload.message()) {
-            return;
-        }
-        let of = Admission {
-            stream: payload.stream(),
-            sequence: payload.sequence(),
-            digest: payload.digest(),
         };
         let receipts = &mut self.receipts;
         receipts.remembered.insert(of, (entered, now.wall_ms));
@@ -153,7 +164,7 @@ impl Peer {
         // While something is on its way to the store, a window may hold what is not durable yet.
         let record = self.engine.receiver(&of.stream);
         let held = record.and_then(|record| record.window.at(of.sequence));
-        if held == Some(of.digest) && self.engine.pending() == 0 {
+        if held == Some(of.digest) && self.engine.pending() == 0 && self.has_body_of(&of.digest) {
             return self.answer_receipt(of, Entered::Before, now.wall_ms, now);
         }
         let forgotten = self.receipts.owed.note(of);
@@ -191,6 +202,14 @@ impl Peer {
             digest: subject.digest,
         };
         let checked = receipt::verify(signed, now.wall_ms);
+        if checked.is_ok() && of.stream.origin == self.did {
+            let carrier = Carrier {
+                sequence: of.sequence,
+                digest: of.digest,
+            };
+            self.queue_port
+                .report(Input::Confirmed(of.stream.destination, carrier));
+        }
         match checked {
             Ok(receipt) if self.receipts.waited.remove(&of) => {
                 let receipt = Box::new(receipt);

@@ -31,6 +31,20 @@ impl Peer {
         }
     }
 
+    /// Seals and signs a message without sending it. The result comes as [`Effect::Sent`].
+    pub fn sign_only(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
+        self.sign_only.insert(id);
+        self.take_on_without_route(id, outgoing, now);
+    }
+
+    /// Begins a send that is signed even if no route leads to its destination.
+    pub(crate) fn take_on_without_route(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
+        match self.check_send(outgoing.destination, now) {
+            Ok(()) | Err(SendError::Unreachable { .. }) => self.take_on(id, outgoing, now),
+            Err(error) => self.sent(id, Err(error)),
+        }
+    }
+
     /// A send that may be signed begins, if it finds a place.
     pub(super) fn take_on(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         if !self
@@ -57,7 +71,9 @@ impl Peer {
         }
         let neighbour = relay.next_hop;
         self.note_sent(id, &receipt, neighbour);
-        self.note_send(id, &receipt, Step::OfferedAgain, now);
+        if !self.queue_port.carries_message(id) {
+            self.note_send(id, &receipt, Step::OfferedAgain, now);
+        }
         self.note_way(id, &receipt, neighbour, now);
         let lane = (link, receipt.stream.class);
         let placing = Placing {
@@ -109,6 +125,7 @@ impl Peer {
             let counter = match placing.paced {
                 _ if is_own(placing.id) => &mut self.counters.ring_sent,
                 Some(_) => &mut self.counters.sent,
+                None if self.queue_port.carries_message(placing.id) => &mut self.counters.sent,
                 None => &mut self.counters.offered_again,
             };
             *counter = counter.saturating_add(1);
@@ -159,8 +176,8 @@ impl Peer {
             return self.take_back_paced(id, paced, outgoing.data.is_large());
         }
         let way = self.way(destination, (outgoing.via, outgoing.reply_via));
-        if let (Outcome::Reserved(reservation), None) = (&outcome, way)
-            && self.mail.is_to_be_held(id)
+        if let Outcome::Reserved(reservation) = &outcome
+            && (self.sign_only.contains(&id) || way.is_none() && self.mail.is_to_be_held(id))
         {
             let direct = RelayFields::direct(destination);
             let signed = self.sign(outgoing, reservation, direct, now);
@@ -213,7 +230,7 @@ impl Peer {
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
         if self.way(peer, (None, None)).is_none() {
             // What can be held is signed all the same when its turn comes.
-            let stays = |id| self.mail.is_to_be_held(id);
+            let stays = |id| self.mail.is_to_be_held(id) || self.sign_only.contains(&id);
             let drained = self.outbound.drain_waiting(peer, stays);
             for (id, bytes) in drained {
                 self.abandon(id, bytes, None, peer);
@@ -520,6 +537,7 @@ impl Peer {
     }
 
     pub(super) fn sent(&mut self, id: SendId, result: Result<Receipt, SendError>) {
+        self.sign_only.remove(&id);
         if Self::is_sessions(id) || self.ring_sent(id, &result) {
             return;
         }

@@ -275,7 +275,7 @@ impl Peer {
     /// Remembers a step of a send. The ids that the ring, references, sessions and mail give their own begin at
     /// [`OWN_IDS`].
     pub(super) fn note_send(&mut self, id: SendId, receipt: &Receipt, step: Step, now: Now) {
-        let by_itself = id.0 >= OWN_IDS && id != FORWARDED;
+        let by_itself = id.0 >= OWN_IDS && id != FORWARDED && !self.queue_port.carries_message(id);
         let control = receipt.stream.class == Class::Control;
         self.note_on_shelf(named_in(receipt), by_itself || control, step, now);
     }
@@ -285,7 +285,7 @@ impl Peer {
         let made = HOP_BUDGET_MAX.saturating_sub(payload.relay().hop_budget);
         let hops = made.saturating_add(1);
         let control = payload.stream().class == Class::Control;
-        let by_itself = control || self.is_own_matter(payload);
+        let by_itself = control || self.is_own_matter(payload) || self.is_delivery_control(payload);
         self.note_on_shelf(named(payload), by_itself, Step::Came { from, hops }, now);
     }
 

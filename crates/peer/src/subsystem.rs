@@ -15,6 +15,7 @@ use overlane_core::{Did, TxId};
 
 use crate::inbox::{MailSubsystem, Said};
 use crate::lanes::InboundLane;
+use crate::queues::QueueSubsystem;
 use crate::quota::QuotaSubsystem;
 use crate::receipts::ReceiptSubsystem;
 use crate::references::ReferenceSubsystem;
@@ -27,6 +28,7 @@ pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
     &Keeper::Groups,
     &MailSubsystem,
     &ReceiptSubsystem,
+    &QueueSubsystem,
     &QuotaSubsystem,
 ];
 
@@ -161,7 +163,7 @@ impl Peer {
         now: Now,
     ) {
         let to = outgoing.destination;
-        self.own_sends.in_flight.insert(id, (owner, to));
+        self.claim_send(owner, id, to);
         if let Err(error) = self.check_send(to, now) {
             return self.sent(id, Err(error));
         }
@@ -169,6 +171,11 @@ impl Peer {
             return self.sent(id, Err(SendError::TooManyPending));
         }
         self.begin_send(id, outgoing, now);
+    }
+
+    /// Routes the result of send `id` to `owner`.
+    pub(crate) fn claim_send(&mut self, owner: &'static dyn Subsystem, id: SendId, to: Did) {
+        self.own_sends.in_flight.insert(id, (owner, to));
     }
 
     /// Reports a send's result to the subsystem that owns it, or else to the application.

@@ -20,6 +20,7 @@ use overlane_relay::refs::store::Store;
 
 use crate::Limits;
 use crate::Profile;
+use crate::delivery::{QueueLimits, QueueStore};
 use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::{self, AnyStore, GroupSettings, InboxStore, Keep, Neighbour, OpenGroups};
@@ -34,6 +35,8 @@ pub struct NodeBuilder {
     pub(crate) refs_store: Option<Box<dyn AnyStore>>,
     pub(crate) groups: Option<OpenGroups>,
     pub(crate) inbox_store: Option<InboxStore>,
+    pub(crate) queue_store: Option<Box<dyn QueueStore>>,
+    pub(crate) queue_limits: QueueLimits,
     pub(crate) group_settings: GroupSettings,
     pub(crate) inbox_mails: u64,
     pub(crate) inbox_lifetime_ms: u64,
@@ -60,6 +63,8 @@ impl NodeBuilder {
             refs_store: None,
             groups: None,
             inbox_store: None,
+            queue_store: None,
+            queue_limits: QueueLimits::default(),
             group_settings: GroupSettings::default(),
             inbox_mails: overlane_relay::inbox::bounds::INBOX_MAILS,
             inbox_lifetime_ms: overlane_core::mail::MAIL_LIFE_DEFAULT_MS,

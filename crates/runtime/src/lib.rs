@@ -3,6 +3,7 @@
 //! Programs use it through the `overlane-node` crate.
 
 mod builder;
+pub mod delivery;
 mod error;
 pub mod groups;
 mod handlers;
@@ -18,6 +19,7 @@ mod quota;
 mod receipts;
 pub mod refs;
 mod runtime;
+mod send_builder;
 mod sending;
 mod session;
 pub mod share;
@@ -41,6 +43,7 @@ pub use overlane_peer::{
 pub use overlay::Pong;
 pub use profile::Profile;
 pub use runtime::{EVENTS_KEPT_MAX, NEIGHBOURS_MAX, Neighbour, PEERS_MAX, Progress};
+pub use send_builder::{Presigned, SendBuilder, Single};
 pub use sending::{Sealing, Sending};
 pub use session::Session;
 pub use status::{PeerState, PeerStatus, QueueStatus, Status, StoreStatus};

@@ -1,20 +1,19 @@
 //! Mail, for whoever embeds a node: sending to those who may be away, and taking what came while this node was.
 
-use std::sync::atomic::Ordering;
-
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_core::seal::{SealContext, SealError};
 use overlane_core::transaction::{Data, Message};
+use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::inbox::{Arrived, InboxError, MailStatus};
-use overlane_peer::{Delivery, Peer, Receipt, SendError, SendId};
+use overlane_peer::{Delivery, Peer, Receipt, SendError};
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, interval};
 
+use crate::delivery::DeliveryError;
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::{Awaited, Command, MailRequest, Posted};
-use crate::sending::Sealing;
+use crate::runtime::{Command, MailRequest};
 
 /// Between two looks after what a probe left.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
@@ -40,19 +39,7 @@ impl Node {
         destination: Did,
         message: Message<'_>,
     ) -> Result<SentMail, SendError> {
-        let outgoing = self.outgoing(destination, &message, Sealing::Sealed)?;
-        let bytes = outgoing.data_bytes();
-        let parts = self.parts();
-        let place = parts.places.take(destination, bytes).await;
-        let place = place.ok_or(SendError::Closed)?;
-        let id = SendId(parts.next_send.fetch_add(1, Ordering::Relaxed));
-        let (reply, result) = oneshot::channel();
-        let (arrived, arrival) = oneshot::channel();
-        let posted = Posted::SendOrHold(id, outgoing, Awaited { reply, place }, arrived);
-        parts.posts.send(posted).map_err(|_| SendError::Closed)?;
-        let receipt = result.await.unwrap_or(Err(SendError::Closed))?;
-        let arrived = arrival.await.unwrap_or(Err(InboxError::Closed));
-        Ok(SentMail { receipt, arrived })
+        self.transaction(destination, message).or_hold().await
     }
 
     /// Takes the mail that came first, or this one. It is this caller's alone, once: those who hold it are
@@ -64,6 +51,17 @@ impl Node {
         &self,
         digest: Option<TransactionDigest>,
     ) -> Result<Delivery, InboxError> {
+        if let Some(durable) = &self.parts().messages.durable {
+            match durable.take_mail(digest).await {
+                Ok(Some(delivery)) => return Ok(delivery),
+                Ok(None) | Err(DeliveryError::Closed) => {}
+                Err(error) => {
+                    return Err(InboxError::StoreFailed {
+                        cause: error.to_string(),
+                    });
+                }
+            }
+        }
         let (reply, answer) = oneshot::channel();
         let request = Command::Mail(MailRequest::Take(digest, reply));
         let sent = self.command(request).await;
@@ -84,6 +82,10 @@ impl Node {
     /// # Errors
     /// [`SealError`]: it was not sealed to this account, or for another origin.
     pub fn open_mail(&self, delivery: &Delivery) -> Result<Data, SealError> {
+        if delivery.item().is_open() {
+            return Data::parse_large(to_vec(&delivery.item().message()))
+                .map_err(SealError::NotAMessage);
+        }
         let stream = delivery.item().stream();
         let context = SealContext {
             network: stream.network,
@@ -153,6 +155,13 @@ impl Node {
             let _ = reply.send(peer.mail());
         }));
         self.command(look).await?;
-        answer.await.map_err(|_| NodeError::Closed)
+        let mut status: MailStatus = answer.await.map_err(|_| NodeError::Closed)?;
+        if let Some(durable) = &self.parts().messages.durable {
+            // A failure of the queue store shows in `queue_stats`.
+            status
+                .waiting
+                .extend(durable.waiting_mail().await.unwrap_or_default());
+        }
+        Ok(status)
     }
 }

@@ -9,14 +9,20 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 use zeroize::Zeroizing;
 
+use crate::delivery::{HandOver, Handed};
+
 /// Admitted messages, in admission order within a class, classes in turn.
 ///
 /// Every message goes to one taker, once: two of these share the messages between them, and what
 /// nobody took stays for the next. A class whose messages nobody takes fills up and then holds
 /// its senders back; it loses nothing and holds no other class.
+///
+/// With a queue store, messages and mail come from the receive queue in order of arrival, and are
+/// acknowledged on hand-over. Use [`Node::receiver`](crate::Node::receiver) to acknowledge later.
 #[derive(Debug, Clone)]
 pub struct Messages {
     queues: Arc<Queues>,
+    pub(crate) durable: Option<HandOver>,
 }
 
 #[derive(Debug)]
@@ -35,6 +41,8 @@ type Body = (PlaceId, Zeroizing<Vec<u8>>);
 #[derive(Debug)]
 pub(crate) struct Place {
     place: PlaceId,
+    /// Set instead of `place` for a message of the receive queue.
+    handed: Option<Handed>,
     ended: Ended,
     taken: UnboundedSender<Taken>,
 }
@@ -63,6 +71,7 @@ impl Place {
     pub(crate) fn of_test(place: PlaceId, taken: UnboundedSender<Taken>) -> Self {
         Self {
             place,
+            handed: None,
             ended: Ended::Taken,
             taken,
         }
@@ -76,6 +85,12 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
+        if let Some(handed) = &mut self.handed {
+            handed.failed = self.ended != Ended::Taken;
+            if !handed.failed {
+                return;
+            }
+        }
         // A node that is gone has no places.
         let _ = self.taken.send(Taken {
             place: self.place,
@@ -96,6 +111,7 @@ impl Messages {
     /// Queues whose takers are reported to `taken`.
     pub(crate) fn new(taken: UnboundedSender<Taken>) -> Self {
         Self {
+            durable: None,
             queues: Arc::new(Queues {
                 state: Mutex::default(),
                 changed: Notify::new(),
@@ -103,6 +119,11 @@ impl Messages {
                 taken,
             }),
         }
+    }
+
+    /// Takes messages from the receive queue, if there is one.
+    pub(crate) fn over(self, durable: Option<HandOver>) -> Self {
+        Self { durable, ..self }
     }
 
     /// The next admitted message. `None` once the node has shut down and every message is taken.
@@ -114,6 +135,13 @@ impl Messages {
 
     /// As [`next`](Self::next), holding the message's place on.
     pub(crate) async fn next_held(&self) -> Option<(Delivery, Place)> {
+        if let Some(durable) = &self.durable
+            && let Some((delivery, handed)) = durable.next().await
+        {
+            let mut place = self.place(PlaceId::QUEUED);
+            place.handed = Some(handed);
+            return Some((delivery, place));
+        }
         loop {
             let changed = self.queues.changed.notified();
             tokio::pin!(changed);
@@ -127,8 +155,11 @@ impl Messages {
         }
     }
 
-    /// The next admitted message, if one is there.
+    /// The next admitted message, if one is there. With a queue store this blocks for one commit.
     pub fn try_next(&self) -> Option<Delivery> {
+        if let Some(durable) = &self.durable {
+            return durable.try_next();
+        }
         let (delivery, _) = self.take().ok()?;
         Some(delivery)
     }
@@ -208,6 +239,7 @@ impl Messages {
     fn place(&self, place: PlaceId) -> Place {
         Place {
             place,
+            handed: None,
             ended: Ended::Taken,
             taken: self.queues.taken.clone(),
         }

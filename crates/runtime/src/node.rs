@@ -13,6 +13,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Duration, timeout};
 
 use crate::builder::NodeBuilder;
+use crate::delivery::QueueClient;
 use crate::error::NodeError;
 use crate::messages::Messages;
 use crate::places::Places;
@@ -73,6 +74,7 @@ pub(crate) struct Parts {
     pub(crate) places: Arc<Places>,
     pub(crate) next_send: AtomicU64,
     pub(crate) messages: Messages,
+    pub(crate) queues: QueueClient,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) refs: Arc<SharedRefs>,
     pub(crate) groups: Arc<GroupDoor>,

@@ -86,8 +86,11 @@ impl Node {
         message: Message<'_>,
         sealing: Sealing,
     ) -> Result<Receipt, SendError> {
-        let outgoing = self.outgoing(destination, &message, sealing)?;
-        self.send_outgoing(outgoing, None).await?.await
+        self.transaction(destination, message)
+            .sealing(sealing)
+            .start()
+            .await?
+            .await
     }
 
     /// As [`send_as`](Self::send_as), telling how far a message that travels in chunks came into its lane.
@@ -118,8 +121,11 @@ impl Node {
         sealing: Sealing,
         progress: watch::Sender<Progress>,
     ) -> Result<Sending, SendError> {
-        let outgoing = self.outgoing(destination, &message, sealing)?;
-        self.send_outgoing(outgoing, Some(progress)).await
+        self.transaction(destination, message)
+            .sealing(sealing)
+            .progress(progress)
+            .start()
+            .await
     }
 
     /// As [`send`](Self::send), without waiting for anything: what a handler answers with. The message
@@ -142,15 +148,9 @@ impl Node {
         message: Message<'_>,
         sealing: Sealing,
     ) -> Result<Sending, SendError> {
-        let outgoing = self.outgoing(destination, &message, sealing)?;
-        let place = self
-            .parts()
-            .places
-            .take_now(destination, outgoing.data_bytes());
-        let place = place.ok_or(SendError::TooManyPending)?;
-        self.give(place, |id, awaited| {
-            Posted::Send(id, outgoing, None, awaited)
-        })
+        self.transaction(destination, message)
+            .sealing(sealing)
+            .try_start()
     }
 
     /// Carries the transaction of signed bytes ([`Receipt::signed`]) to its destination again.
@@ -160,7 +160,7 @@ impl Node {
     /// # Errors
     /// [`SendError`].
     pub async fn offer_again(&self, signed: impl Into<Bytes>) -> Result<Receipt, SendError> {
-        self.offer(signed.into(), None).await
+        self.presigned(signed).start().await?.await
     }
 
     /// As [`offer_again`](Self::offer_again), by way of a linked peer that need not be the
@@ -173,17 +173,7 @@ impl Node {
         peer: Did,
         signed: impl Into<Bytes>,
     ) -> Result<Receipt, SendError> {
-        self.offer(signed.into(), Some(peer)).await
-    }
-
-    async fn offer(&self, signed: Bytes, via: Option<Did>) -> Result<Receipt, SendError> {
-        // Whom they are for is read by the peer; here they wait among themselves.
-        let whose = via.unwrap_or(self.did());
-        let bytes = u64::try_from(signed.len()).unwrap_or(u64::MAX);
-        let place = self.parts().places.take(whose, bytes).await;
-        let place = place.ok_or(SendError::Closed)?;
-        let offer = |id, awaited| Posted::Offer(id, signed, via, awaited);
-        self.give(place, offer)?.await
+        self.presigned(signed).via(peer).start().await?.await
     }
 
     /// Notes an account's public key, wherever it was learnt: messages to it are sealed with no question
@@ -231,7 +221,7 @@ impl Node {
         })
     }
 
-    fn give(
+    pub(crate) fn give(
         &self,
         place: Place,
         posted: impl FnOnce(SendId, Awaited) -> Posted,

@@ -58,6 +58,8 @@ pub(crate) struct Teller {
     waiting: watch::Sender<Waiting>,
     /// As it was told last.
     told: (Failed, Waiting),
+    /// Messages in the receive queue: all, and those that waited as mail.
+    pub(crate) queued: (u64, u64),
     groups_failed: Option<String>,
 }
 
@@ -79,6 +81,7 @@ impl Teller {
             health,
             waiting,
             told: (failed(peer, false), self::waiting(peer)),
+            queued: (0, 0),
             groups_failed: None,
         };
         let watches = Watches {
@@ -95,7 +98,10 @@ impl Teller {
 
     /// Tells what is otherwise than it was told last.
     pub(crate) fn look(&mut self, peer: &Peer) {
-        let now = (failed(peer, self.groups_failed.is_some()), waiting(peer));
+        let mut now = (failed(peer, self.groups_failed.is_some()), waiting(peer));
+        let (all, mails) = self.queued;
+        now.1.messages += all.saturating_sub(mails) as usize;
+        now.1.mails += mails as usize;
         if now.0 != self.told.0 {
             let groups_failed = self.groups_failed.clone();
             self.health.send_replace(health(peer, groups_failed));

@@ -434,11 +434,15 @@ impl Peer {
     }
 
     /// A message was admitted, durably: whoever asked after it hears so.
-    pub(super) fn note_admitted(&mut self, delivery: &Delivery, now: Now) {
-        let (digest, origin) = (delivery.item().digest(), delivery.item().origin());
+    pub(super) fn note_admitted(&mut self, origin: Did, digest: TransactionDigest, now: Now) {
         if self.mail.admitted.note(digest, origin) == Some(origin) {
             self.say_of_mail(origin, &Said::Have(digest), now);
         }
+    }
+
+    /// Whether this is one of the latest transactions that the node confirms to their senders.
+    pub(crate) fn is_confirmed(&self, digest: &TransactionDigest) -> bool {
+        self.mail.admitted.digests.contains_key(digest)
     }
 
     fn refuse_deposit(&mut self, deposit: &Deposit, code: &'static str, now: Now) {

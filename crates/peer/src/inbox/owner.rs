@@ -155,14 +155,21 @@ impl Peer {
         let held = held.ok_or(InboxError::NotWaiting { digest })?;
         owner.taking.insert(digest);
         let ticket = self.engine.stage_take(held.mail, now);
-        self.staged.insert(ticket, Staged::Take(id, digest));
+        self.staged.insert(ticket, Staged::Take(Some(id), digest));
         Ok(())
+    }
+
+    /// Ends the custody of a mail that the receive queue has dealt with.
+    pub(crate) fn end_custody(&mut self, mail: Custodial<Verified<Payload>>, now: Now) {
+        let digest = mail.item().digest();
+        let ticket = self.engine.stage_take(mail, now);
+        self.staged.insert(ticket, Staged::Take(None, digest));
     }
 
     /// The engine released a taking, or refused it.
     pub(crate) fn taken_mail(
         &mut self,
-        id: TakeId,
+        id: Option<TakeId>,
         digest: TransactionDigest,
         outcome: Released,
         now: Now,
@@ -171,7 +178,9 @@ impl Peer {
         let result = match outcome {
             Outcome::Admitted(admitted) => {
                 self.mail.counters.taken += 1;
-                self.note_step(named(admitted.item()), Step::Taken, now);
+                if id.is_some() {
+                    self.note_step(named(admitted.item()), Step::Taken, now);
+                }
                 self.release_mail(digest, now);
                 Ok(Box::new(admitted))
             }
@@ -183,7 +192,7 @@ impl Peer {
             _ => Err(InboxError::NotWaiting { digest }),
         };
         self.effects
-            .push_back(PeerEffect::Mail(Effect::Taken(id, result)));
+            .extend(id.map(|id| PeerEffect::Mail(Effect::Taken(id, result))));
         self.admit_fetched(now);
         if self.mail.owner.left_some && self.mail.owner.fetched.is_empty() {
             self.mail.owner.left_some = false;
@@ -339,6 +348,11 @@ impl Peer {
                 self.note_step(of, Step::CameAsMail { holder }, now);
                 self.note_step(of, Step::InCustody, now);
                 let origin = mail.item().origin();
+                // The node's own probes stay in custody for the caller that left them.
+                if self.queue_port.attached && origin != self.did {
+                    self.mail.counters.fetched += 1;
+                    return self.enqueue_mail(mail, &hold, now);
+                }
                 self.mail.owner.came += 1;
                 let came = self.mail.owner.came;
                 let held = Held { mail, hold, came };
@@ -383,7 +397,10 @@ impl Peer {
         now: Now,
     ) {
         let code = refusal.code();
-        if item.as_ref().is_some_and(|it| self.had_before(it, refusal)) {
+        if item
+            .as_ref()
+            .is_some_and(|it| self.had_before(it, refusal) && self.needs_no_copy(it))
+        {
             return self.release_mail(digest, now);
         }
         match refusal {

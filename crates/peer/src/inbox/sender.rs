@@ -8,6 +8,8 @@
 //! A node without a link is alone in its ring, and so the owner of every place there: what can be held is signed all
 //! the same, is held here, and handed over when its destination comes.
 
+mod presigned;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::identity::VerifyContext;
@@ -128,14 +130,7 @@ impl Peer {
     /// admitted it, or others hold it. It is to be sealed to its destination, or to be sealed before it is
     /// signed; what is not, or is too large, is delivered or not, and held by nobody.
     pub fn send_or_hold(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
-        let refused = if !self.mail.open {
-            Some(InboxError::NoStore)
-        } else if self.mail.sender.sending() >= SENDING_MAX {
-            Some(InboxError::TooManySends)
-        } else {
-            self.mail.failure()
-        };
-        if let Some(refused) = refused {
+        if let Some(refused) = self.cannot_hold() {
             self.send(id, outgoing, now);
             return self.arrived(id, Err(refused));
         }
@@ -146,10 +141,7 @@ impl Peer {
         self.mail.sender.asked.insert(id);
         self.mail.sender.holdable.insert(id);
         // Where nothing leads there, it is signed to be held.
-        match self.check_send(outgoing.destination, now) {
-            Ok(()) | Err(SendError::Unreachable { .. }) => self.take_on(id, outgoing, now),
-            Err(error) => self.sent(id, Err(error)),
-        }
+        self.take_on_without_route(id, outgoing, now);
     }
 
     /// The result of a send: whether what is to be delivered or held left.
@@ -196,10 +188,32 @@ impl Peer {
         if sender.sending.get(&digest).is_some_and(its)
             && let Some(sending) = sender.sending.remove(&digest)
         {
-            self.mail.counters.delivered += 1;
-            self.note_later(digest, Step::Delivered, now);
+            if !self.queue_port.carries_message(sending.id) {
+                self.note_delivered(digest, now);
+            }
             self.arrived(sending.id, Ok(Arrived::Delivered));
         }
+    }
+
+    pub(crate) fn note_delivered(&mut self, digest: TransactionDigest, now: Now) {
+        self.mail.counters.delivered += 1;
+        self.note_later(digest, Step::Delivered, now);
+    }
+
+    /// A holder claims that the destination took a message; whether that ends the send. A node with
+    /// queues reports delivery only on the destination's own confirmation, and asks for it.
+    fn holder_claims_taken(
+        &mut self,
+        destination: Did,
+        digest: TransactionDigest,
+        now: Now,
+    ) -> bool {
+        if self.queue_port.attached {
+            self.say_of_mail(destination, &Said::Ask(digest), now);
+        } else {
+            self.handle_have(destination, digest, now);
+        }
+        !self.queue_port.attached
     }
 
     /// A node on the way says that a message does not arrive. Whether nobody else is to hear of it.
@@ -424,24 +438,31 @@ impl Peer {
         else {
             return;
         };
-        // What was taken was delivered, by whichever way. That it was, one node says who may lie: it counts
-        // where nobody holds it.
-        if receipts.is_empty() && refused.values().any(|code| code == "inbox/removed") {
-            return self.handle_have(destination, digest, now);
+        let (unheld, tries, only_here) = (
+            receipts.is_empty(),
+            sending.tries,
+            sending.asked.iter().eq([&self.did]),
+        );
+        let id = sending.id;
+        // One holder may lie, so its claim is considered only if nobody holds the mail.
+        if unheld
+            && refused.values().any(|code| code == "inbox/removed")
+            && self.holder_claims_taken(destination, digest, now)
+        {
+            return;
         }
         // Where nobody else was there to be asked, its own store decides.
-        if receipts.is_empty()
-            && sending.asked.iter().eq([&self.did])
+        if unheld
+            && only_here
             && let Some(failed) = self.mail.failure()
         {
-            let id = sending.id;
             self.mail.sender.sending.remove(&digest);
             self.mail.counters.not_held += 1;
             let code = failed.code();
             self.note_later(digest, Step::NotHeld { code }, now);
             return self.arrived(id, Err(failed));
         }
-        if receipts.is_empty() && sending.tries < DEPOSITS_MAX {
+        if unheld && tries < DEPOSITS_MAX {
             self.forget_chain(destination);
             return self.look_for_holders(digest, now);
         }
@@ -565,14 +586,16 @@ impl Peer {
             return;
         }
         if kind == OutcomeKind::Taken {
-            // What was taken was delivered, by whichever way.
-            self.handle_have(destination, digest, now);
+            self.holder_claims_taken(destination, digest, now);
         } else {
             receipts.retain(|it| it.signer() != by);
         }
     }
 
     pub(super) fn arrived(&mut self, id: SendId, result: Result<Arrived, InboxError>) {
+        if self.queue_port.take_arrived(id, &result) {
+            return;
+        }
         if let Err(error) = &result {
             super::super::counters::count(&mut self.counters.sends_refused, error.code());
         }

@@ -85,7 +85,7 @@ impl Peer {
             }
             Err(error) => {
                 let result = Err(error);
-                self.effects.push_back(Effect::Asked { id, result });
+                self.report_answer(id, result);
             }
         }
         self.settle(now);
@@ -107,6 +107,12 @@ impl Peer {
         self.settle(now);
     }
 
+    fn report_answer(&mut self, id: AskId, result: Result<RingAnswer, RingError>) {
+        if !self.queue_port.take_pong(id, result.is_ok()) {
+            self.effects.push_back(Effect::Asked { id, result });
+        }
+    }
+
     pub(super) fn ring_answered(
         &mut self,
         request: RequestId,
@@ -117,7 +123,7 @@ impl Peer {
             return;
         }
         if let Some(id) = self.ring.asks.asked.remove(&request) {
-            self.effects.push_back(Effect::Asked { id, result });
+            self.report_answer(id, result);
         }
     }
 

@@ -14,9 +14,9 @@ mod sealing;
 
 use std::sync::Arc;
 
-use overlane_core::identity::AccountKey;
-use overlane_core::seal::{SealContext, SealError, SealingKey, SealingSecret};
-use overlane_core::transaction::Message;
+use overlane_core::identity::{AccountKey, Verified};
+use overlane_core::seal::{SealContext, SealError, SealingKey, SealingSecret, open};
+use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Class, Coded, Did};
 
 use super::lanes::InboundLane;
@@ -229,6 +229,21 @@ impl Peer {
     }
 
     // On its way in.
+
+    /// Opens a mail on this thread, which its small size allows.
+    pub(crate) fn open_now(&self, payload: &Verified<Payload>) -> Option<Data> {
+        let context = SealContext {
+            network: self.network,
+            origin: payload.origin(),
+            destination: self.did,
+        };
+        open(
+            self.sealing.secret.as_ref()?,
+            &context,
+            payload.message().body(),
+        )
+        .ok()
+    }
 
     /// Opens an admitted message that is sealed, and hands over what is not, each in its turn.
     pub(super) fn open_admitted(

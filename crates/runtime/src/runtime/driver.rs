@@ -77,6 +77,10 @@ pub(crate) enum Posted {
     SendOrHold(SendId, Outgoing, Awaited, ArrivedReply),
     /// Offer signed bytes again, to their destination or by way of another peer.
     Offer(SendId, Bytes, Option<Did>, Awaited),
+    /// Sign without sending.
+    Sign(SendId, Outgoing, Awaited),
+    /// Offer signed bytes, and have them delivered or held.
+    OfferOrHold(SendId, Bytes, Awaited, ArrivedReply),
     /// Take a send back, if it has not left.
     Cancel(SendId),
 }
@@ -328,6 +332,12 @@ impl Driver {
             Output::References(commit, result) => self.peer.handle_committed(commit, result, now),
             Output::Mail(told) => self.peer.handle_kept(told, now),
             Output::Groups(output) => self.handle_groups(output),
+            Output::Queues(output) => {
+                self.teller.queued = output.unread;
+                for action in output.actions {
+                    self.peer.handle_queue_action(action, now);
+                }
+            }
         }
     }
 
@@ -498,6 +508,15 @@ impl Driver {
                 self.replies.insert(id, awaited);
                 self.peer.offer_again(id, &signed, via, now);
             }
+            Posted::Sign(id, outgoing, awaited) => {
+                self.replies.insert(id, awaited);
+                self.peer.sign_only(id, outgoing, now);
+            }
+            Posted::OfferOrHold(id, signed, awaited, arrived) => {
+                self.replies.insert(id, awaited);
+                self.mail.note_arrival(id, arrived);
+                self.peer.offer_or_hold(id, signed, now);
+            }
             Posted::Cancel(id) => self.peer.cancel(id, now),
         }
     }
@@ -581,6 +600,9 @@ impl Driver {
     fn do_effects(&mut self) {
         while let Some(effect) = self.peer.poll_effect() {
             self.do_effect(effect);
+        }
+        while let Some(input) = self.peer.poll_queue_input() {
+            self.stores.send_queues(input);
         }
         for (link, class, frames) in self.taken.drain(..) {
             if let Some(handle) = self.handles.get(&link) {

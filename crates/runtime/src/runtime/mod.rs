@@ -14,6 +14,7 @@ mod groups;
 mod identity;
 mod mailroom;
 mod neighbours;
+mod queues;
 mod records;
 mod reference_store;
 mod references;
@@ -36,6 +37,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use zeroize::Zeroizing;
 
 use crate::builder::NodeBuilder;
+use crate::delivery::{HandOver, QueueClient};
 use crate::error::NodeError;
 use crate::messages::Messages;
 use crate::node::{Node, Parts};
@@ -46,17 +48,19 @@ use crate::watch::Teller;
 
 pub(crate) use clock::Clock;
 pub use driver::Progress;
-pub(crate) use driver::{Awaited, Command, Posted};
+pub(crate) use driver::{ArrivedReply, Awaited, Command, Posted};
 pub(crate) use groups::{GroupDoor, GroupSettings, OpenGroups, opens};
 pub(crate) use identity::Identity;
 pub(crate) use mailroom::{InboxStore, MailRequest};
 pub(crate) use neighbours::Keep;
 use neighbours::Neighbours;
 pub use neighbours::{NEIGHBOURS_MAX, Neighbour};
+pub(crate) use queues::{QueueInput, Reply};
 pub(crate) use reference_store::AnyStore;
 pub(crate) use references::{Given, Request};
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
+pub(crate) use worker::Worker;
 
 use courier::Courier;
 use driver::{Driver, Inbox};
@@ -158,7 +162,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (commands, commands_in) = mpsc::channel(COMMANDS_MAX);
     let (posts, posted) = mpsc::unbounded_channel();
     let (taken_out, taken) = mpsc::unbounded_channel();
-    let messages = Messages::new(taken_out);
+    let queues = QueueClient::new(stores.queues.clone());
+    let messages = Messages::new(taken_out).over(HandOver::new(&queues));
     let (events, _) = broadcast::channel(EVENTS_KEPT_MAX);
     let (up_out, up) = watch::channel(LinksUp::new());
     let (mut known, keep) = builder.neighbours.unwrap_or_default();
@@ -224,6 +229,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         places: Places::new(limits.sends_max_bytes),
         next_send: AtomicU64::new(0),
         messages,
+        queues,
         events,
         refs,
         groups: Arc::new(GroupDoor::new(groups, group_events)),

@@ -12,6 +12,7 @@ use super::clock::Clock;
 use super::groups::{GroupInput, GroupOutput};
 use super::identity::Identity;
 use super::mailroom::{self, Whose};
+use super::queues::{self, QueueInput};
 use super::worker::{Output, StoreWorkers, Worker};
 use super::{records, reference_store};
 use crate::builder::NodeBuilder;
@@ -24,6 +25,7 @@ pub(crate) struct Stores {
     references: Option<Worker<Commit>>,
     mail: Option<Worker<Work>>,
     pub(super) groups: Option<Worker<GroupInput>>,
+    pub(super) queues: Option<Worker<QueueInput>>,
 }
 
 impl Stores {
@@ -34,6 +36,7 @@ impl Stores {
             references: None,
             mail: None,
             groups: None,
+            queues: None,
         }
     }
 
@@ -94,6 +97,13 @@ impl Stores {
             self.groups = Some(worker);
             peer.attach_keeper(Keeper::Groups, identity.nonce());
         }
+        if let Some(store) = builder.queue_store.take() {
+            let (own, limits, seed) = (identity.did(), builder.queue_limits, identity.nonce());
+            let open = move |now| queues::open(store, own, limits, seed, now);
+            let (worker, stored) = workers.spawn("queues", open).await?;
+            self.queues = Some(worker);
+            peer.attach_queues(stored, identity.nonce(), clock.now());
+        }
         Ok(peer)
     }
 
@@ -116,6 +126,13 @@ impl Stores {
     pub(super) fn send_groups(&self, input: GroupInput) {
         let failure = || Output::Groups(GroupOutput::Ended);
         self.send(self.groups.as_ref(), input, failure);
+    }
+
+    /// If the worker has ended, arrivals are never confirmed or released, which holds their senders back.
+    pub(super) fn send_queues(&self, input: overlane_delivery::Input) {
+        if let Some(worker) = &self.queues {
+            worker.send(QueueInput::Peer(input));
+        }
     }
 
     /// Commits all queued inputs and closes every store.

@@ -25,6 +25,7 @@ use tokio::sync::oneshot;
 
 use super::clock::Clock;
 use super::groups::GroupOutput;
+use super::queues::QueueOutput;
 use crate::error::NodeError;
 
 /// A worker's report to the driver.
@@ -36,6 +37,7 @@ pub(crate) enum Output {
     References(CommitId, Result<(), String>),
     Mail(Vec<Told>),
     Groups(GroupOutput),
+    Queues(QueueOutput),
 }
 
 /// A state machine that owns a blocking store. Dropping it closes the store.

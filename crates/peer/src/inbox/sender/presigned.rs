@@ -1,0 +1,64 @@
+//! Delivers or holds a transaction that was signed earlier.
+
+use bytes::Bytes;
+use overlane_core::replay::Now;
+use overlane_core::transaction::Payload;
+
+use super::{InboxError, SENDING_MAX};
+use crate::{Peer, Receipt, SendId};
+
+impl Peer {
+    /// Like [`send_or_hold`](Self::send_or_hold), for the bytes of [`Receipt::signed`].
+    pub fn offer_or_hold(&mut self, id: SendId, signed: Bytes, now: Now) {
+        self.deliver_or_hold(id, signed, true, now);
+        self.settle(now);
+    }
+
+    /// Unless `live`, the transaction goes straight to the holders.
+    pub(crate) fn deliver_or_hold(&mut self, id: SendId, signed: Bytes, live: bool, now: Now) {
+        let receipt = Payload::from_frame(&signed).ok().and_then(|payload| {
+            let (stream, digest) = payload.transaction().claims().ok()?;
+            let sequence = payload.transaction().sequence();
+            Some(Receipt {
+                stream,
+                sequence,
+                digest,
+                signed: signed.clone(),
+            })
+        });
+        let sender = &self.mail.sender;
+        let twice = receipt.as_ref().is_some_and(|it| {
+            sender.sending.contains_key(&it.digest) || sender.remembering.contains_key(&it.digest)
+        });
+        if let Some(refused) = self
+            .cannot_hold()
+            .or(twice.then_some(InboxError::TooManySends))
+        {
+            self.offer_again(id, &signed, None, now);
+            return self.arrived(id, Err(refused));
+        }
+        self.mail.sender.asked.insert(id);
+        let Some(receipt) = receipt.filter(|it| it.stream.destination != self.did) else {
+            return self.offer_again(id, &signed, None, now);
+        };
+        self.mail.sender.holdable.insert(id);
+        if live && self.way(receipt.stream.destination, (None, None)).is_some() {
+            return self.offer_again(id, &signed, None, now);
+        }
+        let digest = receipt.digest;
+        self.sent(id, Ok(receipt));
+        self.mail.begun.retain(|begun| *begun != digest);
+        self.look_for_holders(digest, now);
+    }
+
+    /// Why no further message can be given to holders now.
+    pub(super) fn cannot_hold(&self) -> Option<InboxError> {
+        if !self.mail.open {
+            Some(InboxError::NoStore)
+        } else if self.mail.sender.sending() >= SENDING_MAX {
+            Some(InboxError::TooManySends)
+        } else {
+            self.mail.failure()
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Signs and sends for the outbox, and reports one result for each action.
+
+use bytes::Bytes;
+use overlane_core::replay::{DELIVERY_NAMESPACE, LINK_LOCAL_TAG};
+use overlane_core::transaction::{Data, Message, Namespace, PROOF_TTL_MAX_MS, SignError};
+use overlane_core::wire::cbor::to_vec;
+use overlane_core::{Coded, Did, TxId};
+use overlane_delivery::wire::Position;
+use overlane_delivery::{Carrier, Hold, Input, Outcome, Route};
+use zeroize::Zeroizing;
+
+use super::{QueuePort, QueueSubsystem};
+use crate::inbox::{Arrived, InboxError};
+use crate::subsystem::SendResult;
+use crate::{Ask, AskId, Now, Outgoing, Peer, SealSeed, SendId};
+
+/// Pings for the outbox at once. They share the ring's requests with its own maintenance.
+const PINGS_MAX: usize = 16;
+
+/// An action that has no result yet.
+#[derive(Clone, Copy)]
+pub(super) struct Tracked {
+    to: Did,
+    token: u64,
+    step: Step,
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    /// On its way to a lane.
+    Sending(Route),
+    /// Being signed for the outbox to keep.
+    Signing,
+    /// On its way to a lane or to holders.
+    Offering,
+    /// Waiting for the destination or holders to confirm.
+    Confirming(Carrier),
+}
+
+impl QueuePort {
+    /// Whether a send carries a message of the application.
+    pub(crate) fn carries_message(&self, id: SendId) -> bool {
+        let step = self.sends.get(&id).map(|it| it.step);
+        !matches!(
+            step,
+            None | Some(Step::Sending(Route::Control | Route::LiveOrMail))
+        )
+    }
+
+    fn seal_seed(&mut self) -> SealSeed {
+        let drawn = blake3::derive_key("overlane delivery seal", &*self.seed);
+        *self.seed = blake3::derive_key("overlane delivery next seed", &*self.seed);
+        SealSeed::new(Zeroizing::new(drawn))
+    }
+
+    fn finish(&mut self, tracked: Tracked, outcome: Outcome) {
+        self.report(Input::Result(tracked.to, tracked.token, outcome));
+    }
+
+    pub(super) fn send_done(&mut self, id: SendId, result: &SendResult) {
+        let Some(tracked) = self.sends.remove(&id) else {
+            return;
+        };
+        let receipt = match result {
+            Ok(receipt) => receipt,
+            Err(error) => return self.finish(tracked, Outcome::Failed(error.code())),
+        };
+        let carrier = Carrier {
+            sequence: receipt.sequence,
+            digest: receipt.digest,
+        };
+        match tracked.step {
+            Step::Sending(Route::Control | Route::Live) => {}
+            Step::Sending(Route::Receiptable) => self.finish(tracked, Outcome::Sent(carrier)),
+            Step::Sending(Route::Mail | Route::LiveOrMail) => {
+                self.to_mail.push((tracked, receipt.signed.clone()))
+            }
+            Step::Signing => self.finish(tracked, Outcome::Signed(carrier, receipt.signed.clone())),
+            Step::Offering | Step::Confirming(_) => {
+                self.sends.insert(
+                    id,
+                    Tracked {
+                        step: Step::Confirming(carrier),
+                        ..tracked
+                    },
+                );
+            }
+        }
+    }
+
+    /// Takes the result of an offer, if the offer was the outbox's.
+    pub(crate) fn take_arrived(
+        &mut self,
+        id: SendId,
+        result: &Result<Arrived, InboxError>,
+    ) -> bool {
+        let Some(tracked) = self.sends.remove(&id) else {
+            return false;
+        };
+        let outcome = match (result, tracked.step) {
+            (Ok(Arrived::Held(proofs)), Step::Confirming(carrier)) => {
+                let holds = proofs.iter().map(|it| Hold {
+                    by: it.signer(),
+                    until_ms: it.until_ms(),
+                });
+                Outcome::Held(carrier, holds.collect())
+            }
+            (Ok(Arrived::Held(_)), _) => Outcome::Failed("inbox/not_held"),
+            (Ok(Arrived::Delivered), _) => Outcome::Delivered,
+            (Err(InboxError::NotHoldable { .. }), _) => Outcome::Failed("send/unreachable"),
+            (Err(error), _) => Outcome::Failed(error.code()),
+        };
+        self.finish(tracked, outcome);
+        true
+    }
+
+    /// Takes the answer to a ping, if the ping was the outbox's.
+    pub(crate) fn take_pong(&mut self, id: AskId, answered: bool) -> bool {
+        let Some(to) = self.pings.remove(&id) else {
+            return false;
+        };
+        self.report(if answered {
+            Input::Online(to)
+        } else {
+            Input::Unreachable(to)
+        });
+        true
+    }
+}
+
+impl Peer {
+    fn track(&mut self, to: Did, token: u64, step: Step) -> (SendId, TxId) {
+        let (id, tx_id) = self.next_own_send();
+        self.queue_port
+            .sends
+            .insert(id, Tracked { to, token, step });
+        self.claim_send(&QueueSubsystem, id, to);
+        (id, tx_id)
+    }
+
+    /// The data of a tracked send. If there is none, the send has failed.
+    fn data_for(&mut self, id: SendId, namespace: &str, body: &[u8]) -> Option<Data> {
+        let namespace = Namespace::new(namespace).unwrap_or_default();
+        let data = Data::parse_large(to_vec(&Message::Application { namespace, body }));
+        data.map_err(|error| self.sent(id, Err(SignError::from(error).into())))
+            .ok()
+    }
+
+    pub(super) fn send_frame(&mut self, to: Did, token: u64, frame: &[u8], route: Route, now: Now) {
+        let (id, mut tx_id) = self.track(to, token, Step::Sending(route));
+        let Some(data) = self.data_for(id, DELIVERY_NAMESPACE, frame) else {
+            return;
+        };
+        if let (Route::Live, Some(tag)) = (route, tx_id.0.first_chunk_mut()) {
+            *tag = LINK_LOCAL_TAG;
+        }
+        let mut outgoing = Outgoing::new(to, data, tx_id);
+        outgoing.seal = (route != Route::Control).then(|| self.queue_port.seal_seed());
+        match route {
+            Route::Mail | Route::LiveOrMail => self.sign_only(id, outgoing, now),
+            Route::Control | Route::Live | Route::Receiptable => self.send(id, outgoing, now),
+        }
+    }
+
+    pub(super) fn sign_single(
+        &mut self,
+        to: Did,
+        token: u64,
+        position: Position,
+        (namespace, body): (&[u8], &[u8]),
+        now: Now,
+    ) {
+        let (id, _) = self.track(to, token, Step::Signing);
+        let Some(data) = self.data_for(id, &String::from_utf8_lossy(namespace), body) else {
+            return;
+        };
+        let mut outgoing =
+            Outgoing::new(to, data, position.to_tx_id()).sealed(self.queue_port.seal_seed());
+        // It is never signed again, so it lives as long as a proof can.
+        outgoing.ttl_ms = PROOF_TTL_MAX_MS;
+        self.sign_only(id, outgoing, now);
+    }
+
+    pub(super) fn offer_single(&mut self, to: Did, token: u64, signed: Bytes, now: Now) {
+        let (id, _) = self.track(to, token, Step::Offering);
+        self.deliver_or_hold(id, signed, true, now);
+    }
+
+    /// Mails what was signed for that; `false` if there was nothing.
+    pub(super) fn mail_signed(&mut self, now: Now) -> bool {
+        let signed = std::mem::take(&mut self.queue_port.to_mail);
+        let any = !signed.is_empty();
+        for (Tracked { to, token, step }, signed) in signed {
+            let (id, _) = self.track(to, token, Step::Offering);
+            self.deliver_or_hold(
+                id,
+                signed,
+                matches!(step, Step::Sending(Route::LiveOrMail)),
+                now,
+            );
+        }
+        any
+    }
+
+    pub(super) fn ping_for_queues(&mut self, to: Did, now: Now) {
+        if self.way(to, (None, None)).is_none() {
+            self.queue_port.report(Input::Unreachable(to));
+        } else if self.ring().is_none() {
+            self.queue_port.report(Input::Online(to));
+        } else if self.queue_port.pings.len() < PINGS_MAX {
+            let id = AskId(self.next_own_send().0.0);
+            self.queue_port.pings.insert(id, to);
+            self.ask(id, Ask::Ping(to), now);
+        }
+    }
+}

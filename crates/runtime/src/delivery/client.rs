@@ -1,0 +1,204 @@
+//! Requests to the queues' store worker.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+
+use overlane_core::Did;
+use overlane_delivery::{
+    ConsumerId, DeliveryError, Disposition, MessageId, NewMessage, QueueStats, QueuedMessage,
+    Request, RequestId, Response, SendStatus,
+};
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::runtime::{QueueInput, Reply, Worker};
+
+/// Bodies on their way to the outbox. Further senders wait.
+const SUBMITTED_MAX_BYTES: u32 = 32 << 20;
+
+/// What a message counts towards that beyond its body.
+const MESSAGE_BYTES: usize = 256;
+
+type Answer<T> = Result<T, DeliveryError>;
+
+/// A type that a [`Response`] carries.
+pub(super) trait FromResponse: Sized + Send + 'static {
+    fn from_response(response: Response) -> Option<Self>;
+}
+
+macro_rules! from_response {
+    ($($variant:ident: $type:ty),*) => {$(
+        impl FromResponse for $type {
+            fn from_response(response: Response) -> Option<Self> {
+                match response {
+                    Response::$variant(value) => Some(value),
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>);
+
+/// Does not keep the node alive.
+#[derive(Clone)]
+pub(crate) struct QueueClient(Arc<Shared>);
+
+struct Shared {
+    worker: Option<Worker<QueueInput>>,
+    next_id: AtomicU64,
+    submitted: Arc<Semaphore>,
+}
+
+impl fmt::Debug for QueueClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("QueueClient").finish_non_exhaustive()
+    }
+}
+
+impl QueueClient {
+    pub(crate) fn new(worker: Option<Worker<QueueInput>>) -> Self {
+        let submitted = Arc::new(Semaphore::new(SUBMITTED_MAX_BYTES as usize));
+        Self(Arc::new(Shared {
+            worker,
+            next_id: AtomicU64::new(0),
+            submitted,
+        }))
+    }
+
+    pub(crate) fn has_store(&self) -> bool {
+        self.0.worker.is_some()
+    }
+
+    fn next_id(&self) -> u64 {
+        self.0.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(super) fn new_consumer(&self) -> ConsumerId {
+        ConsumerId(self.next_id())
+    }
+
+    /// Queues a request; `None` if no worker runs. The reply is then dropped.
+    pub(super) fn post(&self, request: Request, reply: Option<Reply>) -> Option<RequestId> {
+        let id = RequestId(self.next_id());
+        self.0
+            .worker
+            .as_ref()?
+            .send(QueueInput::Request(id, request, reply))
+            .then_some(id)
+    }
+
+    /// Submits a request at once. `convert` runs on the worker, even if nobody waits any more.
+    pub(super) fn ask_with<R: FromResponse, T: Send + 'static>(
+        &self,
+        request: Request,
+        convert: impl FnOnce(R) -> T + Send + 'static,
+    ) -> Pending<T> {
+        let waits = matches!(request, Request::Receive { .. } | Request::Status(..));
+        let sends = matches!(request, Request::Send(..));
+        let (reply, answer) = oneshot::channel();
+        let reply = move |response: Answer<Response>| {
+            let value = response.and_then(|it| R::from_response(it).ok_or(DeliveryError::Closed));
+            drop(reply.send(value.map(convert)));
+        };
+        let id = self.post(request, Some(Box::new(reply)));
+        Pending {
+            client: self.clone(),
+            answer,
+            abandon: id.filter(|_| waits),
+            uncertain: sends && id.is_some(),
+        }
+    }
+
+    pub(super) fn ask<R: FromResponse>(&self, request: Request) -> Pending<R> {
+        self.ask_with(request, |value| value)
+    }
+
+    pub(super) async fn send(&self, to: Did, messages: Vec<NewMessage>) -> Answer<Vec<SendStatus>> {
+        let bytes: usize = messages
+            .iter()
+            .map(|it| MESSAGE_BYTES + it.body.len())
+            .sum();
+        let bytes = u32::try_from(bytes)
+            .unwrap_or(u32::MAX)
+            .min(SUBMITTED_MAX_BYTES);
+        // Tokio's cooperative budget could otherwise let a later send overtake this one.
+        let permit =
+            tokio::task::unconstrained(Arc::clone(&self.0.submitted).acquire_many_owned(bytes))
+                .await;
+        let accepted = move |statuses| {
+            drop(permit);
+            statuses
+        };
+        self.ask_with(Request::Send(to, messages), accepted).await
+    }
+
+    /// Submits a [`Request::Receive`] of this consumer.
+    pub(super) fn receive(&self, consumer: ConsumerId, request: Request) -> Pending<Unread> {
+        let client = self.clone();
+        self.ask_with(request, move |messages: Vec<QueuedMessage>| Unread {
+            client,
+            consumer,
+            messages: messages.into_iter(),
+        })
+    }
+}
+
+/// The answer to a request that is already submitted. Dropping it ends a request that waits.
+#[derive(Debug)]
+pub(super) struct Pending<T> {
+    client: QueueClient,
+    answer: oneshot::Receiver<Answer<T>>,
+    abandon: Option<RequestId>,
+    /// Whether the request may have taken effect if it gets no answer.
+    uncertain: bool,
+}
+
+impl<T> Future for Pending<T> {
+    type Output = Answer<T>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Answer<T>> {
+        let answer = std::task::ready!(Pin::new(&mut self.answer).poll(cx));
+        self.abandon = None;
+        Poll::Ready(answer.unwrap_or_else(|_| {
+            Err(match self.client.has_store() {
+                false => DeliveryError::NoStore,
+                true if self.uncertain => DeliveryError::Uncertain {
+                    cause: "the node stopped".to_owned(),
+                },
+                true => DeliveryError::Closed,
+            })
+        }))
+    }
+}
+
+impl<T> Drop for Pending<T> {
+    fn drop(&mut self) {
+        if let Some(id) = self.abandon {
+            self.client.post(Request::Abandon(id), None);
+        }
+    }
+}
+
+/// Leased messages that no program has seen. Dropping it returns them, and the attempt does not count.
+#[derive(Debug)]
+pub(super) struct Unread {
+    client: QueueClient,
+    consumer: ConsumerId,
+    pub(super) messages: std::vec::IntoIter<QueuedMessage>,
+}
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        let ids: Vec<_> = self.messages.by_ref().map(|message| message.id).collect();
+        if !ids.is_empty() {
+            self.client.post(
+                Request::Settle(ids, Disposition::Unread, Some(self.consumer)),
+                None,
+            );
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Durable delivery: what the outbox accepts reaches the receiving program once and in order.
+//!
+//! Send with [`Node::message`](crate::Node::message) and receive with
+//! [`Node::receiver`](crate::Node::receiver). A received message stays in the queue until it is
+//! [acknowledged](Received::ack), so it comes again after a crash. Side effects are exactly-once if
+//! the program commits them together with the message's id.
+
+mod client;
+mod handover;
+mod outbox;
+mod queue;
+mod receiver;
+
+pub(crate) use client::QueueClient;
+pub(crate) use handover::{HandOver, Handed};
+pub use outbox::{Outbox, SendHandle};
+pub use overlane_delivery::{
+    BATCH_MAX, BATCH_MAX_BYTES, BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DeliveryError,
+    Depth, DestinationStats, Disposition, Filter, Hold, KEY_MAX_BYTES, LEASES_MAX, MailInfo,
+    MessageId, MessageInfo, NewMessage, QueueCounters, QueueLimits, QueueStats, QueueStore,
+    QueuedMessage, REMEMBERED_MS, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS,
+    Until, mark_restored,
+};
+pub use queue::ReceiveQueue;
+pub use receiver::{Received, Receiver};
+
+impl crate::NodeBuilder {
+    /// Sets the store of the outbox and the receive queue. Without one, the node sends only single
+    /// transactions and keeps received messages in memory.
+    #[must_use]
+    pub fn queue_store(mut self, store: impl QueueStore + 'static) -> Self {
+        self.queue_store = Some(Box::new(store));
+        self
+    }
+
+    /// Sets the budgets of both queues, and when a failing message is parked.
+    #[must_use]
+    pub fn queue_limits(mut self, limits: QueueLimits) -> Self {
+        self.queue_limits = limits;
+        self
+    }
+}

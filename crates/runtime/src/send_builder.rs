@@ -1,0 +1,227 @@
+//! The one builder behind every way to send.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use overlane_core::Did;
+use overlane_core::transaction::Message;
+use overlane_peer::inbox::InboxError;
+use overlane_peer::{Outgoing, Receipt, SendError, SendId};
+use tokio::sync::{oneshot, watch};
+
+use crate::delivery::{DeliveryError, NewMessage, SendHandle};
+use crate::runtime::{ArrivedReply, Awaited, Posted};
+use crate::{Node, Progress, Sealing, Sending, SentMail};
+
+/// Options of one send. `What` is a durable message by default, or a [`Single`] or [`Presigned`]
+/// transaction, which bypass the outbox.
+#[derive(Debug)]
+#[must_use = "nothing is sent until this is awaited"]
+pub struct SendBuilder<'n, What = NewMessage> {
+    node: &'n Node,
+    to: Did,
+    what: What,
+}
+
+/// One transaction that is signed once and never retransmitted.
+#[derive(Debug)]
+pub struct Single<'m> {
+    message: Message<'m>,
+    sealing: Sealing,
+    progress: Option<watch::Sender<Progress>>,
+}
+
+/// A transaction that was signed earlier.
+#[derive(Debug)]
+pub struct Presigned {
+    signed: Bytes,
+    via: Option<Did>,
+}
+
+impl Node {
+    /// Sends a sealed message through the durable outbox. Awaiting the builder returns once the
+    /// message is on disk; the node then retransmits it until the destination has stored it.
+    pub fn message(&self, to: Did, body: impl Into<Bytes>) -> SendBuilder<'_> {
+        SendBuilder {
+            node: self,
+            to,
+            what: NewMessage::new(body),
+        }
+    }
+
+    /// Sends one transaction without the outbox: it arrives at most once, and may be lost.
+    pub fn transaction<'m>(&self, to: Did, message: Message<'m>) -> SendBuilder<'_, Single<'m>> {
+        let what = Single {
+            message,
+            sealing: Sealing::Sealed,
+            progress: None,
+        };
+        SendBuilder {
+            node: self,
+            to,
+            what,
+        }
+    }
+
+    /// Sends the bytes of [`Receipt::signed`]. The destination admits them at most once.
+    pub fn presigned(&self, signed: impl Into<Bytes>) -> SendBuilder<'_, Presigned> {
+        // The peer reads the destination from the bytes; until then they share one queue.
+        let what = Presigned {
+            signed: signed.into(),
+            via: None,
+        };
+        SendBuilder {
+            node: self,
+            to: self.did(),
+            what,
+        }
+    }
+}
+
+impl SendBuilder<'_> {
+    /// Sets the namespace, which consumers can filter by. The default is `text`.
+    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
+        self.what.namespace = namespace.into();
+        self
+    }
+
+    /// Sets an idempotency key. For 7 days, a send with the same key, destination and content returns
+    /// the first message, and one with other content fails.
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.what.key = Some(key.into());
+        self
+    }
+
+    /// Sets how long the message is retransmitted: 7 days by default, 30 at most.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.what.ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        self
+    }
+
+    /// Gives the message a transaction of its own, and so its own digest.
+    pub fn alone(mut self) -> Self {
+        self.what.alone = true;
+        self
+    }
+}
+
+impl IntoFuture for SendBuilder<'_> {
+    type Output = Result<SendHandle, DeliveryError>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.node.outbox().send_one(self.to, self.what))
+    }
+}
+
+impl<What> SendBuilder<'_, What> {
+    /// Waits for queue capacity, then hands the send to the driver.
+    async fn submit(
+        &self,
+        bytes: u64,
+        posted: impl FnOnce(SendId, Awaited) -> Posted,
+    ) -> Result<Sending, SendError> {
+        let place = self.node.parts().places.take(self.to, bytes).await;
+        self.node.give(place.ok_or(SendError::Closed)?, posted)
+    }
+
+    async fn submit_held(
+        &self,
+        bytes: u64,
+        posted: impl FnOnce(SendId, Awaited, ArrivedReply) -> Posted,
+    ) -> Result<SentMail, SendError> {
+        let (reply, arrival) = oneshot::channel();
+        let receipt = self
+            .submit(bytes, |id, awaited| posted(id, awaited, reply))
+            .await?
+            .await?;
+        let arrived = arrival.await.unwrap_or(Err(InboxError::Closed));
+        Ok(SentMail { receipt, arrived })
+    }
+}
+
+impl SendBuilder<'_, Single<'_>> {
+    /// Sets whether an application message is sealed. It is by default.
+    pub fn sealing(mut self, sealing: Sealing) -> Self {
+        self.what.sealing = sealing;
+        self
+    }
+
+    /// Reports how much of a large message a link has taken.
+    pub fn progress(mut self, progress: watch::Sender<Progress>) -> Self {
+        self.what.progress = Some(progress);
+        self
+    }
+
+    fn outgoing(&self) -> Result<Outgoing, SendError> {
+        self.node
+            .outgoing(self.to, &self.what.message, self.what.sealing)
+    }
+
+    /// Waits for queue capacity and returns a cancellable handle.
+    pub async fn start(self) -> Result<Sending, SendError> {
+        self.node
+            .send_outgoing(self.outgoing()?, self.what.progress)
+            .await
+    }
+
+    /// Like [`start`](Self::start), but fails with [`SendError::TooManyPending`] instead of waiting.
+    pub fn try_start(self) -> Result<Sending, SendError> {
+        let outgoing = self.outgoing()?;
+        let place = self
+            .node
+            .parts()
+            .places
+            .take_now(self.to, outgoing.data_bytes());
+        let posted = |id, awaited| Posted::Send(id, outgoing, self.what.progress, awaited);
+        self.node
+            .give(place.ok_or(SendError::TooManyPending)?, posted)
+    }
+
+    /// Sends, and waits until the destination confirms the transaction or mail holders keep it.
+    pub async fn or_hold(self) -> Result<SentMail, SendError> {
+        let outgoing = self.outgoing()?;
+        self.submit_held(outgoing.data_bytes(), |id, awaited, reply| {
+            Posted::SendOrHold(id, outgoing, awaited, reply)
+        })
+        .await
+    }
+
+    /// Signs without sending, so that the bytes can be saved first. Send them soon with
+    /// [`Node::presigned`]: they go stale after 32 later transactions to the same destination.
+    pub async fn sign(self) -> Result<Receipt, SendError> {
+        let outgoing = self.outgoing()?;
+        self.submit(outgoing.data_bytes(), |id, awaited| {
+            Posted::Sign(id, outgoing, awaited)
+        })
+        .await?
+        .await
+    }
+}
+
+impl SendBuilder<'_, Presigned> {
+    /// Hands the transaction to this linked peer instead of routing it.
+    pub fn via(mut self, peer: Did) -> Self {
+        (self.to, self.what.via) = (peer, Some(peer));
+        self
+    }
+
+    /// Waits for queue capacity and returns a cancellable handle.
+    pub async fn start(self) -> Result<Sending, SendError> {
+        let (signed, via) = (self.what.signed.clone(), self.what.via);
+        self.submit(signed.len() as u64, |id, awaited| {
+            Posted::Offer(id, signed, via, awaited)
+        })
+        .await
+    }
+
+    /// Routes the transaction, and waits until the destination confirms it or mail holders keep it.
+    pub async fn or_hold(self) -> Result<SentMail, SendError> {
+        let signed = self.what.signed.clone();
+        self.submit_held(signed.len() as u64, |id, awaited, reply| {
+            Posted::OfferOrHold(id, signed, awaited, reply)
+        })
+        .await
+    }
+}
