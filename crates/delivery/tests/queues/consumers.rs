@@ -1,0 +1,124 @@
+//! Leases, acknowledgements and parking.
+
+use overlane_delivery::*;
+
+use crate::hostile::bundle;
+use crate::node::{Node, arrival, carrier, texts};
+use crate::pair::{A, B, HOLDER};
+
+fn three() -> (Node, Filter) {
+    let mut node = Node::new(B, QueueLimits::default());
+    node.arrive(bundle(A, 1, 0, &[(0, "a"), (1, "b"), (2, "c")]));
+    (node, Filter::default())
+}
+
+fn single(number: u64, namespace: &'static str, body: String) -> Arrival {
+    let mut single = Arrival {
+        ticket: number,
+        namespace: namespace.into(),
+        ..arrival(HOLDER, body.into())
+    };
+    single.source.carrier = carrier(number);
+    single
+}
+
+#[test]
+fn an_unacknowledged_message_returns_with_its_id_and_a_higher_attempt() {
+    let (mut node, all) = three();
+    let first = node.lease(1, &all, 1);
+    let others = node.lease(2, &all, 9);
+    assert_eq!(texts(&others), ["b", "c"]);
+    node.settle(&others, Disposition::Ack);
+    for attempt in 2..5 {
+        assert!(node.lease(2, &all, 9).is_empty());
+        match attempt {
+            2 => node.pass(30_000),
+            3 => node.restart(),
+            _ => _ = node.submit(Request::Close(ConsumerId(1))),
+        }
+        let again = node.lease(1, &all, 9);
+        assert_eq!(
+            (again.len(), again[0].id, again[0].attempt),
+            (1, first[0].id, attempt)
+        );
+    }
+    node.restart();
+    assert_eq!(
+        [(); 2].map(|()| node.settle(&first, Disposition::Ack)),
+        [0, 1]
+    );
+    assert_eq!(node.stats().queue.bytes, 0);
+}
+
+#[test]
+fn only_the_failing_message_is_parked_and_it_can_be_retried() {
+    let (mut node, all) = three();
+    for _ in 0..node.limits.failures_max {
+        assert_eq!(node.lease(1, &all, 9).len(), 3);
+        node.submit(Request::Close(ConsumerId(1)));
+    }
+    node.restart();
+    assert_eq!(texts(&node.drain()), ["b", "c"]);
+    let parked = node.messages(Request::ListQueue {
+        filter: all,
+        parked: true,
+        limit: 9,
+    });
+    assert_eq!((parked.len(), node.stats().parked), (1, 1));
+    node.settle(&parked, Disposition::Retry);
+    assert_eq!(texts(&node.drain()), ["a"]);
+}
+
+#[test]
+fn an_at_most_once_reader_neither_repeats_nor_destroys_a_message() {
+    let (mut node, mut once) = three();
+    once.at_most_once = true;
+    let shown = node.lease(1, &once, 2);
+    node.settle(&shown[1..], Disposition::Unread);
+    node.restart();
+    let rest = node.lease(1, &once, 9);
+    assert_eq!((texts(&rest), rest[0].attempt), (vec!["b", "c"], 1));
+    assert_eq!(texts(&node.drain()), ["a"]);
+}
+
+#[test]
+fn a_filter_finds_its_message_behind_a_long_backlog() {
+    let (mut node, mut filter) = three();
+    for number in 0..1_500 {
+        node.arrive(single(
+            number,
+            if number == 1_400 { "rare" } else { "text" },
+            number.to_string(),
+        ));
+    }
+    filter.namespace = Some("rare".into());
+    assert_eq!(texts(&node.lease(1, &filter, 9)), ["1400"]);
+    (filter.namespace, filter.from) = (None, Some(HOLDER));
+    assert_eq!(texts(&node.lease(1, &filter, 2)), ["0", "1"]);
+}
+
+#[test]
+fn a_single_transaction_over_the_budget_is_stored_and_holds_its_sender_back() {
+    let mut node = Node::new(B, QueueLimits::default());
+    node.limits.queue_bytes = 50_000;
+    node.restart();
+    let mut mail = single(7, "text", "x".repeat(70_000));
+    mail.source.mail = Some(MailInfo {
+        holder: A,
+        held_ms: 0,
+    });
+    node.arrive(mail.clone());
+    assert!(matches!(
+        node.actions[..],
+        [Action::Stored {
+            ticket: 7,
+            mail: true
+        }]
+    ));
+    assert_eq!(node.drain()[0].body, mail.body);
+    assert!(matches!(node.actions.last(), Some(Action::Release(7))));
+    // Fetched again after a crash, it is not queued twice.
+    node.restart();
+    node.arrive(mail);
+    assert!(node.drain().is_empty());
+}

@@ -1,0 +1,15 @@
+//! The outbox and the receive queue on virtual time.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a test that cannot go on has failed"
+)]
+
+mod consumers;
+mod crash;
+mod hostile;
+mod node;
+mod pair;
+mod sending;

@@ -1,0 +1,255 @@
+//! One node's queues over a store in memory.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
+use overlane_core::store::StoreError;
+use overlane_core::{Class, Did, TransactionDigest, TxId};
+use overlane_delivery::*;
+
+#[derive(Clone, Default)]
+pub(crate) struct Contents {
+    pub(crate) rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    pub(crate) full: bool,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Memory(pub(crate) Arc<Mutex<Contents>>);
+
+impl QueueStore for Memory {
+    fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
+        let contents = self.0.lock().unwrap();
+        let row = contents.rows.range(from.to_vec()..=to.to_vec()).next();
+        Ok(row.map(|(key, value)| (key.clone(), value.clone())))
+    }
+
+    fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
+        let mut contents = self.0.lock().unwrap();
+        if contents.full {
+            return Err(StoreError::Full {
+                path: "memory".into(),
+            });
+        }
+        for (key, value) in changes.clone() {
+            match value {
+                Some(value) => contents.rows.insert(key, value),
+                None => contents.rows.remove(&key),
+            };
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn carrier(sequence: u64) -> Carrier {
+    let mut digest = [0; 32];
+    digest[..8].copy_from_slice(&sequence.to_be_bytes());
+    Carrier {
+        sequence,
+        digest: TransactionDigest(digest),
+    }
+}
+
+/// A sealed frame that came over a link.
+pub(crate) fn arrival(from: Did, body: Bytes) -> Arrival {
+    let source = Source {
+        from,
+        class: Class::Application,
+        sealed: true,
+        carrier: carrier(0),
+        mail: None,
+        received_ms: 0,
+        proofs: Bytes::new(),
+    };
+    Arrival {
+        ticket: 0,
+        via: from,
+        tx_id: TxId([0; 16]),
+        source,
+        namespace: DELIVERY_NAMESPACE.into(),
+        body,
+    }
+}
+
+pub(crate) struct Node {
+    pub(crate) did: Did,
+    pub(crate) store: Memory,
+    pub(crate) limits: QueueLimits,
+    pub(crate) queues: Queues,
+    pub(crate) now: Now,
+    pub(crate) actions: Vec<Action>,
+    pub(crate) responses: BTreeMap<RequestId, Result<Response, DeliveryError>>,
+    count: u64,
+}
+
+impl Node {
+    pub(crate) fn new(did: Did, limits: QueueLimits) -> Self {
+        let (store, now) = (
+            Memory::default(),
+            Now {
+                wall_ms: 1_900_000_000_000,
+                steady_ms: 0,
+            },
+        );
+        let queues =
+            Queues::open(Box::new(store.clone()), did, limits, [did.0[0]; 32], now).unwrap();
+        Self {
+            did,
+            store,
+            limits,
+            queues,
+            now,
+            actions: Vec::new(),
+            responses: BTreeMap::new(),
+            count: 0,
+        }
+    }
+
+    pub(crate) fn open(&mut self, store: impl QueueStore + 'static) {
+        self.count += 1;
+        self.actions.clear();
+        self.queues = Queues::open(
+            Box::new(store),
+            self.did,
+            self.limits,
+            carrier(self.count).digest.0,
+            self.now,
+        )
+        .unwrap();
+        self.flush();
+    }
+
+    pub(crate) fn restart(&mut self) {
+        self.open(self.store.clone());
+    }
+
+    pub(crate) fn backup(&self) -> Contents {
+        self.store.0.lock().unwrap().clone()
+    }
+
+    pub(crate) fn restore(&mut self, backup: Contents) {
+        *self.store.0.lock().unwrap() = backup;
+        mark_restored(&mut self.store).unwrap();
+        self.restart();
+    }
+
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.backup().rows.values().map(Vec::len).sum()
+    }
+
+    pub(crate) fn flush(&mut self) {
+        self.queues.flush(self.now);
+        while let Some(output) = self.queues.poll_output() {
+            match output {
+                Output::Action(action) => self.actions.push(action),
+                Output::Response(id, response) => {
+                    assert!(self.responses.insert(id, response).is_none())
+                }
+            }
+        }
+    }
+
+    /// Lets time pass, and flushes only if the queues ask for it.
+    pub(crate) fn pass(&mut self, ms: u64) {
+        self.now.wall_ms += ms;
+        self.now.steady_ms += ms;
+        for _ in 0..1_000 {
+            if self
+                .queues
+                .poll_timeout()
+                .is_none_or(|due| due > self.now.steady_ms)
+            {
+                return;
+            }
+            self.flush();
+        }
+        panic!("a timer spins");
+    }
+
+    pub(crate) fn input(&mut self, input: Input) {
+        self.queues.handle(input, self.now);
+        self.flush();
+    }
+
+    pub(crate) fn arrive(&mut self, arrival: Arrival) {
+        self.input(Input::Arrival(Box::new(arrival)));
+    }
+
+    pub(crate) fn submit(&mut self, request: Request) -> RequestId {
+        self.count += 1;
+        self.queues
+            .request(RequestId(self.count), request, self.now);
+        self.flush();
+        self.pass(0);
+        RequestId(self.count)
+    }
+
+    pub(crate) fn ask(&mut self, request: Request) -> Result<Response, DeliveryError> {
+        let id = self.submit(request);
+        self.responses.remove(&id).unwrap()
+    }
+
+    pub(crate) fn statuses(&mut self, request: Request) -> Result<Vec<SendStatus>, DeliveryError> {
+        let Response::Statuses(statuses) = self.ask(request)? else {
+            panic!("another response")
+        };
+        Ok(statuses)
+    }
+
+    pub(crate) fn status(&mut self, id: MessageId) -> SendStatus {
+        self.statuses(Request::Status(id, Until::Now))
+            .unwrap()
+            .remove(0)
+    }
+
+    pub(crate) fn messages(&mut self, request: Request) -> Vec<QueuedMessage> {
+        let Response::Messages(messages) = self.ask(request).unwrap() else {
+            panic!("another response")
+        };
+        messages
+    }
+
+    pub(crate) fn lease(
+        &mut self,
+        consumer: u64,
+        filter: &Filter,
+        limit: usize,
+    ) -> Vec<QueuedMessage> {
+        let (consumer, filter) = (ConsumerId(consumer), filter.clone());
+        self.messages(Request::Receive {
+            consumer,
+            filter,
+            limit,
+            lease_ms: Some(30_000),
+            wait: false,
+        })
+    }
+
+    /// How many of the messages it did not apply to.
+    pub(crate) fn settle(&mut self, messages: &[QueuedMessage], how: Disposition) -> usize {
+        let request = Request::Settle(messages.iter().map(|it| it.id).collect(), how, None);
+        let Response::Ids(missed) = self.ask(request).unwrap() else {
+            panic!("another response")
+        };
+        missed.len()
+    }
+
+    /// Receives and acknowledges one batch.
+    pub(crate) fn drain(&mut self) -> Vec<QueuedMessage> {
+        let messages = self.lease(0, &Filter::default(), BATCH_MAX);
+        assert_eq!(self.settle(&messages, Disposition::Ack), 0);
+        messages
+    }
+
+    pub(crate) fn stats(&mut self) -> QueueStats {
+        let Response::Stats(stats) = self.ask(Request::Stats).unwrap() else {
+            panic!("another response")
+        };
+        *stats
+    }
+}
+
+pub(crate) fn texts(messages: &[QueuedMessage]) -> Vec<&str> {
+    messages.iter().map(|it| it.text().unwrap()).collect()
+}

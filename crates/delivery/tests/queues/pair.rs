@@ -1,0 +1,209 @@
+//! A sender and a receiver, with a network and a mail holder between them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use bytes::Bytes;
+use overlane_core::Did;
+use overlane_delivery::*;
+use overlane_storage_native::disk::Seeded;
+
+use crate::node::{Node, arrival, carrier};
+
+pub(crate) const A: Did = Did([1; 20]);
+pub(crate) const B: Did = Did([2; 20]);
+pub(crate) const HOLDER: Did = Did([3; 20]);
+pub(crate) const DAY_MS: u64 = 86_400_000;
+const MAILS_MAX: usize = 4;
+
+pub(crate) struct Pair {
+    pub(crate) a: Node,
+    pub(crate) b: Node,
+    pub(crate) linked: bool,
+    /// Percent of live frames that are lost, and as many that are also delivered late.
+    pub(crate) faults: u64,
+    /// What `b` admitted, if it is a node without a receive queue.
+    pub(crate) old_node: Option<Vec<Bytes>>,
+    pub(crate) mails: BTreeMap<Did, Vec<Arrival>>,
+    pub(crate) signed: Vec<Arrival>,
+    pub(crate) random: Seeded,
+    /// Transactions so far.
+    pub(crate) sequence: u64,
+    admitted: BTreeSet<u64>,
+    late: Vec<(Did, Arrival)>,
+}
+
+impl Pair {
+    pub(crate) fn strangers() -> Self {
+        Self {
+            a: Node::new(A, QueueLimits::default()),
+            b: Node::new(B, QueueLimits::default()),
+            linked: true,
+            faults: 0,
+            old_node: None,
+            mails: BTreeMap::new(),
+            signed: Vec::new(),
+            random: Seeded::new(0),
+            sequence: 0,
+            admitted: BTreeSet::new(),
+            late: Vec::new(),
+        }
+    }
+
+    /// Two nodes that have exchanged a message.
+    pub(crate) fn acquainted() -> Self {
+        let mut pair = Self::strangers();
+        pair.send(["hello"]);
+        pair.run(1);
+        assert_eq!(pair.b.drain().len(), 1);
+        pair
+    }
+
+    pub(crate) fn send<T: Into<Bytes>>(
+        &mut self,
+        bodies: impl IntoIterator<Item = T>,
+    ) -> Vec<MessageId> {
+        let request = Request::Send(B, bodies.into_iter().map(NewMessage::new).collect());
+        self.a
+            .statuses(request)
+            .unwrap()
+            .iter()
+            .map(|it| it.id)
+            .collect()
+    }
+
+    pub(crate) fn node(&mut self, did: Did) -> &mut Node {
+        if did == A { &mut self.a } else { &mut self.b }
+    }
+
+    pub(crate) fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds * 10 {
+            self.step();
+        }
+    }
+
+    pub(crate) fn step(&mut self) {
+        for from in [A, B] {
+            self.node(from).pass(100);
+            for action in take(&mut self.node(from).actions) {
+                if let Some(input) = self.act(from, action) {
+                    self.node(from).input(input);
+                }
+            }
+        }
+        if self.random.below(20) == 0
+            && let Some((to, arrival)) = self.late.pop()
+        {
+            self.node(to).arrive(arrival);
+        }
+    }
+
+    pub(crate) fn fetch(&mut self, owner: Did) {
+        for mail in self.mails.remove(&owner).unwrap_or_default() {
+            self.node(owner).arrive(mail);
+        }
+    }
+
+    fn transaction(&mut self, from: Did, body: Bytes) -> Arrival {
+        self.sequence += 1;
+        let mut arrival = arrival(from, body);
+        arrival.source.carrier = carrier(self.sequence);
+        arrival
+    }
+
+    fn act(&mut self, from: Did, action: Action) -> Option<Input> {
+        Some(match action {
+            Action::Send {
+                to,
+                token,
+                frame,
+                route,
+            } => {
+                let mut arrival = self.transaction(from, frame);
+                arrival.source.sealed = route != Route::Control;
+                let outcome = match route {
+                    Route::Mail | Route::LiveOrMail => self.hold(to, arrival),
+                    _ if self.linked => self.carry(to, arrival),
+                    _ => Outcome::Failed("send/unreachable"),
+                };
+                Input::Result(to, token, outcome)
+            }
+            Action::Sign {
+                to,
+                token,
+                position,
+                namespace,
+                body,
+            } => {
+                let arrival = Arrival {
+                    tx_id: position.to_tx_id(),
+                    namespace,
+                    ..self.transaction(from, body)
+                };
+                let outcome =
+                    Outcome::Signed(arrival.source.carrier, self.signed.len().to_string().into());
+                self.signed.push(arrival);
+                Input::Result(to, token, outcome)
+            }
+            Action::Offer { to, token, signed } => {
+                let arrival =
+                    self.signed[str::from_utf8(&signed).unwrap().parse::<usize>().unwrap()].clone();
+                Input::Result(to, token, self.offer(to, arrival))
+            }
+            Action::Ping(to) if self.linked => Input::Online(to),
+            Action::Ping(to) => Input::Unreachable(to),
+            _ => return None,
+        })
+    }
+
+    fn offer(&mut self, to: Did, arrival: Arrival) -> Outcome {
+        match &mut self.old_node {
+            _ if !self.linked => return self.hold(to, arrival),
+            Some(bodies) => {
+                bodies.extend(
+                    self.admitted
+                        .insert(arrival.source.carrier.sequence)
+                        .then_some(arrival.body),
+                );
+                if self.random.below(100) >= self.faults {
+                    return Outcome::Delivered;
+                }
+            }
+            None => drop(self.carry(to, arrival)),
+        }
+        Outcome::Failed("inbox/not_held")
+    }
+
+    fn carry(&mut self, to: Did, arrival: Arrival) -> Outcome {
+        let outcome = Outcome::Sent(arrival.source.carrier);
+        if self.old_node.is_none() {
+            if self.random.below(100) < self.faults {
+                self.late.push((to, arrival.clone()));
+            }
+            if self.random.below(100) >= self.faults {
+                self.node(to).arrive(arrival);
+            }
+        }
+        outcome
+    }
+
+    fn hold(&mut self, to: Did, mut arrival: Arrival) -> Outcome {
+        let (mails, held_ms) = (self.mails.entry(to).or_default(), self.a.now.wall_ms);
+        if mails.len() >= MAILS_MAX || arrival.body.len() > 32_500 {
+            return Outcome::Failed("inbox/not_held");
+        }
+        let outcome = Outcome::Held(
+            arrival.source.carrier,
+            vec![Hold {
+                by: HOLDER,
+                until_ms: held_ms + DAY_MS,
+            }],
+        );
+        arrival.source.mail = Some(MailInfo {
+            holder: HOLDER,
+            held_ms,
+        });
+        mails.push(arrival);
+        outcome
+    }
+}

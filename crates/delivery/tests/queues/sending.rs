@@ -1,0 +1,313 @@
+//! From the outbox to the receive queue.
+
+use bytes::Bytes;
+use overlane_core::Coded;
+use overlane_delivery::*;
+use overlane_storage_native::disk::Seeded;
+
+use crate::node::texts;
+use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
+
+fn body(random: &mut Seeded) -> Bytes {
+    let sizes = [0, 8, 8, 8, 100, 9_000, PART_BYTES, PART_BYTES + 1, 100_000];
+    let size = sizes[random.below(sizes.len() as u64) as usize];
+    let mut body = random.next_u64().to_be_bytes()[..7].repeat(size.div_ceil(7));
+    body.truncate(size);
+    body.into()
+}
+
+#[test]
+fn prop_messages_arrive_once_and_in_order_under_every_fault() {
+    for seed in 0..60 {
+        let (mut pair, mut random) = (Pair::strangers(), Seeded::new(seed));
+        (pair.random, pair.faults) = (Seeded::new(seed + 1_000), seed % 3 * 12);
+        pair.b.limits.queue_bytes = [1 << 30, 300_000][seed as usize % 2];
+        pair.b.restart();
+        let (mut sent, mut received) = (Vec::new(), Vec::new());
+        for _ in 0..500 {
+            let either = [A, B][random.below(2) as usize];
+            match random.below(60) {
+                0..6 => {
+                    let mut messages: Vec<_> = (0..random.below(5))
+                        .map(|_| NewMessage::new(body(&mut random)))
+                        .collect();
+                    for message in &mut messages {
+                        message.alone = random.below(5) == 0;
+                        message.ttl_ms = if random.below(9) == 0 { 1_500 } else { DAY_MS };
+                    }
+                    let statuses = pair.a.statuses(Request::Send(B, messages.clone())).unwrap();
+                    sent.extend(statuses.iter().map(|it| it.id).zip(messages));
+                }
+                6 => pair.node(either).restart(),
+                7 => pair.linked = !pair.linked,
+                8 | 9 => pair.fetch(either),
+                10 => drop(pair.mails.remove(&either)),
+                11 if sent.len() > 6 => drop(pair.a.ask(Request::Cancel(
+                    sent[sent.len() - 1 - random.below(6) as usize].0,
+                ))),
+                12..16 => received.extend(pair.b.drain()),
+                _ => pair.step(),
+            }
+        }
+        (pair.linked, pair.faults) = (true, 0);
+        let last = NewMessage::new("last");
+        sent.push((pair.send([last.body.clone()])[0], last));
+        for _ in 0..120 {
+            pair.run(1);
+            pair.fetch(B);
+            received.extend(pair.b.drain());
+        }
+        let mut received = received.into_iter().peekable();
+        for (id, message) in sent {
+            let arrived = received.next_if(|it| it.id == id);
+            assert!(
+                arrived.as_ref().is_none_or(|it| it.body == message.body),
+                "seed {seed}: {id} differs"
+            );
+            match pair.a.status(id).state {
+                SendState::Delivered => assert!(arrived.is_some(), "seed {seed}: {id} is lost"),
+                SendState::Cancelled | SendState::Expired => {
+                    assert!(arrived.is_none(), "seed {seed}: {id} arrived")
+                }
+                SendState::CancelledUnconfirmed | SendState::ExpiredUnconfirmed => {}
+                state => panic!("seed {seed}: {id} is {state}"),
+            }
+        }
+        assert!(
+            received.next().is_none(),
+            "seed {seed}: duplicated or reordered"
+        );
+        assert_eq!(
+            (pair.a.stats().outbox.bytes, pair.b.stats().queue.bytes),
+            (0, 0),
+            "seed {seed}"
+        );
+        pair.a.pass(REMEMBERED_MS);
+        assert!(
+            pair.a.stored_bytes() < 200 && pair.b.stored_bytes() < PART_BYTES,
+            "seed {seed}: rows leak"
+        );
+    }
+}
+
+#[test]
+fn messages_share_transactions_and_an_idle_pair_is_silent() {
+    let mut pair = Pair::acquainted();
+    pair.send((0..5_000).map(|number| format!("{number:0100}")));
+    pair.run(1);
+    assert_eq!(pair.b.drain().len(), 5_000);
+    let transactions = pair.sequence;
+    assert!(transactions < 30, "{transactions}");
+    pair.run(100);
+    assert_eq!(pair.sequence, transactions);
+}
+
+#[test]
+fn nodes_that_are_never_online_together_finish_by_mail() {
+    let mut pair = Pair::strangers();
+    pair.linked = false;
+    let large = "x".repeat(200_000);
+    let ids = pair.send(["first".to_owned(), large.clone(), "last".to_owned()]);
+    pair.run(2);
+    assert_eq!(pair.a.status(ids[0]).held_by[0].by, HOLDER);
+    assert_eq!(pair.a.status(ids[2]).problem, Some("delivery/offline"));
+    for owner in [B, A].repeat(4) {
+        pair.node(owner).restart();
+        pair.fetch(owner);
+        pair.run(3);
+    }
+    assert_eq!(texts(&pair.b.drain()), ["first", &large, "last"]);
+    assert_eq!(pair.a.status(ids[2]).state, SendState::Delivered);
+}
+
+#[test]
+fn lost_mail_is_deposited_again_and_a_holder_cannot_report_delivery() {
+    let mut pair = Pair::acquainted();
+    pair.linked = false;
+    let id = pair.send(["mail"])[0];
+    for taken in [false, true] {
+        pair.run(10);
+        let digest = pair.mails.remove(&B).unwrap()[0].source.carrier.digest;
+        pair.a.input(Input::MailEnded {
+            to: B,
+            digest,
+            taken,
+        });
+        assert_eq!(
+            pair.a.status(id).state,
+            if taken {
+                SendState::Held
+            } else {
+                SendState::Queued
+            }
+        );
+    }
+    pair.a.pass(DAY_MS);
+    pair.run(1);
+    pair.fetch(B);
+    assert_eq!(texts(&pair.b.drain()), ["mail"]);
+}
+
+#[test]
+fn a_node_without_a_queue_gets_each_message_once_in_order() {
+    let mut pair = Pair::strangers();
+    (pair.old_node, pair.faults) = (Some(Vec::new()), 30);
+    let bodies: Vec<_> = (0..30).map(|_| body(&mut pair.random)).collect();
+    pair.send(bodies.clone());
+    for _ in 0..40 {
+        pair.run(7);
+        pair.a.restart();
+    }
+    assert_eq!(pair.a.stats().outbox.messages, 0);
+    assert!(pair.old_node == Some(bodies));
+}
+
+#[test]
+fn an_idempotency_key_gives_the_first_result_until_it_is_forgotten() {
+    let mut pair = Pair::acquainted();
+    let send = |pair: &mut Pair, bodies: &[&'static str]| {
+        let mut messages: Vec<_> = bodies.iter().map(|body| NewMessage::new(*body)).collect();
+        messages
+            .iter_mut()
+            .for_each(|it| it.key = Some("invoice".into()));
+        pair.a.statuses(Request::Send(B, messages))
+    };
+    assert_eq!(
+        send(&mut pair, &["pay 1", "pay 2"]).unwrap_err().code(),
+        "delivery/key_reused"
+    );
+    let first = send(&mut pair, &["pay 100", "pay 100"]).unwrap();
+    assert_eq!(
+        (first[0].duplicate, first[1].duplicate, first[1].id),
+        (false, true, first[0].id)
+    );
+    pair.run(1);
+    pair.a.pass(REMEMBERED_MS - 2_000);
+    pair.a.restart();
+    let again = send(&mut pair, &["pay 100"]).unwrap().remove(0);
+    assert_eq!((again.id, again.state), (first[0].id, SendState::Delivered));
+    assert_eq!(
+        send(&mut pair, &["pay 200"]).unwrap_err().code(),
+        "delivery/key_reused"
+    );
+    pair.a.pass(2_000);
+    assert!(!send(&mut pair, &["pay 200"]).unwrap()[0].duplicate);
+    pair.run(1);
+    assert_eq!(texts(&pair.b.drain()), ["pay 100", "pay 200"]);
+}
+
+#[test]
+fn a_full_queue_holds_one_sender_back_and_an_oversized_message_is_rejected() {
+    let mut pair = Pair::acquainted();
+    pair.b.limits.queue_bytes = 100_000;
+    pair.b.restart();
+    let ids = pair.send([200_000, 30_000, 30_000, 30_000].map(|size| vec![0; size]));
+    let settled = pair.a.submit(Request::Status(ids[3], Until::Settled));
+    pair.run(5);
+    assert_eq!(pair.a.status(ids[0]).state, SendState::Rejected);
+    assert!(
+        matches!(&pair.a.responses[&settled], Ok(Response::Statuses(it)) if it[0].problem == Some("delivery/receiver_full"))
+    );
+    assert_eq!(pair.b.stats().blocked_senders, [A]);
+    pair.b.arrive(crate::hostile::bundle(
+        HOLDER,
+        1,
+        0,
+        &[(0, "another sender")],
+    ));
+    assert_eq!(pair.b.stats().queue.messages, 3);
+    pair.b.actions.clear();
+    pair.b.drain();
+    pair.run(1);
+    assert_eq!(pair.a.status(ids[3]).state, SendState::Delivered);
+    let failed = pair
+        .a
+        .statuses(Request::ListOutbox {
+            to: None,
+            failed: true,
+            after: None,
+            limit: 9,
+        })
+        .unwrap();
+    assert_eq!(failed.iter().map(|it| it.id).collect::<Vec<_>>(), ids[..1]);
+}
+
+#[test]
+fn a_full_outbox_refuses_the_whole_request_and_leaves_room_for_other_destinations() {
+    let mut pair = Pair::acquainted();
+    pair.a.limits.outbox_bytes = 16_000;
+    pair.a.restart();
+    pair.send([vec![0; 14_000]]);
+    let more = vec![NewMessage::new(vec![0; 600]); 2];
+    assert_eq!(
+        pair.a
+            .ask(Request::Send(B, more.clone()))
+            .unwrap_err()
+            .code(),
+        "delivery/outbox_full"
+    );
+    assert_eq!(pair.a.stats().outbox.messages, 1);
+    assert!(pair.a.ask(Request::Send(HOLDER, more)).is_ok());
+}
+
+#[test]
+fn a_full_disk_at_either_end_releases_nothing_and_loses_nothing() {
+    let mut pair = Pair::acquainted();
+    pair.b.store.0.lock().unwrap().full = true;
+    let id = pair.send(["kept"])[0];
+    pair.run(3);
+    assert_eq!(pair.a.status(id).problem, Some("delivery/receiver_failed"));
+    pair.a.store.0.lock().unwrap().full = true;
+    for code in ["delivery/uncertain", "delivery/store_failed"] {
+        assert_eq!(
+            pair.a
+                .ask(Request::Send(B, vec![NewMessage::new("no")]))
+                .unwrap_err()
+                .code(),
+            code
+        );
+    }
+    for node in [&mut pair.a, &mut pair.b] {
+        assert!(node.stats().failure.is_some());
+        node.store.0.lock().unwrap().full = false;
+        node.restart();
+    }
+    pair.run(2);
+    assert_eq!(texts(&pair.b.drain()), ["kept"]);
+}
+
+#[test]
+fn a_restored_sender_neither_repeats_nor_loses_messages() {
+    let mut pair = Pair::acquainted();
+    pair.send(["in the backup"]);
+    let backup = pair.a.backup();
+    pair.send(["after the backup"]);
+    pair.run(1);
+    pair.a.restore(backup);
+    pair.send(["after the restore"]);
+    pair.run(2);
+    assert_eq!(
+        texts(&pair.b.drain()),
+        ["in the backup", "after the backup", "after the restore"]
+    );
+}
+
+#[test]
+fn a_restored_receiver_redelivers_its_queue_and_reports_the_gap() {
+    let mut pair = Pair::acquainted();
+    let id = pair.send(["in the backup"])[0];
+    pair.run(1);
+    let backup = pair.b.backup();
+    pair.send(["after the backup"]);
+    pair.run(1);
+    pair.b.restore(backup);
+    pair.send(["after the restore"]);
+    pair.run(1);
+    let messages = pair.b.drain();
+    assert_eq!(texts(&messages), ["in the backup", "after the restore"]);
+    assert_eq!(
+        (messages[0].id, messages[0].attempt, messages[1].attempt),
+        (id, 2, 1)
+    );
+    assert_eq!(pair.b.stats().counters.restore_gaps, 1);
+}
