@@ -1,0 +1,146 @@
+//! Daemons with default settings in temporary homes.
+
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::http::Http;
+use crate::window::PATIENCE;
+
+/// A child that is killed when this is dropped.
+pub(crate) struct Process(pub(crate) Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+pub(crate) fn free_port() -> Result<u16> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+}
+
+/// Retries until it succeeds or patience runs out.
+pub(crate) fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < end => std::thread::sleep(Duration::from_millis(5)),
+            result => return result,
+        }
+    }
+}
+
+pub(crate) struct Daemon {
+    pub(crate) process: Option<Process>,
+    pub(crate) home: TempDir,
+    pub(crate) did: String,
+    program: PathBuf,
+    address: String,
+}
+
+impl Daemon {
+    fn new(program: &Path) -> Result<Self> {
+        let (home, address) = (TempDir::new()?, format!("127.0.0.1:{}", free_port()?));
+        let mut daemon = Self {
+            process: None,
+            home,
+            did: String::new(),
+            program: program.into(),
+            address,
+        };
+        let made: Value = serde_json::from_slice(&daemon.run(&[
+            "init",
+            "--json",
+            "--listen",
+            &daemon.address,
+        ])?)?;
+        daemon.did = made
+            .get("did")
+            .and_then(Value::as_str)
+            .context("init printed no DID")?
+            .into();
+        daemon.start()?;
+        Ok(daemon)
+    }
+
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
+        let mut command = Command::new(&self.program);
+        command
+            .arg("--home")
+            .arg(self.path(""))
+            .args(args)
+            .stdin(Stdio::null());
+        command
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join("home").join(name)
+    }
+
+    pub(crate) fn run(&self, args: &[&str]) -> Result<Vec<u8>> {
+        let output = self
+            .command(args)
+            .output()
+            .with_context(|| format!("cannot run {}", self.program.display()))?;
+        ensure!(
+            output.status.success(),
+            "{args:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(output.stdout)
+    }
+
+    /// Returns how long the daemon took to answer.
+    pub(crate) fn start(&mut self) -> Result<Duration> {
+        let start = Instant::now();
+        self.process = Some(Process(
+            self.command(&["run"])
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()?,
+        ));
+        until(|| self.http()?.call("GET /v1/status", &[]))?;
+        Ok(start.elapsed())
+    }
+
+    pub(crate) fn stop(&mut self) -> Result<()> {
+        let mut process = self.process.take().context("not running")?;
+        kill_process(Pid::from_child(&process.0), Signal::TERM)?;
+        ensure!(
+            process.0.wait()?.success(),
+            "the daemon did not stop cleanly"
+        );
+        Ok(())
+    }
+
+    pub(crate) fn http(&self) -> Result<Http> {
+        Http::connect(&self.path("overlane.sock"))
+    }
+}
+
+/// Two linked daemons.
+pub(crate) struct Pair {
+    pub(crate) sender: Daemon,
+    pub(crate) receiver: Daemon,
+}
+
+impl Pair {
+    pub(crate) fn start(program: &Path) -> Result<Self> {
+        let (sender, receiver) = (Daemon::new(program)?, Daemon::new(program)?);
+        receiver.run(&["peer", "add", &format!("http://{}", sender.address)])?;
+        until(|| sender.run(&["peer", "ping", &receiver.did]))?;
+        Ok(Self { sender, receiver })
+    }
+
+    pub(crate) fn batch_request(&self) -> String {
+        format!("POST /v1/messages/batch?to={}", self.receiver.did)
+    }
+}

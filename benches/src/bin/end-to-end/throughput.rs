@@ -1,0 +1,109 @@
+//! Sustained rates of Overlane.
+
+use std::io::{Read, Write};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+
+use crate::daemon::{Daemon, Pair, Process};
+use crate::http::Http;
+use crate::window::{Load, lines};
+
+/// Lines between the two commands. It keeps the outbox from absorbing a rate that is not sustained.
+const LINES_IN_FLIGHT: usize = 65_536;
+
+pub(crate) const RECEIVE: &str = "POST /v1/receive?max=8192&wait=30s";
+
+#[derive(Deserialize)]
+struct Batch<'a> {
+    #[serde(borrow)]
+    messages: Vec<Message<'a>>,
+}
+
+#[derive(Deserialize)]
+struct Message<'a> {
+    id: &'a str,
+}
+
+/// Receives on one connection while its last acknowledgement is in flight on another.
+pub(crate) struct Consumer {
+    pub(crate) receiving: Http,
+    acking: Http,
+    ack_in_flight: bool,
+}
+
+impl Consumer {
+    pub(crate) fn of(daemon: &Daemon) -> Result<Self> {
+        Ok(Self {
+            receiving: daemon.http()?,
+            acking: daemon.http()?,
+            ack_in_flight: false,
+        })
+    }
+
+    pub(crate) fn consume(&mut self) -> Result<usize> {
+        let response = self.receiving.call(RECEIVE, &[])?;
+        self.ack(&response)
+    }
+
+    pub(crate) fn ack(&mut self, response: &[u8]) -> Result<usize> {
+        let Batch { messages } = serde_json::from_slice(response)?;
+        ensure!(!messages.is_empty(), "nothing arrives");
+        if std::mem::replace(&mut self.ack_in_flight, true) {
+            self.acking.finish()?;
+        }
+        let ids: Vec<_> = messages.iter().map(|message| message.id).collect();
+        self.acking
+            .begin("POST /v1/ack", ids.join("\n").as_bytes())?;
+        Ok(ids.len())
+    }
+}
+
+pub(crate) fn over_http(pair: &Pair, load: Load) -> Result<f64> {
+    let (mut sending, mut consumer) = (pair.sender.http()?, Consumer::of(&pair.receiver)?);
+    let request = pair.batch_request();
+    load.run(
+        |count| sending.call(&request, &lines(load.bytes, count)).map(drop),
+        || consumer.consume(),
+    )
+}
+
+pub(crate) fn over_pipes(pair: &Pair, bytes: usize, duration: Duration) -> Result<f64> {
+    let mut send = pair
+        .sender
+        .command(&["send", &pair.receiver.did, "--lines"]);
+    let mut send = Process(
+        send.stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?,
+    );
+    let mut recv = Process(
+        pair.receiver
+            .command(&["recv", "--timeout", "30s"])
+            .stdout(Stdio::piped())
+            .spawn()?,
+    );
+    let (mut input, mut output) = send
+        .0
+        .stdin
+        .take()
+        .zip(recv.0.stdout.take())
+        .context("no pipes")?;
+    let (mut buffer, mut partial) = (vec![0; 1 << 16], 0);
+    let consume = || {
+        let read = output.read(&mut buffer)?;
+        ensure!(read > 0, "recv ended");
+        let count = (partial + read) / (bytes + 1);
+        partial = (partial + read) % (bytes + 1);
+        Ok(count)
+    };
+    Load {
+        bytes,
+        in_flight: LINES_IN_FLIGHT,
+        duration,
+    }
+    .run(|count| Ok(input.write_all(&lines(bytes, count))?), consume)
+}
