@@ -4,31 +4,26 @@
 //! A handler answers with [`Node::post`], which never waits, so a guest that takes nothing holds up no
 //! other. Run it with `cargo run --release -p overlane-node --example chat`.
 
+mod scratch;
+
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use overlane_core::Did;
-use overlane_core::identity::Account;
-use overlane_core::transaction::{Message, Namespace};
-use overlane_node::Node;
-use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{FILES_BUDGET_BYTES, FilesStore};
-use zeroize::Zeroizing;
+use overlane_node::{Did, Message, Namespace, Node};
 
 const CHAT: &str = "chat";
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
-    let room = node(folder.path().join("room")).await?;
+    let folder = scratch::Scratch::new()?;
+    let room = Node::open(folder.path().join("room")).await?;
     let url = room.url().ok_or("the room takes no offers")?.to_owned();
     tokio::spawn(host(room.clone()));
 
     let mut guests = Vec::new();
     for name in ["ann", "ben", "cem"] {
-        let guest = node(folder.path().join(name)).await?;
+        let guest = Node::open(folder.path().join(name)).await?;
         guest.connect(&url).await?;
         say(&guest, room.did(), &format!("{name} is here")).await?;
         // The room says so to everybody in it, the newcomer too: whoever hears of itself is in.
@@ -96,13 +91,4 @@ async fn hear(guest: &Node) -> Result<String, Box<dyn Error>> {
 fn message(body: &[u8]) -> Result<Message<'_>, Box<dyn Error>> {
     let namespace = Namespace::new(CHAT)?;
     Ok(Message::Application { namespace, body })
-}
-
-/// A node of a new account, with its records in `folder`.
-async fn node(folder: PathBuf) -> Result<Node, Box<dyn Error>> {
-    let mut seed = Zeroizing::new([0; 32]);
-    getrandom::fill(&mut *seed)?;
-    let store = FilesStore::open(Arc::new(RealVfs), &folder, FILES_BUDGET_BYTES)?;
-    let builder = Node::builder().account(Account::ed25519(seed)?);
-    Ok(builder.store(Box::new(store)).spawn().await?)
 }

@@ -4,26 +4,21 @@
 //!
 //! Run it with `cargo run --release -p overlane-node --example file`.
 
-use std::error::Error;
-use std::path::Path;
-use std::pin::pin;
-use std::sync::Arc;
+mod scratch;
 
-use futures_util::StreamExt;
-use overlane_core::Coded;
-use overlane_core::identity::Account;
-use overlane_node::Node;
+use std::error::Error;
+use std::pin::pin;
+
+use overlane_node::futures_util::StreamExt;
 use overlane_node::refs::{Answer, Call, Reason, RefState};
 use overlane_node::share::{self, Fetch};
-use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{FILES_BUDGET_BYTES, FilesStore, RefsStore};
-use zeroize::Zeroizing;
+use overlane_node::{Coded, Node, blake3};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
-    let ann = node(&folder.path().join("ann")).await?;
-    let ben = node(&folder.path().join("ben")).await?;
+    let folder = scratch::Scratch::new()?;
+    let ann = Node::open(folder.path().join("ann")).await?;
+    let ben = Node::open(folder.path().join("ben")).await?;
 
     // A file: the ticket says who has it, and where.
     let path = folder.path().join("notes.txt");
@@ -86,19 +81,4 @@ async fn main() -> Result<(), Box<dyn Error>> {
     ann.shutdown().await;
     ben.shutdown().await;
     Ok(())
-}
-
-/// A node of a new account, with its stores in `folder`.
-async fn node(folder: &Path) -> Result<Node, Box<dyn Error>> {
-    let mut seed = Zeroizing::new([0; 32]);
-    getrandom::fill(&mut *seed)?;
-    let store = FilesStore::open(
-        Arc::new(RealVfs),
-        &folder.join("replay"),
-        FILES_BUDGET_BYTES,
-    )?;
-    let builder = Node::builder().account(Account::ed25519(seed)?);
-    let builder = builder.store(Box::new(store));
-    let references = RefsStore::open(&folder.join("references"))?;
-    Ok(builder.refs_store(references).spawn().await?)
 }

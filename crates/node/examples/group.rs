@@ -4,28 +4,24 @@
 //!
 //! Run it with `cargo run --release -p overlane-node --example group`.
 
-use std::error::Error;
-use std::path::Path;
-use std::sync::Arc;
+mod scratch;
 
-use overlane_core::identity::Account;
+use std::error::Error;
+
 use overlane_node::Node;
 use overlane_node::groups::Follow;
-use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{FILES_BUDGET_BYTES, FilesStore, LogsStore};
-use zeroize::Zeroizing;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
+    let folder = scratch::Scratch::new()?;
     let (ann_home, ben_home, eve_home) = (
         folder.path().join("ann"),
         folder.path().join("ben"),
         folder.path().join("eve"),
     );
-    let ann = node(&ann_home, 1).await?;
-    let ben = node(&ben_home, 2).await?;
-    let eve = node(&eve_home, 3).await?;
+    let ann = Node::open(&ann_home).await?;
+    let ben = Node::open(&ben_home).await?;
+    let eve = Node::open(&eve_home).await?;
 
     // Ann owns the group and hosts it. A ticket is no secret: the roster says who is in.
     let hers = ann.create_group("plans", &[]).await?;
@@ -48,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     drop((ben, his));
     let bodies = (0..1_000).map(|number| format!("note {number}").into_bytes());
     hers.post(bodies.collect()).await?;
-    let ben = node(&ben_home, 2).await?;
+    let ben = Node::open(&ben_home).await?;
     let url = ann.url().ok_or("ann listens")?;
     ben.connect(url).await?;
     let his = ben.group(id);
@@ -94,16 +90,4 @@ async fn texts(follow: &mut Follow, count: usize) -> Result<Vec<String>, Box<dyn
         texts.push(String::from_utf8(body)?);
     }
     Ok(texts)
-}
-
-/// A node of an account of its own, in a home of its own.
-async fn node(home: &Path, seed: u8) -> Result<Node, Box<dyn Error>> {
-    std::fs::create_dir_all(home)?;
-    let store = FilesStore::open(Arc::new(RealVfs), &home.join("replay"), FILES_BUDGET_BYTES)?;
-    Ok(Node::builder()
-        .account(Account::ed25519(Zeroizing::new([seed; 32]))?)
-        .store(Box::new(store))
-        .logs_store(LogsStore::open(&home.join("groups"))?)
-        .spawn()
-        .await?)
 }

@@ -1,59 +1,43 @@
-//! Two nodes in one process say hello to each other over a real WebRTC link, each on a durable
-//! store of its own.
+//! Two nodes exchange a message over WebRTC, and the receiver rejects a duplicate.
 //!
-//! Run it with `cargo run --release -p overlane-node --example hello`.
+//! Run it with `cargo run --example hello`. It needs only `overlane-node` and `tokio`.
 
 use std::error::Error;
-use std::sync::Arc;
 
-use overlane_core::Coded;
-use overlane_core::identity::Account;
-use overlane_core::transaction::{Message, Namespace};
-use overlane_node::{Event, Node};
-use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{FILES_BUDGET_BYTES, FilesStore};
-use zeroize::Zeroizing;
+use overlane_node::{Coded, Event, Message, Namespace, Node};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
-    let alice = node(folder.path().join("alice")).await?;
-    let bob = node(folder.path().join("bob")).await?;
+    let dir = std::env::temp_dir().join(format!("overlane-hello-{}", std::process::id()));
+    let alice = Node::open(dir.join("alice")).await?;
+    let bob = Node::open(dir.join("bob")).await?;
 
-    let url = bob.url().ok_or("bob takes no offers")?;
-    let peer = alice.connect(url).await?;
+    let peer = alice
+        .connect(bob.url().ok_or("bob is not listening")?)
+        .await?;
     println!("alice {} is linked to bob {peer}", alice.did());
 
     let hello = Message::Application {
         namespace: Namespace::new("hello")?,
         body: b"hello, bob",
     };
-    let receipt = alice.send(bob.did(), hello).await?;
-    println!(
-        "alice signed sequence {} of {}",
-        receipt.sequence, receipt.stream
-    );
+    let sent = alice.send(bob.did(), hello).await?;
+    println!("alice signed sequence {} of {}", sent.sequence, sent.stream);
     let delivery = bob.messages().next().await.ok_or("bob has shut down")?;
-    let said = String::from_utf8_lossy(delivery.item().message().body());
-    println!("bob admitted it as {}: {said:?}", delivery.verdict().name());
+    let text = String::from_utf8_lossy(delivery.item().message().body());
+    println!("bob admitted it as {}: {text:?}", delivery.verdict().name());
 
-    // The same signed bytes again: bob refuses them, and tells whoever watches.
+    // Send the same signed bytes again.
     let mut events = bob.events();
-    alice.offer_again(receipt.signed).await?;
-    if let Event::Refused { refusal, .. } = events.recv().await? {
-        println!("and once more: {refusal} ({})", refusal.code());
+    alice.offer_again(sent.signed).await?;
+    loop {
+        if let Event::Refused { refusal, .. } = events.recv().await? {
+            println!("bob rejected the duplicate: {refusal} ({})", refusal.code());
+            break;
+        }
     }
 
     alice.shutdown().await;
     bob.shutdown().await;
-    Ok(())
-}
-
-/// A node of a new account, with its records in `folder`.
-async fn node(folder: std::path::PathBuf) -> Result<Node, Box<dyn Error>> {
-    let mut seed = Zeroizing::new([0; 32]);
-    getrandom::fill(&mut *seed)?;
-    let store = FilesStore::open(Arc::new(RealVfs), &folder, FILES_BUDGET_BYTES)?;
-    let builder = Node::builder().account(Account::ed25519(seed)?);
-    Ok(builder.store(Box::new(store)).spawn().await?)
+    Ok(std::fs::remove_dir_all(dir)?)
 }

@@ -4,25 +4,20 @@
 //!
 //! Run it with `cargo run --release -p overlane-node --example mailbox`.
 
-use std::error::Error;
-use std::path::Path;
-use std::sync::Arc;
+mod scratch;
 
-use overlane_core::identity::Account;
-use overlane_core::transaction::{Message, Namespace};
+use std::error::Error;
+
 use overlane_node::inbox::{Arrived, InboxError, MailEvent};
-use overlane_node::{Event, Node};
-use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{FILES_BUDGET_BYTES, FilesStore, LogsStore};
-use zeroize::Zeroizing;
+use overlane_node::{Did, Event, Message, Namespace, Node};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
+    let folder = scratch::Scratch::new()?;
     let home = |name: &str| folder.path().join(name);
-    let ann = node(&home("ann"), 1).await?;
-    let ben = node(&home("ben"), 2).await?;
-    let cem = node(&home("cem"), 3).await?;
+    let ann = Node::open(home("ann")).await?;
+    let ben = Node::open(home("ben")).await?;
+    let cem = Node::open(home("cem")).await?;
     let bens = ben.url().ok_or("ben listens")?;
     ann.connect(bens).await?;
     cem.connect(bens).await?;
@@ -42,7 +37,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     );
 
     // Back again, cem asks those who hold mail for its place in the ring.
-    let cem = node(&home("cem"), 3).await?;
+    let cem = Node::open(home("cem")).await?;
     let mut events = cem.events();
     cem.connect(bens).await?;
     let digest = loop {
@@ -75,7 +70,7 @@ async fn put(from: &Node, to: &Node, text: &str) -> Result<String, Box<dyn Error
 }
 
 /// Has a message delivered or held, and says which.
-async fn write(from: &Node, to: overlane_core::Did, text: &str) -> Result<String, Box<dyn Error>> {
+async fn write(from: &Node, to: Did, text: &str) -> Result<String, Box<dyn Error>> {
     let message = Message::Application {
         namespace: Namespace::new("letter")?,
         body: text.as_bytes(),
@@ -84,13 +79,4 @@ async fn write(from: &Node, to: overlane_core::Did, text: &str) -> Result<String
         Arrived::Delivered => "delivered".to_owned(),
         Arrived::Held(proofs) => format!("held, by the signed word of {} nodes", proofs.len()),
     })
-}
-
-/// A node of an account of its own that holds mail for others, in a home of its own.
-async fn node(home: &Path, seed: u8) -> Result<Node, Box<dyn Error>> {
-    std::fs::create_dir_all(home)?;
-    let store = FilesStore::open(Arc::new(RealVfs), &home.join("replay"), FILES_BUDGET_BYTES)?;
-    let builder = Node::builder().account(Account::ed25519(Zeroizing::new([seed; 32]))?);
-    let builder = builder.inbox_store(LogsStore::open(&home.join("inbox"))?);
-    Ok(builder.store(Box::new(store)).spawn().await?)
 }

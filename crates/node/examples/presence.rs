@@ -6,18 +6,13 @@
 //! nothing new, whoever brings it, after a restart too. In return a link's own messages cost their
 //! destination no flush. Run it with `cargo run --release -p overlane-node --example presence`.
 
+mod scratch;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use overlane_core::Did;
-use overlane_core::identity::Account;
-use overlane_core::transaction::{Message, Namespace};
-use overlane_node::{Node, Sealing};
-use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{FILES_BUDGET_BYTES, FilesStore};
-use zeroize::Zeroizing;
+use overlane_node::{Did, Message, Namespace, Node, NodeBuilder, Sealing};
 
 const PRESENCE: &str = "presence";
 const BEATS: u64 = 100;
@@ -38,7 +33,7 @@ impl Present {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
+    let folder = scratch::Scratch::new()?;
     let desk = node(folder.path().join("desk")).await?;
     let phone = node(folder.path().join("phone")).await?;
     phone
@@ -92,10 +87,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 /// A node of a new account that lets presence guard itself, with its records in `folder`.
 async fn node(folder: PathBuf) -> Result<Node, Box<dyn Error>> {
-    let mut seed = Zeroizing::new([0; 32]);
-    getrandom::fill(&mut *seed)?;
-    let store = FilesStore::open(Arc::new(RealVfs), &folder, FILES_BUDGET_BYTES)?;
-    let builder = Node::builder().account(Account::ed25519(seed)?);
+    let builder = NodeBuilder::open(folder).await?;
     let builder = builder.delegate_replay(Namespace::new(PRESENCE)?);
-    Ok(builder.store(Box::new(store)).spawn().await?)
+    Ok(builder.spawn().await?)
 }

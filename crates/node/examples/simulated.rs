@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::error::Error;
 use std::rc::Rc;
 
-use overlane_core::Did;
+use overlane_node::Did;
 use overlane_node::testkit::{Application, Faults, Outbox, Report, Sim, SimConfig};
 
 const COINS: u64 = 1_000;

@@ -1,5 +1,50 @@
-//! An Overlane node, as a library to embed: links over WebRTC, signalling, and the runtime
-//! that drives a peer.
+//! An embeddable peer-to-peer node. Nodes exchange signed, end-to-end encrypted messages over
+//! WebRTC, and a receiver admits each message at most once, even across crashes.
+//!
+//! ```
+//! use overlane_node::{Message, Namespace, Node};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! #   let dir = tempfile::tempdir()?;
+//! #   std::env::set_current_dir(&dir)?;
+//!     // Each directory holds one node's key, configuration and stores.
+//!     let alice = Node::open("alice").await?;
+//!     let bob = Node::open("bob").await?;
+//!     alice.connect(bob.url().ok_or("bob is not listening")?).await?;
+//!
+//!     let namespace = Namespace::new("chat")?;
+//!     alice.send(bob.did(), Message::Application { namespace, body: b"hello" }).await?;
+//!
+//!     let delivery = bob.messages().next().await.ok_or("bob has shut down")?;
+//!     assert_eq!(delivery.item().message().body(), b"hello");
+//!
+//!     alice.shutdown().await;
+//!     bob.shutdown().await;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A program needs only this crate and `tokio`. Common types are exported at the top level, and the
+//! crates that define the others are re-exported under their own names.
+//!
+//! # Where to start
+//!
+//! - [`Node`] connects, sends and receives. [`NodeBuilder`] changes settings and stores.
+//! - [`inbox`] stores mail for offline nodes, and [`groups`] replicates shared logs.
+//! - [`refs`] and [`share`] offer services and files through revocable references.
+//! - [`policy`] filters links, messages and mail.
+//! - [`Coded`] gives every error a stable code.
+//!
+//! # Features
+//!
+//! All are on by default. The example above needs none of them.
+//!
+//! | Feature | Adds |
+//! |---|---|
+//! | `daemon` | The local HTTP API (`api`) and log setup (`logs`) |
+//! | `cli` | The `overlane` program; implies `daemon` |
+//! | `sim` | The deterministic simulator (`sim`, `testkit`) |
 
 #[cfg(feature = "daemon")]
 pub use overlane_daemon::{api, logs};
@@ -8,6 +53,18 @@ pub use overlane_peer::{self as peer, policy};
 pub use overlane_runtime::*;
 #[cfg(feature = "sim")]
 pub use overlane_sim as sim;
+
+pub use bytes::Bytes;
+pub use overlane_core::identity::{Account, AccountKey};
+pub use overlane_core::transaction::{Message, Namespace};
+pub use overlane_core::{Class, Coded, Did, Fault, NetworkId, StreamKey, TransactionDigest, TxId};
+pub use zeroize::Zeroizing;
+
+// Crates that a caller needs in order to use the signatures above.
+pub use {
+    async_trait, axum, blake3, bytes, futures_util, serde, serde_json, tracing_subscriber, zeroize,
+};
+pub use {overlane_core, overlane_recon, overlane_relay, overlane_storage_native};
 
 /// For tests of applications: many nodes of the production code on a virtual clock, network and disk, each with an
 /// application of yours ([`Application`](testkit::Application)), under faults that a seed draws.

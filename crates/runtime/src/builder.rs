@@ -33,6 +33,7 @@ pub struct NodeBuilder {
     pub(crate) delegated: Option<(Signer, SealingSecret)>,
     pub(crate) store: Option<Box<dyn RecordStore>>,
     pub(crate) refs_store: Option<Box<dyn AnyStore>>,
+    pub(crate) restore_shares: bool,
     pub(crate) groups: Option<OpenGroups>,
     pub(crate) inbox_store: Option<InboxStore>,
     pub(crate) queue_store: Option<Box<dyn QueueStore>>,
@@ -61,6 +62,7 @@ impl NodeBuilder {
             delegated: None,
             store: None,
             refs_store: None,
+            restore_shares: false,
             groups: None,
             inbox_store: None,
             queue_store: None,
@@ -282,8 +284,7 @@ impl NodeBuilder {
     /// In return a *link-local* message (an application's, in such a namespace, on the link of
     /// its own origin) is admitted in a window that lives in memory and ends with the link, so it
     /// costs no write. Every other message of the namespace, a relayed copy included, keeps the
-    /// durable window; a message that came both ways may be admitted twice. Source: seed 1,
-    /// "Persistence and bounds" (link-local transactions).
+    /// durable window; a message that came both ways may be admitted twice.
     ///
     /// A sealed message's namespace is inside, so that only those that are sent plain
     /// ([`Sealing::Plain`](crate::Sealing::Plain)) are link-local.
@@ -301,7 +302,12 @@ impl NodeBuilder {
     /// [`NodeError`]: no account, more peers than are kept, a port in use, a store that cannot be read, a platform that
     /// gives no randomness or no thread.
     pub async fn spawn(self) -> Result<Node, NodeError> {
-        runtime::start(self).await
+        let restore_shares = self.restore_shares;
+        let node = runtime::start(self).await?;
+        if restore_shares && let Err(error) = crate::share::restore(&node).await {
+            tracing::error!(%error, "cannot resume sharing files");
+        }
+        Ok(node)
     }
 }
 

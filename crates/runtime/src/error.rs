@@ -11,7 +11,9 @@ use overlane_link::LinkError;
 use overlane_peer::groups;
 use overlane_peer::refs::OpenError;
 
+use crate::home::{BackupError, HomeError};
 use crate::runtime::PEERS_MAX;
+use overlane_link::ice::IceServerError;
 
 /// A refusal of the node as a whole.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -20,6 +22,15 @@ pub enum NodeError {
     /// The builder was given no account.
     #[error("a node needs an account: give the builder one")]
     NoAccount,
+    /// The home's key, lock or configuration cannot be used.
+    #[error(transparent)]
+    Home(#[from] HomeError),
+    /// The home is a backup, or was restored too recently to start.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// The configured STUN and TURN servers cannot be used.
+    #[error(transparent)]
+    IceServers(#[from] IceServerError),
     /// Another program listens there.
     #[error("{address} is in use by another program: stop it, or listen on another port")]
     ListenInUse {
@@ -114,6 +125,9 @@ impl Coded for NodeError {
     fn code(&self) -> &'static str {
         match self {
             Self::NoAccount => "node/no_account",
+            Self::Home(error) => error.code(),
+            Self::Backup(error) => error.code(),
+            Self::IceServers(_) => "cli/ice_servers",
             Self::ListenInUse { .. } => "node/listen_in_use",
             Self::Listen { .. } => "node/listen",
             Self::Store(error) => error.code(),
@@ -138,6 +152,9 @@ impl Coded for NodeError {
 
     fn fault(&self) -> Fault {
         match self {
+            Self::Home(error) => error.fault(),
+            Self::Backup(error) => error.fault(),
+            Self::IceServers(_) => Fault::Usage,
             Self::Store(error) => error.fault(),
             Self::Link(error) => error.fault(),
             Self::Ring(error) => error.fault(),

@@ -2,19 +2,14 @@
 
 mod delegations;
 
-use std::fs::File;
-use std::io::{IsTerminal, Read};
-use std::os::unix::fs::MetadataExt;
+use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_node::api::{ApiError, Client, DelegateeReport, Identity, Renewal, instant};
-use overlane_node::home::{
-    Config, Home, HomeError, KEY_FILE_MAX_BYTES, KeyConfig, KeyLock, LockError,
-    PASSPHRASE_MAX_BYTES,
-};
+use overlane_node::home::{Config, Home, HomeError, KeyConfig, KeyLock, LockError};
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -22,10 +17,6 @@ use super::args::{Key, Lock};
 use super::config::config;
 use super::output::{Done, Failure, Output};
 use super::{ask, replay};
-
-/// Permissions that a file with a passphrase or a key may not give: anything to everybody, and writing to its group.
-/// Service managers hand files out that their group may read.
-const NOT_SECRET: u32 = 0o037;
 
 /// Does what was asked of the key.
 pub(super) fn key(home: &Home, asked: &Key, output: &Output) -> Result<Done, Failure> {
@@ -157,13 +148,10 @@ pub(super) fn unattended(home: &Home, config: &Config) -> Result<KeyLock, Failur
 }
 
 fn opened_by(home: &Home, key: &KeyConfig, asks: bool) -> Result<KeyLock, Failure> {
-    let (_, under) = home.account_key()?;
-    Ok(match (&key.passphrase_file, &key.file) {
-        (Some(file), _) if under == "a passphrase" => passphrase(file)?,
-        (_, Some(file)) if under == "a key file" => key_file(file)?,
-        _ if under == "a passphrase" && asks => typed()?,
-        _ => KeyLock::Open,
-    })
+    match home.configured_key_lock(key)? {
+        KeyLock::Open if asks && home.account_key()?.1 == "a passphrase" => typed(),
+        lock => Ok(lock),
+    }
 }
 
 /// Reads the delegatee's key and the account's word on it from the home, whenever a running node is asked to.
@@ -186,8 +174,8 @@ impl Lock {
     /// The lock that is named; none where none is.
     pub(super) fn given(&self) -> Result<KeyLock, Failure> {
         match (&self.passphrase_file, &self.key_file) {
-            (Some(file), _) => passphrase(file),
-            (None, Some(file)) => key_file(file),
+            (Some(file), _) => Ok(KeyLock::read_passphrase(file)?),
+            (None, Some(file)) => Ok(KeyLock::read_key_file(file)?),
             (None, None) => Ok(KeyLock::Open),
         }
     }
@@ -199,44 +187,11 @@ fn typed() -> Result<KeyLock, Failure> {
     locked(KeyLock::passphrase(Zeroizing::new(typed.into_bytes())))
 }
 
-/// The first line of the file.
-fn passphrase(file: &Path) -> Result<KeyLock, Failure> {
-    let mut bytes = read(file, PASSPHRASE_MAX_BYTES + 2)?;
-    if let Some(end) = bytes.iter().position(|&byte| byte == b'\n') {
-        bytes.truncate(end);
-    }
-    if bytes.last() == Some(&b'\r') {
-        bytes.pop();
-    }
-    locked(KeyLock::passphrase(bytes))
-}
-
-fn key_file(file: &Path) -> Result<KeyLock, Failure> {
-    locked(KeyLock::key_file(read(file, KEY_FILE_MAX_BYTES + 1)?))
-}
-
 fn locked(lock: Result<KeyLock, LockError>) -> Result<KeyLock, Failure> {
     let weak = |error: LockError| HomeError::KeyWeakLock {
         cause: error.to_string(),
     };
     Ok(lock.map_err(weak)?)
-}
-
-fn read(file: &Path, most: usize) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    let failed = |cause: std::io::Error| read_failed(file, &cause);
-    let opened = File::open(file).map_err(failed)?;
-    let mode = opened.metadata().map_err(failed)?.mode() & 0o7777;
-    if mode & NOT_SECRET != 0 {
-        let message = format!(
-            "{} has mode {mode:04o}: others on this machine may have read what opens the key",
-            file.display()
-        );
-        return Err(Failure::new("key/secret_mode", Fault::Usage, message));
-    }
-    let mut bytes = Zeroizing::new(Vec::with_capacity(most));
-    let taken = opened.take(most as u64).read_to_end(&mut bytes);
-    taken.map_err(failed)?;
-    Ok(bytes)
 }
 
 fn read_failed(file: &Path, cause: &std::io::Error) -> Failure {

@@ -1,14 +1,13 @@
 //! `run`: the daemon.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use overlane_core::{Fault, NetworkId};
 use overlane_node::api::{self, Gate, Identity, LocalApi, OpenedStore};
-use overlane_node::home::{Config, Home, HomeLock, Sources, Stillness, check_ripe};
+use overlane_node::home::{Config, Home, OpenHome, Sources};
 use overlane_node::logs::Logs;
-use overlane_node::{Node, NodeError, share};
-use overlane_storage_native::{StoreAdmin, StoreSummary};
+use overlane_node::{Node, NodeError};
+use overlane_storage_native::StoreSummary;
 use serde::Serialize;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -17,10 +16,7 @@ use super::args::Run;
 use super::config::sources_with;
 use super::output::{Done, Failure, Output};
 use super::service::{self, Told};
-use super::{keys, no_runtime, replay};
-
-/// A database that takes seconds to be checked.
-const LARGE_BYTES: u64 = 256 * 1024 * 1024;
+use super::{keys, no_runtime};
 
 /// What a daemon says once it is up.
 #[derive(Serialize)]
@@ -70,69 +66,25 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
             "a variable of the environment that is no key of the configuration"
         );
     }
-    let lock = keys::opening(home, &config)?;
-    let node = Node::builder().network(config.network);
-    let node = if home.is_delegated()? {
-        let key = home.delegated(&lock)?;
-        let signer = key.signer(config.network, replay::now().wall_ms)?;
-        node.delegated(signer, key.sealing())
-    } else {
-        node.account(home.account(&lock)?)
-    };
-    drop(lock);
+    let key_lock = keys::opening(home, &config)?;
     let tcp = Tcp {
         metrics: config.metrics.map(metrics_listener).transpose()?,
         api: config.api.listen.map(api_listener).transpose()?,
     };
-    let lock = home.lock()?;
-    // Opening reads and writes files: before the runtime, so on none of its workers.
-    check_ripe(home)?;
-    let store = home.open_store(config.store)?;
-    let still = Stillness::default();
-    let references = still.keep(home.open_references()?);
-    let groups_bytes = home.groups_bytes();
-    if groups_bytes > LARGE_BYTES {
-        // Every page is read once, whatever the last process came to.
-        tracing::warn!(
-            bytes = groups_bytes,
-            "the logs of groups are checked before the start: some seconds a gigabyte"
-        );
-    }
-    let groups = still.keep(home.open_groups()?);
-    let inbox = still.keep(home.open_inbox()?);
+    // Opening blocks, so it happens before the async runtime starts.
+    let opened = home.open(&config, &key_lock)?;
+    drop(key_lock);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();
     let runtime = runtime.map_err(no_runtime)?;
-    let node = node.refs_store(references).logs_store(groups);
-    let kept = home.clone();
-    let node = node.neighbours(home.neighbours(), move |neighbours| {
-        if let Err(error) = kept.keep_neighbours(neighbours) {
-            tracing::warn!(%error, "the addresses of neighbours are not kept");
-        }
-    });
-    let node = node.inbox_store(inbox).inbox_mails(config.inbox_mails);
-    let gone = Duration::from_millis(config.groups.host_gone_ms);
-    let node = node
-        .group_host_gone(gone)
-        .group_retention(config.groups.retention());
-    runtime.block_on(daemon(
-        node,
-        home,
-        &lock,
-        config,
-        (store, still),
-        (tcp, logs),
-        output,
-    ))
+    runtime.block_on(daemon(opened, home, config, (tcp, logs), output))
 }
 
 async fn daemon(
-    node: overlane_node::NodeBuilder,
+    opened: OpenHome,
     home: &Home,
-    lock: &HomeLock,
     config: Config,
-    (store, still): (Box<dyn StoreAdmin>, Stillness),
     (tcp, logs): (Tcp, Logs),
     output: &Output,
 ) -> Result<Done, Failure> {
@@ -141,21 +93,9 @@ async fn daemon(
     let api_at = tcp.api.as_ref().and_then(|it| it.local_addr().ok());
     let gate = |at| Gate::new(home, at, &config.api.hosts, &config.api.origins);
     let gate = api_at.map(gate).transpose()?;
-    let listener = api::bind(home, lock)?;
-    let summary = store.summary();
-    let node = node.links_bind(config.links_bind());
-    let node = node.links_ports(config.links.ports).limits(config.limits);
-    let node = node.require_direct(config.links.require_direct);
-    let node = node.ice_servers(config.ice_servers.clone());
-    let node =
-        node.map_err(|cause| Failure::new("cli/ice_servers", Fault::Usage, cause.to_string()))?;
-    let mut node = node
-        .listen(config.listen)
-        .store(Box::new(still.keep(store)));
-    for peer in &config.peers {
-        node = node.peer(peer);
-    }
-    let node = match node.spawn().await {
+    let listener = api::bind(home, &opened.lock)?;
+    let summary = opened.replay;
+    let node = match opened.builder.spawn().await {
         Ok(node) => node,
         Err(refused) => {
             // Nobody answers on it.
@@ -163,15 +103,12 @@ async fn daemon(
             return Err(refused.into());
         }
     };
-    if let Err(error) = share::restore(&node).await {
-        tracing::error!(%error, "what was shared before is not offered again");
-    }
-    let opened = OpenedStore {
+    let store = OpenedStore {
         kind: summary.kind.name().to_owned(),
         path: summary.folder.display().to_string(),
-        still,
+        still: opened.stillness,
     };
-    let api = LocalApi::serve(listener, node.clone(), home.clone(), opened, logs);
+    let api = LocalApi::serve(listener, node.clone(), home.clone(), store, logs);
     api.renew_by(keys::renewal(home, &config));
     if let Some((listener, gate)) = tcp.api.zip(gate) {
         let listener = tokio::net::TcpListener::from_std(listener);

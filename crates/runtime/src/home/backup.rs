@@ -25,7 +25,7 @@ use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{StoreAdmin, kind_of};
 use serde::{Deserialize, Serialize};
 
-use super::{Home, HomeError, files};
+use super::{Home, HomeError, HomeLock, files};
 use crate::words::instant;
 
 /// The list of files; there once the copy is whole.
@@ -56,9 +56,14 @@ const FORM: u32 = 1;
 
 /// Holds the stores of a running node still.
 #[derive(Debug, Clone, Default)]
-pub struct Stillness(Arc<Mutex<()>>);
+pub struct Stillness(Arc<Mutex<Option<Arc<HomeLock>>>>);
 
 impl Stillness {
+    /// Keeps the home locked until the last store that it wraps has closed.
+    pub(super) fn holding(lock: Arc<HomeLock>) -> Self {
+        Self(Arc::new(Mutex::new(Some(lock))))
+    }
+
     /// The store, which is not written while something is copied.
     pub fn keep<S>(&self, store: S) -> Kept<S> {
         Kept {
@@ -67,7 +72,7 @@ impl Stillness {
         }
     }
 
-    fn hold(&self) -> MutexGuard<'_, ()> {
+    fn hold(&self) -> MutexGuard<'_, Option<Arc<HomeLock>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

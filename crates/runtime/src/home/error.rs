@@ -167,6 +167,22 @@ pub enum HomeError {
         /// The most the platform allows.
         limit: usize,
     },
+    /// A passphrase file or key file cannot be read.
+    #[error("read {}: {cause}", path.display())]
+    SecretUnreadable {
+        /// The file.
+        path: PathBuf,
+        /// The operating system's error.
+        cause: String,
+    },
+    /// Other users have access to a passphrase file or key file.
+    #[error("{} has mode {mode:04o}: others on this machine may have read what opens the key", path.display())]
+    SecretMode {
+        /// The file.
+        path: PathBuf,
+        /// Its permission bits.
+        mode: u32,
+    },
     /// The platform refused a call.
     #[error("{action} {}: {cause}", path.display())]
     Io {
@@ -231,6 +247,8 @@ impl Coded for HomeError {
             Self::Config { .. } => "home/config",
             Self::Setting { .. } => "home/setting",
             Self::SocketPathTooLong { .. } => "home/socket_path_too_long",
+            Self::SecretUnreadable { .. } => "cli/read",
+            Self::SecretMode { .. } => "key/secret_mode",
             Self::Io { .. } => "home/io",
         }
     }
@@ -252,6 +270,8 @@ impl Coded for HomeError {
             | Self::KeyLocked { .. }
             | Self::KeyWrongLock { .. }
             | Self::KeyWeakLock { .. }
+            | Self::SecretUnreadable { .. }
+            | Self::SecretMode { .. }
             | Self::SocketPathTooLong { .. } => Fault::Usage,
             // One daemon a home is a bound, and a held one refuses.
             Self::InUse { .. } | Self::Random { .. } => Fault::RefusedByBound,

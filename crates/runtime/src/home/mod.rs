@@ -27,7 +27,9 @@ mod files;
 mod key;
 mod lock;
 mod neighbours;
+mod open;
 mod sealed;
+mod secrets;
 mod store;
 
 use std::path::{Path, PathBuf};
@@ -45,6 +47,7 @@ pub use config::{
 pub use delegated::DelegatedKey;
 pub use error::HomeError;
 pub use lock::HomeLock;
+pub use open::OpenHome;
 pub use sealed::{
     KEY_FILE_MAX_BYTES, KEY_FILE_MIN_BYTES, KeyLock, LockError, PASSPHRASE_MAX_BYTES,
     PASSPHRASE_MIN_BYTES,

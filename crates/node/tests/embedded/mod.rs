@@ -1,0 +1,143 @@
+//! `Node::open` and the daemon use the same homes.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use overlane_node::home::KeyLock;
+use overlane_node::{Coded, Event, Message, Namespace, NetworkId, Node, NodeBuilder, share};
+
+use crate::support::Place;
+
+async fn open(place: &Place) -> Node {
+    // Spawning also checks that the future is `Send`.
+    let opened = tokio::spawn(Node::open(place.home())).await;
+    opened.expect("no panic").expect("the home opens")
+}
+
+async fn error_code(path: impl AsRef<Path>) -> &'static str {
+    Node::open(path).await.expect_err("a refusal").code()
+}
+
+#[tokio::test]
+async fn a_reopened_node_rejects_duplicates_and_serves_its_shared_files() {
+    let (here, there) = (Place::new(), Place::new());
+    let (sender, receiver) = (open(&here).await, open(&there).await);
+    let did = sender
+        .connect(receiver.url().expect("a URL"))
+        .await
+        .expect("a link");
+    let message = Message::Application {
+        namespace: Namespace::new("test").expect("a namespace"),
+        body: b"once",
+    };
+    let sent = sender.send(did, message).await.expect("sent");
+    let delivery = receiver.messages().next().await.expect("a message");
+    assert_eq!(delivery.item().message().body(), b"once");
+    let file = there.dir.path().join("file");
+    fs::write(&file, "shared").expect("written");
+    let offer = share::share(&receiver, &file).await.expect("shared");
+    receiver.shutdown().await;
+    sender.shutdown().await;
+
+    // The old handles still exist: shutdown alone releases a home.
+    let (sender, receiver) = (open(&here).await, open(&there).await);
+    assert_eq!(receiver.did(), did);
+    let mut events = receiver.events();
+    sender
+        .connect(receiver.url().expect("a URL"))
+        .await
+        .expect("a link");
+    sender.offer_again(sent.signed).await.expect("sent again");
+    loop {
+        if let Event::Refused { refusal, .. } = events.recv().await.expect("an event")
+            && refusal.code().starts_with("replay/")
+        {
+            break;
+        }
+    }
+    assert!(receiver.messages().try_next().is_none());
+    let fetch = share::Fetch::of(&sender, &offer.ticket)
+        .await
+        .expect("still shared");
+    assert_eq!(fetch.about().size, 6);
+}
+
+#[tokio::test]
+async fn the_daemon_and_a_program_take_turns_on_one_home() {
+    let place = Place::new();
+    let node = open(&place).await;
+    let group = node.create_group("team", &[]).await.expect("a group");
+    group
+        .post(vec![b"embedded".to_vec()])
+        .await
+        .expect("posted");
+    place
+        .overlane(["run", "--json"])
+        .is_refused(3, "home/in_use");
+    assert_eq!(error_code(place.home()).await, "home/in_use");
+    node.shutdown().await;
+
+    let daemon = place.daemon();
+    assert_eq!(daemon.did(), node.did().to_string());
+    assert_eq!(daemon.up["store"]["kind"], "journal");
+    let post = place.overlane(["group", "log", "team", "--json"]).json();
+    assert_eq!(post["text"], "embedded");
+    assert_eq!(error_code(place.home()).await, "home/in_use");
+}
+
+#[tokio::test]
+async fn the_configuration_applies_unless_the_builder_overrides_it() {
+    let place = Place::new();
+    let made =
+        place.overlane("init --json --store files --network 7 --listen 127.0.0.1:0".split(' '));
+    let builder = NodeBuilder::open(place.home()).await.expect("opened");
+    let node = builder.no_listen().spawn().await.expect("started");
+    assert_eq!(made.json()["did"], node.did().to_string());
+    assert_eq!((node.network(), node.url()), (NetworkId(7), None));
+    node.shutdown().await;
+    assert_eq!(place.daemon().up["store"]["kind"], "files");
+}
+
+#[tokio::test]
+async fn a_sealed_key_needs_its_secret() {
+    let place = Place::new();
+    let lock = |byte| KeyLock::key_file(vec![byte; 32].into()).expect("long enough");
+    drop(
+        NodeBuilder::open_sealed(place.home(), lock(1))
+            .await
+            .expect("created"),
+    );
+    assert_eq!(error_code(place.home()).await, "home/key_locked");
+    let wrong = NodeBuilder::open_sealed(place.home(), lock(2)).await.err();
+    assert_eq!(wrong.expect("a refusal").code(), "home/key_wrong_lock");
+
+    let secret = place.dir.path().join("secret");
+    fs::write(&secret, [1; 32]).expect("written");
+    fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).expect("private");
+    let config = format!(
+        "listen = '127.0.0.1:0'\n[key]\nfile = '{}'\n",
+        secret.display()
+    );
+    fs::write(place.home().join("config.toml"), config).expect("written");
+    open(&place).await.shutdown().await;
+}
+
+#[tokio::test]
+async fn unusable_homes_are_refused_without_a_new_account() {
+    let place = Place::with_store("files");
+    let (key, backup) = (
+        place.home().join("account.key"),
+        place.dir.path().join("backup"),
+    );
+    open(&place).await.shutdown().await;
+    let copied = place.overlane([Path::new("backup"), &backup]);
+    assert_eq!(copied.code, 0, "{copied:?}");
+    assert_eq!(error_code(backup).await, "backup/is_copy");
+    assert_eq!(error_code(&key).await, "home/io");
+    assert_eq!(error_code("").await, "home/io");
+
+    fs::remove_file(&key).expect("removed");
+    assert_eq!(error_code(place.home()).await, "home/not_initialised");
+    assert!(!key.exists());
+}

@@ -1,0 +1,165 @@
+//! Opens the key and the stores of a home. The daemon and [`Node::open`] both start here.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use overlane_core::identity::Account;
+use overlane_storage_native::StoreSummary;
+use zeroize::Zeroizing;
+
+use super::{Config, Home, HomeError, HomeLock, KeyLock, Stillness, check_ripe, files};
+use crate::runtime::Clock;
+use crate::{Node, NodeBuilder, NodeError};
+
+/// A group store above this size takes seconds to verify.
+const SLOW_VERIFY_BYTES: u64 = 256 * 1024 * 1024;
+
+/// A locked home whose stores are open.
+#[non_exhaustive]
+pub struct OpenHome {
+    /// A builder with the home's key, stores and configuration.
+    pub builder: NodeBuilder,
+    /// The home's lock. Every store and `stillness` share it, so it outlives the last write.
+    pub lock: Arc<HomeLock>,
+    /// Pauses writes to all stores during a [`backup`](super::backup()).
+    pub stillness: Stillness,
+    /// The replay store as it was when opened.
+    pub replay: StoreSummary,
+}
+
+impl Home {
+    /// Reads the key, locks the home and opens all its stores, creating missing ones. Blocks.
+    ///
+    /// # Errors
+    /// [`NodeError::Home`] if the key cannot be read or the home is in use, [`NodeError::Backup`] for
+    /// a backup or a recently restored home, and [`NodeError::Store`] for a damaged store.
+    pub fn open(&self, config: &Config, key_lock: &KeyLock) -> Result<OpenHome, NodeError> {
+        let builder = configured(config)?;
+        let builder = if self.is_delegated()? {
+            let key = self.delegated(key_lock)?;
+            builder.delegated(key.signer(config.network, Clock::wall_ms())?, key.sealing())
+        } else {
+            builder.account(self.account(key_lock)?)
+        };
+        let lock = Arc::new(self.lock()?);
+        check_ripe(self)?;
+        let bytes = self.groups_bytes();
+        if bytes > SLOW_VERIFY_BYTES {
+            tracing::warn!(
+                bytes,
+                "verifying the group logs, which takes a few seconds per gigabyte"
+            );
+        }
+
+        let stillness = Stillness::holding(Arc::clone(&lock));
+        let store = self.open_store(config.store)?;
+        let replay = store.summary();
+        let home = self.clone();
+        let mut builder = builder
+            .store(Box::new(stillness.keep(store)))
+            .refs_store(stillness.keep(self.open_references()?))
+            .logs_store(stillness.keep(self.open_groups()?))
+            .inbox_store(stillness.keep(self.open_inbox()?))
+            .neighbours(self.neighbours(), move |neighbours| {
+                if let Err(error) = home.keep_neighbours(neighbours) {
+                    tracing::warn!(%error, "cannot save the addresses of neighbours");
+                }
+            });
+        builder.restore_shares = true;
+        Ok(OpenHome {
+            builder,
+            lock,
+            stillness,
+            replay,
+        })
+    }
+
+    fn create_or_open(&self, key_lock: Option<KeyLock>) -> Result<NodeBuilder, NodeError> {
+        // Stores without a key belong to an account whose key is missing. Never replace that account.
+        if !self.is_initialised()? && !files::exists(&self.store_path())? {
+            let config = Config {
+                // The daemon's fixed port would allow only one node per machine.
+                listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+                ..Config::default()
+            };
+            self.init(
+                &random_account()?,
+                &config,
+                key_lock.as_ref().unwrap_or(&KeyLock::Open),
+            )?;
+        }
+        let config = self.config()?;
+        let key_lock = key_lock.map_or_else(|| self.configured_key_lock(&config.key), Ok)?;
+        Ok(self.open(&config, &key_lock)?.builder)
+    }
+}
+
+/// Applies every setting that concerns the node itself, as opposed to the daemon around it.
+fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
+    let builder = Node::builder()
+        .network(config.network)
+        .listen(config.listen)
+        .limits(config.limits)
+        .links_bind(config.links_bind())
+        .links_ports(config.links.ports)
+        .require_direct(config.links.require_direct)
+        .ice_servers(config.ice_servers.clone())?
+        .inbox_mails(config.inbox_mails)
+        .group_host_gone(Duration::from_millis(config.groups.host_gone_ms))
+        .group_retention(config.groups.retention());
+    Ok(config.peers.iter().fold(builder, NodeBuilder::peer))
+}
+
+fn random_account() -> Result<Account, HomeError> {
+    let failed = |cause| HomeError::Random { cause };
+    let mut seed = Zeroizing::new([0; 32]);
+    getrandom::fill(seed.as_mut_slice()).map_err(|error| failed(error.to_string()))?;
+    Account::ed25519(seed).map_err(|error| failed(error.to_string()))
+}
+
+impl Node {
+    /// Starts the node whose home is the directory `path`, creating the home if necessary.
+    ///
+    /// A new home gets an Ed25519 account, all durable stores and a `config.toml` with the daemon's
+    /// defaults, except that it listens on a free loopback port. `overlane --home PATH run` can use
+    /// the same home after [`shutdown`](Self::shutdown). [`NodeBuilder::open`] overrides settings.
+    ///
+    /// # Errors
+    /// Those of [`NodeBuilder::open`] and [`NodeBuilder::spawn`].
+    pub async fn open(path: impl AsRef<Path>) -> Result<Self, NodeError> {
+        NodeBuilder::open(path).await?.spawn().await
+    }
+}
+
+impl NodeBuilder {
+    /// Opens or creates a home as [`Node::open`] does, without starting the node.
+    ///
+    /// Settings made on the returned builder override `config.toml` and are not saved. `OVERLANE_*`
+    /// environment variables are ignored.
+    ///
+    /// # Errors
+    /// Those of [`Home::open`], and [`NodeError::Home`] for an invalid `config.toml`.
+    pub async fn open(path: impl AsRef<Path>) -> Result<Self, NodeError> {
+        open_in_background(path.as_ref(), None).await
+    }
+
+    /// Like [`open`](Self::open), but `key_lock` decrypts the account key, or encrypts a new one.
+    ///
+    /// # Errors
+    /// Those of [`open`](Self::open).
+    pub async fn open_sealed(path: impl AsRef<Path>, key_lock: KeyLock) -> Result<Self, NodeError> {
+        open_in_background(path.as_ref(), Some(key_lock)).await
+    }
+}
+
+async fn open_in_background(
+    path: &Path,
+    key_lock: Option<KeyLock>,
+) -> Result<NodeBuilder, NodeError> {
+    // The program may change its working directory while the node runs.
+    let home = Home::at(std::path::absolute(path).map_err(HomeError::io("resolve", path))?);
+    let opened = tokio::task::spawn_blocking(move || home.create_or_open(key_lock)).await;
+    opened.map_err(|_| NodeError::Broken)?
+}
