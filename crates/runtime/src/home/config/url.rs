@@ -1,6 +1,6 @@
 //! The address of a node.
 
-use crate::link::http::{HttpError, NodeUrl, URL_SEPARATOR};
+use overlane_link::http::{HttpError, NodeUrl, URL_SEPARATOR};
 
 /// The canonical form of a peer's address: `http[s]://HOST[:PORT][/PATH]`, or up to four such URLs
 /// of one node separated by commas.
