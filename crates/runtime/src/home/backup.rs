@@ -10,7 +10,7 @@
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use overlane_core::replay::record::{FloorRecord, Record, RecordId};
@@ -18,6 +18,7 @@ use overlane_core::replay::{Lease, MAIL_LIFE_MAX_MS, RIPE_MS, restored};
 use overlane_core::store::{Change, Effect, RecordStore, Scan, StoreError};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Fault};
+use overlane_delivery::{Changes, QueueStore, mark_restored};
 use overlane_relay::log::{Change as LogChange, Entry, EnvelopeId, LogId, LogStore};
 use overlane_relay::refs::store::{Row, Store};
 use overlane_relay::refs::table::Change as RowChange;
@@ -35,7 +36,7 @@ const LIST: &str = "backup.json";
 const RESTORED: &str = "restored.json";
 
 /// Files and folders of a home that are copied.
-const COPIED: [&str; 7] = [
+const COPIED: [&str; 8] = [
     "delegated.key",
     "account.key",
     "config.toml",
@@ -43,6 +44,7 @@ const COPIED: [&str; 7] = [
     "references",
     "groups",
     "inbox",
+    "queues",
 ];
 
 /// How often a copy that does not restore is taken again: a store may write its next snapshot meanwhile.
@@ -56,12 +58,12 @@ const FORM: u32 = 1;
 
 /// Holds the stores of a running node still.
 #[derive(Debug, Clone, Default)]
-pub struct Stillness(Arc<Mutex<Option<Arc<HomeLock>>>>);
+pub struct Stillness(Arc<RwLock<Option<Arc<HomeLock>>>>);
 
 impl Stillness {
     /// Keeps the home locked until the last store that it wraps has closed.
     pub(super) fn holding(lock: Arc<HomeLock>) -> Self {
-        Self(Arc::new(Mutex::new(Some(lock))))
+        Self(Arc::new(RwLock::new(Some(lock))))
     }
 
     /// The store, which is not written while something is copied.
@@ -72,8 +74,9 @@ impl Stillness {
         }
     }
 
-    fn hold(&self) -> MutexGuard<'_, Option<Arc<HomeLock>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Stores write concurrently; only a backup excludes them.
+    fn hold(&self) -> RwLockReadGuard<'_, Option<Arc<HomeLock>>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -153,6 +156,22 @@ impl<S: LogStore> LogStore for Kept<S> {
     fn commit(&mut self, changes: Vec<LogChange>) -> Result<(), S::Error> {
         let _held = self.still.hold();
         self.store.commit(changes)
+    }
+}
+
+impl<S: QueueStore> QueueStore for Kept<S> {
+    fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
+        self.store.first(from, to)
+    }
+
+    fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
+        let _held = self.still.hold();
+        self.store.commit(changes)
+    }
+
+    fn compact(&mut self) -> Result<(), StoreError> {
+        let _held = self.still.hold();
+        self.store.compact()
     }
 }
 
@@ -293,7 +312,7 @@ fn no_place(to: &Path) -> impl FnOnce(HomeError) -> BackupError {
 fn copied(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupError> {
     let did = home.account_key()?.0.did().to_string();
     files::private_dir(to).map_err(no_place(to))?;
-    let held = still.hold();
+    let held = still.0.write().unwrap_or_else(PoisonError::into_inner);
     let taken_ms = wall_ms();
     for name in COPIED {
         copy(&home.dir().join(name), &to.join(name))?;
@@ -312,6 +331,9 @@ fn copied(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupErr
     }
     if files::exists(&Home::at(to).inbox_path())? {
         Home::at(to).open_inbox()?;
+    }
+    if files::exists(&Home::at(to).queues_path())? {
+        Home::at(to).open_queues()?;
     }
     let mut listed = Vec::new();
     for name in COPIED {
@@ -348,6 +370,9 @@ pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
     for name in COPIED.iter().rev() {
         if *name == "account.key" {
             move_floors(home, now_ms)?;
+            if files::exists(&home.queues_path())? {
+                mark_restored(&mut home.open_queues()?)?;
+            }
             let until_ms = now_ms.saturating_add(RIPE_MS);
             let text = format!("{{\"until_ms\": {until_ms}}}\n");
             files::replace(&home.dir().join(RESTORED), text.as_bytes(), 0o600)?;

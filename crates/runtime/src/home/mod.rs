@@ -37,7 +37,7 @@ use std::path::{Path, PathBuf};
 use crate::Neighbour;
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::store::StoreError;
-use overlane_storage_native::{LogsStore, RefsStore, StoreAdmin, StoreKind};
+use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, StoreKind};
 
 pub use backup::{Backup, BackupError, Kept, Stillness, backup, check_ripe, check_start, restore};
 pub use config::{
@@ -117,6 +117,11 @@ impl Home {
     /// Where the store of mail is.
     pub fn inbox_path(&self) -> PathBuf {
         self.dir.join("inbox")
+    }
+
+    /// Where the outbox and the receive queue are.
+    pub fn queues_path(&self) -> PathBuf {
+        self.dir.join("queues")
     }
 
     /// Where the local API listens.
@@ -407,6 +412,14 @@ impl Home {
     /// [`StoreError`]
     pub fn open_inbox(&self) -> Result<LogsStore, StoreError> {
         LogsStore::open(&self.inbox_path())
+    }
+
+    /// Opens the store of the outbox and the receive queue, creating it if there is none.
+    ///
+    /// # Errors
+    /// [`StoreError`]
+    pub fn open_queues(&self) -> Result<QueuesStore, StoreError> {
+        QueuesStore::open(&self.queues_path())
     }
 
     /// Takes the home for this process. The lock lasts as long as the value.

@@ -62,6 +62,7 @@ impl Home {
             .refs_store(stillness.keep(self.open_references()?))
             .logs_store(stillness.keep(self.open_groups()?))
             .inbox_store(stillness.keep(self.open_inbox()?))
+            .queue_store(stillness.keep(self.open_queues()?))
             .neighbours(self.neighbours(), move |neighbours| {
                 if let Err(error) = home.keep_neighbours(neighbours) {
                     tracing::warn!(%error, "cannot save the addresses of neighbours");
