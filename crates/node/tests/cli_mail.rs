@@ -399,3 +399,38 @@ async fn cli_mail_below_the_window_is_explained_as_waiting_admitted_or_in_a_gap(
     assert!(explained(mail).contains("was admitted under this sequence"));
     assert!(explained(mail + 1).contains("in a gap"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holders_keep_mail_for_the_configured_lifetime() {
+    const WEEK_MS: u128 = 7 * 24 * 3_600_000;
+    let nodes = (0..3).map(|_| {
+        let place = Place::with_node();
+        let path = place.home().join("config.toml");
+        let config = std::fs::read_to_string(&path).expect("the config");
+        let config = config.replace("[inbox]", &format!("[inbox]\nlifetime_ms = {WEEK_MS}"));
+        std::fs::write(path, config).expect("the config");
+        Node::at(place, MAILS_KEPT)
+    });
+    let mut nodes = mail_node::ring_with(nodes.collect()).await;
+    let mut offline = nodes.remove(2);
+    offline.stop();
+    for node in &mut nodes {
+        node.until(|seen| seen.holders.len() == 1).await;
+    }
+    let in_a_week = || {
+        std::time::UNIX_EPOCH
+            .elapsed()
+            .expect("a clock")
+            .as_millis()
+            + WEEK_MS
+    };
+    let earliest = in_a_week();
+    let sent = says(&nodes[0], &["send", &offline.did_key, "hello"]);
+    let until_ms = sent["arrived"]["by"][0]["until_ms"]
+        .as_u64()
+        .expect("a holder");
+    assert!(
+        (earliest..=in_a_week()).contains(&until_ms.into()),
+        "{sent}"
+    );
+}

@@ -57,7 +57,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         require_loopback(address)?;
     }
     let settings = home.settings(&run.sources())?;
-    let config = settings.config;
+    let config = settings.config.clone();
     let logs = Logs::start(&config.log, config.logs);
     for (name, meant) in &settings.strays {
         tracing::warn!(
@@ -72,7 +72,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         api: config.api.listen.map(api_listener).transpose()?,
     };
     // Opening blocks, so it happens before the async runtime starts.
-    let opened = home.open(&config, &key_lock)?;
+    let opened = home.open(&settings, &key_lock)?;
     drop(key_lock);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -9,7 +9,9 @@ use overlane_core::identity::Account;
 use overlane_storage_native::StoreSummary;
 use zeroize::Zeroizing;
 
-use super::{Config, Home, HomeError, HomeLock, KeyLock, Stillness, check_ripe, files};
+use super::{
+    Config, Home, HomeError, HomeLock, KeyLock, Settings, Sources, Stillness, check_ripe, files,
+};
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
 
@@ -35,8 +37,9 @@ impl Home {
     /// # Errors
     /// [`NodeError::Home`] if the key cannot be read or the home is in use, [`NodeError::Backup`] for
     /// a backup or a recently restored home, and [`NodeError::Store`] for a damaged store.
-    pub fn open(&self, config: &Config, key_lock: &KeyLock) -> Result<OpenHome, NodeError> {
-        let builder = configured(config)?;
+    pub fn open(&self, settings: &Settings, key_lock: &KeyLock) -> Result<OpenHome, NodeError> {
+        let config = &settings.config;
+        let builder = settings.extended.apply(configured(config)?);
         let builder = if self.is_delegated()? {
             let key = self.delegated(key_lock)?;
             builder.delegated(key.signer(config.network, Clock::wall_ms())?, key.sealing())
@@ -91,9 +94,10 @@ impl Home {
                 key_lock.as_ref().unwrap_or(&KeyLock::Open),
             )?;
         }
-        let config = self.config()?;
-        let key_lock = key_lock.map_or_else(|| self.configured_key_lock(&config.key), Ok)?;
-        Ok(self.open(&config, &key_lock)?.builder)
+        let settings = self.settings(&Sources::default())?;
+        let key_lock =
+            key_lock.map_or_else(|| self.configured_key_lock(&settings.config.key), Ok)?;
+        Ok(self.open(&settings, &key_lock)?.builder)
     }
 }
 

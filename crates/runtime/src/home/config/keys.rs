@@ -1,9 +1,12 @@
 //! The table of every key: what `explain`, the written file and `docs/config.md` are made from.
 
+use super::quota;
 use crate::PEERS_MAX;
+use crate::quota::MAIL_LIFE_MIN_MS;
 use overlane_core::group::GROUP_MEMBERS_MAX;
 use overlane_core::lane::bounds::QUEUED_SHARED_BYTES;
 use overlane_core::lane::chunks::LINK_CHUNKS_MAX_BYTES;
+use overlane_core::mail::MAIL_LIFE_MAX_MS;
 use overlane_core::ring::bounds::CONNECTIONS_MAX;
 use overlane_link::ice::ICE_SERVERS_MAX;
 use overlane_link::ports::PORTS_MIN;
@@ -55,6 +58,12 @@ pub(super) enum Key {
     LimitsChunks,
     LimitsQueued,
     InboxMails,
+    InboxLifetime,
+    QuotaDirectMessages,
+    QuotaDirectBytes,
+    QuotaRelayedMessages,
+    QuotaRelayedBytes,
+    QuotaPeers,
     GroupsHostGone,
     GroupsKeep,
     GroupsKeepPosts,
@@ -313,6 +322,56 @@ pub const KEYS: &[KeySpec] = &[
         unit: "mails",
         what: "Mails that this node holds for one account that is away; at it, whoever has most there gives way \
                to whoever has less, and where all have as much, more is refused with `log/share_full`.",
+    },
+    KeySpec {
+        key: Key::InboxLifetime,
+        name: "inbox.lifetime_ms",
+        kind: Kind::Number(MAIL_LIFE_MIN_MS, MAIL_LIFE_MAX_MS),
+        unit: "milliseconds",
+        what: "How long this node holds new mail for an offline peer: 10 minutes to 7 days. Mail \
+               that is already held, here or by another holder, keeps its lifetime.",
+    },
+    KeySpec {
+        key: Key::QuotaDirectMessages,
+        name: "quota.direct_messages_per_s",
+        kind: Kind::Number(0, u32::MAX as u64),
+        unit: "messages/s",
+        what: "Messages per second that a directly linked peer may send in each traffic class \
+               except control; 0 for no limit. A faster sender is slowed down.",
+    },
+    KeySpec {
+        key: Key::QuotaDirectBytes,
+        name: "quota.direct_bytes_per_s",
+        kind: Kind::Number(0, u32::MAX as u64),
+        unit: "bytes/s",
+        what: "Bytes per second that a directly linked peer may send in each traffic class except \
+               control; 0 for no limit. A faster sender is slowed down.",
+    },
+    KeySpec {
+        key: Key::QuotaRelayedMessages,
+        name: "quota.relayed_messages_per_s",
+        kind: Kind::Number(0, u32::MAX as u64),
+        unit: "messages/s",
+        what: "Messages per second that one origin may send through other nodes, in each traffic \
+               class except control; 0 for no limit. Senders are notified, and the excess is \
+               refused.",
+    },
+    KeySpec {
+        key: Key::QuotaRelayedBytes,
+        name: "quota.relayed_bytes_per_s",
+        kind: Kind::Number(0, u32::MAX as u64),
+        unit: "bytes/s",
+        what: "Bytes per second that one origin may send through other nodes, in each traffic \
+               class except control; 0 for no limit. Senders are notified, and the excess is \
+               refused.",
+    },
+    KeySpec {
+        key: Key::QuotaPeers,
+        name: "quota.peers",
+        kind: Kind::Tables(quota::PEER_KEYS, quota::PEERS_MAX),
+        unit: "",
+        what: "Quotas of single peers. An entry replaces both the direct and the relayed quota \
+               for that peer. A rate that is 0 or omitted has no limit.",
     },
     KeySpec {
         key: Key::GroupsHostGone,

@@ -8,7 +8,7 @@ use toml_edit::{Document, Item, TableLike, TomlError, Value};
 
 use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, nearest_of};
 use super::values::{self, Wrong, start};
-use super::{Config, Profile};
+use super::{Config, ExtendedConfig, Profile};
 use crate::home::HomeError;
 use overlane_link::config::HANDSHAKES_DEFAULT_MAX;
 
@@ -87,6 +87,8 @@ impl fmt::Display for Origin {
 pub struct Settings {
     /// What it comes to.
     pub config: Config,
+    /// The settings that `config` has no fields for.
+    pub extended: ExtendedConfig,
     /// Variables of the environment that begin as keys do and are none, each with the one that
     /// was probably meant.
     pub strays: Vec<(String, Option<String>)>,
@@ -109,7 +111,8 @@ impl Settings {
     pub fn all(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|spec| Setting {
             name: spec.name,
-            value: values::shown(&self.config, spec.key).map(|it| it.to_string().trim().to_owned()),
+            value: values::shown(&self.config, &self.extended, spec.key)
+                .map(|it| it.to_string().trim().to_owned()),
             origin: self.origin(spec.key),
         })
     }
@@ -170,6 +173,7 @@ pub(super) fn resolve(
         .filter(|said| said.spec.key == Key::Profile)
         .find_map(|said| said.value.as_str()?.parse().ok());
     let mut config = Config::of(profile.unwrap_or_default());
+    let mut extended = ExtendedConfig::default();
     let mut origins = BTreeMap::new();
     for Said {
         spec,
@@ -177,13 +181,14 @@ pub(super) fn resolve(
         origin,
     } in std::mem::take(&mut reader.said)
     {
-        match values::set(&mut config, spec, &value) {
+        match values::set(&mut config, &mut extended, spec, &value) {
             Ok(()) => drop(origins.insert(spec.key, origin)),
             Err(wrong) => reader.mistaken(spec.name, &origin, wrong),
         }
     }
     let settings = Settings {
         config,
+        extended,
         strays,
         origins,
     };

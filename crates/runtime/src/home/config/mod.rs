@@ -4,10 +4,12 @@
 //! alone; reading, showing, explaining, the written file and the page of the documentation are made
 //! from it.
 
+mod extended;
 mod keys;
 mod layers;
 mod log;
 mod page;
+mod quota;
 #[cfg(test)]
 mod tests;
 mod url;
@@ -33,6 +35,7 @@ use super::HomeError;
 use super::files::{OTHERS, PRIVATE};
 
 pub use crate::Profile;
+pub use extended::ExtendedConfig;
 pub use keys::{KEYS, KeySpec, Kind};
 pub use layers::{Origin, Setting, Settings, Sources};
 pub use log::LogFilter;

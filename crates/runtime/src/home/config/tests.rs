@@ -258,23 +258,43 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
         assert!(spec.what.ends_with('.'), "{}", spec.name);
         for profile in [Profile::Home, Profile::Server] {
             let mut config = Config::of(profile);
-            let Some(value) = values::written(&config, spec.key) else {
+            let Some(value) = values::written(&config, &ExtendedConfig::default(), spec.key) else {
                 continue;
             };
-            values::set(&mut config, spec, &value).expect(spec.name);
+            values::set(&mut config, &mut ExtendedConfig::default(), spec, &value)
+                .expect(spec.name);
             assert_eq!(config, Config::of(profile), "{}", spec.name);
         }
         if let Kind::Text(_, example) = spec.kind {
-            values::set(&mut Config::default(), spec, &example.into()).expect(spec.name);
+            values::set(
+                &mut Config::default(),
+                &mut ExtendedConfig::default(),
+                spec,
+                &example.into(),
+            )
+            .expect(spec.name);
         }
         if let Kind::Number(least, most) = spec.kind {
             for (number, fits) in [(least, true), (most, true), (most + 1, false)] {
                 let value = i64::try_from(number).expect("small").into();
-                let set = values::set(&mut Config::default(), spec, &value);
+                let set = values::set(
+                    &mut Config::default(),
+                    &mut ExtendedConfig::default(),
+                    spec,
+                    &value,
+                );
                 assert_eq!(set.is_ok(), fits, "{} = {number}", spec.name);
             }
             let below = i64::try_from(least).expect("small") - 1;
-            assert!(values::set(&mut Config::default(), spec, &below.into()).is_err());
+            assert!(
+                values::set(
+                    &mut Config::default(),
+                    &mut ExtendedConfig::default(),
+                    spec,
+                    &below.into()
+                )
+                .is_err()
+            );
         }
     }
 }

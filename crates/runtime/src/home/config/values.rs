@@ -9,9 +9,9 @@ use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
 use overlane_storage_native::StoreKind;
 use toml_edit::{Array, InlineTable, Value};
 
-use super::Config;
 use super::keys::{Key, KeySpec, Kind, nearest_of};
 use super::url::peer_url;
+use super::{Config, ExtendedConfig, quota};
 
 /// What is shown in the place of a credential.
 pub(super) const HIDDEN: &str = "(hidden)";
@@ -28,13 +28,18 @@ pub(super) fn start(value: &Value) -> Option<usize> {
     value.span().map(|span| span.start)
 }
 
-fn wrong(value: &Value, cause: impl Into<String>) -> Wrong {
+pub(super) fn wrong(value: &Value, cause: impl Into<String>) -> Wrong {
     let (at, cause) = (start(value), cause.into());
     Wrong { at, cause }
 }
 
 /// Puts `value` in the place of the key's value.
-pub(super) fn set(config: &mut Config, spec: &KeySpec, value: &Value) -> Result<(), Wrong> {
+pub(super) fn set(
+    config: &mut Config,
+    extended: &mut ExtendedConfig,
+    spec: &KeySpec,
+    value: &Value,
+) -> Result<(), Wrong> {
     match spec.key {
         Key::Profile => drop(parsed::<super::Profile>(value)?),
         Key::Network => {
@@ -66,6 +71,16 @@ pub(super) fn set(config: &mut Config, spec: &KeySpec, value: &Value) -> Result<
         Key::LimitsChunks => config.limits.chunks_max_bytes = number(spec, value)?,
         Key::LimitsQueued => config.limits.queued_max_bytes = size(number(spec, value)?),
         Key::InboxMails => config.inbox_mails = number(spec, value)?,
+        Key::InboxLifetime => extended.inbox_lifetime_ms = number(spec, value)?,
+        Key::QuotaDirectMessages => {
+            extended.quotas.direct.messages_per_s = quota::read_rate(value)?
+        }
+        Key::QuotaDirectBytes => extended.quotas.direct.bytes_per_s = quota::read_rate(value)?,
+        Key::QuotaRelayedMessages => {
+            extended.quotas.relayed.messages_per_s = quota::read_rate(value)?
+        }
+        Key::QuotaRelayedBytes => extended.quotas.relayed.bytes_per_s = quota::read_rate(value)?,
+        Key::QuotaPeers => extended.quotas.peers = quota::read_peers(value)?,
         Key::GroupsHostGone => config.groups.host_gone_ms = number(spec, value)?,
         Key::GroupsKeep => config.groups.keep_ms = number(spec, value)?,
         Key::GroupsKeepPosts => config.groups.keep_posts = number(spec, value)?,
@@ -76,7 +91,7 @@ pub(super) fn set(config: &mut Config, spec: &KeySpec, value: &Value) -> Result<
 }
 
 /// The key's value as it is written; `None` where it has none.
-pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
+pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> Option<Value> {
     let Config {
         profile,
         network,
@@ -129,6 +144,12 @@ pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
         Key::LimitsChunks => number(limits.chunks_max_bytes),
         Key::LimitsQueued => number(limits.queued_max_bytes as u64),
         Key::InboxMails => number(*inbox_mails),
+        Key::InboxLifetime => number(extended.inbox_lifetime_ms),
+        Key::QuotaDirectMessages => quota::write_rate(extended.quotas.direct.messages_per_s),
+        Key::QuotaDirectBytes => quota::write_rate(extended.quotas.direct.bytes_per_s),
+        Key::QuotaRelayedMessages => quota::write_rate(extended.quotas.relayed.messages_per_s),
+        Key::QuotaRelayedBytes => quota::write_rate(extended.quotas.relayed.bytes_per_s),
+        Key::QuotaPeers => quota::write_peers(&extended.quotas.peers),
         Key::GroupsHostGone => number(groups.host_gone_ms),
         Key::GroupsKeep => number(groups.keep_ms),
         Key::GroupsKeepPosts => number(groups.keep_posts),
@@ -138,8 +159,8 @@ pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
 }
 
 /// The same, without what is nobody's business.
-pub(super) fn shown(config: &Config, key: Key) -> Option<Value> {
-    let mut value = written(config, key)?;
+pub(super) fn shown(config: &Config, extended: &ExtendedConfig, key: Key) -> Option<Value> {
+    let mut value = written(config, extended, key)?;
     for table in value.as_array_mut().into_iter().flat_map(Array::iter_mut) {
         let credential = table
             .as_inline_table_mut()
@@ -195,7 +216,7 @@ fn kind_of(value: &Value) -> &'static str {
     }
 }
 
-fn parsed<T: FromStr<Err: ToString>>(value: &Value) -> Result<T, Wrong> {
+pub(super) fn parsed<T: FromStr<Err: ToString>>(value: &Value) -> Result<T, Wrong> {
     let parsed = text(value)?.parse();
     parsed.map_err(|cause: T::Err| wrong(value, cause.to_string()))
 }
@@ -271,7 +292,7 @@ fn direct(value: &Value) -> Result<bool, Wrong> {
     }
 }
 
-fn items(value: &Value) -> Result<&Array, Wrong> {
+pub(super) fn items(value: &Value) -> Result<&Array, Wrong> {
     let found = || {
         wrong(
             value,
@@ -322,7 +343,7 @@ fn ice_servers(spec: &KeySpec, value: &Value) -> Result<Vec<IceServer>, Wrong> {
 }
 
 /// A table that was written in lines of its own is nowhere in the file, its values are.
-fn first_value(table: &Value) -> Option<&Value> {
+pub(super) fn first_value(table: &Value) -> Option<&Value> {
     let mut values = table.as_inline_table()?.iter();
     values.next().map(|(_, value)| value)
 }

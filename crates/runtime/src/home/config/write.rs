@@ -5,7 +5,7 @@ use std::path::Path;
 use toml_edit::{Array, DocumentMut, Item, Value};
 
 use super::keys::{KEYS, Key, KeySpec, Kind};
-use super::{Config, Written, values, written};
+use super::{Config, ExtendedConfig, Written, values, written};
 use crate::home::{HomeError, files};
 
 /// How wide the words are.
@@ -40,12 +40,16 @@ impl Config {
             }
             file += "\n";
             file += &in_words(spec);
+            if spec.key == Key::QuotaPeers {
+                file += super::quota::PEER_EXAMPLE;
+                continue;
+            }
             if tables {
                 file += &self.servers(spec);
                 continue;
             }
-            let value = values::written(self, spec.key);
-            let usual = values::written(&default, spec.key);
+            let value = values::written(self, &ExtendedConfig::default(), spec.key);
+            let usual = values::written(&default, &ExtendedConfig::default(), spec.key);
             let same = value.as_ref().map(Value::to_string) == usual.map(|it| it.to_string());
             let is_written = WRITTEN.contains(&spec.key) || !same || spec.is_chosen(self);
             let text = match (value, spec.kind) {
@@ -68,7 +72,7 @@ impl Config {
              # [[{name}]]\n# url = \"turn:turn.example:3478\"\n\
              # username = \"NAME\"\n# credential = \"WORD\"\n"
         );
-        let written = values::written(self, spec.key);
+        let written = values::written(self, &ExtendedConfig::default(), spec.key);
         let servers = written.as_ref().and_then(Value::as_array);
         for server in servers.into_iter().flatten() {
             text += &format!("\n[[{name}]]\n");

@@ -1,0 +1,35 @@
+//! Settings that are not in [`Config`](super::Config), whose set of fields is frozen.
+
+use std::time::Duration;
+
+use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+
+use crate::{NodeBuilder, Quotas};
+
+/// The part of the configuration that can gain fields.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct ExtendedConfig {
+    /// Rate limits on inbound messages.
+    pub quotas: Quotas,
+    /// How long mail is held for an offline peer, in milliseconds.
+    pub inbox_lifetime_ms: u64,
+}
+
+impl Default for ExtendedConfig {
+    fn default() -> Self {
+        Self {
+            quotas: Quotas::default(),
+            inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+        }
+    }
+}
+
+impl ExtendedConfig {
+    /// Applies these settings to `builder`.
+    pub fn apply(&self, builder: NodeBuilder) -> NodeBuilder {
+        builder
+            .quotas(self.quotas.clone())
+            .inbox_lifetime(Duration::from_millis(self.inbox_lifetime_ms))
+    }
+}
