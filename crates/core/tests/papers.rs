@@ -434,6 +434,31 @@ fn the_page_shows_the_golden_bytes() {
     }
 }
 
+#[test]
+fn every_marker_in_the_prose_has_the_encoders_bytes() {
+    use overlane_core::wire::frame::{BATCH_MARKER, CONTROL_MARKER, PAYLOAD_MARKER};
+    use overlane_core::{e2e::E2E_MARKER, ring::RING_MARKER};
+
+    let page = fs::read_to_string(root().join("docs/protocol.md")).unwrap();
+    let parts: Vec<_> = page.split('`').map(str::trim).collect();
+    let mut shown = BTreeSet::new();
+    for parts in parts.windows(3) {
+        if let [name, "(hex", digits] = *parts {
+            assert_eq!(digits, hex::encode(name), "{name}");
+            shown.insert(name.as_bytes());
+        }
+    }
+    for marker in [
+        PAYLOAD_MARKER,
+        BATCH_MARKER,
+        CONTROL_MARKER,
+        RING_MARKER,
+        E2E_MARKER,
+    ] {
+        assert!(shown.contains(marker.as_slice()), "{marker:?} is not shown");
+    }
+}
+
 /// The hexadecimal digits of a block, whose comments stand behind three spaces.
 fn bytes_shown(block: &str) -> String {
     let lines = block.lines().filter_map(|line| line.split("   ").next());
