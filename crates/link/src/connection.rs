@@ -17,7 +17,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -34,15 +34,18 @@ use webrtc::peer_connection::crypto::{self, HashAlgorithm, RTCCryptoProvider, Si
 use webrtc::peer_connection::{
     PeerConnection, PeerConnectionBuilder, PeerConnectionEventHandler, RTCCertificate,
     RTCConfigurationBuilder, RTCIceCandidateType, RTCIceGatheringState, RTCPeerConnectionIceEvent,
-    RTCPeerConnectionState, RTCSessionDescription,
+    RTCPeerConnectionState,
 };
 
 use super::beside::{Until, Work};
 use super::count::Held;
-use super::ice::{GATHER_DEADLINE_MS, Gathering, LinkPath};
+use super::ice::{Gathering, LinkPath};
+use super::mtu::Tag;
+use super::network::scope::Scope;
+use super::network::wildcard;
 use super::probe;
 use super::relay::Rounds;
-use super::sdp::{self, Fingerprint, Reach, SdpError};
+use super::sdp::{Description, Fingerprint, SdpError};
 use super::settings::{servers, settings};
 use super::socket::{FarEnd, LinkRuntime, byte_window, window_scale_max};
 use super::transport::{
@@ -52,6 +55,8 @@ use super::transport::{
 use super::tried::{Attempt, AttemptEnd, Attempts};
 
 mod bound;
+mod describe;
+mod monitor;
 
 pub use super::settings::{CHECKS_PER_OFFER_MAX, ConnectionConfig};
 
@@ -73,14 +78,9 @@ impl WebRtc {
     ) -> Result<(Arc<Connection>, mpsc::Receiver<TransportEvent>), TransportError> {
         let crypto = crypto::default_provider().map_err(|error| open_error(&error))?;
         let certificate = certificate(crypto.as_ref()).map_err(|error| open_error(&error))?;
-        let runtime = Arc::new(LinkRuntime::new(
-            self.held.clone(),
-            self.config.receive_buffer_bytes,
-            self.config.asks_relays(),
-        ));
-        let (state, _) = watch::channel(State::default());
-        let state = Arc::new(state);
-        let peer_connection = self.bound(&certificate, &state, &runtime).await?;
+        let mtu_tag = getrandom::u64().map_err(|error| open_error(&error))?;
+        let scope = Scope::of(&self.config);
+        let (peer_connection, state, runtime) = self.bound(&scope, &certificate).await?;
         let channels = match open_channels(peer_connection.as_ref()).await {
             Ok(channels) => channels,
             Err(error) => {
@@ -107,7 +107,7 @@ impl WebRtc {
             Arc::downgrade(&peer_connection),
             (crypto, self.config.require_direct),
             Far {
-                bind: self.config.bind,
+                bind: scope.pinned.then_some(self.config.bind),
                 end: runtime.far_end(),
                 rounds: runtime.rounds().clone(),
                 tries: Tries {
@@ -118,12 +118,25 @@ impl WebRtc {
             },
             event_tx,
         ));
+        let sent_bytes = Arc::default();
+        let monitor = monitor::Monitor {
+            state: Arc::clone(&state),
+            channels: channels.iter().map(Arc::downgrade).collect(),
+            sent_bytes: Arc::clone(&sent_bytes),
+            runtime: Arc::clone(&runtime),
+            network: self.config.ice_servers.network().clone(),
+            keeps_sockets: self.config.asks_relays(),
+        };
+        tasks.spawn(monitor.run(proves));
         let connection = Connection {
             peer_connection,
             channels,
             state,
             expected,
-            reach: Reach::of(self.config.bind),
+            scope,
+            mtu_tag: mtu_tag.to_be_bytes(),
+            sent_bytes,
+            peer_listens_on_loopback: AtomicBool::new(false),
             config: self.config.clone(),
             runtime,
             far_host,
@@ -142,7 +155,10 @@ impl Connector for WebRtc {
     }
 
     fn check(&self, sdp: &str) -> Result<(), SdpError> {
-        sdp::check(sdp, Reach::of(self.config.bind)).map(drop)
+        let mut candidates = Description::parse(sdp)?.candidates;
+        Scope::of(&self.config)
+            .select(&mut candidates, true)
+            .map(drop)
     }
 }
 
@@ -180,11 +196,15 @@ fn open_error(error: &impl fmt::Display) -> TransportError {
 struct State {
     gathered: bool,
     foreign_channel: bool,
+    /// Data is outstanding and none of it is being acknowledged.
+    stalled: bool,
+    /// The monitor gave up on the path.
+    path_failed: bool,
     connection: RTCPeerConnectionState,
 }
 
 /// Hears the driver. It runs on the driver's own task, so nothing in it may wait.
-struct Handler(Arc<watch::Sender<State>>, Gathering);
+struct Handler(Arc<watch::Sender<State>>, Gathering, Scope);
 
 #[async_trait]
 impl PeerConnectionEventHandler for Handler {
@@ -193,10 +213,8 @@ impl PeerConnectionEventHandler for Handler {
         match candidate.typ {
             RTCIceCandidateType::Relay => self.1.relays(&event.url),
             RTCIceCandidateType::Srflx => {
-                let own = (&candidate.related_address, candidate.related_port);
-                let seen = (&candidate.address, candidate.port);
                 if let Ok(address) = candidate.address.parse::<IpAddr>()
-                    && seen != own
+                    && !(self.2.is_own(address) && candidate.port == candidate.related_port)
                 {
                     self.1.mapped((address, candidate.port).into());
                 }
@@ -262,7 +280,8 @@ async fn watch_state(
 ) {
     let mut told_disturbed = false;
     loop {
-        let disturbed = states.borrow().connection == RTCPeerConnectionState::Disconnected;
+        let state = *states.borrow();
+        let disturbed = state.stalled || state.connection == RTCPeerConnectionState::Disconnected;
         if disturbed != told_disturbed {
             told_disturbed = disturbed;
             let _ = events.send(TransportEvent::Disturbed(disturbed)).await;
@@ -277,6 +296,7 @@ async fn watch_state(
         let state = *states.borrow_and_update();
         let ended = match state.connection {
             _ if state.foreign_channel => Some(Ended::ForeignChannel),
+            _ if state.path_failed => Some(Ended::Lost),
             RTCPeerConnectionState::Failed => {
                 if !*proved.borrow() {
                     far.tries.note_failed();
@@ -349,7 +369,7 @@ impl Tries {
 
 /// The other end's socket, where to ask from, the rounds of the driver in between, and what was tried to get there.
 struct Far {
-    bind: IpAddr,
+    bind: Option<IpAddr>,
     end: FarEnd,
     rounds: Rounds,
     tries: Tries,
@@ -361,7 +381,9 @@ impl Far {
     /// Resolves once its host says that it is closed.
     async fn is_closed(&self) {
         match self.end.address() {
-            Some(address) => probe::closed(self.bind, address).await,
+            Some(address) => {
+                probe::closed(self.bind.unwrap_or(wildcard(address.ip())), address).await
+            }
             None => std::future::pending().await,
         }
     }
@@ -419,7 +441,10 @@ pub(crate) struct Connection {
     state: Arc<watch::Sender<State>>,
     /// The fingerprint in the other side's session description.
     expected: watch::Sender<Option<Fingerprint>>,
-    reach: Reach,
+    scope: Scope,
+    mtu_tag: Tag,
+    sent_bytes: Arc<AtomicU64>,
+    peer_listens_on_loopback: AtomicBool,
     config: ConnectionConfig,
     runtime: Arc<LinkRuntime>,
     far_host: Arc<OnceLock<IpAddr>>,
@@ -453,48 +478,6 @@ impl Connection {
     pub(crate) fn expect_fingerprint(&self, fingerprint: Fingerprint) {
         self.expected.send_replace(Some(fingerprint));
     }
-
-    /// Applies this side's description and gives it back with every candidate in it.
-    async fn gather(&self, local: RTCSessionDescription) -> Result<String, TransportError> {
-        self.peer_connection
-            .set_local_description(local)
-            .await
-            .map_err(negotiation("gather candidates"))?;
-        let mut states = self.state.subscribe();
-        let gathered = states.wait_for(|state| state.gathered);
-        if self.config.own_candidates_max() == 1 {
-            gathered.await.map_err(|_| TransportError::Closed)?;
-        } else {
-            // What has not come by then is left out: no server holds a link up.
-            let deadline = Duration::from_millis(GATHER_DEADLINE_MS);
-            if let Ok(ended) = tokio::time::timeout(deadline, gathered).await {
-                ended.map_err(|_| TransportError::Closed)?;
-            }
-            let servers = &self.config.ice_servers;
-            servers.judge(self.runtime.gathering(), |it| self.config.asks(it));
-        }
-        self.peer_connection
-            .local_description()
-            .await
-            .map(|description| sdp::told(&description.sdp, self.reach))
-            .ok_or(TransportError::Closed)
-    }
-
-    async fn set_remote(
-        &self,
-        sdp: &str,
-        parse: fn(String) -> Result<RTCSessionDescription, RtcError>,
-    ) -> Result<(), TransportError> {
-        let fingerprint = sdp::check(sdp, self.reach)?;
-        let refused = negotiation("take the peer's session description");
-        let remote = parse(sdp.to_owned()).map_err(&refused)?;
-        self.runtime.gathering().offered(sdp::offered(sdp));
-        self.expected.send_replace(Some(fingerprint));
-        self.peer_connection
-            .set_remote_description(remote)
-            .await
-            .map_err(&refused)
-    }
 }
 
 fn negotiation(action: &'static str) -> impl Fn(RtcError) -> TransportError {
@@ -515,26 +498,15 @@ impl fmt::Debug for Connection {
 #[async_trait]
 impl Transport for Connection {
     async fn offer(&self) -> Result<String, TransportError> {
-        let offer = self
-            .peer_connection
-            .create_offer(None)
-            .await
-            .map_err(negotiation("make an offer"))?;
-        self.gather(offer).await
+        self.make_offer().await
     }
 
     async fn answer(&self, offer: &str) -> Result<String, TransportError> {
-        self.set_remote(offer, RTCSessionDescription::offer).await?;
-        let answer = self
-            .peer_connection
-            .create_answer(None)
-            .await
-            .map_err(negotiation("make an answer"))?;
-        self.gather(answer).await
+        self.make_answer(offer).await
     }
 
     async fn conclude(&self, answer: &str) -> Result<(), TransportError> {
-        self.set_remote(answer, RTCSessionDescription::answer).await
+        self.accept_answer(answer).await
     }
 
     async fn send(
@@ -552,11 +524,15 @@ impl Transport for Connection {
             .channels
             .get(usize::from(class.index()))
             .ok_or(TransportError::Closed)?;
+        let bytes = message.len() as u64;
         let sent =
             tokio::time::timeout(deadline, channel.send(BytesMut::from(Bytes::from(message))))
                 .await;
         match sent {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(())) => {
+                self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+                Ok(())
+            }
             Ok(Err(_)) => Err(TransportError::Closed),
             Err(_) => Err(TransportError::SendDeadline {
                 class,
@@ -570,7 +546,12 @@ impl Transport for Connection {
     }
 
     fn far_host(&self) -> Option<IpAddr> {
-        self.far_host.get().copied()
+        // Callers dial this address later, and a loopback listener does not answer on any other.
+        let on_loopback = self.peer_listens_on_loopback.load(Ordering::Relaxed);
+        self.far_host
+            .get()
+            .copied()
+            .filter(|host| host.is_loopback() || !on_loopback)
     }
 
     fn byte_window(&self) -> u32 {

@@ -1,7 +1,7 @@
 //! The servers that help a link through a NAT, and how they fared; the kind of way a link took.
 //!
 //! Law (host first): no server holds a link up. What a server has not answered within
-//! [`GATHER_DEADLINE_MS`] is left out of the description, and said in the node's status.
+//! [`GATHER_DEADLINE_MS`] and [`GATHER_EXTENSION_MS`] is left out of the description, and said in the node's status.
 //!
 //! Source: RFC 8445 (ICE), RFC 8489 (STUN), RFC 8656 (TURN).
 
@@ -10,6 +10,9 @@ use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::network::Network;
+use super::network::resolver::RESOLVE_DEADLINE_MS;
+pub use super::path::LinkPath;
 use super::sdp::SDP_MAX_CANDIDATES;
 use super::tried::{Attempts, Nat, Way};
 
@@ -20,15 +23,18 @@ pub const ICE_SERVERS_MAX: usize = SDP_MAX_CANDIDATES - 1;
 /// How long a description waits for what the servers answer.
 pub const GATHER_DEADLINE_MS: u64 = 1_000;
 
-/// How long a server's name may take to resolve.
-pub(super) const RESOLVE_DEADLINE_MS: u64 = 300;
+/// How much longer it waits for a server that is not known to be unreachable. A TURN allocation
+/// takes two round trips.
+pub const GATHER_EXTENSION_MS: u64 = 1_400;
 
 /// The port of a server that names none. Source: RFC 7064, RFC 7065.
 const DEFAULT_PORT: u16 = 3478;
 
 const _: () = assert!(ICE_SERVERS_MAX >= 1 && ICE_SERVERS_MAX < SDP_MAX_CANDIDATES);
-const _: () = assert!(ICE_SERVERS_MAX as u64 * RESOLVE_DEADLINE_MS < GATHER_DEADLINE_MS);
-const _: () = assert!(GATHER_DEADLINE_MS < super::config::SIGNAL_DEADLINE_MS / 2);
+const _: () = assert!(
+    RESOLVE_DEADLINE_MS + GATHER_DEADLINE_MS + GATHER_EXTENSION_MS
+        < super::config::SIGNAL_DEADLINE_MS / 2
+);
 
 /// A STUN or TURN server, over UDP. Its credential is never shown, not by [`fmt::Debug`] either.
 #[derive(Clone, PartialEq, Eq)]
@@ -72,7 +78,8 @@ impl IceServer {
         credential: Option<&str>,
     ) -> Result<Self, IceServerError> {
         let form = || IceServerError::Form(url.to_owned());
-        let (scheme, place) = url.split_once(':').ok_or_else(form)?;
+        let lowercase = url.to_ascii_lowercase();
+        let (scheme, place) = lowercase.split_once(':').ok_or_else(form)?;
         if matches!(scheme, "stuns" | "turns") {
             return Err(IceServerError::Transport(url.to_owned()));
         }
@@ -114,8 +121,16 @@ impl IceServer {
         turn.map(|(username, credential)| (username.as_str(), credential.as_str()))
     }
 
+    pub(crate) fn host(&self) -> &str {
+        &self.host
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port
+    }
+
     /// What is asked to be resolved for it.
-    fn place(&self) -> String {
+    pub(crate) fn place(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
 }
@@ -132,7 +147,7 @@ fn host_and_port(place: &str) -> Option<(String, u16)> {
         return Some((format!("[{address}]"), port(after)?));
     }
     let (host, after) = place.split_at(place.find(':').unwrap_or(place.len()));
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
     let named = !host.is_empty() && host.bytes().all(plain);
     named.then_some((host.to_owned(), port(after)?))
 }
@@ -182,31 +197,9 @@ impl IceServerState {
     }
 }
 
-/// The way a link's datagrams take, as its two sides told it in their candidates.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LinkPath {
-    /// From socket to socket.
-    Host,
-    /// From socket to socket, through a NAT.
-    Reflexive,
-    /// By way of a TURN server.
-    Relayed,
-}
-
-impl LinkPath {
-    /// As it is shown.
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Host => "direct",
-            Self::Reflexive => "direct through a NAT",
-            Self::Relayed => "relayed by a TURN server",
-        }
-    }
-}
-
 /// The servers of a node and how each fared last, what they say of a NAT, and what connections tried. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct IceServers(Arc<Known>);
+pub struct IceServers(Arc<Known>, Network);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -225,10 +218,37 @@ impl IceServers {
             return Err(IceServerError::TooMany(servers.len()));
         }
         let unasked = |server| (server, Mutex::new(IceServerState::Unasked));
-        Ok(Self(Arc::new(Known {
-            servers: servers.into_iter().map(unasked).collect(),
-            ..Known::default()
-        })))
+        Ok(Self(
+            Arc::new(Known {
+                servers: servers.into_iter().map(unasked).collect(),
+                ..Known::default()
+            }),
+            Network::default(),
+        ))
+    }
+
+    /// Gathers candidates from the interfaces and advertised hosts of `network`.
+    #[must_use]
+    pub fn with_network(self, network: Network) -> Self {
+        Self(self.0, network)
+    }
+
+    /// Where candidates come from besides the servers.
+    pub fn network(&self) -> &Network {
+        &self.1
+    }
+
+    /// Whether waiting longer may yield another candidate.
+    pub(super) fn may_still_answer(&self, seen: &Gathering) -> bool {
+        self.iter()
+            .any(|(server, before)| match seen.state_of(server) {
+                IceServerState::Unreachable => {
+                    before != IceServerState::Unreachable
+                        && !seen.addresses_of(&server.place()).is_empty()
+                }
+                // It has answered, but not yet with an allocation.
+                now => now == IceServerState::Refused,
+            })
     }
 
     /// Each, in the order of the configuration.
@@ -298,6 +318,17 @@ impl Gathering {
         self.with(|heard| heard.places.push((bare(place), addresses.to_vec())));
     }
 
+    /// The addresses that a server's `HOST:PORT` resolved to; none if the server is not asked.
+    pub(super) fn addresses_of(&self, place: &str) -> Vec<SocketAddr> {
+        let place = bare(place);
+        self.with(|heard| {
+            let known = heard.places.iter().find(|(name, _)| *name == place);
+            known
+                .map(|(_, addresses)| addresses.clone())
+                .unwrap_or_default()
+        })
+    }
+
     pub(super) fn came_from(&self, address: SocketAddr) {
         self.with(|heard| {
             if heard.is_server(address) {
@@ -326,7 +357,11 @@ impl Gathering {
     fn nat(&self) -> Nat {
         self.with(|heard| {
             // Of two names of one server it is one.
-            Nat::seen(heard.from.len(), &heard.mapped)
+            // Each address family has its own mapping; IPv4's is reported if there are both.
+            let ipv4 = heard.from.iter().any(SocketAddr::is_ipv4);
+            let of_family = |it: &&SocketAddr| it.is_ipv4() == ipv4;
+            let mapped = heard.mapped.iter().filter(of_family).copied().collect();
+            Nat::seen(heard.from.iter().filter(of_family).count(), &mapped)
         })
     }
 
@@ -371,10 +406,8 @@ impl Heard {
 
 /// The address of this machine that faces the network: that of the default route. Nothing is sent.
 pub fn facing_the_network() -> Option<std::net::IpAddr> {
-    let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     // An address of documentation (RFC 5737): what counts is the route to it.
-    socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;
-    socket.local_addr().ok().map(|address| address.ip())
+    super::network::route_source(Ipv4Addr::new(192, 0, 2, 1).into())
 }
 
 #[cfg(test)]
@@ -431,6 +464,12 @@ mod tests {
         ] {
             assert_eq!(IceServer::new(url, user, user), Err(error));
         }
+    }
+
+    #[test]
+    fn a_url_is_case_insensitive_and_its_host_may_have_underscores() {
+        let turn = IceServer::new("TURN:My_Relay?transport=UDP", Some("u"), Some("c"));
+        assert_eq!(turn.expect("a server").url(), "turn:my_relay:3478");
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! The UDP ports that links are bound to.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, UdpSocket};
 use std::str::FromStr;
 
 use super::config::SOCKETS_DEFAULT_MAX;
+use super::transport::TransportError;
 
 /// The fewest ports of a range: one for each socket of a node of the default bounds.
 pub const PORTS_MIN: u16 = SOCKETS_DEFAULT_MAX as u16;
@@ -32,16 +34,45 @@ impl Ports {
     ///
     /// The port is free when this looks, and may be taken before it is bound.
     pub fn free(self, address: IpAddr, start: u16) -> Option<u16> {
-        let (Some((first, last)), Some(count)) = (self.0, self.count()) else {
-            return Some(0);
-        };
-        let from = first + start % count;
-        let ports = (from..=last).chain(first..from);
-        ports
-            .map(|port| SocketAddr::new(address, port))
-            .find(|address| UdpSocket::bind(address).is_ok())
-            .map(|address| address.port())
+        match self.0 {
+            Some(_) => self.try_free(address, start).ok(),
+            None => Some(0),
+        }
     }
+
+    /// As [`free`](Self::free), with the cause of a failure.
+    pub(crate) fn try_free(self, address: IpAddr, start: u16) -> io::Result<u16> {
+        let (first, last) = self.0.unwrap_or_default();
+        let from = first + start % self.count().unwrap_or(1);
+        let mut cause = ErrorKind::AddrInUse.into();
+        for port in (from..=last).chain(first..from) {
+            match UdpSocket::bind((address, port)) {
+                Ok(_) => return Ok(port),
+                Err(error) if error.kind() == ErrorKind::AddrInUse => {}
+                // The range may begin among the privileged ports.
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => cause = error,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(cause)
+    }
+}
+
+/// Names the cause of a failed bind, and its remedy.
+pub(crate) fn bind_error(address: IpAddr, ports: Ports, cause: &io::Error) -> TransportError {
+    let remedy = match cause.kind() {
+        ErrorKind::AddrInUse => "no port is free: widen links.ports in config.toml",
+        ErrorKind::AddrNotAvailable => {
+            "this machine does not have that address: correct or remove links.bind in config.toml"
+        }
+        ErrorKind::PermissionDenied => {
+            "choose links.ports above 1023, and allow this process to use UDP"
+        }
+        _ => "check this process's limits and sandbox, such as `ulimit -n`",
+    };
+    TransportError::Open(format!(
+        "cannot bind UDP on {address}, ports {ports}: {cause}; {remedy}"
+    ))
 }
 
 impl fmt::Display for Ports {

@@ -23,7 +23,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rtc::stun::attributes::ATTR_XOR_PEER_ADDRESS;
-use rtc::stun::message::{Getter, Message};
+use rtc::stun::message::{
+    CLASS_INDICATION, Getter, METHOD_DATA, METHOD_SEND, Message, MessageType, Method, TransactionId,
+};
+use rtc::turn::proto::data::Data;
 use rtc::turn::proto::peeraddr::PeerAddress;
 
 /// How often an allocation is renewed: often enough that one renewal may fail, as that with an old
@@ -38,7 +41,7 @@ pub(super) const RELAY_ACCEPTED_AFTER: Duration = Duration::from_millis(1_000);
 const REFRESH: [u8; 2] = [0x00, 0x04];
 const CREATE_PERMISSION: [u8; 2] = [0x00, 0x08];
 const CHANNEL_BIND: [u8; 2] = [0x00, 0x09];
-const MAGIC_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
+pub(super) const MAGIC_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 
 /// The first attribute of the crate's Refresh request that gives an allocation back: LIFETIME, zero.
 const NO_LIFETIME: [u8; 8] = [0x00, 0x0d, 0x00, 0x04, 0, 0, 0, 0];
@@ -84,6 +87,58 @@ fn is_of_a_private_network(address: IpAddr) -> bool {
 
 fn is_request(datagram: &[u8], kind: [u8; 2]) -> bool {
     datagram.starts_with(&kind) && datagram.get(4..8) == Some(&MAGIC_COOKIE)
+}
+
+/// How a datagram travels: to or from `peer`, directly or through a TURN server of this node's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Route {
+    pub(super) peer: SocketAddr,
+    server: Option<SocketAddr>,
+}
+
+impl Route {
+    pub(super) fn direct(peer: SocketAddr) -> Self {
+        Self { peer, server: None }
+    }
+
+    /// The route and payload of a Send or Data indication.
+    pub(super) fn decapsulate(server: SocketAddr, datagram: &[u8]) -> Option<(Self, Vec<u8>)> {
+        let mut message = Message::new();
+        message.raw = datagram.to_vec();
+        message.decode().ok()?;
+        let (mut peer, mut data) = (PeerAddress::default(), Data::default());
+        data.get_from(&message).ok()?;
+        peer.get_from(&message).ok()?;
+        let (peer, server) = (SocketAddr::new(peer.ip, peer.port), Some(server));
+        Some((Self { peer, server }, data.0))
+    }
+
+    /// The destination and datagram that carry `payload` to the peer.
+    pub(super) fn outbound(self, payload: Vec<u8>) -> Option<(SocketAddr, Vec<u8>)> {
+        self.encapsulate(METHOD_SEND, payload)
+    }
+
+    /// The source and datagram with which `payload` would have arrived.
+    pub(super) fn inbound(self, payload: Vec<u8>) -> Option<(SocketAddr, Vec<u8>)> {
+        self.encapsulate(METHOD_DATA, payload)
+    }
+
+    fn encapsulate(self, method: Method, payload: Vec<u8>) -> Option<(SocketAddr, Vec<u8>)> {
+        let Some(server) = self.server else {
+            return Some((self.peer, payload));
+        };
+        let (ip, port) = (self.peer.ip(), self.peer.port());
+        let mut message = Message::new();
+        let built = message.build(&[
+            Box::new(TransactionId::new()),
+            Box::new(MessageType::new(method, CLASS_INDICATION)),
+            Box::new(PeerAddress { ip, port }),
+            Box::new(Data(payload)),
+            // As in the library's indications, so that a probe is as long as the data it stands for.
+            Box::new(rtc::stun::fingerprint::FINGERPRINT),
+        ]);
+        built.ok().map(|()| (server, message.raw))
+    }
 }
 
 pub(super) type Sleeping = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;

@@ -14,14 +14,17 @@ use std::net::IpAddr;
 use overlane_core::wire::bounds::SDP_MAX_BYTES;
 use overlane_core::{Coded, Fault};
 
-use super::ice::LinkPath;
 use super::listening;
-use super::tried::Way;
+
+mod description;
+
+pub use description::{CANDIDATES_MAX, Description};
+pub(crate) use description::{Candidate, write_local};
 
 /// The most lines of a session description.
 pub const SDP_MAX_LINES: usize = 96;
 
-/// The most candidates of a session description.
+/// The most `a=candidate` lines that this node writes, and that [`check`] accepts.
 pub const SDP_MAX_CANDIDATES: usize = 4;
 
 /// The shortest and the longest ICE user name fragment. Source: RFC 8839, section 5.4.
@@ -36,7 +39,7 @@ const _: () = assert!(SDP_MAX_CANDIDATES < SDP_MAX_LINES);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint(pub [u8; 32]);
 
-/// Which addresses a peer may name as its own. A node that listens on loopback is never made to
+/// Which addresses a peer may name as its own. A socket on loopback is never made to
 /// send a datagram elsewhere, nor one on a network to its own loopback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
@@ -56,7 +59,7 @@ impl Reach {
         }
     }
 
-    fn allows(self, address: IpAddr) -> bool {
+    pub(crate) fn allows(self, address: IpAddr) -> bool {
         // An IPv4 address in IPv6 dress goes where the IPv4 address goes.
         let address = address.to_canonical();
         match self {
@@ -72,7 +75,8 @@ impl Reach {
     }
 }
 
-/// Checks a session description and tells the fingerprint in it.
+/// Checks a session description strictly and returns its fingerprint. This node's own descriptions
+/// pass, as the first release requires; those of peers are read with [`Description::parse`].
 ///
 /// # Errors
 /// [`SdpError`], the first thing found wrong.
@@ -88,47 +92,6 @@ pub fn check(sdp: &str, reach: Reach) -> Result<Fingerprint, SdpError> {
         found.line(line, reach)?;
     }
     found.whole()
-}
-
-/// A description of this node's as it is told: with every candidate once, as the crate says each a
-/// second time, for a second component that data channels do not have; and without those that a peer
-/// would refuse the whole of it for: a server may tell any address.
-pub(super) fn told(sdp: &str, reach: Reach) -> String {
-    let stays = |line: &&str| {
-        let Some(candidate) = line.strip_prefix("a=candidate:") else {
-            return true;
-        };
-        let again = candidate.split(' ').nth(1) == Some("2");
-        !again && check_candidate(candidate.trim_end(), reach).is_ok()
-    };
-    sdp.split_inclusive('\n').filter(stays).collect()
-}
-
-/// The addresses in a session description that was checked.
-pub(super) fn offered(sdp: &str) -> Vec<Way> {
-    let candidates = sdp
-        .lines()
-        .filter_map(|line| line.strip_prefix("a=candidate:"));
-    candidates
-        .filter_map(way)
-        .take(SDP_MAX_CANDIDATES)
-        .collect()
-}
-
-fn way(candidate: &str) -> Option<Way> {
-    let mut words = candidate.split_ascii_whitespace().skip(4);
-    let address: IpAddr = words.next()?.parse().ok()?;
-    let port: u16 = words.next()?.parse().ok()?;
-    let kind = match words.nth(1)? {
-        "host" => LinkPath::Host,
-        "relay" => LinkPath::Relayed,
-        _ => LinkPath::Reflexive,
-    };
-    Some(Way {
-        kind,
-        address: (address, port).into(),
-        answered: false,
-    })
 }
 
 /// What the lines read so far held.
@@ -201,13 +164,18 @@ impl Found {
         Ok(())
     }
 
-    fn whole(self) -> Result<Fingerprint, SdpError> {
+    fn require_session(&self) -> Result<(), SdpError> {
         if self.sections != 1 {
             return Err(SdpError::Sections);
         }
         if !(self.ufrag && self.pwd) {
             return Err(SdpError::IceCredentials);
         }
+        Ok(())
+    }
+
+    fn whole(self) -> Result<Fingerprint, SdpError> {
+        self.require_session()?;
         if self.candidates == 0 {
             return Err(SdpError::NoCandidate);
         }
@@ -360,13 +328,13 @@ impl Coded for SdpError {
 mod tests {
     use super::*;
 
-    const FINGERPRINT: &str = "a=fingerprint:sha-256 \
+    pub(super) const FINGERPRINT: &str = "a=fingerprint:sha-256 \
         00:01:02:03:04:05:06:07:08:09:0A:0B:0C:0D:0E:0F:\
         10:11:12:13:14:15:16:17:18:19:1a:1b:1c:1d:1e:1f";
     const PORT: &str = "a=x-overlane-listens:7420";
-    const CANDIDATE: &str = "a=candidate:1 1 udp 2130706431 127.0.0.1 40000 typ host";
+    pub(super) const CANDIDATE: &str = "a=candidate:1 1 udp 2130706431 127.0.0.1 40000 typ host";
 
-    fn sdp(lines: &[&str]) -> String {
+    pub(super) fn sdp(lines: &[&str]) -> String {
         let head = [
             "v=0",
             "o=- 1 2 IN IP4 0.0.0.0",
@@ -392,57 +360,6 @@ mod tests {
         ] {
             let fingerprint = check(&sdp(lines), Reach::Loopback).unwrap();
             assert_eq!(fingerprint.0, std::array::from_fn(|at| at as u8));
-        }
-    }
-
-    #[test]
-    fn what_a_peer_offers_is_read_by_kind_and_address() {
-        let relayed = "a=candidate:3 1 udp 7 192.0.2.9 49152 typ relay raddr 192.0.2.1 rport 40000";
-        let natted = "a=candidate:2 1 udp 9 [2001:db8::1] 9 typ srflx raddr 192.0.2.1 rport 40000";
-        let natted = natted.replace(['[', ']'], "");
-        let ways = offered(&format!(
-            "v=0\n{CANDIDATE}\n{natted}\n{relayed}\na=candidate:x\n"
-        ));
-        let ways: Vec<_> = ways
-            .iter()
-            .map(|it| (it.kind, it.address.to_string()))
-            .collect();
-        let expected = [
-            (LinkPath::Host, "127.0.0.1:40000".to_owned()),
-            (LinkPath::Reflexive, "[2001:db8::1]:9".to_owned()),
-            (LinkPath::Relayed, "192.0.2.9:49152".to_owned()),
-        ];
-        assert_eq!(ways, expected);
-    }
-
-    #[test]
-    fn a_candidate_is_said_once() {
-        let again = "a=candidate:1 2 udp 2130706431 127.0.0.1 40000 typ host";
-        let twice = sdp(&[FINGERPRINT, CANDIDATE, again]);
-        assert_eq!(
-            told(&twice, Reach::Loopback),
-            sdp(&[FINGERPRINT, CANDIDATE])
-        );
-    }
-
-    #[test]
-    fn law_what_a_server_says_of_this_node_spoils_no_description() {
-        let own = "a=candidate:1 1 udp 2130706431 192.0.2.1 40000 typ host";
-        for address in [
-            "127.0.0.1",
-            "0.0.0.0",
-            "224.0.0.1",
-            "255.255.255.255",
-            "::1",
-        ] {
-            let told_by_it = format!(
-                "a=candidate:2 1 udp 1694498815 {address} 9 typ srflx raddr 192.0.2.1 rport 40000"
-            );
-            let spoilt = sdp(&[FINGERPRINT, own, &told_by_it]);
-            assert!(check(&spoilt, Reach::Network).is_err(), "{address}");
-            let told = told(&spoilt, Reach::Network);
-            assert_eq!(told, sdp(&[FINGERPRINT, own]), "{address}");
-            assert!(check(&told, Reach::Network).is_ok(), "{address}");
         }
     }
 

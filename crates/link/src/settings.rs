@@ -11,13 +11,14 @@ use webrtc::peer_connection::{RTCIceServer, SettingEngine, SettingEngineBuilder}
 use super::ice::{ICE_SERVERS_MAX, IceServer, IceServers};
 use super::ports::Ports;
 use super::relay::{ALLOCATION_REFRESH, RELAY_ACCEPTED_AFTER};
-use super::sdp::SDP_MAX_CANDIDATES;
+use super::sdp::CANDIDATES_MAX;
 use super::socket::RECEIVE_BUFFER_WANTED_BYTES;
 
 /// How connections are made.
 #[derive(Debug, Clone)]
 pub struct ConnectionConfig {
-    /// The address that every connection's socket is bound to.
+    /// The address that every connection's socket is bound to. All interfaces are used if it is
+    /// unspecified, or if [`IceServers::network`] says so.
     pub bind: IpAddr,
     /// The ports they are bound to.
     pub ports: Ports,
@@ -64,63 +65,51 @@ impl ConnectionConfig {
         self.ice_servers.has_turn() && !self.require_direct
     }
 
-    /// How many of its own addresses a connection may come to know, each of which is tried with each
-    /// candidate of the peer: its socket's, and one of each server that it asks.
-    pub(super) fn own_candidates_max(&self) -> u16 {
-        let asked = self.ice_servers.iter().map(|(server, _)| server);
-        let asked = asked.filter(|server| self.asks(server)).count();
-        u16::try_from(1 + asked).unwrap_or(u16::MAX)
+    /// The servers that a connection may ask.
+    pub(super) fn asked(&self) -> impl Iterator<Item = &IceServer> {
+        let servers = self.ice_servers.iter().map(|(server, _)| server);
+        servers.filter(|server| self.asks(server))
     }
 }
 
 /// The servers as the crate takes them.
 pub(super) fn servers(config: &ConnectionConfig) -> Vec<RTCIceServer> {
-    let servers = config.ice_servers.iter().map(|(server, _)| server);
-    let asked = servers.filter(|server| config.asks(server));
     let form = |server: &IceServer| {
         let (username, credential) = server.credentials().unwrap_or_default();
+        // The library takes no reflexive address from an allocation, so TURN servers serve as STUN servers too.
+        let mut urls = vec![server.url(), format!("stun:{}", server.place())];
+        urls.dedup();
         RTCIceServer {
-            urls: vec![server.url()],
+            urls,
             username: username.to_owned(),
             credential: credential.to_owned(),
         }
     };
-    asked.map(form).collect()
+    config.asked().map(form).collect()
 }
 
 pub(super) fn settings(config: &ConnectionConfig) -> SettingEngine {
     let ms = |ms| Some(Duration::from_millis(ms));
-    // The more pairs there are, the rarer each is tried: as long as before, and no more datagrams.
-    let own_max = config.own_candidates_max();
-    let check_interval_ms = config.check_interval_ms.saturating_mul(own_max.into());
     SettingEngineBuilder::new()
         .with_ice_timeouts(
             ms(config.disconnected_ms),
             ms(config.failed_ms),
             ms(config.keepalive_ms),
         )
-        .with_ice_connection_attempts(ms(check_interval_ms), Some(CHECKS_MAX / own_max.max(1)))
+        // The socket paces and limits the checks.
+        .with_ice_connection_attempts(ms(config.check_interval_ms), Some(u16::MAX - 1))
         .with_relay_acceptance_min_wait(Some(RELAY_ACCEPTED_AFTER))
         .with_turn_allocation_refresh_interval_cap(ALLOCATION_REFRESH)
-        .with_include_loopback_candidate(config.bind.is_loopback())
+        .with_include_loopback_candidate(true)
         .with_multicast_dns_mode(MulticastDnsMode::Disabled)
         .with_sctp_max_message_size(SctpMaxMessageSize::Bounded(FRAME_MAX_BYTES as u32))
         .build()
 }
 
-/// Connectivity checks of all pairs with one candidate of the peer before they are given up. The
-/// default of 7 a pair is for checks 200 ms apart; ours come faster, and a busy peer needs the time
-/// all the same.
-const CHECKS_MAX: u16 = 60;
-
-/// Datagrams that one description makes this node send to addresses that never answer, and that
-/// its signer chose. One socket is bound; each server that is asked may add an address of this node's
-/// own, from which each candidate is tried too, and then each pair less often.
+/// The most datagrams that one description makes this node send to addresses that never answer.
 pub const CHECKS_PER_OFFER_MAX: usize = 256;
 
-const OWN_CANDIDATES_MAX: usize = 1 + ICE_SERVERS_MAX;
-
-// The crate sends one check more than it is told before it gives a pair up.
 const _: () = assert!(
-    SDP_MAX_CANDIDATES * (CHECKS_MAX as usize + OWN_CANDIDATES_MAX) <= CHECKS_PER_OFFER_MAX
+    CANDIDATES_MAX * (1 + ICE_SERVERS_MAX) * 4 <= CHECKS_PER_OFFER_MAX,
+    "every route gets at least four checks"
 );

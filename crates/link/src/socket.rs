@@ -12,33 +12,43 @@
 //!   without the brackets that an IPv6 address needs.
 
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use overlane_core::lane::bounds::{
     LINK_WINDOW_DEFAULT_BYTES, LINK_WINDOW_MIN_BYTES, WINDOW_SCALE_MAX,
 };
 use webrtc::runtime::{
-    AsyncInterval, AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, JoinHandle, RecvMeta, Runtime,
-    TokioRuntime, Transmit,
+    AsyncInterval, AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, JoinHandle, Runtime,
+    TokioRuntime,
 };
 
 use super::beside::Beside;
-use super::count::{Counted, Held};
+use super::count::Held;
 use super::driver::lock;
-use super::ice::{Gathering, RESOLVE_DEADLINE_MS};
-use super::relay::{Rounds, asks_in_vain, is_channel_bind, is_renewal};
-use super::segments::Segments;
+use super::ice::Gathering;
+use super::relay::Rounds;
+
+mod checks;
+mod datagrams;
+mod endpoint;
+
+pub(crate) use checks::CheckPacer;
+use datagrams::LinkSocket;
+pub(crate) use datagrams::PeerPath;
+use endpoint::Endpoint;
 
 /// The receive buffer that every link socket asks for.
 pub const RECEIVE_BUFFER_WANTED_BYTES: usize = 4 * 1024 * 1024;
 
 /// The receive buffer that an untuned Linux grants.
 pub const RECEIVE_BUFFER_UNTUNED_BYTES: usize = 208 * 1024;
+
+/// Below this, the system's default receive buffer is kept.
+const RECEIVE_BUFFER_MIN_BYTES: usize = 64 * 1024;
 
 /// A window takes at most this fraction of the granted receive buffer: the kernel charges a
 /// datagram more than its bytes, and control frames come on top of the window.
@@ -66,10 +76,23 @@ pub fn window_scale_max(granted_bytes: usize) -> u8 {
         .clamp(1, WINDOW_SCALE_MAX)
 }
 
+/// Halves `wanted_bytes` until `accepts` does, down to [`RECEIVE_BUFFER_MIN_BYTES`].
+fn largest_accepted(wanted_bytes: usize, accepts: impl Fn(usize) -> bool) -> Option<usize> {
+    let halve = |bytes: &usize| Some(bytes / 2).filter(|half| *half >= RECEIVE_BUFFER_MIN_BYTES);
+    std::iter::successors(Some(wanted_bytes), halve).find(|bytes| accepts(*bytes))
+}
+
 /// Asks for `wanted_bytes` of receive buffer and tells what the kernel granted.
 fn size_receive_buffer(socket: &UdpSocket, wanted_bytes: usize) -> io::Result<usize> {
     let socket = socket2::SockRef::from(socket);
-    socket.set_recv_buffer_size(wanted_bytes)?;
+    // Linux clamps a size over its limit; the BSDs refuse it.
+    if largest_accepted(wanted_bytes, |bytes| {
+        socket.set_recv_buffer_size(bytes).is_ok()
+    })
+    .is_none()
+    {
+        tracing::debug!("every receive buffer size was refused: keeping the default");
+    }
     let told_bytes = socket.recv_buffer_size()?;
     // Linux tells twice what may be filled; the other half is its own book-keeping (socket(7)).
     Ok(if cfg!(target_os = "linux") {
@@ -86,6 +109,7 @@ fn size_receive_buffer(socket: &UdpSocket, wanted_bytes: usize) -> io::Result<us
 pub(crate) struct Cable {
     cut: Arc<std::sync::atomic::AtomicBool>,
     walled: Arc<std::sync::atomic::AtomicBool>,
+    mtu: Arc<Mutex<Option<usize>>>,
 }
 
 #[cfg(test)]
@@ -100,6 +124,15 @@ impl Cable {
 
     fn is_cut(&self) -> bool {
         self.cut.load(Ordering::Acquire)
+    }
+
+    /// Drops arriving datagrams that are longer.
+    pub(crate) fn limit(&self, bytes: usize) {
+        *lock(&self.mtu) = Some(bytes);
+    }
+
+    fn lets_in(&self, bytes: usize) -> bool {
+        !self.is_cut() && lock(&self.mtu).is_none_or(|mtu| bytes <= mtu)
     }
 
     fn lets_out(&self, to_server: bool) -> bool {
@@ -119,8 +152,8 @@ pub(crate) struct LinkRuntime {
     gathering: Gathering,
     rounds: Rounds,
     beside: Beside,
-    /// The sending halves of its sockets.
-    segments: Arc<Mutex<Vec<Weak<Segments>>>>,
+    sockets: Arc<Mutex<Vec<Weak<LinkSocket>>>>,
+    path: Arc<Mutex<PeerPath>>,
     #[cfg(test)]
     pub(crate) cable: Cable,
 }
@@ -135,8 +168,13 @@ pub(super) struct FarEnd {
 impl FarEnd {
     /// The address, once anything was sent; none where a server stands between.
     pub(super) fn address(&self) -> Option<SocketAddr> {
-        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.filter(|address| !self.servers.is_server(*address))
+        self.next_hop()
+            .filter(|address| !self.servers.is_server(*address))
+    }
+
+    /// The peer, or the server that relays to it.
+    pub(super) fn next_hop(&self) -> Option<SocketAddr> {
+        *lock(&self.last)
     }
 
     fn sent_to(&self, address: SocketAddr) {
@@ -162,7 +200,8 @@ impl LinkRuntime {
             gathering,
             rounds,
             beside: Beside::new(),
-            segments: Arc::default(),
+            sockets: Arc::default(),
+            path: Arc::default(),
             #[cfg(test)]
             cable: Cable::default(),
         }
@@ -183,6 +222,21 @@ impl LinkRuntime {
         &self.rounds
     }
 
+    /// Its sockets, IPv4 first.
+    pub(super) fn endpoints(&self) -> Vec<Arc<Endpoint>> {
+        let sockets = lock(&self.sockets);
+        sockets
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|it| Arc::clone(&it.endpoint))
+            .collect()
+    }
+
+    /// Applies what the peer's description says about the path.
+    pub(super) fn set_peer(&self, path: PeerPath) {
+        *lock(&self.path) = path;
+    }
+
     /// Where its datagrams go.
     pub(super) fn far_end(&self) -> FarEnd {
         self.far.clone()
@@ -197,11 +251,11 @@ impl LinkRuntime {
 impl Runtime for LinkRuntime {
     fn spawn(&self, mut future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Box<dyn JoinHandle> {
         let counted = self.held.drivers.one();
-        let segments = Arc::clone(&self.segments);
+        let sockets = Arc::clone(&self.sockets);
         let future = std::future::poll_fn(move |cx| {
             let polled = future.as_mut().poll(cx);
             // A socket that takes nothing now wakes the driver when it does.
-            lock(&segments).retain(|it| it.upgrade().map(|it| it.poll_flush(cx)).is_some());
+            lock(&sockets).retain(|it| it.upgrade().map(|it| it.poll_flush(cx)).is_some());
             polled
         });
         self.beside.spawn(Rounds::driver(Box::pin(async move {
@@ -213,19 +267,10 @@ impl Runtime for LinkRuntime {
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let granted_bytes = size_receive_buffer(&socket, self.wanted_bytes)?;
         self.granted_bytes.store(granted_bytes, Ordering::Release);
-        let inner = self.inner.wrap_udp_socket(socket)?;
-        let segments = Arc::new(Segments::new(Arc::clone(&inner)));
-        lock(&self.segments).push(Arc::downgrade(&segments));
-        Ok(Arc::new(LinkSocket {
-            inner,
-            segments,
-            _counted: self.held.sockets.one(),
-            far: self.far.clone(),
-            gathering: self.gathering.clone(),
-            rounds: self.rounds.clone(),
-            #[cfg(test)]
-            cable: self.cable.clone(),
-        }))
+        let endpoint = Endpoint::new(socket, self.held.sockets.one())?;
+        let socket = Arc::new(LinkSocket::new(endpoint, self));
+        lock(&self.sockets).push(Arc::downgrade(&socket));
+        Ok(socket)
     }
 
     fn wrap_tcp_listener(&self, listener: TcpListener) -> io::Result<Arc<dyn AsyncTcpListener>> {
@@ -243,19 +288,8 @@ impl Runtime for LinkRuntime {
         &'a self,
         host: &'a str,
     ) -> Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'a>> {
-        Box::pin(async move {
-            // The driver that waits for it does nothing else meanwhile.
-            let deadline = Duration::from_millis(RESOLVE_DEADLINE_MS);
-            let addresses = match bare_ipv6(host) {
-                Some(address) => vec![address],
-                None => {
-                    let resolving = tokio::time::timeout(deadline, self.inner.resolve_host(host));
-                    resolving.await.map_err(|_| io::ErrorKind::TimedOut)??
-                }
-            };
-            self.gathering.resolved(host, &addresses);
-            Ok(addresses)
-        })
+        // Resolved beforehand, because the driver does nothing else while it waits.
+        Box::pin(std::future::ready(Ok(self.gathering.addresses_of(host))))
     }
 
     fn now(&self) -> Instant {
@@ -283,110 +317,10 @@ impl Runtime for LinkRuntime {
     }
 }
 
-/// Whether the system says that nothing leads there, or that nothing may be sent there.
-fn leads_nowhere(cause: &io::Error) -> bool {
-    matches!(
-        cause.kind(),
-        io::ErrorKind::NetworkUnreachable
-            | io::ErrorKind::HostUnreachable
-            | io::ErrorKind::PermissionDenied
-    )
-}
-
-/// An IPv6 address and a port as the crate sets those of a TURN server: without brackets.
-fn bare_ipv6(place: &str) -> Option<SocketAddr> {
-    let (address, port) = place.rsplit_once(':')?;
-    let address: Ipv6Addr = address.parse().ok()?;
-    Some((address, port.parse().ok()?).into())
-}
-
-/// A counted socket.
-#[derive(Debug)]
-struct LinkSocket {
-    inner: Arc<dyn AsyncUdpSocket>,
-    segments: Arc<Segments>,
-    _counted: Counted,
-    far: FarEnd,
-    gathering: Gathering,
-    rounds: Rounds,
-    #[cfg(test)]
-    cable: Cable,
-}
-
-impl LinkSocket {
-    fn heard(&self, received: &Poll<io::Result<usize>>, meta: &[RecvMeta]) {
-        if let Poll::Ready(Ok(count)) = received {
-            for datagram in meta.iter().take(*count) {
-                self.gathering.came_from(datagram.addr);
-            }
-        }
-    }
-}
-
-impl AsyncUdpSocket for LinkSocket {
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.inner.local_addr()
-    }
-
-    fn poll_send(&self, cx: &mut Context<'_>, transmit: &Transmit<'_>) -> Poll<io::Result<usize>> {
-        self.far.sent_to(transmit.destination);
-        let gone = Poll::Ready(Ok(transmit.contents.len()));
-        let to_server = self.gathering.is_server(transmit.destination);
-        if to_server {
-            let request = transmit.contents;
-            let renews_in_vain = !self.rounds.relays() && is_renewal(request);
-            if renews_in_vain
-                || is_channel_bind(request)
-                || asks_in_vain(request, transmit.destination)
-            {
-                return gone;
-            }
-            self.rounds.sent();
-        }
-        #[cfg(test)]
-        if !self.cable.lets_out(to_server) {
-            return gone;
-        }
-        match self.segments.poll_send(cx, transmit) {
-            // No way there is no fault of this node's: it is one of the addresses that are tried.
-            Poll::Ready(Err(cause)) if !to_server && leads_nowhere(&cause) => gone,
-            sent => sent,
-        }
-    }
-
-    fn poll_recv(
-        &self,
-        cx: &mut Context<'_>,
-        bufs: &mut [io::IoSliceMut<'_>],
-        meta: &mut [RecvMeta],
-    ) -> Poll<io::Result<usize>> {
-        #[cfg(test)]
-        loop {
-            let received = self.inner.poll_recv(cx, bufs, meta);
-            if !(self.cable.is_cut() && received.is_ready()) {
-                self.heard(&received, meta);
-                return received;
-            }
-        }
-        #[cfg(not(test))]
-        {
-            let received = self.inner.poll_recv(cx, bufs, meta);
-            self.heard(&received, meta);
-            received
-        }
-    }
-
-    fn max_gso_segments(&self) -> usize {
-        self.inner.max_gso_segments()
-    }
-
-    fn max_gro_segments(&self) -> usize {
-        self.inner.max_gro_segments()
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use webrtc::runtime::RecvMeta;
+
     use super::*;
 
     /// No short datagram ends the run, and the driver does nothing more.
@@ -404,7 +338,7 @@ mod tests {
             let together = near.max_gso_segments().min(far.max_gro_segments()).min(3);
             let driver = runtime.spawn(Box::pin(async move {
                 for bytes in [1, 1_200, 1_200, 1_200] {
-                    near.send_to(&vec![7; bytes], to).await.unwrap();
+                    near.send_to(&vec![23; bytes], to).await.unwrap();
                 }
                 if waits {
                     std::future::pending::<()>().await;
@@ -444,11 +378,16 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_address_is_known_without_its_brackets() {
-        let one = "[::1]:3478".parse().ok();
-        assert_eq!(bare_ipv6("::1:3478"), one);
-        for other in ["[::1]:3478", "a:3478", "127.0.0.1:3478", "::1", "::1:x", ""] {
-            assert_eq!(bare_ipv6(other), None, "{other}");
+    fn a_refused_buffer_size_is_halved_until_it_is_accepted() {
+        for (limit, expected) in [
+            (4 << 20, Some(4 << 20)),
+            (1_864_135, Some(1 << 20)),
+            (0, None),
+        ] {
+            assert_eq!(
+                largest_accepted(RECEIVE_BUFFER_WANTED_BYTES, |bytes| bytes <= limit),
+                expected
+            );
         }
     }
 

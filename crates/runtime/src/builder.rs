@@ -50,6 +50,7 @@ pub struct NodeBuilder {
     pub(crate) limits: Limits,
     pub(crate) require_sealed: bool,
     pub(crate) connection: ConnectionConfig,
+    pub(crate) addresses: crate::addresses::Addresses,
     pub(crate) connector: Option<(Arc<dyn Connector>, Held)>,
     pub(crate) policies: Policies,
 }
@@ -79,6 +80,7 @@ impl NodeBuilder {
             limits: Limits::default(),
             require_sealed: false,
             connection: ConnectionConfig::default(),
+            addresses: Default::default(),
             connector: None,
             policies: Policies::default(),
         }
@@ -221,10 +223,11 @@ impl NodeBuilder {
         self
     }
 
-    /// The address of this machine that links are bound to; 127.0.0.1 by default, from where only
-    /// nodes on this machine are reached.
+    /// Keeps links on this one address. By default, or if it is unspecified, they use any interface that a peer needs; between
+    /// nodes of one machine that listen on loopback or not at all, they stay on loopback.
     pub fn links_bind(mut self, address: IpAddr) -> Self {
         self.connection.bind = address;
+        self.addresses.pinned = !address.is_unspecified();
         self
     }
 
@@ -303,7 +306,8 @@ impl NodeBuilder {
     /// gives no randomness or no thread.
     pub async fn spawn(self) -> Result<Node, NodeError> {
         let restore_shares = self.restore_shares;
-        let node = runtime::start(self).await?;
+        let node = runtime::start(self.with_addresses()).await?;
+        node.watch_addresses();
         if restore_shares && let Err(error) = crate::share::restore(&node).await {
             tracing::error!(%error, "cannot resume sharing files");
         }

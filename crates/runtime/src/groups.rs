@@ -255,9 +255,9 @@ impl Group {
         let Reply::Ticket(mut ticket) = self.asked(ask).await? else {
             return Err(GroupsError::Closed);
         };
-        let url = self.node.url();
+        let url = self.node.current_url();
         let url = url.filter(|url| url.len() <= GROUP_TICKET_URL_MAX_BYTES);
-        ticket.url = url.map(str::to_owned);
+        ticket.url = url;
         Ok(*ticket)
     }
 

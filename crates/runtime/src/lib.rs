@@ -2,6 +2,7 @@
 //!
 //! Programs use it through the `overlane-node` crate.
 
+mod addresses;
 mod builder;
 pub mod delivery;
 mod error;

@@ -219,7 +219,7 @@ impl Node {
         Ok(Status {
             did: self.did(),
             network: self.network(),
-            url: parts.url.clone(),
+            url: self.current_url(),
             uptime_ms: parts.clock.now().steady_ms,
             store: seen.store,
             renews_itself: parts.identity.renews_itself(),

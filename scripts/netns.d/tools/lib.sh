@@ -147,7 +147,7 @@ linked() { status_has "$1" "any(.links[]; .up and .peer == \"$(did "$2")\" and (
 # delivers FROM TO BYTES: sends random bytes and compares what arrives.
 delivers() {
   head -c "$3" /dev/urandom >"$W/sent"
-  ask "$1" send "$(did "$2")" --file "$W/sent" >/dev/null || fail "$1 cannot send to $2"
+  ask "$1" send "$(did "$2")" --file "$W/sent" --json >/dev/null || fail "$1 cannot send to $2"
   ask "$2" watch --count 1 --json | jq -j .body >"$W/received" || fail "$2 received nothing from $1"
   od -An -v -tx1 "$W/sent" | tr -d ' \n' | cmp - "$W/received" || fail "$2 received other bytes than $1 sent"
 }

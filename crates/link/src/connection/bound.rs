@@ -1,25 +1,52 @@
 //! A connection on a port of the range.
 
-use super::super::ports::Ports;
 use super::*;
+use crate::network::wildcard;
+use crate::ports::bind_error;
 
 /// How often a port that was free is found taken before the connection is given up.
-const BIND_TRIES_MAX: u16 = 4;
+pub(super) const BIND_TRIES_MAX: u16 = 4;
+
+/// The library's connection, its state and its sockets.
+type Bound = (
+    Arc<dyn PeerConnection>,
+    Arc<watch::Sender<State>>,
+    Arc<LinkRuntime>,
+);
 
 impl WebRtc {
     /// A connection on a free port. One that another process takes in between is passed over.
     pub(super) async fn bound(
         &self,
+        scope: &Scope,
         certificate: &RTCCertificate,
-        state: &Arc<watch::Sender<State>>,
-        runtime: &Arc<LinkRuntime>,
-    ) -> Result<Arc<dyn PeerConnection>, TransportError> {
-        let ConnectionConfig { bind, ports, .. } = self.config;
+    ) -> Result<Bound, TransportError> {
+        let (binds, ports) = (scope.binds(), self.config.ports);
         let drawn = getrandom::u32().unwrap_or_default() as u16;
         let mut tries = 0_u16;
         loop {
             let start = drawn.wrapping_add(tries);
-            let port = ports.free(bind, start).ok_or_else(|| no_port(ports))?;
+            let free = |&ip: &IpAddr| {
+                // The port may later be rebound on all addresses.
+                let tested = if scope.pinned { ip } else { wildcard(ip) };
+                let port = ports.try_free(tested, start);
+                port.map(|port| SocketAddr::new(ip, port))
+                    .map_err(|cause| bind_error(tested, ports, &cause))
+            };
+            // One usable address family is enough.
+            let mut addresses: Vec<_> = binds.iter().map(free).collect();
+            if addresses.iter().any(Result::is_ok) {
+                addresses.retain(Result::is_ok);
+            }
+            let addresses = addresses.into_iter().collect::<Result<Vec<_>, _>>()?;
+            let sockets = addresses.len();
+            let runtime = Arc::new(LinkRuntime::new(
+                self.held.clone(),
+                self.config.receive_buffer_bytes,
+                self.config.asks_relays(),
+            ));
+            let (state, _) = watch::channel(State::default());
+            let state = Arc::new(state);
             let built = PeerConnectionBuilder::new()
                 .with_configuration(
                     RTCConfigurationBuilder::new()
@@ -29,11 +56,12 @@ impl WebRtc {
                 )
                 .with_setting_engine(settings(&self.config))
                 .with_handler(Arc::new(Handler(
-                    Arc::clone(state),
+                    Arc::clone(&state),
                     runtime.gathering().clone(),
+                    scope.clone(),
                 )))
-                .with_runtime(Arc::clone(runtime) as _)
-                .with_udp_addrs(vec![SocketAddr::new(bind, port)])
+                .with_runtime(Arc::clone(&runtime) as _)
+                .with_udp_addrs(addresses)
                 .with_data_channel_send_buffer_limit(SEND_BUFFER_MAX_BYTES)
                 // Our runtime has no pool; what counts is that the driver then stops when dropped.
                 .with_dedicated_reactor_pool_size(1)
@@ -41,16 +69,14 @@ impl WebRtc {
                 .await;
             tries += 1;
             match built {
-                Ok(built) => return Ok(Arc::new(built)),
-                Err(_) if port != 0 && tries < BIND_TRIES_MAX => {}
+                // The library skips an address that it cannot bind.
+                Ok(built) if runtime.endpoints().len() < sockets && tries < BIND_TRIES_MAX => {
+                    let _ = built.close().await;
+                }
+                Ok(built) => return Ok((Arc::new(built), state, runtime)),
+                Err(_) if tries < BIND_TRIES_MAX => {}
                 Err(error) => return Err(open_error(&error)),
             }
         }
     }
-}
-
-fn no_port(ports: Ports) -> TransportError {
-    TransportError::Open(format!(
-        "every UDP port of {ports} is taken: widen links.ports in config.toml"
-    ))
 }

@@ -370,3 +370,54 @@ async fn a_description_out_of_reach_is_refused_before_anything_is_sent() {
     );
     assert_eq!(refused.code(), "sdp/candidate_reach");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_survives_a_path_that_starts_to_drop_large_packets() {
+    let (a, mut b) = connected(&ConnectionConfig::default()).await;
+    b.connection.cable().limit(972);
+    let frame: Vec<_> = (0..5_000).map(|at| at as u8).collect();
+    a.send(Class::Application, frame.clone()).await;
+    assert_eq!(b.message().await, (Class::Application, frame));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_path_that_carries_only_keepalives_is_reported() {
+    let (mut a, b) = connected(&ConnectionConfig::default()).await;
+    b.connection.cable().limit(200);
+    a.send(Class::Application, vec![7; 1_000]).await;
+    assert_eq!(a.next().await, TransportEvent::Disturbed(true));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_offer_with_only_an_mdns_candidate_connects() {
+    let config = ConnectionConfig::default();
+    let (a, mut b) = (End::new(&config).await, End::new(&config).await);
+    let offer = a
+        .connection
+        .offer()
+        .await
+        .unwrap()
+        .replace("127.0.0.1", "d3adb33f.local");
+    let answer = b.connection.answer(&offer).await.unwrap();
+    a.connection.conclude(&answer).await.unwrap();
+    assert_eq!(b.next().await, TransportEvent::Path(LinkPath::Reflexive));
+}
+
+#[tokio::test]
+async fn a_missing_address_is_not_reported_as_a_busy_port() {
+    for ports in ["any", "24000-25023"] {
+        let config = ConnectionConfig {
+            bind: [203, 0, 113, 77].into(),
+            ports: ports.parse().unwrap(),
+            ..ConnectionConfig::default()
+        };
+        let error = WebRtc::new(config, Held::default())
+            .connect()
+            .await
+            .unwrap_err();
+        assert!(
+            error.to_string().contains("does not have that address"),
+            "{error}"
+        );
+    }
+}

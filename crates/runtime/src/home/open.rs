@@ -107,7 +107,7 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
         .network(config.network)
         .listen(config.listen)
         .limits(config.limits)
-        .links_bind(config.links_bind())
+        .links_bind(config.links.bind.unwrap_or([0; 4].into()))
         .links_ports(config.links.ports)
         .require_direct(config.links.require_direct)
         .ice_servers(config.ice_servers.clone())?

@@ -1,0 +1,27 @@
+//! Any text: what is passed to the WebRTC library is printable, and reads the same a second time.
+#![no_main]
+
+#[allow(dead_code, unused_imports)]
+#[path = "../../src"]
+mod link {
+    pub mod listening;
+    pub mod mtu;
+    pub mod path;
+    pub mod sdp;
+}
+
+use link::sdp::{Description, SdpError};
+use link::{mtu, path};
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    let Ok(first) = Description::parse(&String::from_utf8_lossy(input)) else {
+        return;
+    };
+    let text = first.to_sdp();
+    let mut bytes = text.split("\r\n").flat_map(str::bytes);
+    assert!(bytes.all(|byte| matches!(byte, b' '..=b'~')));
+    match Description::parse(&text) {
+        Ok(second) => assert_eq!(second.to_sdp(), text),
+        Err(error) => assert!(matches!(error, SdpError::TooLong { .. })),
+    }
+});

@@ -1,0 +1,194 @@
+//! Exchanging session descriptions: choosing interfaces, resolving servers, gathering candidates.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+use webrtc::peer_connection::RTCSessionDescription;
+
+use super::bound::BIND_TRIES_MAX;
+use super::{Connection, negotiation};
+use crate::ice::{GATHER_DEADLINE_MS, GATHER_EXTENSION_MS, IceServer};
+use crate::mtu::PathMtu;
+use crate::network::{is_loopback, route_source};
+use crate::ports::bind_error;
+use crate::sdp::{self, Candidate, Description, Reach};
+use crate::socket::{CheckPacer, PeerPath};
+use crate::transport::TransportError;
+use crate::tried::Way;
+
+/// A child process holds copies of all sockets between `fork` and `exec`.
+const REBIND_PAUSE: Duration = Duration::from_millis(25);
+
+impl Connection {
+    pub(super) async fn make_offer(&self) -> Result<String, TransportError> {
+        let reach = self.scope.expects;
+        self.bind_for(reach).await?;
+        let advertised = self.resolve(reach).await;
+        let offer = self.peer_connection.create_offer(None).await;
+        let offer = offer.map_err(negotiation("make an offer"))?;
+        self.gather(offer, &advertised, reach).await
+    }
+
+    pub(super) async fn make_answer(&self, offer: &str) -> Result<String, TransportError> {
+        let (offer, reach) = self.read(offer, true)?;
+        self.bind_for(reach).await?;
+        // Before the offer is applied, which starts ICE's timeout.
+        let advertised = self.resolve(reach).await;
+        self.apply(RTCSessionDescription::offer(offer)).await?;
+        let answer = self.peer_connection.create_answer(None).await;
+        let answer = answer.map_err(negotiation("make an answer"))?;
+        self.gather(answer, &advertised, reach).await
+    }
+
+    pub(super) async fn accept_answer(&self, answer: &str) -> Result<(), TransportError> {
+        let (answer, reach) = self.read(answer, false)?;
+        self.bind_for(reach).await?;
+        self.apply(RTCSessionDescription::answer(answer)).await
+    }
+
+    /// Records the peer's description. Returns the text for the library, and the reach it needs.
+    fn read(&self, sdp: &str, answering: bool) -> Result<(String, Reach), TransportError> {
+        let (config, mut remote) = (&self.config, Description::parse(sdp)?);
+        let on_loopback = remote.candidates.iter().any(|it| it.ip().is_loopback());
+        self.peer_listens_on_loopback
+            .store(on_loopback, Ordering::Relaxed);
+        let reach = self.scope.select(&mut remote.candidates, answering)?;
+        let addresses: Vec<_> = remote.candidates.iter().map(|it| it.address).collect();
+        if addresses.iter().any(|it| !self.scope.is_own(it.ip())) {
+            config.ice_servers.network().note_remote_peer();
+        }
+        let relays = config.asked().filter(|server| server.is_turn()).count();
+        let window = Duration::from_millis(config.disconnected_ms.saturating_add(config.failed_ms));
+        self.runtime.set_peer(PeerPath {
+            pacer: CheckPacer::new(addresses, relays, window),
+            mtu: remote.mtu_tag.map(|tag| PathMtu::new(self.mtu_tag, tag)),
+        });
+        let way = |it: &Candidate| Way {
+            kind: it.kind,
+            address: it.address,
+            answered: false,
+        };
+        let ways = remote.candidates.iter().map(way).collect();
+        self.runtime.gathering().offered(ways);
+        self.expected.send_replace(Some(remote.fingerprint()));
+        Ok((remote.to_sdp(), reach))
+    }
+
+    async fn apply(
+        &self,
+        remote: webrtc::error::Result<RTCSessionDescription>,
+    ) -> Result<(), TransportError> {
+        let applied = async { self.peer_connection.set_remote_description(remote?).await };
+        applied
+            .await
+            .map_err(negotiation("take the peer's session description"))
+    }
+
+    /// Opens the sockets to all interfaces if `reach` needs them.
+    async fn bind_for(&self, reach: Reach) -> Result<(), TransportError> {
+        if self.scope.pinned || reach == Reach::Loopback {
+            return Ok(());
+        }
+        for endpoint in self.runtime.endpoints() {
+            let mut tries = 1;
+            while let Err(cause) = endpoint.widen(self.config.receive_buffer_bytes) {
+                if tries == BIND_TRIES_MAX {
+                    return Err(bind_error(endpoint.address.ip(), self.config.ports, &cause));
+                }
+                tries += 1;
+                sleep(REBIND_PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// A connection that stays on loopback by choice contacts no server elsewhere.
+    fn asks(&self, server: &IceServer, reach: Reach) -> bool {
+        self.config.asks(server)
+            && (self.scope.pinned || reach == Reach::Network || is_loopback(server.host()))
+    }
+
+    fn sockets(&self) -> Vec<SocketAddr> {
+        self.runtime
+            .endpoints()
+            .iter()
+            .map(|it| it.address)
+            .collect()
+    }
+
+    /// Resolves all names concurrently. Returns the advertised addresses.
+    async fn resolve(&self, reach: Reach) -> Vec<IpAddr> {
+        let network = self.config.ice_servers.network();
+        let servers: Vec<_> = self
+            .config
+            .asked()
+            .filter(|it| self.asks(it, reach))
+            .collect();
+        let mut names: Vec<_> = servers.iter().map(|it| it.host().to_owned()).collect();
+        if reach == Reach::Network {
+            names.extend(network.advertised().iter().map(ToString::to_string));
+        }
+        let lookups: Vec<_> = names
+            .iter()
+            .map(|name| network.resolver().resolve(name))
+            .collect();
+        let mut found = join_all(lookups).await.into_iter();
+        let sockets = self.sockets();
+        for (server, ips) in servers.iter().zip(&mut found) {
+            let routed = |socket: &SocketAddr| {
+                let mut ips = ips.iter().filter(|ip| ip.is_ipv4() == socket.is_ipv4());
+                let ip = ips.find(|ip| self.scope.pinned || route_source(**ip).is_some())?;
+                Some(SocketAddr::new(*ip, server.port()))
+            };
+            let mut addresses: Vec<_> = sockets.iter().filter_map(routed).collect();
+            if servers
+                .iter()
+                .any(|it| it.is_turn() && it.place() == server.place())
+            {
+                // One allocation is enough.
+                addresses.truncate(1);
+            }
+            self.runtime
+                .gathering()
+                .resolved(&server.place(), &addresses);
+        }
+        found.flatten().collect()
+    }
+
+    /// Applies this side's description and returns it with every candidate.
+    async fn gather(
+        &self,
+        local: RTCSessionDescription,
+        advertised: &[IpAddr],
+        reach: Reach,
+    ) -> Result<String, TransportError> {
+        let applied = self.peer_connection.set_local_description(local).await;
+        applied.map_err(negotiation("gather candidates"))?;
+        let (servers, gathering) = (&self.config.ice_servers, self.runtime.gathering());
+        if !self.gathered_within(GATHER_DEADLINE_MS).await && servers.may_still_answer(gathering) {
+            self.gathered_within(GATHER_EXTENSION_MS).await;
+        }
+        servers.judge(gathering, |server| self.asks(server, reach));
+        let local = self.peer_connection.local_description().await;
+        let local = local.ok_or(TransportError::Closed)?.sdp;
+        let gathered = Candidate::all_in(&local);
+        let (candidates, standard) =
+            self.scope
+                .candidates(&self.sockets(), advertised, &gathered, reach);
+        Ok(sdp::write_local(
+            &local,
+            &candidates,
+            standard,
+            self.mtu_tag,
+        ))
+    }
+
+    async fn gathered_within(&self, ms: u64) -> bool {
+        let mut states = self.state.subscribe();
+        let gathered = states.wait_for(|state| state.gathered);
+        timeout(Duration::from_millis(ms), gathered).await.is_ok()
+    }
+}

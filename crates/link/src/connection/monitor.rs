@@ -1,0 +1,150 @@
+//! Faults of an established connection that ICE notices late or never: a local address that is
+//! gone, and a path that passes keepalives but no data.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval};
+use webrtc::data_channel::DataChannel;
+use webrtc::peer_connection::RTCPeerConnectionState;
+
+use super::State;
+use crate::network::{Network, is_assigned, route_source};
+use crate::socket::LinkRuntime;
+
+/// Time is counted in ticks, so that a suspended process does not blame the path.
+const TICK: Duration = Duration::from_secs(1);
+
+/// Ticks without an acknowledgement until a connection is reported as disturbed.
+const STALLED_TICKS: u32 = 4;
+
+/// Ticks until it is closed. SCTP retransmits after 1, 3, 7 and 15 s.
+const DEAD_TICKS: u32 = 17;
+
+pub(super) struct Monitor {
+    pub(super) state: Arc<watch::Sender<State>>,
+    pub(super) channels: Vec<Weak<dyn DataChannel>>,
+    /// Bytes that the channels have accepted.
+    pub(super) sent_bytes: Arc<AtomicU64>,
+    pub(super) runtime: Arc<LinkRuntime>,
+    pub(super) network: Network,
+    /// Whether a TURN allocation may have to be released through any of the sockets.
+    pub(super) keeps_sockets: bool,
+}
+
+impl Monitor {
+    pub(super) async fn run(self, mut proved: watch::Receiver<bool>) {
+        let mut changes = self.network.changes();
+        if proved.wait_for(|proved| *proved).await.is_err() {
+            return;
+        }
+        let path = self.settle();
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut progress = Progress::default();
+        let cause = loop {
+            tokio::select! {
+                _ = ticks.tick() => self.sample(&mut progress).await,
+                Ok(()) = changes.changed() => if path.as_ref().is_some_and(|it| !is_assigned(it.local)) {
+                    break "its local address was removed";
+                },
+            }
+            let silent = self.state.borrow().connection == RTCPeerConnectionState::Disconnected;
+            if silent && path.as_ref().is_some_and(LocalPath::was_rerouted) {
+                break "the route to its peer changed";
+            }
+            if progress.stalled_ticks >= DEAD_TICKS {
+                break "its path carries keepalives but no data";
+            }
+            let stalled = progress.stalled_ticks >= STALLED_TICKS;
+            self.state.send_if_modified(|state| {
+                std::mem::replace(&mut state.stalled, stalled) != stalled
+            });
+        };
+        tracing::info!("closing a link: {cause}");
+        self.state.send_modify(|state| state.path_failed = true);
+    }
+
+    /// Closes the socket of the unused address family. Returns the path, unless it is loopback.
+    fn settle(&self) -> Option<LocalPath> {
+        let next_hop = self.runtime.far_end().next_hop()?;
+        let mut local = None;
+        for endpoint in self.runtime.endpoints() {
+            if endpoint.address.is_ipv4() == next_hop.is_ipv4() {
+                local = endpoint.source_for(next_hop);
+            } else if !self.keeps_sockets {
+                endpoint.release();
+            }
+        }
+        let remote = Some(next_hop.ip()).filter(|ip| !ip.is_loopback())?;
+        let route = route_source(remote);
+        Some(LocalPath {
+            local: local.or(route)?,
+            remote,
+            route,
+        })
+    }
+
+    async fn sample(&self, progress: &mut Progress) {
+        let mut outstanding = 0;
+        for channel in &self.channels {
+            if let Some(channel) = channel.upgrade() {
+                outstanding += channel.outstanding_bytes().await.unwrap_or(0) as u64;
+            }
+        }
+        progress.tick(self.sent_bytes.load(Ordering::Relaxed), outstanding);
+    }
+}
+
+struct LocalPath {
+    local: IpAddr,
+    remote: IpAddr,
+    /// The source address of the route to `remote` when the connection was established.
+    route: Option<IpAddr>,
+}
+
+impl LocalPath {
+    fn was_rerouted(&self) -> bool {
+        route_source(self.remote).is_some_and(|now| Some(now) != self.route)
+    }
+}
+
+#[derive(Default)]
+struct Progress {
+    acknowledged: u64,
+    stalled_ticks: u32,
+}
+
+impl Progress {
+    fn tick(&mut self, sent: u64, outstanding: u64) {
+        let acknowledged = sent.saturating_sub(outstanding);
+        let stalled = outstanding > 0 && acknowledged == self.acknowledged;
+        self.stalled_ticks = if stalled { self.stalled_ticks + 1 } else { 0 };
+        self.acknowledged = acknowledged;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unacknowledged_data_without_progress_is_a_stall() {
+        let mut progress = Progress::default();
+        for (sent, outstanding, ticks) in [
+            (0, 0, 0),
+            (9, 9, 1),
+            (20, 20, 2),
+            (21, 20, 0),
+            (21, 20, 1),
+            (21, 0, 0),
+            (21, 0, 0),
+        ] {
+            progress.tick(sent, outstanding);
+            assert_eq!(progress.stalled_ticks, ticks, "{sent} {outstanding}");
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! Reading a peer's session description leniently, and writing this node's.
+//!
+//! The WebRTC library never parses a peer's text. It gets the few lines that a data channel needs,
+//! each checked, and candidates that are written anew from their parsed form.
+
+use std::net::{IpAddr, SocketAddr};
+
+use overlane_core::wire::bounds::SDP_MAX_BYTES;
+
+use super::{Fingerprint, Found, Reach, SDP_MAX_LINES, SdpError};
+use crate::mtu::Tag;
+use crate::path::LinkPath;
+
+/// The most candidates that a connection offers, and the most of its peer's that it tries.
+pub const CANDIDATES_MAX: usize = 16;
+
+const CANDIDATE: &str = "a=candidate:";
+
+/// A candidate for which the first release would refuse the description. That release ignores this attribute.
+const EXTRA_CANDIDATE: &str = "a=x-overlane-candidate:";
+
+/// Announces version 1 of MTU probes and fragments; the tag follows in hex.
+const MTU_TAG: &str = "a=x-overlane-mtu:1 ";
+
+const PREAMBLE: &str = "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n";
+
+const ATTRIBUTES_KEPT: [&str; 9] = [
+    "group",
+    "mid",
+    "setup",
+    "ice-lite",
+    "ice-ufrag",
+    "ice-pwd",
+    "sctp-port",
+    "max-message-size",
+    "x-overlane-listens",
+];
+
+/// A UDP candidate with a literal address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Candidate {
+    pub(crate) kind: LinkPath,
+    pub(crate) address: SocketAddr,
+    priority: u32,
+}
+
+impl Candidate {
+    /// A lower `rank` is preferred among candidates of one kind (RFC 8445, section 5.1.2).
+    pub(crate) fn new(kind: LinkPath, address: SocketAddr, rank: u8) -> Self {
+        let preference = match kind {
+            LinkPath::Host => 126,
+            LinkPath::Reflexive => 100,
+            LinkPath::Relayed => 0,
+        };
+        let priority = u32::from_be_bytes([preference, 255, 255 - rank, 255]);
+        Self {
+            kind,
+            address,
+            priority,
+        }
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let value = line
+            .strip_prefix(CANDIDATE)
+            .or(line.strip_prefix(EXTRA_CANDIDATE))?;
+        let words: Vec<_> = value.split(' ').take(8).collect();
+        let &[_, "1", transport, priority, ip, port, "typ", kind] = words.as_slice() else {
+            return None;
+        };
+        let kind = match kind {
+            "host" => LinkPath::Host,
+            "srflx" | "prflx" => LinkPath::Reflexive,
+            "relay" => LinkPath::Relayed,
+            _ => return None,
+        };
+        let address = SocketAddr::new(
+            ip.parse::<IpAddr>().ok()?.to_canonical(),
+            port.parse().ok()?,
+        );
+        let priority = u32::try_from(priority.parse::<i32>().ok()?).ok()?;
+        let usable = transport.eq_ignore_ascii_case("udp") && address.port() != 0;
+        usable.then_some(Self {
+            kind,
+            address,
+            priority,
+        })
+    }
+
+    /// The usable candidates of a description, each address once.
+    pub(crate) fn all_in(sdp: &str) -> Vec<Self> {
+        let mut all = Vec::new();
+        for candidate in sdp.lines().filter_map(Self::parse) {
+            candidate.add_to(&mut all);
+        }
+        all
+    }
+
+    /// Appends it, unless the list has its address.
+    pub(crate) fn add_to(self, list: &mut Vec<Self>) {
+        if list.iter().all(|it| it.address != self.address) {
+            list.push(self);
+        }
+    }
+
+    pub(crate) fn ip(&self) -> IpAddr {
+        self.address.ip()
+    }
+
+    fn line(&self, attribute: &str, foundation: usize) -> String {
+        let (priority, ip, port) = (self.priority, self.ip(), self.address.port());
+        let kind = match self.kind {
+            LinkPath::Host => "host",
+            LinkPath::Reflexive => "srflx raddr 0.0.0.0 rport 9",
+            LinkPath::Relayed => "relay raddr 0.0.0.0 rport 9",
+        };
+        format!("{attribute}{foundation} 1 udp {priority} {ip} {port} typ {kind}\r\n")
+    }
+}
+
+/// The usable part of a peer's session description.
+#[derive(Debug, Clone)]
+pub struct Description {
+    lines: Vec<String>,
+    fingerprint: Fingerprint,
+    pub(crate) candidates: Vec<Candidate>,
+    pub(crate) mtu_tag: Option<Tag>,
+}
+
+impl Description {
+    /// Ignores unknown lines, fingerprints of other hashes, and TCP, named or malformed candidates.
+    /// No candidate is required: the peer's connectivity checks reveal its address.
+    ///
+    /// # Errors
+    /// [`SdpError`] unless there is exactly one data channel section, one SHA-256 fingerprint and one
+    /// set of ICE credentials.
+    pub fn parse(sdp: &str) -> Result<Self, SdpError> {
+        if sdp.len() > SDP_MAX_BYTES {
+            return Err(SdpError::TooLong { bytes: sdp.len() });
+        }
+        let mut found = Found::default();
+        let mut lines = Vec::new();
+        for line in sdp.lines().map(str::trim_end).filter(|it| is_kept(it)) {
+            // An attribute may be repeated at session and media level.
+            if line.starts_with("a=") && lines.iter().any(|it| it == line) {
+                continue;
+            }
+            if lines.len() >= SDP_MAX_LINES {
+                return Err(SdpError::TooManyLines);
+            }
+            found.line(line, Reach::Network)?;
+            lines.push(line.to_owned());
+        }
+        let tag = sdp.lines().find_map(|line| line.strip_prefix(MTU_TAG));
+        let tag = tag.and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        found.require_session()?;
+        let missing = match sdp.contains("a=fingerprint:") {
+            true => SdpError::FingerprintKind,
+            false => SdpError::Fingerprints,
+        };
+        Ok(Self {
+            lines,
+            fingerprint: found.fingerprint.ok_or(missing)?,
+            candidates: Candidate::all_in(sdp),
+            mtu_tag: tag.map(u64::to_be_bytes),
+        })
+    }
+
+    /// The fingerprint that DTLS has to prove.
+    pub fn fingerprint(&self) -> Fingerprint {
+        self.fingerprint
+    }
+
+    /// The text for the WebRTC library.
+    pub fn to_sdp(&self) -> String {
+        let lines = self.lines.iter().map(|line| format!("{line}\r\n"));
+        let candidates = self.candidates.iter().enumerate();
+        let candidates = candidates.map(|(index, it)| it.line(CANDIDATE, index));
+        std::iter::once(PREAMBLE.to_owned())
+            .chain(lines)
+            .chain(candidates)
+            .collect()
+    }
+}
+
+fn is_kept(line: &str) -> bool {
+    let Some(attribute) = line.strip_prefix("a=") else {
+        return line.starts_with("m=");
+    };
+    match attribute.split_once(':').unwrap_or((attribute, "")) {
+        ("fingerprint", value) => value.to_ascii_lowercase().starts_with("sha-256 "),
+        (name, _) => ATTRIBUTES_KEPT.contains(&name),
+    }
+}
+
+/// Replaces the candidates in the library's description. Those after the first `standard` go into
+/// the extension attribute.
+pub(crate) fn write_local(
+    sdp: &str,
+    candidates: &[Candidate],
+    standard: usize,
+    tag: Tag,
+) -> String {
+    let mut text: String = sdp
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with(CANDIDATE) && !line.starts_with("a=end-of-candidates"))
+        .collect();
+    for (index, candidate) in candidates.iter().enumerate() {
+        let attribute = if index < standard {
+            CANDIDATE
+        } else {
+            EXTRA_CANDIDATE
+        };
+        text += &candidate.line(attribute, index);
+    }
+    let tag = u64::from_be_bytes(tag);
+    format!("{text}a=end-of-candidates\r\n{MTU_TAG}{tag:016x}\r\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{CANDIDATE as HOST, FINGERPRINT, sdp};
+    use super::super::{SDP_MAX_CANDIDATES, check};
+    use super::*;
+
+    #[test]
+    fn unusable_lines_are_ignored_and_never_reach_the_library() {
+        let clean = Description::parse(&sdp(&[FINGERPRINT, HOST])).unwrap();
+        assert_eq!(
+            check(&clean.to_sdp(), Reach::Loopback),
+            Ok(clean.fingerprint())
+        );
+        for line in [
+            FINGERPRINT,
+            HOST,
+            "",
+            "a=msid-semantic: WMS",
+            "a=fingerprint:sha-512 00:01",
+            "a=candidate:1 1 udp 7 d3adb33f.local 9 typ host",
+            "a=candidate:1 1 TCP 7 127.0.0.1 9 typ host tcptype active",
+            "a=candidate:1 2 udp 7 127.0.0.1 9 typ host",
+            "a=candidate:1 1 udp 7 127.0.0.1 0 typ host",
+            "a=candidate:1 1 udp 7 ::ffff:127.0.0.1 40000 typ host",
+            "a=candidate:1 1",
+            "a=x\ra=candidate:1 1 udp 7 10.0.0.1 9 typ host",
+            "\rm=video 9 UDP/TLS/RTP/SAVPF 96",
+        ] {
+            let read = Description::parse(&sdp(&[FINGERPRINT, HOST, line])).unwrap();
+            assert_eq!(read.to_sdp(), clean.to_sdp(), "{line:?}");
+        }
+        assert_eq!(
+            Description::parse(&sdp(&[FINGERPRINT])).unwrap().candidates,
+            []
+        );
+    }
+
+    #[test]
+    fn an_ambiguous_description_is_refused() {
+        let other = FINGERPRINT.replace("00:", "ff:");
+        for (line, error) in [
+            (other.as_str(), SdpError::Fingerprints),
+            ("a=ice-ufrag:efgh", SdpError::IceCredentials),
+            ("m=video 9 UDP/TLS/RTP/SAVPF 96", SdpError::Sections),
+            ("a=mid:0\ra=candidate:1", SdpError::NotALine),
+            ("a=x-overlane-listens:0", SdpError::Listens),
+        ] {
+            assert_eq!(
+                Description::parse(&sdp(&[FINGERPRINT, line])).err(),
+                Some(error)
+            );
+        }
+        let weak = Description::parse(&sdp(&["a=fingerprint:sha-1 00:01"]));
+        assert_eq!(weak.err(), Some(SdpError::FingerprintKind));
+    }
+
+    #[test]
+    fn a_full_description_round_trips_and_passes_the_strict_check() {
+        let kinds = [LinkPath::Host, LinkPath::Reflexive, LinkPath::Relayed];
+        let candidates: Vec<_> = (0..CANDIDATES_MAX as u8)
+            .zip(kinds.into_iter().cycle())
+            .map(|(n, kind)| Candidate::new(kind, ([192, 0, 2, n], 9).into(), n))
+            .collect();
+        let text = write_local(
+            &sdp(&[FINGERPRINT, HOST]),
+            &candidates,
+            SDP_MAX_CANDIDATES,
+            [7; 8],
+        );
+        check(&text, Reach::Network).unwrap();
+        let read = Description::parse(&text).unwrap();
+        assert_eq!((read.candidates, read.mtu_tag), (candidates, Some([7; 8])));
+    }
+}

@@ -1,0 +1,81 @@
+//! Which of the machine's addresses a node uses, and what it does when they change.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use overlane_link::network::{Host, Network, primary_address};
+
+use crate::{Node, NodeBuilder, PeerState};
+
+/// What a builder was told about addresses.
+#[derive(Debug, Default)]
+pub(crate) struct Addresses {
+    /// [`NodeBuilder::links_bind`] named one address.
+    pub(crate) pinned: bool,
+    advertised: Vec<Host>,
+}
+
+impl NodeBuilder {
+    /// Offers `host` to peers as an address of this node, for port forwarding and containers. It must
+    /// forward [`links_ports`](Self::links_ports) unchanged. Hosts beyond
+    /// [`ADVERTISED_MAX`](overlane_link::network::ADVERTISED_MAX) are ignored with a warning.
+    pub fn advertise(mut self, host: Host) -> Self {
+        self.addresses.advertised.push(host);
+        self
+    }
+
+    /// Completes the connection settings, once the listener is known.
+    pub(crate) fn with_addresses(mut self) -> Self {
+        let connection = &mut self.connection;
+        let mut network = Network::default();
+        if !self.addresses.pinned {
+            let listener = self.listen.map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
+            connection.bind = primary_address(listener);
+            network = Network::all_interfaces(listener);
+        }
+        for host in &self.addresses.advertised {
+            if !network.advertise(host.clone()) {
+                tracing::warn!("too many advertised hosts: ignoring one");
+            }
+        }
+        connection.ice_servers = connection.ice_servers.clone().with_network(network);
+        self
+    }
+}
+
+impl Node {
+    /// How links use the machine's interfaces; it lists and adds advertised hosts.
+    pub fn interfaces(&self) -> &Network {
+        self.parts().links.ice_servers().network()
+    }
+
+    /// As [`url`](Self::url), which is fixed at startup, but follows address changes.
+    pub fn current_url(&self) -> Option<String> {
+        let url = self.url()?;
+        let moved = || {
+            let mut address: SocketAddr = url.strip_prefix("http://")?.parse().ok()?;
+            address.set_ip(primary_address(self.interfaces().listener()?));
+            Some(format!("http://{address}"))
+        };
+        Some(moved().unwrap_or_else(|| url.to_owned()))
+    }
+
+    /// Until the node ends, dials its unlinked peers whenever the machine gets a new address.
+    pub(crate) fn watch_addresses(&self) {
+        let network = self.interfaces().clone();
+        let (supervisor, mut up) = (self.parts().supervisor.clone(), self.parts().up.clone());
+        tokio::spawn(async move {
+            let redial = || {
+                for peer in supervisor.status() {
+                    if peer.state != PeerState::Linked {
+                        supervisor.add(&peer.url);
+                    }
+                }
+            };
+            tokio::select! {
+                () = network.watch(redial) => {}
+                // A change during shutdown may have restarted a dial.
+                _ = up.wait_for(|_| false) => supervisor.stop(),
+            }
+        });
+    }
+}
