@@ -1,11 +1,13 @@
 //! The client of the local API.
 
+mod connection;
+
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use axum::body::Bytes;
-use axum::http::{Method, Request, StatusCode, header};
+use axum::http::{Method, Request, StatusCode, header, request};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -16,6 +18,10 @@ use tokio::net::UnixStream;
 
 use super::types::Refusal;
 use crate::home::Home;
+pub(super) use connection::ESCAPED;
+pub use connection::{Call, Connection};
+
+type Sender = hyper::client::conn::http1::SendRequest<Full<Bytes>>;
 
 /// The longest line a stream of answers may have: a message of the largest frame as text, with
 /// every byte escaped, and what surrounds it.
@@ -111,17 +117,31 @@ impl Client {
     }
 
     async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<Incoming, ClientError> {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::CONTENT_TYPE, "application/json");
+        self.exchange(&mut self.open().await?, request, body).await
+    }
+
+    async fn open(&self) -> Result<Sender, ClientError> {
         let stream = self.connect().await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+        let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|cause| self.broken(&cause))?;
         // The task ends with the connection; what goes wrong on it shows in the answer.
         tokio::spawn(connection);
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
+        Ok(sender)
+    }
+
+    async fn exchange(
+        &self,
+        sender: &mut Sender,
+        request: request::Builder,
+        body: Bytes,
+    ) -> Result<Incoming, ClientError> {
+        let request = request
             .header(header::HOST, "overlane")
-            .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(body))
             .map_err(|cause| self.broken(&cause))?;
         let answer = sender

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use overlane_core::transaction::NamespaceTooLong;
 use overlane_core::{Coded, Did, Fault, NetworkId};
+use overlane_runtime::delivery::DeliveryError;
 use overlane_runtime::groups::{BadGroupTicket, GroupsError};
 use overlane_runtime::inbox::InboxError;
 use overlane_runtime::refs::{BadTicket, ReferenceError};
@@ -141,6 +142,22 @@ pub enum ApiError {
     /// Text that is no ticket.
     #[error(transparent)]
     Ticket(#[from] BadTicket),
+    /// The outbox or the receive queue.
+    #[error(transparent)]
+    Delivery(#[from] DeliveryError),
+    /// The request exceeds a limit.
+    #[error("the request has more than {limit} {unit}: split it")]
+    TooLarge {
+        /// The limit.
+        limit: usize,
+        /// What it counts.
+        unit: &'static str,
+    },
+    /// The consumer is not open.
+    #[error(
+        "no such consumer is open: keep the connection of GET /v1/consumer open while receiving"
+    )]
+    NoSuchConsumer,
 }
 
 impl Coded for ApiError {
@@ -175,6 +192,9 @@ impl Coded for ApiError {
             Self::GroupOfOtherNetwork { .. } => "api/group_of_other_network",
             Self::Inbox(error) => error.code(),
             Self::Ticket(_) => "refs/bad_ticket",
+            Self::Delivery(error) => error.code(),
+            Self::TooLarge { .. } => "api/too_large",
+            Self::NoSuchConsumer => "api/no_such_consumer",
         }
     }
 
@@ -207,6 +227,9 @@ impl Coded for ApiError {
             Self::Share(error) => error.fault(),
             Self::Groups(error) => error.fault(),
             Self::Inbox(error) => error.fault(),
+            Self::Delivery(error) => error.fault(),
+            Self::TooLarge { .. } => Fault::RefusedByBound,
+            Self::NoSuchConsumer => Fault::Usage,
         }
     }
 }
@@ -255,10 +278,17 @@ pub(super) const REFUSED_WITH: &[StatusCode] = &[
 impl ApiError {
     fn status(&self) -> StatusCode {
         match (self, self.fault()) {
-            (Self::NoSuchRequest, _) => StatusCode::NOT_FOUND,
+            (Self::NoSuchRequest | Self::Delivery(DeliveryError::Unknown(_)), _) => {
+                StatusCode::NOT_FOUND
+            }
             (Self::NoToken, _) => StatusCode::UNAUTHORIZED,
             (Self::HostNotAllowed | Self::OriginNotAllowed, _) => StatusCode::FORBIDDEN,
-            (Self::Stopping | Self::Node(NodeError::Closed), _) => StatusCode::SERVICE_UNAVAILABLE,
+            (
+                Self::Stopping
+                | Self::Node(NodeError::Closed)
+                | Self::Delivery(DeliveryError::Closed),
+                _,
+            ) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Fault::Usage) => StatusCode::BAD_REQUEST,
             (_, Fault::RefusedByBound) => StatusCode::CONFLICT,
             (_, Fault::StoreFailedClosed) => StatusCode::SERVICE_UNAVAILABLE,

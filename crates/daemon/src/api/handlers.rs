@@ -1,13 +1,17 @@
 //! What is answered at each path, but for references and streams.
 
 use axum::Json;
-use axum::extract::State;
-use axum::http::StatusCode;
+use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use overlane_core::Class;
 use overlane_core::transaction::{Message, Namespace, Payload};
+use overlane_runtime::SentMail;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
+use super::delivery::{Params, idempotency_key, keyed};
 use super::error::ApiError;
 use super::metrics::{METRICS_CONTENT_TYPE, metrics_text};
 use super::object::Object;
@@ -17,6 +21,7 @@ use super::types::{
     BackupReport, BackupRequest, BoundsReport, DelegateeReport, DestinationRequest, HealthReport,
     LinksReport, LogReport, LogRequest, Nothing, OfferAgainRequest, PeerChanged, PeerRequest,
     PeersReport, PingReport, RouteReport, SendReceipt, SendRequest, StatusReport, StreamsReport,
+    UploadRequest,
 };
 use super::{inbox, report};
 use crate::home::peer_url;
@@ -153,28 +158,75 @@ pub(super) async fn bounds(State(daemon): Shared) -> Answer<BoundsReport> {
 
 /// Signs a message and hands it to its lane.
 #[utoipa::path(post, path = "/v1/send", request_body = SendRequest,
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Sends through the outbox. The result then also has `id`, `state` and `duplicate`, and no signed bytes.")),
     responses((status = 200, description = "as asked", body = SendReceipt), Refused))]
-pub(super) async fn send(State(daemon): Shared, asked: Asked<SendRequest>) -> Answer<SendReceipt> {
+pub(super) async fn send(
+    State(daemon): Shared,
+    headers: HeaderMap,
+    asked: Asked<SendRequest>,
+) -> Result<Response, ApiError> {
+    let Json(Object(asked)) = asked?;
+    let Some(key) = idempotency_key(&headers)? else {
+        return Ok(send_single(&daemon, &asked).await?.into_response());
+    };
+    let body = bytes("body", &asked.body)?;
+    let request = UploadRequest {
+        destination: asked.destination,
+        namespace: asked.namespace,
+        class: asked.class,
+        plain: asked.plain,
+        wait_ms: asked.wait_ms,
+        receipt_ms: asked.receipt_ms,
+    };
+    Ok(Json(keyed::send(&daemon, request, key, body.into()).await?).into_response())
+}
+
+/// Signs a message without sending it, so that its bytes can be saved first. Send them soon with
+/// `/v1/offer_again`; `hold` and `receipt_ms` belong in that request.
+#[utoipa::path(post, path = "/v1/sign", request_body = SendRequest,
+    responses((status = 200, description = "the signed transaction", body = SendReceipt), Refused))]
+pub(super) async fn sign(State(daemon): Shared, asked: Asked<SendRequest>) -> Answer<SendReceipt> {
     let Json(Object(asked)) = asked?;
     let destination = daemon.destination(&asked.destination).await?;
     let body = bytes("body", &asked.body)?;
-    let message = match Class::from(asked.class) {
-        Class::Control => Message::Control(&body),
-        Class::Storage => Message::Storage(&body),
-        Class::E2e => Message::E2e(&body),
+    let transaction = daemon
+        .node
+        .transaction(destination, message(&asked, &body)?);
+    daemon.wait_for(destination, asked.wait_ms).await;
+    let signed = transaction.sealing(sealing(asked.plain)).sign().await?;
+    Ok(Json(daemon.receipt(signed, None)))
+}
+
+fn message<'a>(asked: &'a SendRequest, body: &'a [u8]) -> Result<Message<'a>, ApiError> {
+    Ok(match Class::from(asked.class) {
+        Class::Control => Message::Control(body),
+        Class::Storage => Message::Storage(body),
+        Class::E2e => Message::E2e(body),
         Class::Application => Message::Application {
             namespace: Namespace::new(&asked.namespace).map_err(ApiError::Namespace)?,
-            body: &body,
+            body,
         },
-    };
+    })
+}
+
+async fn delivered_or_held(
+    daemon: &Daemon,
+    sent: SentMail,
+    receipt_ms: u64,
+) -> Answer<SendReceipt> {
+    let arrived = Some(inbox::arrived(&sent.arrived, daemon.node.did()));
+    let receipt = daemon.with_receipt(sent.receipt, receipt_ms, None).await?;
+    Ok(Json(SendReceipt { arrived, ..receipt }))
+}
+
+async fn send_single(daemon: &Daemon, asked: &SendRequest) -> Answer<SendReceipt> {
+    let destination = daemon.destination(&asked.destination).await?;
+    let body = bytes("body", &asked.body)?;
+    let message = message(asked, &body)?;
     daemon.wait_for(destination, asked.wait_ms).await;
     if asked.hold && !asked.plain {
         let sent = daemon.node.send_or_hold(destination, message).await?;
-        let arrived = Some(inbox::arrived(&sent.arrived, daemon.node.did()));
-        let receipt = daemon
-            .with_receipt(sent.receipt, asked.receipt_ms, None)
-            .await?;
-        return Ok(Json(SendReceipt { arrived, ..receipt }));
+        return delivered_or_held(daemon, sent, asked.receipt_ms).await;
     }
     let sealing = sealing(asked.plain);
     let outcomes = daemon.node.outcomes();
@@ -185,19 +237,32 @@ pub(super) async fn send(State(daemon): Shared, asked: Asked<SendRequest>) -> An
     ))
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct OfferParams {
+    /// Wait until the destination confirms the transaction or mail holders keep it.
+    hold: Option<bool>,
+}
+
 /// Offers signed bytes again.
-#[utoipa::path(post, path = "/v1/offer_again", request_body = OfferAgainRequest,
+#[utoipa::path(post, path = "/v1/offer_again", request_body = OfferAgainRequest, params(OfferParams),
     responses((status = 200, description = "as asked", body = SendReceipt), Refused))]
 pub(super) async fn offer_again(
     State(daemon): Shared,
+    params: Params<OfferParams>,
     asked: Asked<OfferAgainRequest>,
 ) -> Answer<SendReceipt> {
+    let Query(OfferParams { hold }) = params?;
     let Json(Object(asked)) = asked?;
     let signed = bytes("signed", &asked.signed)?;
     // Bytes that are no payload are the node's to refuse.
     if let Ok(payload) = Payload::from_frame(&signed) {
         let destination = payload.transaction().destination();
         daemon.wait_for(destination, asked.wait_ms).await;
+    }
+    if hold == Some(true) {
+        let sent = daemon.node.presigned(signed).or_hold().await?;
+        return delivered_or_held(&daemon, sent, asked.receipt_ms).await;
     }
     let outcomes = daemon.node.outcomes();
     let offered = daemon.node.offer_again(signed).await?;

@@ -344,7 +344,7 @@ pub(super) fn numbers(status: &MailStatus) -> (Option<String>, BTreeMap<String, 
     (status.failure.clone(), numbers.into())
 }
 
-fn parse_digest(text: &str) -> Result<TransactionDigest, ApiError> {
+pub(super) fn parse_digest(text: &str) -> Result<TransactionDigest, ApiError> {
     let bytes = hex::decode(text).ok();
     let digest = bytes.and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
     digest

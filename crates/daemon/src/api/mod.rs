@@ -5,6 +5,8 @@
 //! |---|---|
 //! | `GET /v1/status` | [`StatusReport`] |
 //! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, where it goes by way of others, a report or an answer of its destination came |
+//! | `/v1/messages`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
+//! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `GET /v1/peers` | [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
@@ -51,6 +53,7 @@
 mod admissions;
 mod client;
 mod dashboard;
+pub mod delivery;
 mod error;
 mod gate;
 mod groups;
@@ -72,7 +75,7 @@ mod upload;
 pub use crate::home::ALLOWED_MAX;
 pub use crate::words::{counted, instant};
 pub use admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
-pub use client::{Client, ClientError, Lines};
+pub use client::{Call, Client, ClientError, Connection, Lines};
 pub use dashboard::DASHBOARD_PATH;
 pub use error::ApiError;
 pub use gate::{Gate, GateError, token_of};

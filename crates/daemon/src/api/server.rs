@@ -29,6 +29,7 @@ use utoipa_axum::routes;
 
 use super::admissions::{self, Admissions};
 use super::dashboard;
+use super::delivery::{self, Consumers};
 use super::error::ApiError;
 use super::gate::{self, Gate, Guard, Turned};
 use super::object::Object;
@@ -86,6 +87,7 @@ impl LocalApi {
             logs,
             stopping: stopping.clone(),
             watching: streams::Watching::new(),
+            consumers: Consumers::default(),
             editing: Mutex::new(()),
             tcp: OnceLock::new(),
             turned: Arc::default(),
@@ -197,6 +199,7 @@ pub(super) struct Daemon {
     pub(super) logs: Logs,
     pub(super) stopping: watch::Receiver<bool>,
     pub(super) watching: streams::Watching,
+    pub(super) consumers: Consumers,
     /// Held while the configured peers are read, changed and written.
     pub(super) editing: Mutex<()>,
     /// Where the API is answered on TCP, if it is.
@@ -226,6 +229,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::bounds))
         .routes(routes!(admissions::admissions))
         .routes(routes!(handlers::send))
+        .routes(routes!(handlers::sign))
         .routes(routes!(handlers::offer_again))
         .routes(routes!(handlers::log, handlers::set_log))
         .routes(routes!(handlers::backup))
@@ -261,6 +265,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(streams::take))
         .routes(routes!(streams::events))
         .layer(DefaultBodyLimit::max(REQUEST_MAX_BYTES))
+        .merge(delivery::routes())
         .merge(
             OpenApiRouter::new()
                 .routes(routes!(upload::upload))

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::Response;
-use futures_util::stream::unfold;
+use futures_util::stream::{iter, unfold};
 use overlane_core::Class;
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_runtime::Progress;
 use tokio::sync::{mpsc, watch};
 
+use super::delivery::{idempotency_key, keyed};
 use super::error::ApiError;
 use super::object::Object;
 use super::openapi::Refused;
@@ -25,9 +27,11 @@ const LINES_MAX: usize = 16;
 
 /// Takes an [`UploadRequest`] as a line of JSON, and behind it the body, byte by byte.
 #[utoipa::path(post, path = "/v1/upload", request_body = Vec<u8>,
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Sends through the outbox. The result then also has `id`, `state` and `duplicate`, and no signed bytes.")),
     responses((status = 200, description = "as asked", body = UploadLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn upload(
     State(daemon): State<Arc<Daemon>>,
+    headers: HeaderMap,
     request: Bytes,
 ) -> Result<Response, ApiError> {
     let bad = |cause: String| ApiError::BadRequest { cause };
@@ -37,6 +41,10 @@ pub(super) async fn upload(
     let asked: Object<UploadRequest> =
         serde_json::from_slice(&asked).map_err(|cause| bad(cause.to_string()))?;
     let Object(asked) = asked;
+    if let Some(key) = idempotency_key(&headers)? {
+        let sent = keyed::send(&daemon, asked, key, request.slice(end + 1..)).await?;
+        return Ok(lines(iter([line(&serde_json::json!({ "sent": sent }))])));
+    }
     let to = daemon.destination(&asked.destination).await?;
     if Class::from(asked.class) == Class::Application {
         Namespace::new(&asked.namespace).map_err(ApiError::Namespace)?;

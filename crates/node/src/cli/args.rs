@@ -1,5 +1,6 @@
 //! What can be typed.
 
+mod delivery;
 mod groups;
 mod keys;
 mod replay;
@@ -11,6 +12,8 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use overlane_node::api::ClassName;
 
+use delivery::RECV_HELP;
+pub(super) use delivery::{Outbox, Queue, Recv, Selection};
 pub(super) use groups::{Groups, Post};
 pub(super) use keys::{DAY_MS, Init, Key, Lock};
 pub(super) use replay::{CheckForks, Forks, Replay};
@@ -23,6 +26,7 @@ Example: overlane demo                 three nodes tell the whole story in secon
          overlane init                 make an account and a configuration
          overlane run                  run the node until Ctrl-C
          overlane send DID \"hello\"     in another terminal: to a linked node
+         overlane recv                 on that node: print what arrives
 
 Exit codes: 0 done, 1 negative answer, or the other side misbehaved, 2 usage, 3 refused by a bound,
 4 store failed closed, 5 unreachable.";
@@ -122,9 +126,33 @@ pub(super) enum Command {
         /// The node: 40 hexadecimal digits, or did:key:z…
         did: String,
     },
-    /// Sign a message, and send it to any node of the ring
+    /// Send a message to any node, online or not
+    ///
+    /// The message is stored in the outbox and retransmitted until the destination has stored it.
+    /// Prints delivered, held or queued, and the message id.
     #[command(after_help = SEND_HELP)]
     Send(Send),
+    /// Receive messages, and acknowledge each once it is printed, saved or processed
+    ///
+    /// Prints each body on a line of its own: unchanged into a pipe or file, and with control
+    /// characters escaped on a terminal. Several consumers share the queue.
+    #[command(after_help = RECV_HELP)]
+    Recv(Recv),
+    /// Acknowledge received messages, which deletes them from the queue
+    #[command(
+        after_help = "Example: overlane ack ID\n         jq -r .id processed.jsonl | overlane ack"
+    )]
+    Ack {
+        /// The messages [default: ids from standard input]
+        #[arg(value_name = "ID")]
+        ids: Vec<String>,
+    },
+    /// List, inspect and cancel sent messages
+    #[command(subcommand, after_help = "Example: overlane outbox list")]
+    Outbox(Outbox),
+    /// List received messages, and retry parked ones
+    #[command(subcommand, after_help = "Example: overlane queue list --parked")]
+    Queue(Queue),
     /// What `send --receipt` kept
     #[command(
         subcommand,
@@ -133,9 +161,9 @@ pub(super) enum Command {
     Receipt(Receipt),
     /// Print messages as they are admitted
     ///
-    /// One watcher at a time takes messages; what is admitted while nobody watches waits, in a
-    /// bounded queue that holds its senders back when it is full. A message is taken once: what
-    /// was printed is not printed again.
+    /// Reads the same queue as `overlane recv`, with the details of each transaction. One watcher runs
+    /// at a time, and no watcher prints a message twice. A message that was in flight when a watcher
+    /// was killed stays queued for `overlane recv`.
     #[command(after_help = "Example: overlane watch --count 1 --json")]
     Watch(Watch),
     /// Share a file by reference, and print a ticket for it
@@ -258,7 +286,7 @@ pub(super) enum Command {
 
 const EXPLAIN_HELP: &str = "\
 Example: overlane explain replay/fork
-         overlane explain DIGEST                        as `overlane send` printed it
+         overlane explain DIGEST                        as `overlane send --json` printed it
          overlane explain DID SEQUENCE                  from or to that account; also DID#SEQUENCE
          overlane explain DID SEQUENCE --class control  what the ring said";
 
@@ -394,7 +422,7 @@ pub(super) enum Inbox {
         #[arg(long)]
         fetch: bool,
     },
-    /// Take a mail: it is shown, and those who hold it let go of it
+    /// Print a message that came while this node was offline, and acknowledge it
     ///
     /// The one that came first, unless a digest is named. Exit code 1 if none waits, or fewer than were
     /// asked for. With --json, an object for each, and an empty one if none waits.

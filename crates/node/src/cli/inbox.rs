@@ -1,11 +1,12 @@
 //! `inbox list | take | probe`: mail that came while this node was away, and who holds it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::Method;
+use overlane_core::Fault;
 use overlane_node::api::{
-    Client, EndedReport, InboxReport, ProbeReport, ProbedReport, TakeMailRequest, TakenMessage,
-    counted, instant,
+    Call, Client, EndedReport, InboxReport, ProbeReport, ProbedReport, TakenMessage, counted,
+    instant,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
@@ -13,14 +14,9 @@ use serde::de::DeserializeOwned;
 
 use super::args::Inbox;
 use super::ask;
+use super::delivery::{Consumer, require_printable};
 use super::output::{Done, Failure, Output};
 use super::refs::quoted;
-
-/// The code of a taking where nothing waits.
-const EMPTY: &str = "inbox/empty";
-
-/// The code of a taking where the mail that is named does not wait.
-const NOT_WAITING: &str = "inbox/not_waiting";
 
 /// Does what was asked about mail.
 pub(super) fn inbox(home: &Home, asked: &Inbox, output: &Output) -> Result<Done, Failure> {
@@ -32,12 +28,9 @@ pub(super) fn inbox(home: &Home, asked: &Inbox, output: &Output) -> Result<Done,
             count,
             wait,
         } => {
-            let asked = TakeMailRequest {
-                digest: digest.clone(),
-                wait_ms: u64::from(*wait) * 1_000,
-            };
+            let wait = Duration::from_secs(u64::from(*wait));
             let most = if *all { None } else { Some(count.unwrap_or(1)) };
-            take(home, &asked, most, output)
+            ask(take(home, digest.as_deref(), wait, most, output))
         }
         Inbox::Probe => probe(home, output),
     }
@@ -146,57 +139,43 @@ fn ended(mail: &EndedReport) -> String {
             format!("expired: {destination} did not take {digest} in its time, says {by}, at {at}")
         }
         "evicted" => format!(
-            "evicted: {digest} for {destination} made room for mail of others, says {by}, at {at}; send it again"
+            "evicted: {digest} for {destination} made room for mail of others, says {by}, at {at}; the outbox retransmits its own messages"
         ),
         outcome => format!("{outcome} by {destination}: {digest}, says {by}, at {at}"),
     }
 }
 
-/// Takes one, and asks again until the time to wait is over: the node answers each request within some seconds.
-fn take_one(home: &Home, asked: &TakeMailRequest) -> Result<TakenMessage, Failure> {
-    let until = Instant::now().checked_add(Duration::from_millis(asked.wait_ms));
-    let mut asked = asked.clone();
-    loop {
-        let answer = call(home, "/v1/inbox/take", &asked);
-        let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-        let left_ms = left.map_or(0, |left| {
-            u64::try_from(left.as_millis()).unwrap_or(u64::MAX)
-        });
-        match answer {
-            Err(failure) if [EMPTY, NOT_WAITING].contains(&failure.code()) && left_ms > 0 => {
-                asked.wait_ms = left_ms;
-            }
-            answer => return answer,
-        }
-    }
-}
-
 /// Takes so many, or all that wait.
-fn take(
+async fn take(
     home: &Home,
-    asked: &TakeMailRequest,
+    digest: Option<&str>,
+    wait: Duration,
     most: Option<u64>,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let mut taken = 0_u64;
-    while most.is_none_or(|most| taken < most) {
-        match take_one(home, asked) {
-            Ok(message) => {
-                taken += 1;
-                output.answer(&message, shown)?;
-            }
-            // Nothing is left: that is the end of all, and the answer no to who wants more.
-            Err(failure) if failure.code() == EMPTY => {
-                if taken == 0 {
-                    output.line(if output.json { "{}" } else { "no mail waits" })?;
-                }
-                let enough = most.is_none() && taken > 0;
-                return Ok(if enough { Done::Yes } else { Done::No });
-            }
-            Err(failure) => return Err(failure),
+    let filter = |call: Call| call.param("mail", true).optional("digest", digest);
+    let mut consumer = Consumer::at_most_once(&Client::of(home), filter).await?;
+    let show = |id: &str, message: TakenMessage| {
+        if !output.json && message.text.is_none() {
+            require_printable(id, message.body.len() as u64 / 2)?;
         }
+        output.answer(&message, shown)
+    };
+    let mut taken = 0_u64;
+    while most != Some(taken) && consumer.show_next(Some(wait), show).await? {
+        taken += 1;
     }
-    Ok(Done::Yes)
+    match (taken, digest) {
+        (0, Some(digest)) => {
+            let message = format!("no mail {digest} waits to be taken here");
+            Err(Failure::new("inbox/not_waiting", Fault::Usage, message))
+        }
+        (0, None) => output
+            .line(if output.json { "{}" } else { "no mail waits" })
+            .map(|()| Done::No),
+        _ if most.is_some_and(|most| taken < most) => Ok(Done::No),
+        _ => Ok(Done::Yes),
+    }
 }
 
 fn shown(message: &TakenMessage) -> String {

@@ -7,6 +7,7 @@ mod backup;
 mod bounds;
 mod config;
 mod dashboard;
+mod delivery;
 mod demo;
 mod doctor;
 mod explain;
@@ -114,6 +115,10 @@ fn run(Cli { global, command }: Cli) -> ExitCode {
         Command::Join { ticket } => overlay::join(&home, &ticket, &output),
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),
+        Command::Recv(args) => delivery::recv(&home, &args, &output),
+        Command::Ack { ids } => delivery::ack(&home, &ids, &output),
+        Command::Outbox(args) => delivery::outbox(&home, &args, &output),
+        Command::Queue(args) => delivery::queue(&home, &args, &output),
         Command::Watch(watch) => watch::watch(&home, &watch, &output),
         Command::Share(asked) => share::share(&home, &asked, &output),
         Command::Fetch(asked) => share::fetch(&home, &asked, &output),

@@ -1,6 +1,7 @@
 //! How answers and failures are shown: words for people, or JSON for programs.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
@@ -8,7 +9,7 @@ use overlane_core::{Coded, Fault};
 use overlane_node::api::{ClientError, Refusal};
 use overlane_node::home::Home;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::explain::to_do;
 
@@ -80,8 +81,12 @@ impl Output {
             code,
             message,
             exit,
+            fields,
         } = failure;
-        let object = json!({"error": code, "message": message, "next": next, "exit": exit});
+        let mut object = json!({"error": code, "message": message, "next": next, "exit": exit});
+        if let Value::Object(object) = &mut object {
+            object.extend(fields.iter().cloned());
+        }
         writeln!(io::stdout().lock(), "{object}")
     }
 
@@ -102,6 +107,8 @@ pub(super) struct Failure {
     code: Cow<'static, str>,
     message: String,
     exit: u8,
+    /// Further fields of the JSON form.
+    fields: Vec<(String, Value)>,
 }
 
 impl Failure {
@@ -111,6 +118,7 @@ impl Failure {
             code: code.into(),
             message: message.into(),
             exit: exit_code(fault),
+            fields: Vec::new(),
         }
     }
 
@@ -120,7 +128,20 @@ impl Failure {
             code: code.to_owned().into(),
             message: message.into(),
             exit: exit_code(fault),
+            fields: Vec::new(),
         }
+    }
+
+    /// Appends a clause to the message.
+    pub(super) fn and(mut self, clause: impl Display) -> Self {
+        self.message = format!("{}; {clause}", self.message);
+        self
+    }
+
+    /// Adds a field to the JSON form.
+    pub(super) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
+        self.fields.push((name.to_owned(), value.into()));
+        self
     }
 
     /// Its code.
@@ -145,6 +166,7 @@ impl Failure {
             code: error.code().to_owned().into(),
             message: error.to_string(),
             exit: exit_code(error.fault()),
+            fields: Vec::new(),
         }
     }
 
@@ -154,10 +176,11 @@ impl Failure {
             code: refusal.error.clone().into(),
             message: refusal.message.clone(),
             exit: exit_code(refusal.fault.into()),
+            fields: Vec::new(),
         }
     }
 
-    fn of_output(cause: &io::Error) -> Self {
+    pub(super) fn of_output(cause: &io::Error) -> Self {
         if cause.kind() == ErrorKind::BrokenPipe {
             return Failure::new(READER_GONE, Fault::Usage, "");
         }

@@ -147,14 +147,6 @@ async fn daemon(
     if broken {
         return Err(NodeError::Broken.into());
     }
-    let messages = node.messages();
-    let untaken = std::iter::from_fn(|| messages.try_next()).count();
-    if untaken > 0 {
-        tracing::warn!(
-            untaken,
-            "admitted messages that nobody took are lost with this process; `overlane watch` takes them while it runs"
-        );
-    }
     output.answer(&json!({"up": false}), |_| "node has stopped".to_owned())?;
     Ok(Done::Yes)
 }

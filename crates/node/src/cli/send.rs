@@ -1,4 +1,4 @@
-//! `send`: signs a message, or offers signed bytes again.
+//! `send`: chooses between the outbox and a single transaction, and sends the latter.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -22,6 +22,7 @@ use serde_json::Value;
 
 use super::args::Send;
 use super::ask;
+use super::delivery::{notice, send_durably, send_lines, sync_parent};
 use super::output::{Done, Failure, Output};
 use super::receipts;
 use super::waits::Waits;
@@ -56,32 +57,32 @@ const TOOK_IN_SILENCE: &str = "\nThe link took it, but nothing was heard of its 
 
 /// Sends.
 pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
-    let keep = send.keep.as_deref().map(Keep::open).transpose()?;
+    warn_of_receipt_as_text(&send);
+    if send.lines {
+        return send_lines(home, &send, output);
+    }
+    if send.uses_outbox() {
+        return send_durably(home, &send, output);
+    }
     let receipt = match &send.signed {
         Some(file) => offer_again(home, file, &send),
         None => sign(home, &send, output),
     };
-    let receipt = match (receipt, keep) {
-        (Ok(receipt), Some(keep)) => keep.write(&receipt).map(|()| receipt),
-        (Err(failure), Some(keep)) => {
-            keep.forget();
-            Err(failure)
-        }
-        (receipt, None) => receipt,
-    }?;
+    let receipt = receipt.map_err(|failure| match failure.code() {
+        "api/broken" | "node/closed" | "cli/upload_ended" => unconfirmed(failure, &send),
+        _ => failure,
+    })?;
     let signed = receipt
         .receipt
         .as_deref()
         .map(receipts::read_hex)
         .transpose()?;
-    let file = send
-        .receipt
-        .as_deref()
-        .filter(|file| file.as_os_str() != "-");
+    let file = send.receipt_path();
     if let (Some(signed), Some(file)) = (&signed, file) {
-        receipts::write(file, signed)?;
+        receipts::write(file, signed)
+            .map_err(|failure| failure.and("the message was delivered"))?;
     }
-    let missing = send.receipt.is_some() && signed.is_none();
+    let missing = send.wants_receipt() && signed.is_none();
     let sent = Sent {
         receipt_file: signed
             .as_ref()
@@ -97,7 +98,9 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
         outcome: receipt.outcome,
     };
     if let Some(ArrivedReport::Refused(refusal)) = &sent.arrived {
-        return Err(Failure::of_refusal(refusal));
+        let failure =
+            Failure::of_refusal(refusal).and(format_args!("its digest is {}", sent.digest));
+        return Err(unconfirmed(failure, &send).with("digest", sent.digest));
     }
     let done = if send.signed.is_some() {
         "offered again"
@@ -127,11 +130,34 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
             None => in_words(sent),
         };
         if missing {
-            text += &format!("\nNo receipt came within {} s", send.wait);
+            text += &format!("\nNo receipt came within {:?}", send.wait);
         }
         text
     })?;
     Ok(if missing { Done::No } else { Done::Yes })
+}
+
+/// `--receipt FILE` parses as a flag and a body, which is rarely what was meant.
+fn warn_of_receipt_as_text(send: &Send) {
+    let next = std::env::args_os()
+        .skip_while(|word| word != "--receipt")
+        .nth(1);
+    if let Some(text) = &send.text
+        && next.is_some_and(|word| word == text.as_str())
+    {
+        notice(format_args!(
+            "note: {text:?} is the message body; to save the receipt, use --receipt-file FILE"
+        ));
+    }
+}
+
+/// The failure of a transaction that may have left this node.
+fn unconfirmed(failure: Failure, send: &Send) -> Failure {
+    let failure = failure.and("the message may still arrive, so a new send could duplicate it");
+    match send.keep.as_ref().or(send.signed.as_ref()) {
+        Some(file) => failure.and(format_args!("`send --signed {}` is safe", file.display())),
+        None => failure,
+    }
 }
 
 /// Where the message is.
@@ -163,7 +189,7 @@ fn arrived_in_words(arrived: &ArrivedReport) -> String {
 /// of a certain size are.
 fn hold(send: &Send, bytes: usize) -> bool {
     let fits = bytes + BODY_HEAD_MAX_BYTES <= MAIL_DATA_MAX_BYTES;
-    let sealed = !send.plain && matches!(send.class, ClassName::Application);
+    let sealed = !send.plain && matches!(send.class.unwrap_or_default(), ClassName::Application);
     sealed && fits && !send.no_hold
 }
 
@@ -195,12 +221,17 @@ fn undelivered(sent: &Sent, done: &str) -> Option<Failure> {
     Some(Failure::reported(error, Fault::Unreachable, message))
 }
 
+/// The body that the arguments name.
+pub(super) fn body(send: &Send) -> Result<Vec<u8>, Failure> {
+    match (&send.text, &send.file) {
+        (Some(text), _) if text != "-" => Ok(text.clone().into_bytes()),
+        (_, Some(file)) if file.as_os_str() != "-" => read(file, MESSAGE_MAX_BYTES),
+        _ => read_body(),
+    }
+}
+
 fn sign(home: &Home, send: &Send, output: &Output) -> Result<SendReceipt, Failure> {
-    let body = match (&send.text, &send.file) {
-        (Some(text), _) => text.clone().into_bytes(),
-        (None, Some(file)) => read(file, MESSAGE_MAX_BYTES)?,
-        (None, None) => read_body()?,
-    };
+    let body = body(send)?;
     // What surrounds a body may be what makes a message too large for one frame.
     if body.len() + BODY_HEAD_MAX_BYTES > DATA_MAX_BYTES {
         return upload(home, send, &body, output);
@@ -209,7 +240,7 @@ fn sign(home: &Home, send: &Send, output: &Output) -> Result<SendReceipt, Failur
     let asked = SendRequest {
         destination: send.did.clone().unwrap_or_default(),
         namespace: send.namespace.clone(),
-        class: send.class,
+        class: send.class.unwrap_or_default(),
         body: hex::encode(body),
         plain: send.plain,
         hold: holds,
@@ -218,7 +249,23 @@ fn sign(home: &Home, send: &Send, output: &Output) -> Result<SendReceipt, Failur
     };
     let answered = || format!("{} says that it admitted the message", asked.destination);
     let awaited = holds.then(answered);
-    call(home, "/v1/send", &asked, Waits::of(send, awaited))
+    let Some(path) = &send.keep else {
+        return call(home, "/v1/send", &asked, Waits::of(send, awaited));
+    };
+    let mut keep = Keep::open(path)?;
+    let signed = call(home, "/v1/sign", &asked, Waits::of(send, None));
+    let kept = signed.and_then(|signed| keep.write(&signed).map(|()| signed));
+    let offer = OfferAgainRequest {
+        signed: kept.inspect_err(|_| keep.forget())?.signed,
+        wait_ms: 0,
+        receipt_ms: asked.receipt_ms,
+    };
+    call(
+        home,
+        &format!("/v1/offer_again?hold={holds}"),
+        &offer,
+        Waits::of(send, awaited),
+    )
 }
 
 /// Sends a body that travels in chunks, with a bar on a terminal.
@@ -233,7 +280,7 @@ fn upload(home: &Home, send: &Send, body: &[u8], output: &Output) -> Result<Send
     let asked = UploadRequest {
         destination: send.did.clone().unwrap_or_default(),
         namespace: send.namespace.clone(),
-        class: send.class,
+        class: send.class.unwrap_or_default(),
         plain: send.plain,
         wait_ms: wait_ms(send),
         receipt_ms: receipt_ms(send),
@@ -260,7 +307,7 @@ fn upload(home: &Home, send: &Send, body: &[u8], output: &Output) -> Result<Send
                     return Err(Failure::of_daemon(&ClientError::Refused(refusal)));
                 }
                 None => {
-                    let message = "the node ended before the message was in its lane";
+                    let message = "the node stopped during the upload";
                     return Err(Failure::new(
                         "cli/upload_ended",
                         Fault::Unreachable,
@@ -274,7 +321,7 @@ fn upload(home: &Home, send: &Send, body: &[u8], output: &Output) -> Result<Send
     sent
 }
 
-fn bar_style() -> ProgressStyle {
+pub(super) fn bar_style() -> ProgressStyle {
     let style = ProgressStyle::with_template("{bytes} of {total_bytes}, {eta} to go {wide_bar}");
     style.unwrap_or_else(|_| ProgressStyle::default_bar())
 }
@@ -303,11 +350,15 @@ fn call(
 }
 
 fn receipt_ms(send: &Send) -> u64 {
-    send.receipt.as_ref().map_or(0, |_| wait_ms(send).max(1))
+    if send.wants_receipt() {
+        wait_ms(send).max(1)
+    } else {
+        0
+    }
 }
 
 fn wait_ms(send: &Send) -> u64 {
-    u64::from(send.wait) * 1_000
+    u64::try_from(send.wait.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// What the file holds, if it is no longer than that.
@@ -351,9 +402,8 @@ fn unreadable(path: &Path) -> impl Fn(io::Error) -> Failure {
     }
 }
 
-/// The file that is to keep the signed bytes. It is opened before anything is signed, so that
-/// nothing is sent whose bytes then cannot be kept; and written only then, so that a send that
-/// fails leaves an earlier file as it was.
+/// The file of `--keep`. It is on disk before the message leaves. If signing fails, an existing
+/// file stays unchanged.
 struct Keep<'a> {
     path: &'a Path,
     file: File,
@@ -365,7 +415,7 @@ impl<'a> Keep<'a> {
         let was_there = fs::symlink_metadata(path).is_ok();
         let mut options = File::options();
         let file = options.write(true).create(true).truncate(false).open(path);
-        let file = file.map_err(|cause| unwritable(path, &cause, ""))?;
+        let file = file.map_err(|cause| unwritable(path, &cause))?;
         Ok(Self {
             path,
             file,
@@ -373,16 +423,15 @@ impl<'a> Keep<'a> {
         })
     }
 
-    fn write(mut self, receipt: &SendReceipt) -> Result<(), Failure> {
-        let bytes = hex::decode(&receipt.signed).map_err(|cause| {
-            let cause = std::io::Error::other(cause);
-            unwritable(self.path, &cause, "; the message was sent")
-        })?;
-        let written = self
-            .file
-            .set_len(0)
-            .and_then(|()| self.file.write_all(&bytes));
-        written.map_err(|cause| unwritable(self.path, &cause, "; the message was sent"))
+    fn write(&mut self, receipt: &SendReceipt) -> Result<(), Failure> {
+        let bytes = hex::decode(&receipt.signed).map_err(io::Error::other);
+        let written = bytes.and_then(|bytes| {
+            self.file.set_len(0)?;
+            self.file.write_all(&bytes)?;
+            self.file.sync_all()?;
+            sync_parent(self.path)
+        });
+        written.map_err(|cause| unwritable(self.path, &cause))
     }
 
     fn forget(self) {
@@ -393,7 +442,7 @@ impl<'a> Keep<'a> {
     }
 }
 
-fn unwritable(path: &Path, cause: &io::Error, what_then: &str) -> Failure {
-    let message = format!("write {}: {cause}{what_then}", path.display());
+fn unwritable(path: &Path, cause: &io::Error) -> Failure {
+    let message = format!("write {}: {cause}; nothing was sent", path.display());
     Failure::new("cli/write", Fault::Usage, message)
 }

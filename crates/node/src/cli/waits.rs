@@ -16,7 +16,7 @@ const SAID_AFTER: Duration = Duration::from_secs(1);
 /// What a send may wait for.
 #[derive(Debug)]
 pub(super) struct Waits {
-    link_s: u16,
+    link_s: u64,
     /// What it waits for once there is a link.
     then: Option<String>,
 }
@@ -24,7 +24,7 @@ pub(super) struct Waits {
 impl Waits {
     /// Of this send: a link, and then that.
     pub(super) fn of(send: &Send, then: Option<String>) -> Self {
-        let link_s = send.wait;
+        let link_s = send.wait.as_secs();
         Self { link_s, then }
     }
 

@@ -1,86 +1,73 @@
 //! `watch`: messages as they are admitted.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::pin::pin;
-
-use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{
-    ClassName, Client, ClientError, EventLine, Lines, TakeRequest, TakenMessage,
-};
+use overlane_node::api::{ClassName, Client, EventLine, Lines, TakenMessage};
 use overlane_node::home::Home;
 use serde::Serialize;
 
 use super::args::Watch;
 use super::ask;
+use super::delivery::{Consumer, SaveDir, notice, require_printable};
 use super::output::{Done, Failure, Output};
 
 /// Takes messages and shows them, until the count is reached or the node ends.
 pub(super) fn watch(home: &Home, watch: &Watch, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
+    let save = watch.save.as_deref().map(SaveDir::open).transpose()?;
     ask(async {
-        let failed = |error: ClientError| Failure::of_daemon(&error);
-        let mut events = client.lines("/v1/watch").await.map_err(failed)?;
-        let begun = events.next().await.map_err(failed)?;
-        if let (Some(begun), true) = (&begun, watch.events) {
-            show(begun, output)?;
-        }
-        let Some(EventLine::Watching { watch: Some(right) }) = begun else {
-            return ended(watch);
-        };
-        // One message at a time: what is not shown any more is not taken either.
-        let asked = TakeRequest { watch: right };
-        let take = || client.call(Method::POST, "/v1/take", &asked);
-        let mut taken = pin!(take());
-        let mut left = watch.count;
-        while left != Some(0) {
+        let events = client.lines("/v1/watch").await;
+        let mut events = events.map_err(|error| Failure::of_daemon(&error))?;
+        let mut running = next_event(&mut events, watch, output).await?;
+        let mut messages = std::pin::pin!(show_messages(&client, watch, save.as_ref(), output));
+        let mut reading = true;
+        while running || reading {
             tokio::select! {
-                message = &mut taken => {
-                    let message: Option<TakenMessage> = match message {
-                        Ok(message) => message,
-                        Err(error) if ended_before(&error, &mut events).await => None,
-                        Err(error) => return Err(failed(error)),
-                    };
-                    let Some(message) = message else { return ended(watch) };
-                    let message = Shown::of(message, watch.save.as_deref())?;
-                    output.answer(&message, message_in_words)?;
-                    left = left.map(|left| left - 1);
-                    taken.set(take());
-                }
-                event = events.next::<EventLine>() => match event.map_err(failed)? {
-                    Some(event) if watch.events => show(&event, output)?,
-                    Some(_) => {}
-                    None => return ended(watch),
-                }
+                biased;
+                more = next_event(&mut events, watch, output), if running => running = more?,
+                shown = &mut messages, if reading => match shown {
+                    // The events end cleanly after a graceful stop, and fail after a crash.
+                    Err(failure) if NODE_GONE.contains(&failure.code()) => reading = false,
+                    shown => return shown.map(|()| Done::Yes),
+                },
             }
         }
-        Ok(Done::Yes)
+        notice("the node has stopped");
+        Ok(watch.count.map_or(Done::Yes, |_| Done::No))
     })
 }
 
-/// Whether a request failed only because the node had been told to stop, and took no more: then
-/// it ends its events in order, and one that was killed does not.
-async fn ended_before(error: &ClientError, events: &mut Lines) -> bool {
-    if matches!(error, ClientError::Refused(_)) {
-        return false;
+const NODE_GONE: [&str; 3] = ["cli/node_stopped", "api/not_running", "api/broken"];
+
+/// Shows the next event if events are wanted; `false` at their end.
+async fn next_event(events: &mut Lines, watch: &Watch, output: &Output) -> Result<bool, Failure> {
+    let event = events
+        .next()
+        .await
+        .map_err(|error| Failure::of_daemon(&error))?;
+    if let Some(event) = event.as_ref().filter(|_| watch.events) {
+        show(event, output)?;
     }
-    loop {
-        match events.next::<EventLine>().await {
-            Ok(Some(_)) => {}
-            Ok(None) => return true,
-            Err(_) => return false,
+    Ok(event.is_some())
+}
+
+async fn show_messages(
+    client: &Client,
+    watch: &Watch,
+    save: Option<&SaveDir>,
+    output: &Output,
+) -> Result<(), Failure> {
+    let mut consumer = Consumer::at_most_once(client, |call| call).await?;
+    let show = |id: &str, message| {
+        let shown = Shown::of(id, message, save)?;
+        if !output.json && shown.saved.is_none() && shown.message.text.is_none() {
+            require_printable(id, shown.body_bytes as u64)?;
         }
+        output.answer(&shown, message_in_words)
+    };
+    for _ in 0..watch.count.unwrap_or(u64::MAX) {
+        consumer.show_next(None, show).await?;
     }
-}
-
-/// The node ended in order; a count that was asked for was not reached.
-fn ended(watch: &Watch) -> Result<Done, Failure> {
-    Ok(if watch.count.is_some() {
-        Done::No
-    } else {
-        Done::Yes
-    })
+    Ok(())
 }
 
 fn show(event: &EventLine, output: &Output) -> Result<(), Failure> {
@@ -93,11 +80,8 @@ fn show(event: &EventLine, output: &Output) -> Result<(), Failure> {
     }
 }
 
-/// A body longer than this is shown by its beginning, and saved where that was asked for.
+/// With `--save`, a longer body is saved instead of printed.
 const BODY_SHOWN_MAX_BYTES: usize = 4 * 1024;
-
-/// How many characters of such a body are shown.
-const BEGINNING_CHARS: usize = 64;
 
 /// A message as it is shown.
 #[derive(Serialize)]
@@ -112,12 +96,12 @@ struct Shown {
 }
 
 impl Shown {
-    fn of(mut message: TakenMessage, save: Option<&Path>) -> Result<Self, Failure> {
+    fn of(id: &str, mut message: TakenMessage, save: Option<&SaveDir>) -> Result<Self, Failure> {
         // Two digits a byte.
         let body_bytes = message.body.len() / 2;
         let mut saved = None;
         if let Some(folder) = save.filter(|_| body_bytes > BODY_SHOWN_MAX_BYTES) {
-            saved = Some(save_body(&message, folder)?.display().to_string());
+            saved = Some(save_body(id, &message, folder)?);
             message.body = String::new();
             message.text = None;
         }
@@ -130,16 +114,16 @@ impl Shown {
 }
 
 /// Writes a body under the name of its digest, which no stranger chooses.
-fn save_body(message: &TakenMessage, folder: &Path) -> Result<PathBuf, Failure> {
-    let path = folder.join(format!("{}.body", message.digest));
-    let unwritable = |cause: String| {
-        let message = format!("write {}: {cause}", path.display());
-        Failure::new("cli/write", Fault::Usage, message)
+fn save_body(id: &str, message: &TakenMessage, folder: &SaveDir) -> Result<String, Failure> {
+    let body = hex::decode(&message.body)
+        .map_err(|cause| Failure::new("api/broken", Fault::Unreachable, cause.to_string()))?;
+    // The messages of one bundle share a digest.
+    let name = if folder.contains(&message.digest) {
+        id
+    } else {
+        &message.digest
     };
-    let body = hex::decode(&message.body).map_err(|cause| unwritable(cause.to_string()))?;
-    let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, body));
-    written.map_err(|cause| unwritable(cause.to_string()))?;
-    Ok(path)
+    folder.write(name, &body)
 }
 
 fn message_in_words(shown: &Shown) -> String {
@@ -163,21 +147,10 @@ fn message_in_words(shown: &Shown) -> String {
         .as_ref()
         .map_or(String::new(), |name| format!("/{name}"));
     // Control characters of a stranger's stay off this terminal.
-    let long = *body_bytes > BODY_SHOWN_MAX_BYTES;
-    let shown = if long { BEGINNING_CHARS } else { usize::MAX };
     let says = match (saved, text) {
         (Some(path), _) => format!("{body_bytes} bytes, saved as {path}"),
-        (None, Some(text)) => text
-            .chars()
-            .take(shown)
-            .collect::<String>()
-            .escape_debug()
-            .to_string(),
-        (None, None) => format!("0x{}", body.chars().take(shown).collect::<String>()),
-    };
-    let says = match (saved, long) {
-        (None, true) => format!("{says}… {body_bytes} bytes (--save DIR saves them)"),
-        _ => says,
+        (None, Some(text)) => text.escape_debug().to_string(),
+        (None, None) => format!("0x{body}"),
     };
     let sealed = match (sealed, class) {
         (true, _) => ", sealed",

@@ -1,47 +1,69 @@
 //! What can be typed to send a message, and of its receipt.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use overlane_core::Class;
 use overlane_node::api::ClassName;
+use overlane_node::api::delivery::parse_duration;
 
 pub(super) const SEND_HELP: &str = "\
 Without TEXT and --file the body is read from standard input.
+--plain, --class, --no-hold, --keep and --signed bypass the outbox: they send one transaction, once.
 
 Example: overlane send 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c \"hello\"
+         overlane send DID \"pay 100\" --id order-7    safe to repeat: it arrives once
+         overlane send DID --lines <events.log       one message per line
          overlane send DID --file photo.jpg          up to 60 MB, in chunks, with a bar
          overlane send DID \"hello\" --receipt=hello.receipt   wait until it is admitted, and keep the proof
          overlane send DID \"hello\" --keep signed.bin    keep the signed bytes,
          overlane send --signed signed.bin              and offer them again: a replay";
+
+/// The options that bypass the outbox.
+const SINGLE: [&str; 5] = ["plain", "class", "no_hold", "keep", "signed"];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Send {
     /// The destination: 40 hexadecimal digits, or did:key:z…
     #[arg(required_unless_present = "signed")]
     pub(in crate::cli) did: Option<String>,
-    /// The message's body
+    /// The message's body, or - for standard input
     #[arg(conflicts_with = "file")]
     pub(in crate::cli) text: Option<String>,
-    /// Take the body from this file
+    /// Take the body from this file, or - for standard input
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) file: Option<PathBuf>,
+    /// Send each line of standard input as a message; exit code 0 once all are accepted
+    #[arg(long, conflicts_with_all = SINGLE, conflicts_with_all = ["text", "file", "receipt", "receipt_file"])]
+    pub(in crate::cli) lines: bool,
+    /// Idempotency key: for 7 days, repeating this send creates no second message
+    ///
+    /// With --lines, line N gets the key KEY:N, so the same input can be sent again after a failure.
+    #[arg(long, value_name = "KEY", conflicts_with_all = SINGLE)]
+    pub(in crate::cli) id: Option<String>,
+    /// Give up after this long, such as 90s or 12h; at most 30d [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with_all = SINGLE)]
+    pub(in crate::cli) ttl: Option<Duration>,
     /// What the message is about, for the application at the other end (at most 64 bytes)
     #[arg(long, value_name = "NAME", default_value = "text")]
     pub(in crate::cli) namespace: String,
-    /// The traffic class to sign the message into
-    #[arg(long, value_name = "CLASS", value_parser = class_name(), default_value = "application")]
-    pub(in crate::cli) class: ClassName,
+    /// The traffic class to sign the message into; only application, the default, is sealed
+    #[arg(long, value_name = "CLASS", value_parser = class_name())]
+    pub(in crate::cli) class: Option<ClassName>,
     /// Do not have it held where the destination does not answer, and do not wait for its answer
     #[arg(long)]
     pub(in crate::cli) no_hold: bool,
     /// Send it unsealed: every node on its way can read it
     #[arg(long)]
     pub(in crate::cli) plain: bool,
-    /// Wait this long for a link to the destination
-    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-    pub(in crate::cli) wait: u16,
+    /// Wait this long for the first delivery attempt; a bare number is seconds
+    ///
+    /// With --lines: how long a full outbox may make no progress. Without the outbox: how long to
+    /// wait for a link.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
+    pub(in crate::cli) wait: Duration,
     /// Wait for the destination's signed word that it admitted the message, durably; keep it in FILE
     ///
     /// Waits as long as --wait says; exit code 1 if none came. Anybody can check it, anywhere:
@@ -54,7 +76,10 @@ pub(in crate::cli) struct Send {
         default_missing_value = "-"
     )]
     pub(in crate::cli) receipt: Option<PathBuf>,
-    /// Keep the signed bytes in this file
+    /// The same as --receipt=FILE
+    #[arg(long, value_name = "FILE")]
+    pub(in crate::cli) receipt_file: Option<PathBuf>,
+    /// Write the signed bytes to this file before sending them
     #[arg(long, value_name = "FILE", conflicts_with = "signed")]
     pub(in crate::cli) keep: Option<PathBuf>,
     /// Offer the signed bytes that --keep wrote to this file again, signing nothing
@@ -64,6 +89,25 @@ pub(in crate::cli) struct Send {
         conflicts_with_all = ["did", "text", "file", "namespace", "class", "plain"]
     )]
     pub(in crate::cli) signed: Option<PathBuf>,
+}
+
+impl Send {
+    pub(in crate::cli) fn uses_outbox(&self) -> bool {
+        !self.plain
+            && !self.no_hold
+            && self.class.is_none()
+            && self.keep.is_none()
+            && self.signed.is_none()
+    }
+
+    pub(in crate::cli) fn wants_receipt(&self) -> bool {
+        self.receipt.is_some() || self.receipt_file.is_some()
+    }
+
+    pub(in crate::cli) fn receipt_path(&self) -> Option<&Path> {
+        let file = self.receipt_file.as_deref().or(self.receipt.as_deref());
+        file.filter(|file| file.as_os_str() != "-")
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -2,11 +2,15 @@
 
 use super::{Entry, NOTHING, entry};
 
+/// The transaction may have left before its holders refused it.
+const MAY_ARRIVE: &str = "the message may still arrive: the outbox retries by itself, and a single transaction is \
+                          safely repeated only with `{overlane} send --signed FILE`";
+
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "inbox/busy",
         "A node was asked to hold more mail at once than it looks up holders for.",
-        "send it again: others may hold it already",
+        MAY_ARRIVE,
     ),
     entry(
         "inbox/custody_full",
@@ -21,12 +25,12 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "inbox/inboxes_full",
         "A node holds as many inboxes as it may, and holds no other.",
-        "send it again later; its other holders may have room",
+        MAY_ARRIVE,
     ),
     entry(
         "inbox/no_holder",
         "The destination does not answer, and the ring names nobody who would hold mail for it.",
-        "see that this node is in a ring: `{overlane} status`; then send it again",
+        "see that this node is in a ring: `{overlane} status`; the message may still arrive, so a new send could duplicate it",
     ),
     entry(
         "inbox/no_store",
@@ -36,17 +40,17 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "inbox/not_a_holder",
         "A node was asked to hold mail for an account that it does not lie behind on the ring.",
-        "send it again: the ring has changed, and is asked anew",
+        MAY_ARRIVE,
     ),
     entry(
         "inbox/not_fresh",
         "The proof of a message had ended by the clock of the node that was to hold it.",
-        "send the message again; if that helps nothing, compare the clocks",
+        "compare the clocks; the outbox retries by itself",
     ),
     entry(
         "inbox/not_held",
         "The destination does not answer, and none of the nodes that would hold mail for it does.",
-        "the message says what each of them says; explain those codes, or send it again later",
+        MAY_ARRIVE,
     ),
     entry(
         "inbox/not_waiting",

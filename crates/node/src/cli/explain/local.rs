@@ -247,8 +247,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "cli/upload_ended",
-        "The node ended before a large message was in its lane.",
-        "start it, and send the message again",
+        "The node stopped while it was sending a large single transaction.",
+        "start it, and check whether the message arrived before sending another",
     ),
     entry(
         "cli/write",

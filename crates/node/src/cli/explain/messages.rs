@@ -65,7 +65,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "chunk/expired",
         "A chunk of a message whose proof is over.",
-        "send the message again; if this is frequent, compare both clocks",
+        "compare both clocks; the outbox retries by itself",
     ),
     entry(
         "chunk/finished",
@@ -193,7 +193,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "payload/expired",
         "The proof's life is over.",
-        "send again, so that it is signed anew; if it just was, see both clocks",
+        "compare both clocks; send a new message only if no earlier copy arrived",
     ),
     entry(
         "payload/from_the_future",
@@ -289,7 +289,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "replay/expired",
         "The proof was over when it came to be admitted.",
-        "send again, so that it is signed anew",
+        "send a new message only if no earlier copy arrived; the outbox retries by itself",
     ),
     entry(
         "replay/floor_unavailable",

@@ -2,6 +2,7 @@
 //! `overlane explain`, the last line of every failure and `docs/errors.md` are made; a test holds
 //! it against the codes in the sources, both ways.
 
+mod consumers;
 mod groups;
 mod inbox;
 mod links;
@@ -46,6 +47,7 @@ const COMMAND: &str = "{overlane}";
 
 fn entries() -> impl Iterator<Item = &'static Entry> {
     let areas = [
+        consumers::ENTRIES,
         local::ENTRIES,
         groups::ENTRIES,
         inbox::ENTRIES,

@@ -66,7 +66,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "route/congested",
         "The next hop's lane is full of what others send.",
-        "send again later",
+        "the outbox retries by itself; repeat a single transaction later with `{overlane} send --signed FILE`",
     ),
     entry(
         "route/destination_unreachable",

@@ -13,7 +13,13 @@ use crate::home::HomeError;
 use overlane_link::config::HANDSHAKES_DEFAULT_MAX;
 
 /// Names of the environment that begin as keys do and are none.
-const NO_KEYS: &[&str] = &["OVERLANE_HOME"];
+const NO_KEYS: &[&str] = &[
+    "OVERLANE_HOME",
+    "OVERLANE_ATTEMPT",
+    "OVERLANE_FROM",
+    "OVERLANE_MESSAGE_ID",
+    "OVERLANE_NAMESPACE",
+];
 
 /// What is said beside the file.
 #[derive(Debug, Clone, Default)]

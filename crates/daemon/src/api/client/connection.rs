@@ -1,0 +1,135 @@
+//! A keep-alive connection for requests with query parameters and raw bodies.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::http::{Method, Request};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+
+use super::{Client, ClientError, Sender};
+
+/// The characters that are percent-encoded in queries and headers.
+pub(in crate::api) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'/');
+
+/// A request for a [`Connection`].
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct Call {
+    method: Method,
+    target: String,
+    key: Option<String>,
+    body: Bytes,
+}
+
+impl Call {
+    /// A request without parameters or a body.
+    pub fn new(method: Method, path: impl Into<String>) -> Self {
+        Self {
+            method,
+            target: path.into(),
+            key: None,
+            body: Bytes::new(),
+        }
+    }
+
+    /// A `GET` request.
+    pub fn get(path: impl Into<String>) -> Self {
+        Self::new(Method::GET, path)
+    }
+
+    /// A `POST` request.
+    pub fn post(path: impl Into<String>) -> Self {
+        Self::new(Method::POST, path)
+    }
+
+    /// Adds a query parameter.
+    pub fn param(mut self, name: &str, value: impl Display) -> Self {
+        let separator = if self.target.contains('?') { "&" } else { "?" };
+        self.target.extend([separator, name, "="]);
+        self.target
+            .extend(utf8_percent_encode(&value.to_string(), ESCAPED));
+        self
+    }
+
+    /// Adds a query parameter, if it has a value.
+    pub fn optional(self, name: &str, value: Option<impl Display>) -> Self {
+        match value {
+            Some(value) => self.param(name, value),
+            None => self,
+        }
+    }
+
+    /// Adds a duration as a query parameter, if it has a value.
+    pub fn duration(self, name: &str, value: impl Into<Option<Duration>>) -> Self {
+        self.optional(name, value.into().map(|it| format!("{}ms", it.as_millis())))
+    }
+
+    /// Sets the idempotency key.
+    pub fn key(mut self, key: Option<&str>) -> Self {
+        self.key = key.map(|key| format!("%\"{}\"", utf8_percent_encode(key, ESCAPED)));
+        self
+    }
+
+    /// Sets the raw body.
+    pub fn body(mut self, body: impl Into<Bytes>) -> Self {
+        self.body = body.into();
+        self
+    }
+
+    /// The path with the query.
+    pub fn target(&self) -> &str {
+        &self.target
+    }
+}
+
+/// Sends requests one after another. It reconnects between requests, and never repeats one.
+#[derive(Debug)]
+pub struct Connection {
+    client: Client,
+    idle: Option<Sender>,
+}
+
+impl Client {
+    /// A connection that opens with its first request and then stays open.
+    pub fn connection(&self) -> Connection {
+        Connection {
+            client: self.clone(),
+            idle: None,
+        }
+    }
+}
+
+impl Connection {
+    /// Sends a request and reads its JSON response.
+    ///
+    /// # Errors
+    /// After [`ClientError::Broken`], the request may or may not have taken effect.
+    pub async fn send<T: DeserializeOwned>(&mut self, call: Call) -> Result<T, ClientError> {
+        if let Some(sender) = &mut self.idle
+            && sender.ready().await.is_err()
+        {
+            self.idle = None;
+        }
+        let mut sender = match self.idle.take() {
+            Some(sender) => sender,
+            None => self.client.open().await?,
+        };
+        let mut request = Request::builder().method(call.method).uri(call.target);
+        if let Some(key) = call.key {
+            request = request.header("idempotency-key", key);
+        }
+        let body = self
+            .client
+            .exchange(&mut sender, request, call.body)
+            .await?;
+        let response = self.client.whole(body).await?;
+        self.idle = Some(sender);
+        Ok(response)
+    }
+}

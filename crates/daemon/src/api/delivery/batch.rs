@@ -1,0 +1,145 @@
+//! Sends many messages in one request.
+
+use std::io::BufRead;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Query, State};
+use axum::http::HeaderMap;
+use overlane_runtime::delivery::NewMessage;
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
+
+use super::BatchAccepted;
+use super::input::{
+    Goal, Params, Period, RawBody, bad_request, batch_of, idempotency_key, is_json, json,
+    new_message,
+};
+use crate::api::ApiError;
+use crate::api::object::Object;
+use crate::api::openapi::Refused;
+use crate::api::server::{Answer, Shared, bytes};
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct BatchParams {
+    /// The destination: 40 hexadecimal digits, or `did:key:z…`.
+    to: String,
+    /// A label that consumers can filter by. The default is `text`.
+    namespace: Option<String>,
+    /// How long to retransmit, such as `90s` or `12h`. The default is `7d`.
+    #[param(value_type = Option<String>)]
+    ttl: Option<Period>,
+    /// How long to wait until the batch is delivered. The default is not to wait.
+    #[param(value_type = Option<String>)]
+    wait: Option<Period>,
+    /// The number of the first message in its idempotency key. The default is 1.
+    first: Option<u64>,
+}
+
+/// A batch in JSON.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct BatchRequest {
+    /// At most 8,192 messages, in order.
+    #[schema(value_type = Vec<BatchMessage>)]
+    messages: Vec<Object<BatchMessage>>,
+}
+
+/// One message of a batch, with either `text` or `hex`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct BatchMessage {
+    /// The body as text.
+    text: Option<String>,
+    /// The body in hexadecimal.
+    hex: Option<String>,
+    /// Its idempotency key.
+    key: Option<String>,
+    /// Overrides the namespace of the request.
+    namespace: Option<String>,
+}
+
+impl BatchMessage {
+    fn into_message(self, mut message: NewMessage) -> Result<NewMessage, ApiError> {
+        message.body = match (self.text, self.hex) {
+            (Some(text), None) => text.into(),
+            (None, Some(hex)) => bytes("hex", &hex)?.into(),
+            _ => return Err(bad_request("each message needs either \"text\" or \"hex\"")),
+        };
+        message.key = self.key;
+        message.namespace = self.namespace.unwrap_or(message.namespace);
+        Ok(message)
+    }
+}
+
+/// The lines of a body without their LF or CRLF. They share its buffer.
+fn lines(mut body: Bytes) -> impl Iterator<Item = Bytes> {
+    std::iter::from_fn(move || {
+        let length = body.as_ref().skip_until(b'\n').ok().filter(|&it| it > 0)?;
+        let mut line = body.split_to(length);
+        let ending = usize::from(line.ends_with(b"\n")) + usize::from(line.ends_with(b"\r\n"));
+        line.truncate(length - ending);
+        Some(line)
+    })
+}
+
+/// Sends up to 8,192 messages, all or none: one per line of the body, or a JSON list.
+#[utoipa::path(post, path = "/v1/messages/batch",
+    params(BatchParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Message N gets the key `KEY:N`, unless it has its own.")),
+    request_body(content((String = "text/plain"), (BatchRequest = "application/json"))),
+    responses((status = 200, description = "all messages are accepted", body = BatchAccepted), Refused))]
+pub(super) async fn send_batch(
+    State(daemon): Shared,
+    params: Params<BatchParams>,
+    headers: HeaderMap,
+    body: RawBody,
+) -> Answer<BatchAccepted> {
+    let Query(params) = params?;
+    let to = daemon.destination(&params.to).await?;
+    let template = new_message(Bytes::new(), params.namespace, params.ttl)?;
+    let mut messages = if is_json(&headers) {
+        let BatchRequest { messages } = json(&body?)?;
+        batch_of(
+            messages
+                .into_iter()
+                .map(|Object(it)| it.into_message(template.clone())),
+        )?
+    } else {
+        batch_of(lines(body?).map(|line| {
+            let mut message = template.clone();
+            message.body = line;
+            Ok(message)
+        }))?
+    };
+    if let Some(key) = idempotency_key(&headers)? {
+        for (message, number) in messages
+            .iter_mut()
+            .zip(u128::from(params.first.unwrap_or(1))..)
+        {
+            message.key.get_or_insert_with(|| format!("{key}:{number}"));
+        }
+    }
+    if messages.is_empty() {
+        return Ok(Json(BatchAccepted::default()));
+    }
+    let statuses = daemon.node.outbox().send(to, messages).await?;
+    // Delivery is in order, so the newest message is the last to arrive.
+    let newest = statuses
+        .iter()
+        .rfind(|it| !it.duplicate)
+        .or(statuses.last());
+    let newest = newest.cloned().ok_or(ApiError::Stopping)?;
+    Ok(Json(BatchAccepted {
+        accepted: statuses.len() as u64,
+        duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
+        ids: statuses.into_iter().map(|it| it.id.to_string()).collect(),
+        state: Some(
+            daemon
+                .follow(newest, Goal::Final, params.wait.unwrap_or_default().0)
+                .await
+                .state,
+        ),
+    }))
+}

@@ -1,0 +1,42 @@
+//! The routes of the outbox and the receive queue, and the types of their responses.
+//!
+//! Options are query parameters, so that the request body can be the message itself.
+
+mod batch;
+mod consumers;
+mod input;
+pub(super) mod keyed;
+mod outbox;
+mod queue;
+mod types;
+mod waiting;
+
+use std::sync::Arc;
+
+use axum::extract::DefaultBodyLimit;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::server::Daemon;
+pub(super) use consumers::Consumers;
+pub use input::parse_duration;
+pub(super) use input::{Params, idempotency_key};
+pub use types::{
+    BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, PendingMessage,
+    ReceivedMessage, Settled,
+};
+
+pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
+    OpenApiRouter::new()
+        .routes(routes!(outbox::send_message))
+        .routes(routes!(batch::send_batch))
+        .routes(routes!(outbox::list_outbox))
+        .routes(routes!(outbox::show_message, outbox::cancel_message))
+        .routes(routes!(consumers::open_consumer))
+        .routes(routes!(queue::receive))
+        .routes(routes!(queue::ack))
+        .routes(routes!(queue::nack))
+        .routes(routes!(queue::list_queue))
+        .routes(routes!(queue::retry))
+        .layer(DefaultBodyLimit::max(input::REQUEST_MAX_BYTES))
+}

@@ -1,0 +1,163 @@
+//! Sends one message through the outbox, and lists, shows and cancels sent messages.
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::HeaderMap;
+use overlane_core::Did;
+use overlane_runtime::delivery::{NewMessage, SendStatus, Until};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::input::{
+    Goal, LISTED_DEFAULT, Params, Period, RawBody, count, idempotency_key, new_message,
+};
+use super::{MessageStatus, OutboxList};
+use crate::api::ApiError;
+use crate::api::openapi::Refused;
+use crate::api::server::{Answer, Daemon, Shared, destination};
+
+type IdInPath = Result<Path<String>, PathRejection>;
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct SendParams {
+    /// The destination: 40 hexadecimal digits, or `did:key:z…`.
+    to: String,
+    /// A label that consumers can filter by. The default is `text`.
+    namespace: Option<String>,
+    /// How long to retransmit, such as `90s` or `12h`. The default is `7d`.
+    #[param(value_type = Option<String>)]
+    ttl: Option<Period>,
+    /// How long to wait for the outcome. By default the response comes once the message is durable.
+    #[param(value_type = Option<String>)]
+    wait: Option<Period>,
+    /// What to wait for. The default is `final`.
+    #[param(inline)]
+    until: Option<Goal>,
+    /// Give the message a transaction of its own, and so a digest.
+    alone: Option<bool>,
+    /// How long to wait, before accepting the message, for a link that is coming up.
+    #[param(value_type = Option<String>)]
+    dial_wait: Option<Period>,
+}
+
+/// Sends the request body as one message through the durable outbox.
+#[utoipa::path(post, path = "/v1/messages",
+    params(SendParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first message.")),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "the message is accepted", body = MessageStatus), Refused))]
+pub(super) async fn send_message(
+    State(daemon): Shared,
+    params: Params<SendParams>,
+    headers: HeaderMap,
+    body: RawBody,
+) -> Answer<MessageStatus> {
+    let Query(params) = params?;
+    let to = daemon.destination(&params.to).await?;
+    let goal = params.until.unwrap_or_default();
+    let mut message = new_message(body?, params.namespace, params.ttl)?;
+    message.key = idempotency_key(&headers)?;
+    message.alone = params.alone == Some(true) || goal == Goal::Receipt;
+    daemon
+        .await_dial(to, params.dial_wait.unwrap_or_default().0)
+        .await;
+    let status = accept(&daemon, to, message).await?;
+    Ok(Json(
+        daemon
+            .follow(status, goal, params.wait.unwrap_or_default().0)
+            .await,
+    ))
+}
+
+pub(super) async fn accept(
+    daemon: &Daemon,
+    to: Did,
+    message: NewMessage,
+) -> Result<SendStatus, ApiError> {
+    let mut statuses = daemon.node.outbox().send(to, vec![message]).await?;
+    statuses.pop().ok_or(ApiError::Stopping)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ListParams {
+    /// Only messages to this destination.
+    to: Option<String>,
+    /// List the expired, cancelled and rejected messages of the last 7 days instead.
+    failed: Option<bool>,
+    /// Continue after this message id.
+    after: Option<String>,
+    /// The most to list. The default is 100.
+    #[param(minimum = 1, maximum = 8192)]
+    limit: Option<usize>,
+}
+
+/// Lists the pending messages of the outbox.
+#[utoipa::path(get, path = "/v1/outbox", params(ListParams),
+    responses((status = 200, description = "one page", body = OutboxList), Refused))]
+pub(super) async fn list_outbox(
+    State(daemon): Shared,
+    params: Params<ListParams>,
+) -> Answer<OutboxList> {
+    let Query(params) = params?;
+    let to = params.to.as_deref().map(destination).transpose()?;
+    let after = params.after.as_deref().map(str::parse).transpose()?;
+    let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
+    let listed = match params.failed {
+        Some(true) => daemon.node.outbox().failed(to, after, limit).await?,
+        _ => daemon.node.outbox().pending(to, after, limit).await?,
+    };
+    let messages = listed
+        .into_iter()
+        .map(|it| daemon.message_status(it))
+        .collect();
+    Ok(Json(OutboxList { messages }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ShowParams {
+    /// How long to wait for the outcome, such as `5s`. The default is not to wait.
+    #[param(value_type = Option<String>)]
+    wait: Option<Period>,
+    /// What to wait for. The default is `final`.
+    #[param(inline)]
+    until: Option<Goal>,
+}
+
+/// Shows the state of a sent message.
+#[utoipa::path(get, path = "/v1/outbox/{id}",
+    params(("id" = String, Path, description = "The message id."), ShowParams),
+    responses((status = 200, description = "its state", body = MessageStatus), Refused))]
+pub(super) async fn show_message(
+    State(daemon): Shared,
+    id: IdInPath,
+    params: Params<ShowParams>,
+) -> Answer<MessageStatus> {
+    let Query(ShowParams { wait, until }) = params?;
+    let id = id?.parse()?;
+    let status = daemon.node.outbox().status(id, Until::Now).await?;
+    Ok(Json(
+        daemon
+            .follow(
+                status,
+                until.unwrap_or_default(),
+                wait.unwrap_or_default().0,
+            )
+            .await,
+    ))
+}
+
+/// Stops retransmitting a message. The state says whether a copy may still arrive.
+#[utoipa::path(delete, path = "/v1/outbox/{id}",
+    params(("id" = String, Path, description = "The message id.")),
+    responses((status = 200, description = "its final state", body = MessageStatus), Refused))]
+pub(super) async fn cancel_message(State(daemon): Shared, id: IdInPath) -> Answer<MessageStatus> {
+    let id = id?.parse()?;
+    let status = daemon.node.outbox().cancel(id).await?;
+    Ok(Json(daemon.message_status(status)))
+}

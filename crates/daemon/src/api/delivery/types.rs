@@ -1,0 +1,143 @@
+//! Responses of the delivery routes.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::api::{ArrivedReport, HoldReport, TakenMessage};
+
+/// The state of a message that the outbox accepted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MessageStatus {
+    /// The message id, which is the same at the receiver.
+    pub id: String,
+    /// The destination.
+    pub to: String,
+    /// `queued`, `held`, `delivered`, `cancelled`, `expired`, `rejected`, `cancelled_unconfirmed`
+    /// or `expired_unconfirmed`.
+    pub state: String,
+    /// Whether this send repeated an earlier one with the same idempotency key.
+    pub duplicate: bool,
+    /// Why a pending message is waiting, as an error code.
+    pub problem: Option<String>,
+    /// The mail holders that have a copy.
+    pub held_by: Vec<HoldReport>,
+    /// The replay stream to the destination.
+    pub stream: String,
+    /// The sequence of its latest transaction, if it travels alone and has been signed.
+    pub sequence: Option<u64>,
+    /// The digest of that transaction.
+    pub digest: Option<String>,
+    /// Whether the link to the destination has been silent for a while.
+    pub disturbed: bool,
+    /// Details of a pending message. Absent right after a send.
+    pub pending: Option<PendingMessage>,
+    /// The destination's signed receipt in hexadecimal, if one was requested and came.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<String>,
+}
+
+impl MessageStatus {
+    /// The state as `/v1/send` reports it, if the message is delivered or held.
+    pub fn arrived(&self) -> Option<ArrivedReport> {
+        match self.state.as_str() {
+            "delivered" => Some(ArrivedReport::Delivered),
+            "held" => Some(ArrivedReport::Held {
+                by: self.held_by.clone(),
+            }),
+            _ => None,
+        }
+    }
+}
+
+/// Details of a message that is still in the outbox.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct PendingMessage {
+    /// Its namespace.
+    pub namespace: String,
+    /// The size of its body.
+    pub bytes: u64,
+    /// How much of a large body the destination has stored.
+    pub acked_bytes: u64,
+    /// When the outbox accepted it, in Unix milliseconds.
+    pub accepted_ms: u64,
+    /// When it expires, in Unix milliseconds.
+    pub expires_ms: u64,
+}
+
+/// A page of the outbox.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct OutboxList {
+    /// In order of their ids.
+    pub messages: Vec<MessageStatus>,
+}
+
+/// A batch that is durable in the outbox.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct BatchAccepted {
+    /// The number of messages, duplicates included.
+    pub accepted: u64,
+    /// How many repeated an earlier message with the same idempotency key.
+    pub duplicates: u64,
+    /// The message ids, in the order of the request.
+    pub ids: Vec<String>,
+    /// The state of the last new message, or of the last message if all are duplicates.
+    pub state: Option<String>,
+}
+
+/// A message in the receive queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ReceivedMessage {
+    /// The message id, which is the same on every attempt.
+    pub id: String,
+    /// The sender.
+    pub from: String,
+    /// The namespace. Empty outside the application class.
+    pub namespace: String,
+    /// How often it was handed to a consumer.
+    pub attempt: u32,
+    /// The size of the body.
+    pub bytes: u64,
+    /// When it arrived, in Unix milliseconds.
+    pub received_ms: u64,
+    /// Whether it was encrypted end to end.
+    pub sealed: bool,
+    /// The body, if it is UTF-8. Listings have no bodies.
+    pub text: Option<String>,
+    /// The body in hexadecimal, if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hex: Option<String>,
+    /// On request, the transaction that carried it. The body is then only there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<Box<TakenMessage>>,
+}
+
+/// Messages of the receive queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MessageList {
+    /// Oldest first.
+    pub messages: Vec<ReceivedMessage>,
+}
+
+/// The durable result of an ack, a nack or a retry.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Settled {
+    /// The number of messages that it applied to.
+    pub settled: u64,
+    /// Ids that are not in the queue (ack), not leased (nack) or not parked (retry).
+    pub unknown: Vec<String>,
+}
+
+/// The only line of a consumer's stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ConsumerOpened {
+    /// The value for the `consumer` parameter of `/v1/receive`.
+    pub consumer: String,
+}

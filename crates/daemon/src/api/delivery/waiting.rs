@@ -1,0 +1,179 @@
+//! Waits for links and for the outcome of a send, and reports it.
+//!
+//! Nothing here fails: once a message is accepted, an error would suggest that it was not sent.
+
+use std::time::Duration;
+
+use axum::body::Bytes;
+use overlane_core::wire::cbor::to_vec;
+use overlane_core::{Class, Did, StreamKey};
+use overlane_runtime::delivery::{SendState, SendStatus, Until};
+use overlane_runtime::{PeerState, Receipt};
+use tokio::time::{Instant, timeout};
+
+use super::input::Goal;
+use super::{MessageStatus, PendingMessage};
+use crate::api::HoldReport;
+use crate::api::server::Daemon;
+
+/// How long a node without links waits for one, in case another node is dialling it.
+const INCOMING_DIAL_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a send waits for a dial that has not failed yet.
+const FIRST_DIAL_WAIT: Duration = Duration::from_secs(5);
+
+/// How often a waiting request checks the links.
+const RECHECK: Duration = Duration::from_millis(50);
+
+/// The least time that the destination gets to sign a receipt for a delivered message.
+const RECEIPT_WAIT_MIN: Duration = Duration::from_secs(1);
+
+impl Daemon {
+    /// `None` if the time runs out or the node stops first.
+    pub(super) async fn within<T>(
+        &self,
+        wait: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut stopping = self.stopping.clone();
+        tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stopping| *stopping) => None,
+            done = timeout(wait, work) => done.ok(),
+        }
+    }
+
+    /// Whether the link to a node is disturbed, if there is one.
+    fn link_disturbed(&self, to: Did) -> Option<bool> {
+        let mut links = self.node.links().into_iter();
+        links
+            .find(|link| link.peer == to && !link.leaving)
+            .map(|link| link.disturbed)
+    }
+
+    /// Waits for a link that is about to come up, so that a message does not become mail needlessly.
+    pub(super) async fn await_dial(&self, to: Did, wait: Duration) {
+        if wait.is_zero() || to == self.node.did() || self.link_disturbed(to).is_some() {
+            return;
+        }
+        // With a backlog, the destination is already known to be offline.
+        let backlog = self.node.outbox().pending(Some(to), None, 1).await;
+        let first = backlog.is_ok_and(|it| it.is_empty());
+        let started = Instant::now();
+        let expected = || {
+            let dialling = self.node.peers().iter().any(|peer| {
+                peer.state == PeerState::Dialing && peer.last_error.is_none() && peer.did.is_none()
+            });
+            dialling
+                || (first && self.node.links().is_empty() && started.elapsed() < INCOMING_DIAL_WAIT)
+        };
+        let linked =
+            async { while expected() && timeout(RECHECK, self.node.linked(to)).await.is_err() {} };
+        self.within(wait.min(FIRST_DIAL_WAIT), linked).await;
+    }
+
+    /// Waits for the first attempt. If that predates a working link, waits for the next one.
+    async fn settled(&self, known: &SendStatus) -> Option<SendStatus> {
+        let outbox = self.node.outbox();
+        loop {
+            let status = outbox.status(known.id, Until::Settled).await.ok()?;
+            let refused = status
+                .problem
+                .is_some_and(|code| code.starts_with("delivery/receiver_"));
+            if status.state.is_final() || refused || self.link_disturbed(status.to) != Some(false) {
+                return Some(status);
+            }
+            if let Ok(status) = timeout(RECHECK, outbox.status(known.id, Until::Final)).await {
+                return status.ok();
+            }
+        }
+    }
+
+    /// The state of a message once it reaches the goal or the time is up.
+    pub(super) async fn follow(
+        &self,
+        mut status: SendStatus,
+        goal: Goal,
+        wait: Duration,
+    ) -> MessageStatus {
+        let (outbox, duplicate, started) = (self.node.outbox(), status.duplicate, Instant::now());
+        if !wait.is_zero() && !status.state.is_final() {
+            let reached = self.within(wait, async {
+                match goal {
+                    Goal::Settled => self.settled(&status).await,
+                    Goal::Final | Goal::Receipt => {
+                        outbox.status(status.id, Until::Final).await.ok()
+                    }
+                }
+            });
+            status = match reached.await.flatten() {
+                Some(reached) => reached,
+                None => outbox.status(status.id, Until::Now).await.unwrap_or(status),
+            };
+        }
+        let receipt = match goal {
+            Goal::Receipt => {
+                self.signed_receipt(&status, wait.saturating_sub(started.elapsed()))
+                    .await
+            }
+            Goal::Settled | Goal::Final => None,
+        };
+        MessageStatus {
+            duplicate,
+            receipt,
+            ..self.message_status(status)
+        }
+    }
+
+    async fn signed_receipt(&self, status: &SendStatus, wait: Duration) -> Option<String> {
+        let carrier = status
+            .carrier
+            .filter(|_| status.state == SendState::Delivered)?;
+        let sent = Receipt {
+            stream: self.stream_to(status.to),
+            sequence: carrier.sequence,
+            digest: carrier.digest,
+            signed: Bytes::new(),
+        };
+        let receipt = self.node.receipt(&sent, wait.max(RECEIPT_WAIT_MIN));
+        let receipt = self.within(Duration::MAX, receipt).await?.ok()??;
+        Some(hex::encode(to_vec(&*receipt)))
+    }
+
+    fn stream_to(&self, destination: Did) -> StreamKey {
+        StreamKey {
+            network: self.node.network(),
+            origin: self.node.did(),
+            destination,
+            class: Class::Application,
+        }
+    }
+
+    pub(super) fn message_status(&self, status: SendStatus) -> MessageStatus {
+        let held_by = status.held_by.iter().map(|hold| HoldReport {
+            did: hold.by.to_string(),
+            until_ms: hold.until_ms,
+            here: hold.by == self.node.did(),
+        });
+        MessageStatus {
+            id: status.id.to_string(),
+            to: status.to.to_string(),
+            state: status.state.name().to_owned(),
+            duplicate: status.duplicate,
+            problem: status.problem.map(str::to_owned),
+            held_by: held_by.collect(),
+            stream: self.stream_to(status.to).to_string(),
+            sequence: status.carrier.map(|it| it.sequence),
+            digest: status.carrier.map(|it| it.digest.to_string()),
+            disturbed: self.link_disturbed(status.to) == Some(true),
+            pending: status.info.map(|info| PendingMessage {
+                namespace: info.namespace,
+                bytes: info.bytes,
+                acked_bytes: info.acked_bytes,
+                accepted_ms: info.accepted_ms,
+                expires_ms: info.expires_ms,
+            }),
+            receipt: None,
+        }
+    }
+}

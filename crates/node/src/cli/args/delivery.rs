@@ -1,0 +1,123 @@
+//! Arguments of `recv`, `outbox` and `queue`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, value_parser};
+use overlane_node::api::delivery::parse_duration;
+use overlane_node::delivery::BATCH_MAX;
+
+pub(super) const RECV_HELP: &str = "\
+Example: overlane recv                            print messages until Ctrl-C
+         overlane recv --json --timeout 5s        stop after 5 idle seconds
+         overlane recv --exec ./handle.sh         acknowledge when the script exits 0
+         overlane recv --save downloads           one file per message
+         overlane recv --no-ack --count 1 --json  later: overlane ack ID
+
+Exit code 1 if --timeout came before --count or --exec parked a message, 5 if the node stops.";
+
+/// Selects messages of the receive queue.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Selection {
+    /// Only messages in this namespace
+    #[arg(long, value_name = "NAME")]
+    pub(in crate::cli) namespace: Option<String>,
+    /// Only messages from this node
+    #[arg(long, value_name = "PEER")]
+    pub(in crate::cli) from: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Recv {
+    /// Stop after this many messages
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    pub(in crate::cli) count: Option<u64>,
+    /// Stop after this long without a message, such as 5s; 0 reads only what is queued
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub(in crate::cli) timeout: Option<Duration>,
+    #[command(flatten)]
+    pub(in crate::cli) selection: Selection,
+    /// Save each body as DIR/ID.body, and print the path
+    #[arg(long, value_name = "DIR")]
+    pub(in crate::cli) save: Option<PathBuf>,
+    /// Print each message with its id, and leave the acknowledgement to `overlane ack`
+    #[arg(long)]
+    pub(in crate::cli) no_ack: bool,
+    /// With --no-ack, redeliver a message that is not acknowledged in this time [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "no_ack")]
+    pub(in crate::cli) lease: Option<Duration>,
+    /// Run this shell command with each body on its standard input, and acknowledge on exit code 0
+    ///
+    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_FROM, OVERLANE_NAMESPACE and OVERLANE_ATTEMPT.
+    /// A failed message is retried with backoff, and parked if it keeps failing.
+    #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "save"], value_parser = shell_command)]
+    pub(in crate::cli) exec: Option<String>,
+}
+
+fn shell_command(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" => Err("an empty command would discard every message"),
+        _ => Ok(text.to_owned()),
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum Outbox {
+    /// List the messages that are not delivered yet
+    #[command(after_help = "Example: overlane outbox list --json")]
+    List {
+        /// List the expired, cancelled and rejected messages of the last 7 days instead
+        #[arg(long)]
+        failed: bool,
+        /// Only messages to this node
+        #[arg(long, value_name = "PEER")]
+        to: Option<String>,
+        /// Continue after this message
+        #[arg(long, value_name = "ID")]
+        after: Option<String>,
+        /// The most to list
+        #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u64).range(1..=BATCH_MAX as u64))]
+        limit: u64,
+    },
+    /// Show the state of a sent message
+    #[command(after_help = "Example: overlane outbox show ID --wait 1m")]
+    Show {
+        /// The id that `overlane send` printed
+        id: String,
+        /// Wait this long for delivery; exit code 1 if it is not delivered
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        wait: Option<Duration>,
+    },
+    /// Stop retransmitting a message, and say whether a copy may still arrive
+    #[command(after_help = "Example: overlane outbox cancel ID")]
+    Cancel {
+        /// The id that `overlane send` printed
+        id: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum Queue {
+    /// List the oldest messages that wait for a consumer, without taking them
+    #[command(after_help = "Example: overlane queue list --parked")]
+    List {
+        /// List the messages that were parked after repeated failures instead
+        #[arg(long)]
+        parked: bool,
+        #[command(flatten)]
+        selection: Selection,
+        /// The most to list
+        #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u64).range(1..=BATCH_MAX as u64))]
+        limit: u64,
+    },
+    /// Return parked messages to the queue
+    #[command(after_help = "Example: overlane queue retry --all")]
+    Retry {
+        /// The messages
+        #[arg(value_name = "ID", required_unless_present = "all")]
+        ids: Vec<String>,
+        /// All parked messages
+        #[arg(long, conflicts_with = "ids")]
+        all: bool,
+    },
+}

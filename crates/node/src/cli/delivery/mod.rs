@@ -1,0 +1,42 @@
+//! The commands of the outbox and the receive queue.
+
+mod consumer;
+mod exec;
+mod lines;
+mod outbox;
+mod queue;
+mod recv;
+mod save;
+mod send;
+mod stdin;
+
+use std::fmt::Display;
+use std::io::{self, Write};
+
+use overlane_node::api::{Call, ClientError};
+
+use super::args::Selection;
+use super::output::Failure;
+pub(super) use consumer::Consumer;
+pub(super) use lines::send_lines;
+pub(super) use outbox::outbox;
+pub(super) use queue::{ack, queue};
+pub(super) use recv::{recv, require_printable};
+pub(super) use save::{SaveDir, sync_parent};
+pub(super) use send::send_durably;
+
+fn failed(error: ClientError) -> Failure {
+    Failure::of_daemon(&error)
+}
+
+/// Prints a line on standard error, if that is open.
+pub(super) fn notice(text: impl Display) {
+    drop(writeln!(io::stderr(), "{text}"));
+}
+
+impl Selection {
+    fn apply(&self, call: Call) -> Call {
+        call.optional("from", self.from.as_ref())
+            .optional("namespace", self.namespace.as_ref())
+    }
+}

@@ -1,0 +1,165 @@
+//! `outbox list | show | cancel`.
+
+use axum::http::Method;
+use overlane_node::api::delivery::{MessageStatus, OutboxList};
+use overlane_node::api::{Call, Client, counted, instant};
+use overlane_node::delivery::MessageId;
+use overlane_node::home::Home;
+
+use super::{failed, notice};
+use crate::cli::args::Outbox;
+use crate::cli::ask;
+use crate::cli::output::{Done, Failure, Output};
+use crate::cli::refs::quoted;
+
+pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Result<Done, Failure> {
+    let mut connection = Client::of(home).connection();
+    let path = |id: &str| id.parse::<MessageId>().map(|id| format!("/v1/outbox/{id}"));
+    ask(async {
+        match args {
+            Outbox::List {
+                failed: ended,
+                to,
+                after,
+                limit,
+            } => {
+                let call = Call::get("/v1/outbox")
+                    .param("failed", ended)
+                    .param("limit", limit);
+                let call = call
+                    .optional("to", to.as_ref())
+                    .optional("after", after.as_ref());
+                let list: OutboxList = connection.send(call).await.map_err(failed)?;
+                output.answer(&list, |list| match (list.messages.as_slice(), ended) {
+                    ([], true) => "no message has failed in the last 7 days".to_owned(),
+                    ([], false) => "no messages are pending".to_owned(),
+                    (messages, _) => messages.iter().map(row).collect::<Vec<_>>().join("\n"),
+                })?;
+                if let Some(last) = list
+                    .messages
+                    .last()
+                    .filter(|_| list.messages.len() as u64 == *limit)
+                {
+                    notice(format_args!(
+                        "there may be more: continue with --after {}",
+                        last.id
+                    ));
+                }
+            }
+            Outbox::Show { id, wait } => {
+                let call = Call::get(path(id)?).duration("wait", *wait);
+                let status: MessageStatus = connection.send(call).await.map_err(failed)?;
+                output.answer(&status, details)?;
+                if wait.is_some() && status.state != "delivered" {
+                    return Ok(Done::No);
+                }
+            }
+            Outbox::Cancel { id } => {
+                let call = Call::new(Method::DELETE, path(id)?);
+                output.answer(&connection.send(call).await.map_err(failed)?, summary)?;
+            }
+        }
+        Ok(Done::Yes)
+    })
+}
+
+/// The state, the id and the reason in one line.
+pub(super) fn summary(status: &MessageStatus) -> String {
+    let mut line = format!("{} {}", status.state, status.id);
+    if let Some(reason) = reason(status) {
+        line += &format!(" ({reason})");
+    }
+    if status.duplicate {
+        line += "; this --id was sent before, so no new message was created";
+    }
+    line
+}
+
+fn reason(status: &MessageStatus) -> Option<String> {
+    let others = status.held_by.iter().filter(|hold| !hold.here).count();
+    Some(match status.state.as_str() {
+        "held" if others == 0 => {
+            "the destination is offline and only this node has a copy: keep it running".to_owned()
+        }
+        "held" => format!(
+            "the destination is offline; stored at {}",
+            counted(others, "other node")
+        ),
+        "queued" => format!(
+            "{}; it stays in the outbox",
+            status
+                .problem
+                .as_deref()
+                .map_or("not confirmed yet", problem)
+        ),
+        "cancelled" | "expired" => "it was never transmitted".to_owned(),
+        "cancelled_unconfirmed" | "expired_unconfirmed" => {
+            "it was transmitted, so it may have arrived or may still arrive".to_owned()
+        }
+        "rejected" => "it is too large for the destination".to_owned(),
+        _ => return None,
+    })
+}
+
+fn problem(code: &str) -> &str {
+    match code {
+        "delivery/offline" => "the destination is offline or unreachable",
+        "delivery/receiver_full" => "the destination's queue is full",
+        "delivery/receiver_conversations" => "the destination has too many senders",
+        "delivery/receiver_failed" => "the destination's store has failed",
+        "delivery/retransmitting" => "it is being retransmitted",
+        "delivery/unconfirmed" => "the destination has not confirmed an earlier attempt",
+        "seal/no_key" => "no node knows the destination's key: check the Did, or use its did:key",
+        "api/broken" | "api/not_running" | "node/closed" => "this node has stopped",
+        code => code,
+    }
+}
+
+fn row(status: &MessageStatus) -> String {
+    let mut row = format!("{}  {:6}  to {}", status.id, status.state, status.to);
+    row.extend(
+        status
+            .pending
+            .iter()
+            .map(|it| format!("  {}", counted(it.bytes, "byte"))),
+    );
+    row.extend(
+        status
+            .problem
+            .iter()
+            .map(|code| format!("  {}", problem(code))),
+    );
+    row
+}
+
+fn details(status: &MessageStatus) -> String {
+    let mut text = summary(status);
+    let mut field = |name: &str, value: &str| text += &format!("\n  {name:10} {value}");
+    field("to", &status.to);
+    if let Some(pending) = &status.pending {
+        field("namespace", &quoted(&pending.namespace));
+        field(
+            "size",
+            &format!(
+                "{}, {} confirmed",
+                counted(pending.bytes, "byte"),
+                pending.acked_bytes
+            ),
+        );
+        field("accepted", &instant(pending.accepted_ms));
+        field("expires", &instant(pending.expires_ms));
+    }
+    for hold in &status.held_by {
+        let holder = if hold.here { "this node" } else { &hold.did };
+        field(
+            "held by",
+            &format!("{holder} until {}", instant(hold.until_ms)),
+        );
+    }
+    for (name, value) in [("problem", &status.problem), ("digest", &status.digest)] {
+        if let Some(value) = value {
+            field(name, value);
+        }
+    }
+    text
+}

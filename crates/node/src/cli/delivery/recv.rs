@@ -1,0 +1,200 @@
+//! `recv`: prints or saves messages, and acknowledges each only after that succeeded.
+
+use std::borrow::Cow;
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use overlane_core::Fault;
+use overlane_node::api::Client;
+use overlane_node::api::delivery::ReceivedMessage;
+use overlane_node::delivery::BATCH_MAX;
+use overlane_node::home::Home;
+use serde::Serialize;
+
+use super::{Consumer, SaveDir, exec};
+use crate::cli::args::Recv;
+use crate::cli::ask;
+use crate::cli::output::{Done, Failure, Output};
+
+/// Batches grow while they are written within this time. A slow reader thus leases few messages,
+/// and leaves the rest to other consumers.
+const BATCH_TIME: Duration = Duration::from_millis(100);
+
+const FIRST_BATCH: u64 = 16;
+
+/// A write of this size to a pipe is atomic, so a kill does not tear a short line.
+const WRITE_BYTES: usize = 4_096;
+
+/// Larger bodies are not printed when they are saved, nor in hexadecimal on a terminal.
+const SHORT_BODY_BYTES: u64 = 4_096;
+
+pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<Done, Failure> {
+    let printer = Printer {
+        save: args.save.as_deref().map(SaveDir::open).transpose()?,
+        json: output.json,
+        with_id: args.no_ack,
+        terminal: io::stdout().is_terminal(),
+    };
+    let client = Client::of(home);
+    ask(async {
+        let filter = |call| args.selection.apply(call);
+        let consumer = match args.no_ack {
+            true => Consumer::new(&client, |call| filter(call).duration("lease", args.lease)),
+            false => Consumer::open(&client, filter).await?,
+        };
+        match &args.exec {
+            Some(command) => exec::consume(home, consumer, command, args, output).await,
+            None => consume(consumer, &printer, args).await,
+        }
+    })
+}
+
+async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Result<Done, Failure> {
+    let (mut left, mut batch) = (args.count.unwrap_or(u64::MAX), FIRST_BATCH);
+    let mut messages = Vec::new();
+    while left > 0 {
+        messages = consumer
+            .next(&messages, batch.min(left), args.timeout)
+            .await?;
+        if messages.is_empty() {
+            return Ok(args.count.map_or(Done::Yes, |_| Done::No));
+        }
+        let (started, mut written) = (Instant::now(), 0);
+        let printed = printer.print(&mut messages, &mut written);
+        let unread = messages.split_off(written);
+        if args.no_ack {
+            messages.clear();
+        }
+        if let Err(failure) = printed {
+            consumer.ack(&messages).await?;
+            return consumer.unread(&unread).await.and(Err(failure));
+        }
+        let written = written as u64;
+        left -= written;
+        batch = match started.elapsed() < BATCH_TIME {
+            true => (written * 2).clamp(batch, BATCH_MAX as u64),
+            false => written.div_ceil(2),
+        };
+    }
+    consumer.ack(&messages).await.map(|()| Done::Yes)
+}
+
+struct Printer {
+    save: Option<SaveDir>,
+    json: bool,
+    with_id: bool,
+    terminal: bool,
+}
+
+#[derive(Serialize)]
+struct Saved<'m> {
+    #[serde(flatten)]
+    message: &'m ReceivedMessage,
+    saved: String,
+}
+
+impl Printer {
+    /// Counts the messages that are written whole in `written`, also when it fails.
+    fn print(&self, messages: &mut [ReceivedMessage], written: &mut usize) -> Result<(), Failure> {
+        let mut out = io::stdout().lock();
+        let mut flush = |buffer: &mut Vec<u8>, count| {
+            let result = out.write_all(buffer).and_then(|()| out.flush());
+            result.map_err(|cause| Failure::of_output(&cause))?;
+            buffer.clear();
+            *written = count;
+            Ok::<(), Failure>(())
+        };
+        let (mut buffer, mut line) = (Vec::new(), Vec::new());
+        for (index, message) in messages.iter_mut().enumerate() {
+            let rendered = self.render(message, &mut line);
+            if rendered.is_err() || buffer.len() + line.len() > WRITE_BYTES {
+                flush(&mut buffer, index)?;
+            }
+            rendered?;
+            buffer.append(&mut line);
+        }
+        flush(&mut buffer, messages.len())
+    }
+
+    fn render(&self, message: &mut ReceivedMessage, line: &mut Vec<u8>) -> Result<(), Failure> {
+        let saved = self.save(message)?;
+        if self.json {
+            let encoded = match saved {
+                Some(saved) => serde_json::to_writer(&mut *line, &Saved { message, saved }),
+                None => serde_json::to_writer(&mut *line, message),
+            };
+            encoded.map_err(|cause| Failure::of_output(&cause.into()))?;
+        } else {
+            if self.with_id {
+                line.extend(message.id.bytes().chain(*b" "));
+            }
+            match (saved, &message.text) {
+                (Some(path), _) => line.extend(path.bytes()),
+                _ if !self.terminal && !self.with_id => line.extend_from_slice(&body(message)?),
+                (None, Some(text)) => line.extend(escape(text, self.with_id).bytes()),
+                (None, None) => {
+                    require_printable(&message.id, message.bytes)?;
+                    line.extend(
+                        b"0x"
+                            .iter()
+                            .chain(message.hex.as_deref().unwrap_or_default().as_bytes()),
+                    );
+                }
+            }
+        }
+        if !line.ends_with(b"\n") {
+            line.push(b'\n');
+        }
+        Ok(())
+    }
+
+    fn save(&self, message: &mut ReceivedMessage) -> Result<Option<String>, Failure> {
+        let Some(dir) = &self.save else {
+            return Ok(None);
+        };
+        let path = dir.write(&message.id, &body(message)?)?;
+        if message.bytes > SHORT_BODY_BYTES {
+            (message.text, message.hex) = (None, None);
+        }
+        Ok(Some(path))
+    }
+}
+
+pub(super) fn body(message: &ReceivedMessage) -> Result<Cow<'_, [u8]>, Failure> {
+    let text = message.text.as_ref().map(|text| text.as_bytes().into());
+    let body = text.or_else(|| hex::decode(message.hex.as_ref()?).ok().map(Cow::Owned));
+    body.ok_or_else(|| {
+        Failure::new(
+            "api/broken",
+            Fault::Unreachable,
+            "the node sent a message without its body",
+        )
+    })
+}
+
+/// Refuses to fill a terminal with a large binary body, which would then be lost.
+pub(in crate::cli) fn require_printable(id: &str, bytes: u64) -> Result<(), Failure> {
+    if bytes <= SHORT_BODY_BYTES || !io::stdout().is_terminal() {
+        return Ok(());
+    }
+    let message = format!("message {id} has {bytes} bytes of binary data; it stays in the queue");
+    Err(Failure::new("cli/binary_body", Fault::Usage, message))
+}
+
+/// Escapes what could control a terminal. With `one_line` the escaping is reversible and covers
+/// newlines, so that a body cannot forge a line with an id.
+fn escape(text: &str, one_line: bool) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        let special = match letter {
+            '\n' | '\t' | '\\' => one_line,
+            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
+            _ => letter.is_control(),
+        };
+        match special {
+            true => escaped.extend(letter.escape_default()),
+            false => escaped.push(letter),
+        }
+    }
+    escaped
+}

@@ -1,0 +1,162 @@
+//! `send` through the outbox.
+
+use std::time::{Duration, Instant};
+
+use indicatif::ProgressBar;
+use overlane_core::Fault;
+use overlane_node::api::delivery::MessageStatus;
+use overlane_node::api::{ArrivedReport, Call, Client, ClientError, Connection};
+use overlane_node::home::Home;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::failed;
+use super::outbox::summary;
+use crate::cli::args::Send;
+use crate::cli::output::{Done, Failure, Output};
+use crate::cli::send::{bar_style, body};
+use crate::cli::{ask, receipts};
+
+/// The code of a send that may or may not have been accepted.
+pub(super) const UNCERTAIN: &str = "delivery/uncertain";
+
+/// The first attempt gets this long even with `--wait 0`, because it gives the digest.
+const ATTEMPT_WAIT_MIN: Duration = Duration::from_secs(2);
+
+/// Larger bodies get a progress bar.
+const LARGE_BYTES: u64 = 256 << 10;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Has every field of a single transaction's result too; `kept` and `outcome` are null.
+#[derive(Serialize)]
+struct Sent {
+    #[serde(flatten)]
+    status: MessageStatus,
+    arrived: Option<ArrivedReport>,
+    kept: (),
+    outcome: (),
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt_file: Option<String>,
+}
+
+pub(super) fn request(path: &str, args: &Send) -> Call {
+    Call::post(path)
+        .optional("to", args.did.as_ref())
+        .param("namespace", &args.namespace)
+        .duration("ttl", args.ttl)
+        .key(args.id.as_deref())
+}
+
+/// Tells a refusal from a lost response.
+pub(super) fn not_accepted(error: ClientError) -> Failure {
+    match error {
+        ClientError::Broken { .. } => {
+            let message = "the node stopped before it answered, so the send may have been accepted; repeating it is safe only if it had an --id";
+            Failure::reported(UNCERTAIN, Fault::Unreachable, message)
+        }
+        error => failed(error),
+    }
+}
+
+pub(in crate::cli) fn send_durably(
+    home: &Home,
+    args: &Send,
+    output: &Output,
+) -> Result<Done, Failure> {
+    let body = body(args)?;
+    let mut status = ask(async {
+        let (mut connection, bytes) = (Client::of(home).connection(), body.len() as u64);
+        let call = request("/v1/messages?alone=true", args).duration("dial_wait", args.wait);
+        let mut status = connection
+            .send(call.body(body))
+            .await
+            .map_err(not_accepted)?;
+        let bar = (bytes > LARGE_BYTES).then(|| match output.json {
+            true => ProgressBar::hidden(),
+            false => ProgressBar::new(bytes).with_style(bar_style()),
+        });
+        // The message is durable, so losing the node from here on is not a failed send.
+        if let Err(error) = follow(&mut connection, &mut status, args, bar).await {
+            status.problem = Some(error.code().to_owned());
+        }
+        Ok(status)
+    })?;
+    let mut text = summary(&status);
+    let already =
+        |failure: Failure| failure.and(format_args!("do not send the message again: {text}"));
+    let receipt = status
+        .receipt
+        .take()
+        .as_deref()
+        .map(receipts::read_hex)
+        .transpose()
+        .map_err(already)?;
+    let file = args.receipt_path().filter(|_| receipt.is_some());
+    if let Some((file, receipt)) = file.zip(receipt.as_ref()) {
+        receipts::write(file, receipt).map_err(already)?;
+    }
+    let missing = args.wants_receipt() && receipt.is_none();
+    match (file, &receipt) {
+        (Some(file), _) => text += &format!("; receipt saved as {}", file.display()),
+        (None, Some(receipt)) => text += &format!("; receipt of {}", receipts::in_words(receipt)),
+        _ if missing => text += &format!("; no receipt came within {:?}", args.wait),
+        _ => {}
+    }
+    let succeeded = !missing && matches!(status.state.as_str(), "delivered" | "held" | "queued");
+    let sent = Sent {
+        arrived: status.arrived(),
+        status,
+        kept: (),
+        outcome: (),
+        receipt: receipt.as_ref().map(receipts::as_json),
+        receipt_file: file.map(|file| file.display().to_string()),
+    };
+    output
+        .answer(&sent, |_| text.clone())
+        .map_err(|failure| failure.and(format_args!("the result was: {text}")))?;
+    Ok(if succeeded { Done::Yes } else { Done::No })
+}
+
+/// Updates the status until the first attempt is over. Progress of a large body restarts the wait.
+async fn follow(
+    connection: &mut Connection,
+    status: &mut MessageStatus,
+    args: &Send,
+    bar: Option<ProgressBar>,
+) -> Result<(), ClientError> {
+    let mut update = async |status: &mut MessageStatus, until: &str, wait: Duration| {
+        let call = Call::get(format!("/v1/outbox/{}", status.id)).param("until", until);
+        let duplicate = status.duplicate;
+        *status = connection.send(call.duration("wait", wait)).await?;
+        status.duplicate = duplicate;
+        Ok(())
+    };
+    let (wait, mut advanced) = (args.wait.max(ATTEMPT_WAIT_MIN), Instant::now());
+    while let Some(bar) = &bar
+        && advanced.elapsed() < wait
+    {
+        let asked = Instant::now();
+        update(status, "settled", PROGRESS_INTERVAL).await?;
+        // An early response means that the attempt is over.
+        let Some(pending) = status
+            .pending
+            .as_ref()
+            .filter(|_| asked.elapsed() >= PROGRESS_INTERVAL)
+        else {
+            break;
+        };
+        if pending.acked_bytes > bar.position() {
+            bar.set_position(pending.acked_bytes);
+            advanced = Instant::now();
+        }
+    }
+    let until = if args.wants_receipt() {
+        "receipt"
+    } else {
+        "settled"
+    };
+    update(status, until, wait.saturating_sub(advanced.elapsed())).await
+}

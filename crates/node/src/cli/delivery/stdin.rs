@@ -1,0 +1,84 @@
+//! Reads whole lines from standard input in the background.
+
+use std::io::{self, BufRead, BufReader};
+use std::mem::take;
+
+use axum::body::Bytes;
+use overlane_core::Fault;
+use overlane_node::delivery::BODY_MAX_BYTES;
+use tokio::sync::mpsc;
+
+use crate::cli::output::Failure;
+
+const READ_BYTES: usize = 64 << 10;
+
+/// Reads that wait for the command. Together they bound what is read ahead.
+const READS_MAX: usize = 32;
+
+/// A chunk ends with the read that takes it over this size.
+const CHUNK_BYTES: usize = 1 << 20;
+
+pub(super) struct StdinLines {
+    reads: mpsc::Receiver<io::Result<Vec<u8>>>,
+    partial: Vec<u8>,
+    error: Option<io::Error>,
+}
+
+impl StdinLines {
+    pub(super) fn start() -> Self {
+        let (sender, reads) = mpsc::channel(READS_MAX);
+        std::thread::spawn(move || {
+            let mut stdin = BufReader::with_capacity(READ_BYTES, io::stdin().lock());
+            loop {
+                let read = match stdin.fill_buf() {
+                    Ok([]) => return,
+                    Ok(bytes) => bytes.to_vec(),
+                    Err(cause) if cause.kind() == io::ErrorKind::Interrupted => continue,
+                    Err(cause) => return drop(sender.blocking_send(Err(cause))),
+                };
+                stdin.consume(read.len());
+                if sender.blocking_send(Ok(read)).is_err() {
+                    return;
+                }
+            }
+        });
+        Self {
+            reads,
+            partial: Vec::new(),
+            error: None,
+        }
+    }
+
+    /// The lines that are available now, waiting only for the first. `None` at the end of the input.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        let (mut chunk, mut end) = (take(&mut self.partial), 0);
+        while end == 0 || (chunk.len() < CHUNK_BYTES && !self.reads.is_empty()) {
+            if let Some(cause) = self.error.take() {
+                return Err(Failure::new(
+                    "cli/read",
+                    Fault::Usage,
+                    format!("read standard input: {cause}"),
+                ));
+            }
+            if chunk.len() > BODY_MAX_BYTES + "\r".len() {
+                let message = format!("a line is longer than {BODY_MAX_BYTES} bytes");
+                return Err(Failure::new(
+                    "cli/too_large",
+                    Fault::RefusedByBound,
+                    message,
+                ));
+            }
+            match self.reads.recv().await {
+                Some(Ok(read)) => {
+                    let newline = read.iter().rposition(|&byte| byte == b'\n');
+                    end = newline.map_or(end, |at| chunk.len() + at + 1);
+                    chunk.extend_from_slice(&read);
+                }
+                Some(Err(cause)) => self.error = Some(cause),
+                None => return Ok((!chunk.is_empty()).then(|| chunk.into())),
+            }
+        }
+        self.partial = chunk.split_off(end);
+        Ok(Some(chunk.into()))
+    }
+}
