@@ -107,7 +107,8 @@ class Checks:
             yield f"implements!({owner}: {', '.join(sorted(implemented))});"
 
     def constant(self, path: str, constant: Json, scope: Json, extra: tuple[str, ...] = ()) -> str:
-        check = f"let _: {self.erased.type(constant['type'])} = {path};"
+        erased = Printer(self.crate, self.names, "This" if extra else self.name, erase=True)
+        check = f"let _: {erased.type(constant['type'])} = {path};"
         declared, where = self.exact.generics(scope, extra=extra)
         return f"{{ fn f{declared}(){where} {{ {check} }} }}" if declared else check
 
@@ -139,7 +140,7 @@ class Checks:
             if kind == "assoc_const":
                 yield self.constant(path, inner, trait["generics"], extra)
                 if inner["value"] is None:
-                    required.append(f"const {name}: {self.exact.type(inner['type'])} = {path};")
+                    required.append(f"const {name}: {self.exact.type(inner['type'])} = loop {{}};")
                 continue
             declared, where = self.exact.generics(inner["generics"])
             if kind == "assoc_type":

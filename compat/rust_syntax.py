@@ -63,8 +63,8 @@ class Printer:
                 parts.append(self.type(value))
             elif kind == "const":
                 parts.append(value["expr"])
-            elif not self.erase:
-                parts.append(value)
+            else:
+                parts.append("'_" if self.erase else value)
         for constraint in inner["constraints"]:
             kind, value = tagged(constraint["binding"])
             binding = f" = {self.type(value['type'])}" if kind == "equality" else f": {self.bounds(value)}"
