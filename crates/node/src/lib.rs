@@ -55,12 +55,15 @@ pub use overlane_runtime::*;
 pub use overlane_sim as sim;
 
 pub use bytes::Bytes;
+pub use libp2p_identity::PeerId;
 pub use overlane_core::identity::{Account, AccountKey};
 pub use overlane_core::transaction::{Message, Namespace};
 pub use overlane_core::{Class, Coded, Did, Fault, NetworkId, StreamKey, TransactionDigest, TxId};
 pub use zeroize::Zeroizing;
 
 // Crates that a caller needs in order to use the signatures above.
+#[cfg(feature = "daemon")]
+pub use utoipa;
 pub use {
     async_trait, axum, blake3, bytes, futures_util, serde, serde_json, tracing_subscriber, zeroize,
 };
