@@ -17,7 +17,7 @@ use crate::rows::{Stored, Table};
 use crate::wire::Record;
 use crate::{
     Action, BUNDLE_BYTES, Hold, MessageId, MessageInfo, NewMessage, PART_BYTES, REMEMBERED_MS,
-    RequestId, Response, SendState, SendStatus, Until,
+    RequestId, Response, SendState, SendStatus, TTL_MAX_MS, Until,
 };
 
 record! {
@@ -151,10 +151,12 @@ impl Conversation {
     pub(super) fn append(&mut self, cx: &mut Context, message: NewMessage) -> u64 {
         let (accepted_ms, alone) = (cx.now.wall_ms, message.alone);
         let expires_ms = accepted_ms.saturating_add(message.ttl_ms);
-        let progress = self.progress_mut();
-        if progress.messages == 0 {
-            progress.since_ms = accepted_ms;
+        if self.progress().messages == 0 {
+            // It may have emptied in this round, and an empty conversation receives no results.
+            self.tx = Transmitter::resuming(self.progress());
+            self.head.progress.since_ms = accepted_ms;
         }
+        let progress = self.progress_mut();
         progress.messages += 1;
         let offset = progress.next;
         for record in Record::split(offset, Bytes::from(message.namespace), message.body) {
@@ -314,7 +316,9 @@ impl Conversation {
         }
         if !(delivered && oldest) {
             self.head.progress.ended_to = self.progress().ended_to.max(last + 1);
-            let until_ms = cx.now.wall_ms.saturating_add(REMEMBERED_MS);
+            // All earlier states are forgotten with this row, so it outlasts the pending ones.
+            let pending_ms = if oldest { 0 } else { TTL_MAX_MS };
+            let until_ms = cx.now.wall_ms.saturating_add(pending_ms + REMEMBERED_MS);
             cx.rows.put_until(
                 Table::Ended.at(&self.id, last),
                 &Ended { state, offsets },

@@ -8,6 +8,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
@@ -33,6 +34,13 @@ record! {
         /// When its signature expires.
         until_ms: u64,
         frame: Bytes,
+    }
+}
+
+impl Signed {
+    /// A transaction that was signed while the clock was ahead is not valid yet.
+    fn is_valid_at(&self, wall_ms: u64) -> bool {
+        (1..=PROOF_TTL_MAX_MS + CLOCK_SKEW_MS).contains(&self.until_ms.saturating_sub(wall_ms))
     }
 }
 
@@ -75,7 +83,7 @@ impl Conversation {
 
     fn transmit_single(&mut self, cx: &mut Context, record: &Record) -> Stored {
         let (to, first, end) = (self.head.to, record.offset, record.end());
-        if self.deposit_of(first).is_some() {
+        if self.deposit_of(first).is_some() || self.tx.fetched.contains(&first) {
             self.tx.cursor = end;
             return Ok(());
         }
@@ -84,7 +92,7 @@ impl Conversation {
         let holdable = bytes <= MAIL_BUNDLE_BYTES && self.progress().deposits.len() < DEPOSITS_MAX;
         let action = if first < self.progress().sent {
             match cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))? {
-                Some(signed) if cx.now.wall_ms < signed.until_ms => {
+                Some(signed) if signed.is_valid_at(cx.now.wall_ms) => {
                     if cautious {
                         cx.act(Action::AskReceipt(to, signed.carrier));
                     }
@@ -212,6 +220,18 @@ impl Conversation {
                 (self.tx.singles, self.tx.problem) = (Singles::default(), Some(OFFLINE));
                 self.tx.delayed_to = self.progress().next;
                 self.note_deposit(span, *carrier, holds);
+            }
+            // Only a receipt can confirm it now. Later messages do not wait for that.
+            Outcome::Failed("inbox/removed") => {
+                self.tx.fetched = self.tx.fetched.split_off(&self.head.progress.low);
+                self.tx.fetched.insert(span.first);
+                self.tx.problem = Some("delivery/unconfirmed");
+                if let Some(signed) = cx
+                    .rows
+                    .get::<Signed>(&Table::Signed.at(&self.id, span.first))?
+                {
+                    cx.act(Action::AskReceipt(self.head.to, signed.carrier));
+                }
             }
             Outcome::Failed(code) => {
                 self.tx.singles.cautious |= span.first < self.progress().sent;

@@ -4,7 +4,7 @@
 //! the bundles, so its answer says exactly where to resume. A destination that does not answer is
 //! offline: the sender probes with backoff and meanwhile deposits bundles with mail holders.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::Backoff;
 
@@ -86,6 +86,8 @@ pub(super) struct Transmitter {
     deposit_at_ms: Option<u64>,
     deposit_retries: u32,
     pub(super) singles: Singles,
+    /// Single transactions that holders refuse because the destination has fetched them.
+    pub(super) fetched: BTreeSet<u64>,
 }
 
 impl Transmitter {
@@ -336,6 +338,8 @@ impl Conversation {
         }
         let refusal = match ack.flow {
             Flow::Open | Flow::Gap => None,
+            // The message that did not fit has ended, and the next one may be smaller.
+            Flow::Full if ack.next < self.head.progress.low => None,
             Flow::Full => Some("delivery/receiver_full"),
             Flow::TooManyConversations => Some("delivery/receiver_conversations"),
             Flow::Failed => Some("delivery/receiver_failed"),

@@ -10,6 +10,7 @@
 mod consumers;
 mod crash;
 mod hostile;
+mod isolation;
 mod node;
 mod pair;
 mod sending;

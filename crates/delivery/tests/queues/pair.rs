@@ -111,7 +111,7 @@ impl Pair {
         arrival
     }
 
-    fn act(&mut self, from: Did, action: Action) -> Option<Input> {
+    pub(crate) fn act(&mut self, from: Did, action: Action) -> Option<Input> {
         Some(match action {
             Action::Send {
                 to,

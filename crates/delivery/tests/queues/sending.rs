@@ -82,7 +82,7 @@ fn prop_messages_arrive_once_and_in_order_under_every_fault() {
             (0, 0),
             "seed {seed}"
         );
-        pair.a.pass(REMEMBERED_MS);
+        pair.a.pass(TTL_MAX_MS + REMEMBERED_MS);
         assert!(
             pair.a.stored_bytes() < 200 && pair.b.stored_bytes() < PART_BYTES,
             "seed {seed}: rows leak"

@@ -108,6 +108,11 @@ impl QueuePort {
             (Ok(Arrived::Held(_)), _) => Outcome::Failed("inbox/not_held"),
             (Ok(Arrived::Delivered), _) => Outcome::Delivered,
             (Err(InboxError::NotHoldable { .. }), _) => Outcome::Failed("send/unreachable"),
+            (Err(InboxError::NotHeld { refused, .. }), _)
+                if refused.values().any(|code| code == "inbox/removed") =>
+            {
+                Outcome::Failed("inbox/removed")
+            }
             (Err(error), _) => Outcome::Failed(error.code()),
         };
         self.finish(tracked, outcome);
