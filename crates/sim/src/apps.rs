@@ -91,7 +91,7 @@ impl<'t> World<'t> {
         }
     }
 
-    fn ask_application(
+    pub(super) fn ask_application(
         &mut self,
         node: usize,
         ask: impl FnOnce(&mut dyn Application, &mut Outbox),

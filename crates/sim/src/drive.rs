@@ -38,6 +38,7 @@ impl World<'_> {
             while let Some(effect) = self.running(node).and_then(|it| it.peer.poll_effect()) {
                 self.do_effect(node, effect);
             }
+            self.feed_queues(node);
             let now = self.now_at(node);
             let reads = self.running(node).filter(|it| !it.is_checking_most());
             let Some(running) = reads else { return };
@@ -240,6 +241,7 @@ impl World<'_> {
             format!("node {node} dispatched {sequence} of {stream}")
         });
         self.see(&Seen::Dispatched { node, signed });
+        self.single_dispatched(node, signed.digest);
     }
 
     fn sent(&mut self, node: usize, id: SendId, result: Result<Receipt, SendError>) {

@@ -21,6 +21,7 @@ mod check;
 mod clock;
 mod config;
 mod courier;
+mod delivery;
 mod dial;
 mod drive;
 mod forged;
@@ -52,9 +53,10 @@ pub use config::{
     ConfigError, GROUPS_MAX, HOSTILE_ONE_IN, MAILS_PER_MINUTE_MAX, MESSAGES_PER_MINUTE_MAX,
     MINUTES_MAX, NODES_MAX, REFERENCES_PER_MINUTE_MAX, SimConfig,
 };
+pub use delivery::{DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError, DeliveryCounts};
 pub use names::{
-    Act, Acts, Broken, Chosen, Fault, Faults, Named, Topology, UnknownAct, UnknownBroken,
-    UnknownFault, UnknownTopology,
+    Act, Acts, Broken, BrokenDelivery, Chosen, Fault, Faults, Named, Topology, UnknownAct,
+    UnknownBroken, UnknownBrokenDelivery, UnknownFault, UnknownTopology,
 };
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 
@@ -106,9 +108,28 @@ impl<'t> Sim<'t> {
         self
     }
 
+    /// The same, with an outbox and a receive queue on most nodes, and programs that use them.
+    ///
+    /// # Errors
+    /// The workload cannot be run on this network.
+    pub fn with_deliveries(mut self, deliveries: Deliveries) -> Result<Self, DeliveriesError> {
+        deliveries.check(&self.world.config)?;
+        self.world.delivery.config = deliveries;
+        Ok(self)
+    }
+
     /// Runs it to its end; `minute` is told of each simulated minute.
-    pub fn run(mut self, mut minute: impl FnMut(&Minute)) -> Report {
+    pub fn run(self, minute: impl FnMut(&Minute)) -> Report {
+        self.run_with_delivery_counts(minute).0
+    }
+
+    /// Like [`run`](Self::run), and also returns what the delivery workload did.
+    pub fn run_with_delivery_counts(
+        mut self,
+        mut minute: impl FnMut(&Minute),
+    ) -> (Report, DeliveryCounts) {
         self.world.run(&mut |world| minute(&world.minute()));
-        self.world.report()
+        let counts = std::mem::take(&mut self.world.delivery.counts);
+        (self.world.report(), counts)
     }
 }

@@ -94,6 +94,7 @@ impl World<'_> {
             }
             self.mend_later(self.life(number));
         }
+        self.begin_queues(number);
         self.join(number);
         self.dial_all(number);
     }

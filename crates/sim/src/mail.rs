@@ -333,6 +333,7 @@ impl World<'_> {
         let code = match &result {
             Ok(Arrived::Delivered) => {
                 self.counts.mail.delivered += 1;
+                self.single_confirmed(node, digest);
                 "delivered"
             }
             Ok(Arrived::Held(_)) => {
@@ -369,6 +370,8 @@ impl World<'_> {
     /// What is told of mail to whoever watches.
     pub(super) fn mail_told(&mut self, node: usize, event: MailEvent) {
         match event {
+            // The receive queue has taken it already.
+            MailEvent::Waits { .. } if self.delivery.has_queues(node) => {}
             MailEvent::Waits { digest, .. } => self.waits(node, digest),
             MailEvent::Lost { digest, code, .. } => {
                 let (wrong, signed) = (self.clocks_were_wrong(), self.mails.get(&digest).copied());

@@ -183,6 +183,33 @@ named! {
     }
 }
 
+named! {
+    /// A deliberate defect in how the simulator drives the queues.
+    #[non_exhaustive]
+    BrokenDelivery, UnknownBrokenDelivery, "broken variant of delivery" {
+        /// The queue store never syncs, so a restart loses its commits.
+        ForgetfulQueues = "forgetful-queues",
+        /// A holder's receipt counts as delivery.
+        HolderConfirms = "holder-confirms",
+        /// Each bundle also arrives under another epoch.
+        SecondEpoch = "second-epoch",
+        /// Consumers get each batch in reverse.
+        NewestFirst = "newest-first",
+        /// Messages are acknowledged when they are read.
+        AckOnRead = "ack-on-read",
+        /// Idempotency keys do not reach the outbox.
+        DroppedKey = "dropped-key",
+        /// Unconfirmed messages are reported as not sent.
+        FalseRefusal = "false-refusal",
+        /// The receive queue ignores its budget.
+        UnboundedQueue = "unbounded-queue",
+        /// One sender's full share blocks all other senders.
+        FullBlocksAll = "full-blocks-all",
+        /// The result of signing never reaches the outbox.
+        LostResult = "lost-result",
+    }
+}
+
 impl Broken {
     /// What of the ring's own code is broken, if it is that.
     pub(super) const fn of_ring(self) -> Option<RingMutant> {

@@ -26,6 +26,7 @@ use zeroize::Zeroizing;
 
 use super::clock::{Clock, SLOWEST};
 use super::courier::RingDial;
+use super::delivery::Worker;
 use super::groups::GroupRoom;
 use super::mailbox::{LogsDisk, Mailroom};
 use super::refs::{Offered, RefsRoom};
@@ -113,6 +114,8 @@ pub(super) struct Running {
     pub(super) groups: Option<GroupRoom>,
     /// Its store of references, if it has one, and what its application does with them.
     pub(super) refs: Option<RefsRoom>,
+    /// Its outbox and receive queue, if it has them.
+    pub(super) queues: Option<Worker>,
     /// Offers on their way by the ring.
     pub(super) dials: BTreeMap<AskId, RingDial>,
     pub(super) next_ask: u64,
@@ -253,6 +256,7 @@ impl SimNode {
             mail: None,
             groups: None,
             refs: None,
+            queues: None,
             dials: BTreeMap::new(),
             next_ask: 0,
             mute_until_ms: 0,

@@ -325,6 +325,9 @@ impl World<'_> {
                 let healed_ms = self.healed_after_ms.unwrap_or_default();
                 let for_ms = since_heal_ms - healed_ms;
                 self.note_settled();
+                if self.delivery_continues() {
+                    return;
+                }
                 self.read_groups();
                 let (owed, lack) = (self.mail_owed(), self.groups_lack());
                 let undelivered = self.checks.undelivered() + self.sent_later;

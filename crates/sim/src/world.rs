@@ -22,6 +22,7 @@ use super::apps::Applications;
 use super::check::{Checks, GroupWatch, Seen, Signed, of_node, of_session};
 use super::config::SimConfig;
 use super::courier::Carried;
+use super::delivery::{Step, Workload};
 use super::groups::{GroupRoom, SimGroup};
 use super::holders::Seized;
 use super::hosts::Liar;
@@ -110,6 +111,8 @@ pub(super) enum Event {
     SendAgain(SentAgain),
     /// Signed bytes are offered again, by this node.
     Again(usize, Bytes),
+    /// A step of the delivery workload.
+    Delivery(Life, Step),
     /// The weather changes.
     Weather(Weather),
     /// A few seconds are over: the bounds are looked at.
@@ -166,6 +169,7 @@ pub(super) struct World<'t> {
     pub(super) mails: BTreeMap<TransactionDigest, Signed>,
     pub(super) groups: Vec<SimGroup>,
     pub(super) group_watch: GroupWatch,
+    pub(super) delivery: Workload,
     pub(super) checks: Checks,
     pub(super) ring_watch: RingWatch,
     pub(super) trace: Trace<'t>,
@@ -221,6 +225,7 @@ impl<'t> World<'t> {
             mails: BTreeMap::new(),
             groups: Vec::new(),
             group_watch: GroupWatch::default(),
+            delivery: Workload::default(),
             ring_watch: RingWatch::default(),
             trace,
             applications: Applications::default(),
@@ -310,6 +315,7 @@ impl<'t> World<'t> {
             Event::Committed(life) => self.committed(life),
             Event::SendAgain(again) => self.send_again(again),
             Event::Again(carrier, signed) => self.again(carrier, &signed),
+            Event::Delivery(life, step) => self.delivery_step(life, step),
             Event::Weather(weather) => self.weather(weather),
             Event::Look => self.look(),
             Event::Minute => {}

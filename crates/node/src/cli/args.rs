@@ -298,6 +298,7 @@ Example: overlane sim --nodes 16 --minutes 10 --seed 7
          overlane sim --seed 7 --mails 10               much mail to those who are away
          overlane sim --seed 7 --groups 4 --hostile hosts  hosts of groups that lie
          overlane sim --seed 7 --references 20          much done with references
+         overlane sim --seed 7 --deliveries 20          outboxes and receive queues
          overlane sim --seed 1 --seeds 400              seeds 1 to 400, a line each
          overlane sim --seed 7 --trace 2>trace.txt      everything that happens, a line each
          overlane sim --seed 7 --broken early-release   a broken part, which must be noticed";
@@ -340,9 +341,12 @@ pub(super) struct Sim {
     /// How often each node shares, fetches, calls, lets go of or takes back a reference in a simulated minute, on average
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub(super) references: u64,
+    /// How many batches each node gives its outbox in a simulated minute, on average
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    pub(super) deliveries: u64,
     /// Break one part on purpose; an unknown name shows them all
     #[arg(long, value_name = "NAME")]
-    pub(super) broken: Option<overlane_node::sim::Broken>,
+    pub(super) broken: Option<super::sim::Defect>,
     /// Tell everything that happens on standard error
     #[arg(long)]
     pub(super) trace: bool,

@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use overlane_core::Fault as Whose;
 use overlane_node::sim::{
-    GroupCounts, MailCounts, Minute, ReferenceCounts, Report, Sim, SimConfig,
+    Broken, BrokenDelivery, Deliveries, DeliveryCounts, GroupCounts, MailCounts, Minute,
+    ReferenceCounts, Report, Sim, SimConfig,
 };
 use serde_json::{Value, json};
 
@@ -14,6 +15,27 @@ use super::output::{Done, Failure, Output};
 
 /// Violations that are shown in words of a run; all are counted, and more are in its JSON.
 const VIOLATIONS_SHOWN: usize = 5;
+
+/// A value of `--broken`.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Defect {
+    Network(Broken),
+    Delivery(BrokenDelivery),
+}
+
+impl std::str::FromStr for Defect {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        if let Ok(broken) = name.parse() {
+            return Ok(Self::Delivery(broken));
+        }
+        name.parse().map(Self::Network).map_err(|unknown| {
+            let names: Vec<_> = BrokenDelivery::ALL.iter().map(|it| it.name()).collect();
+            format!("{unknown}; with --deliveries also {}", names.join(", "))
+        })
+    }
+}
 
 /// Runs one simulation for each seed, and shows each minute and each end.
 pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
@@ -32,7 +54,10 @@ pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
             mails_per_minute: asked.mails,
             groups: asked.groups,
             references_per_minute: asked.references,
-            broken: asked.broken,
+            broken: match asked.broken {
+                Some(Defect::Network(broken)) => Some(broken),
+                _ => None,
+            },
         };
         let report = run(config, asked, output)?;
         runs += 1;
@@ -54,20 +79,27 @@ pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
 
 fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, Failure> {
     let many = asked.seeds > 1;
-    let cannot = |error: overlane_node::sim::ConfigError| {
-        Failure::new("cli/usage", Whose::Usage, error.to_string())
-    };
+    let cannot = |error: String| Failure::new("cli/usage", Whose::Usage, error);
+    let mut deliveries = Deliveries::new(asked.deliveries);
+    if let Some(Defect::Delivery(broken)) = asked.broken {
+        deliveries.broken = Some(broken);
+    }
+    let command = deliveries.command(&config);
     let sim = match asked.trace {
         true => Sim::traced(config, |line| {
             let _ = writeln!(std::io::stderr().lock(), "{line}");
         }),
         false => Sim::new(config),
     };
+    let sim = sim
+        .map_err(|error| cannot(error.to_string()))?
+        .with_deliveries(deliveries)
+        .map_err(|error| cannot(error.to_string()))?;
     let began = Instant::now();
     let progress = Progress::new(output, many);
     // What cannot be shown any more is told at the end; the run goes on to its result.
     let mut shown = Ok(());
-    let report = sim.map_err(cannot)?.run(|minute| {
+    let (report, delivery) = sim.run_with_delivery_counts(|minute| {
         progress.show(minute);
         if !many && shown.is_ok() {
             shown = output.answer(&minute_json(minute), |_| minute_line(minute));
@@ -76,8 +108,8 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     progress.clear();
     shown?;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    output.answer(&report_json(&report), |_| {
-        report_lines(&report, took_ms, many)
+    output.answer(&report_json(&report, &delivery, &command), |_| {
+        report_lines(&report, &delivery, &command, took_ms, many)
     })?;
     Ok(report)
 }
@@ -152,7 +184,7 @@ fn minute_line(minute: &Minute) -> String {
     )
 }
 
-fn report_json(report: &Report) -> Value {
+fn report_json(report: &Report, delivery: &DeliveryCounts, command: &str) -> Value {
     let counts = &report.counts;
     let first = report.first.iter().map(|violation| {
         json!({"law": violation.law, "at_ms": violation.at_ms, "words": violation.words})
@@ -191,13 +223,44 @@ fn report_json(report: &Report) -> Value {
         "mail": mail_json(&counts.mail),
         "groups": groups_json(&counts.groups),
         "references": references_json(&counts.references),
+        "deliveries": deliveries_json(delivery),
         "steps": report.steps,
         "trace": report.trace,
         "by_law": report.by_law,
         "first": first.collect::<Vec<_>>(),
-        "command": report.config.command(),
+        "command": command,
         "violations": report.violations,
     })
+}
+
+fn deliveries_json(counts: &DeliveryCounts) -> Value {
+    json!({
+        "accepted": counts.accepted,
+        "ended": counts.ended,
+        "refused": counts.refused,
+        "deduplicated": counts.deduplicated,
+        "redelivered": counts.redelivered,
+        "mailed": counts.mailed,
+        "interrupted_commits": counts.interrupted_commits,
+    })
+}
+
+fn deliveries_line(counts: &DeliveryCounts) -> String {
+    let DeliveryCounts {
+        accepted,
+        ended,
+        refused,
+        deduplicated,
+        redelivered,
+        mailed,
+        interrupted_commits,
+        ..
+    } = counts;
+    format!(
+        "\n  deliveries: {accepted} accepted, ended {ended:?}, requests refused {refused:?}; \
+         {deduplicated} deduplicated, {redelivered} redelivered, {mailed} frames by mail, \
+         {interrupted_commits} interrupted commits"
+    )
 }
 
 fn mail_json(mail: &MailCounts) -> Value {
@@ -316,7 +379,13 @@ fn mail_line(mail: &MailCounts) -> String {
     )
 }
 
-fn report_lines(report: &Report, took_ms: u64, many: bool) -> String {
+fn report_lines(
+    report: &Report,
+    delivery: &DeliveryCounts,
+    command: &str,
+    took_ms: u64,
+    many: bool,
+) -> String {
     let counts = &report.counts;
     let minutes = report.simulated_ms / 60_000;
     let healed = report.healed_after_ms.map_or_else(
@@ -360,6 +429,9 @@ fn report_lines(report: &Report, took_ms: u64, many: bool) -> String {
         if counts.mail.sent > 0 {
             text += &mail_line(&counts.mail);
         }
+        if delivery.accepted > 0 {
+            text += &deliveries_line(delivery);
+        }
         if counts.groups.groups > 0 {
             text += &groups_line(&counts.groups);
         }
@@ -372,7 +444,7 @@ fn report_lines(report: &Report, took_ms: u64, many: bool) -> String {
         text += &format!("\n  at {at_ms} ms, law “{law}”: {words}");
     }
     if report.violations > 0 {
-        text += &format!("\n  again: {}", report.config.command());
+        text += &format!("\n  again: {command}");
     }
     text
 }

@@ -171,7 +171,7 @@ impl Checker for Honest {
                 let arrived = self.arrived.entry(signed.stream).or_default();
                 arrived.insert(signed.sequence);
             }
-            Seen::Receipt(signed) => self.note_signed(*signed),
+            Seen::Receipt(signed) | Seen::Presigned(signed) => self.note_signed(*signed),
             Seen::OfferedAgain(digest) => match self.named(digest) {
                 Some((stream, sequence)) => {
                     self.again.entry(stream).or_default().insert(sequence);

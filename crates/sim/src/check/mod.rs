@@ -10,6 +10,7 @@ mod honest;
 mod mail;
 mod once;
 mod order;
+pub(crate) mod queues;
 mod refs;
 mod ring;
 mod route;
@@ -68,6 +69,8 @@ pub(super) enum Seen<'a> {
     OfferedAgain(TransactionDigest),
     /// A node answered its application that a message is signed, and in its lane or to be held.
     Receipt(Signed),
+    /// An outbox had a message signed, which may never be on a link.
+    Presigned(Signed),
     /// A node handed a message to its application.
     Dispatched { node: usize, signed: Signed },
     /// A node refused a frame. `wrong_clock` says whether its clock, or the clock of who signed

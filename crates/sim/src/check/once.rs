@@ -19,7 +19,7 @@ impl Checker for Once {
     fn see(&mut self, _: u64, seen: &Seen<'_>) -> Result<(), String> {
         match *seen {
             // What is held where it was signed is on no wire before it is fetched.
-            Seen::OnTheWire { signed, .. } | Seen::Receipt(signed) => {
+            Seen::OnTheWire { signed, .. } | Seen::Receipt(signed) | Seen::Presigned(signed) => {
                 self.signed.insert(signed.digest);
                 Ok(())
             }

@@ -16,7 +16,9 @@ impl Checker for Sequence {
     }
 
     fn see(&mut self, _: u64, seen: &Seen<'_>) -> Result<(), String> {
-        let (Seen::OnTheWire { signed, .. } | Seen::Receipt(signed)) = seen else {
+        let (Seen::OnTheWire { signed, .. } | Seen::Receipt(signed) | Seen::Presigned(signed)) =
+            seen
+        else {
             return Ok(());
         };
         let Signed {

@@ -1,0 +1,252 @@
+//! The seven invariants of delivery. No checker reads another's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use overlane_delivery::{DeliveryError, MessageId, Response, SendState};
+
+use super::{FULL_MEANS_WAIT, Invariant, Observed, Sent, Serial, body};
+use crate::delivery::QUEUE_BYTES;
+
+pub(super) fn all() -> [(&'static str, Box<dyn Invariant>); 7] {
+    [
+        ("accepted is durable", Box::<Durable>::default()),
+        ("delivered is stored", Box::<Stored>::default()),
+        ("once, in order", Box::<Ordered>::default()),
+        ("reading does not destroy", Box::<Redelivered>::default()),
+        ("a retry is safe", Box::new(Idempotent)),
+        ("a refusal is final", Box::<Final>::default()),
+        (FULL_MEANS_WAIT, Box::<Bounded>::default()),
+    ]
+}
+
+/// An accepted message is on the sender's disk, stays known, and ends once and for a reason.
+#[derive(Debug, Default)]
+struct Durable {
+    on_disk: BTreeSet<Serial>,
+    ids: BTreeSet<MessageId>,
+}
+
+impl Invariant for Durable {
+    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        let (serial, sent) = sent?;
+        match *observed {
+            Observed::OnDisk(node, _) if node == sent.from => {
+                self.on_disk.insert(serial);
+                None
+            }
+            Observed::Accepted(..) if !self.on_disk.contains(&serial) => {
+                Some("accepted before it was durable".into())
+            }
+            Observed::Accepted(_, id) => {
+                (!self.ids.insert(id)).then(|| format!("{id} already names another message"))
+            }
+            Observed::Unknown(_) => Some("the outbox has forgotten it".into()),
+            Observed::State(_, state) => {
+                let justified = match state {
+                    SendState::Cancelled | SendState::CancelledUnconfirmed => sent.cancelled,
+                    SendState::Expired | SendState::ExpiredUnconfirmed => sent.ttl_ms.is_some(),
+                    _ => true,
+                };
+                match sent.ended {
+                    Some(ended) => {
+                        (ended != state).then(|| format!("it was {ended} and is now {state}"))
+                    }
+                    None => (!justified).then(|| format!("it is {state} for no reason")),
+                }
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A delivered message is already on the destination's disk, and reaches a consumer.
+#[derive(Debug, Default)]
+struct Stored {
+    on_disk: BTreeSet<Serial>,
+    delivered: BTreeSet<MessageId>,
+    leased: BTreeSet<MessageId>,
+}
+
+impl Invariant for Stored {
+    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        match *observed {
+            Observed::OnDisk(node, serial) if node == sent?.1.to => self.on_disk.insert(serial),
+            Observed::State(serial, SendState::Delivered) if sent?.1.queued => {
+                if !self.on_disk.contains(&serial) {
+                    return Some("delivered, but not on the destination's disk".into());
+                }
+                self.delivered.insert(sent?.1.id?)
+            }
+            Observed::Confirmed(id) => self.delivered.insert(id),
+            Observed::Leased(_, message) => self.leased.insert(message.id),
+            Observed::End => {
+                let id = self.delivered.difference(&self.leased).next()?;
+                return Some(format!("{id} was delivered, but no consumer got it"));
+            }
+            _ => false,
+        };
+        None
+    }
+}
+
+/// A message arrives intact, under one id, in its sender's order, and never after its acknowledgement.
+#[derive(Debug, Default)]
+struct Ordered {
+    ids: BTreeMap<Serial, MessageId>,
+    latest: BTreeMap<(usize, usize), Serial>,
+    acked: BTreeSet<MessageId>,
+    dispatched: BTreeSet<Serial>,
+}
+
+impl Invariant for Ordered {
+    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        match *observed {
+            Observed::Acked { id, .. } => {
+                self.acked.insert(id);
+                None
+            }
+            Observed::Dispatched(serial) => {
+                (!self.dispatched.insert(serial)).then(|| "it arrived twice".into())
+            }
+            Observed::Leased(_, message) if self.acked.contains(&message.id) => Some(format!(
+                "{} came back after its acknowledgement",
+                message.id
+            )),
+            Observed::Leased(_, message) if sent.is_none() => (message.namespace() == "text")
+                .then(|| format!("{} has a body that nobody sent", message.id)),
+            Observed::Leased(node, message) => {
+                let (serial, sent) = sent?;
+                if node != sent.to || message.body != body(serial, sent.bytes) {
+                    return Some(format!("node {node} got it altered or misrouted"));
+                }
+                if let Some(id) = self.ids.insert(serial, message.id) {
+                    return (id != message.id)
+                        .then(|| format!("queued as {id} and as {}", message.id));
+                }
+                let latest = self.latest.insert((sent.from, node), serial)?;
+                (latest > serial).then(|| format!("it arrived after message {latest}"))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A message stays until a consumer acknowledges it, and each attempt has a higher number.
+#[derive(Debug, Default)]
+struct Redelivered {
+    attempts: BTreeMap<MessageId, u32>,
+    acks: BTreeMap<MessageId, u32>,
+}
+
+impl Invariant for Redelivered {
+    fn see(&mut self, observed: &Observed<'_>, _: Option<(Serial, &Sent)>) -> Option<String> {
+        match *observed {
+            Observed::Leased(_, message) => {
+                let (id, attempt) = (message.id, message.attempt);
+                let before = self.attempts.insert(id, attempt).unwrap_or_default();
+                (attempt <= before)
+                    .then(|| format!("attempt {attempt} of {id} follows attempt {before}"))
+            }
+            Observed::Unread(id) => {
+                self.attempts
+                    .entry(id)
+                    .and_modify(|it| *it = it.saturating_sub(1));
+                None
+            }
+            Observed::Acking(id) => {
+                *self.acks.entry(id).or_default() += 1;
+                None
+            }
+            Observed::Acked { id, found: false } => (self.acks.get(&id) == Some(&1))
+                .then(|| format!("{id} was gone before its first acknowledgement")),
+            Observed::End => {
+                let id = self
+                    .attempts
+                    .keys()
+                    .find(|id| !self.acks.contains_key(id))?;
+                Some(format!("{id} left the queue without an acknowledgement"))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The same key gives the first result for the same body, and an error for another.
+#[derive(Debug)]
+struct Idempotent;
+
+impl Invariant for Idempotent {
+    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        let id = sent?.1.id?;
+        match *observed {
+            Observed::Repeated(_, Ok(Response::Statuses(statuses))) if matches!(statuses.as_slice(), [it] if it.id == id && it.duplicate) => {
+                None
+            }
+            Observed::KeyReused(_, Err(DeliveryError::KeyReused { .. })) => None,
+            Observed::Repeated(..) => Some(format!("a retry did not return {id}")),
+            Observed::KeyReused(..) => Some("its key was not refused for another body".into()),
+            _ => None,
+        }
+    }
+}
+
+/// A message that is reported as not sent arrives neither before nor after that report.
+#[derive(Debug, Default)]
+struct Final {
+    refused: BTreeSet<Serial>,
+    arrived: BTreeSet<Serial>,
+}
+
+impl Invariant for Final {
+    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        let (serial, _) = sent?;
+        let both = match observed {
+            Observed::Refused(_)
+            | Observed::State(_, SendState::Cancelled | SendState::Expired | SendState::Rejected) => {
+                self.refused.insert(serial) && self.arrived.contains(&serial)
+            }
+            Observed::Leased(..) | Observed::Dispatched(_) => {
+                self.arrived.insert(serial) && self.refused.contains(&serial)
+            }
+            _ => false,
+        };
+        both.then(|| "it arrived, but was reported as not sent".into())
+    }
+}
+
+/// A queue stays within its budget, and rejects only what could never fit. The stages after healing
+/// check that both ends report a full queue and that other traffic passes it.
+#[derive(Debug, Default)]
+struct Bounded {
+    stored: BTreeSet<Serial>,
+    /// The sizes of unacknowledged messages, by node.
+    unacked: BTreeMap<usize, BTreeMap<Serial, u64>>,
+    leased: BTreeMap<MessageId, (usize, Serial)>,
+}
+
+impl Invariant for Bounded {
+    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        match *observed {
+            Observed::OnDisk(node, serial) if node == sent?.1.to && self.stored.insert(serial) => {
+                let unacked = self.unacked.entry(node).or_default();
+                unacked.insert(serial, sent?.1.bytes);
+                let bytes: u64 = unacked.values().sum();
+                (bytes > QUEUE_BYTES)
+                    .then(|| format!("the queue holds {bytes} of {QUEUE_BYTES} bytes"))
+            }
+            Observed::Leased(node, message) => {
+                self.leased.insert(message.id, (node, sent?.0));
+                None
+            }
+            Observed::Acking(id) => {
+                let (node, serial) = self.leased.remove(&id)?;
+                self.unacked.get_mut(&node)?.remove(&serial);
+                None
+            }
+            Observed::State(_, SendState::Rejected) => {
+                (sent?.1.bytes < QUEUE_BYTES).then(|| "rejected although it fits the budget".into())
+            }
+            _ => None,
+        }
+    }
+}

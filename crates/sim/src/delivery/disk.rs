@@ -1,0 +1,85 @@
+//! A queue store whose commits are atomic, and durable only after a delay.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use overlane_core::store::StoreError;
+use overlane_delivery::{Changes, QueueStore, Row};
+
+use crate::check::queues::{Serial, serials_in};
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Disk(Arc<Mutex<Contents>>);
+
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The durable values of the rows that changed since the last sync.
+    undo: Changes,
+    /// Commits report an error. The next start decides whether they took effect.
+    pub(super) failing: bool,
+}
+
+impl Disk {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Contents> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Contents {
+    fn set(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) -> Option<Vec<u8>> {
+        match value {
+            Some(value) => self.rows.insert(key, value),
+            None => self.rows.remove(&key),
+        }
+    }
+
+    pub(super) fn is_dirty(&self) -> bool {
+        !self.undo.is_empty()
+    }
+
+    /// Makes the changes durable, and returns the messages whose bodies end in them.
+    pub(super) fn sync(&mut self) -> Vec<Serial> {
+        let keys = take(&mut self.undo).into_keys();
+        keys.filter_map(|key| self.rows.get(&key))
+            .flat_map(|value| serials_in(value))
+            .collect()
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        for (key, value) in take(&mut self.undo) {
+            self.set(key, value);
+        }
+    }
+
+    /// The messages whose bodies are in any row.
+    pub(super) fn bodies(&self) -> Vec<Serial> {
+        self.rows
+            .values()
+            .flat_map(|value| serials_in(value))
+            .collect()
+    }
+}
+
+impl QueueStore for Disk {
+    fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
+        let contents = self.lock();
+        let row = contents.rows.range(from.to_vec()..=to.to_vec()).next();
+        Ok(row.map(|(key, value)| (key.clone(), value.clone())))
+    }
+
+    fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
+        let mut contents = self.lock();
+        for (key, value) in changes {
+            let before = contents.set(key.clone(), value.clone());
+            contents.undo.entry(key.clone()).or_insert(before);
+        }
+        if contents.failing {
+            return Err(StoreError::Full {
+                path: "the simulated queue store".to_owned(),
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,187 @@
+//! The delivery workload: nodes run the outbox and the receive queue beside their peer.
+//!
+//! Without [`Deliveries`], nothing here draws a random number or schedules an event.
+
+mod consumer;
+mod disk;
+mod ending;
+mod producer;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod worker;
+
+use std::collections::BTreeMap;
+
+use overlane_core::TransactionDigest;
+
+use crate::check::queues::{Observed, QueueChecks, Serial};
+use crate::world::{Life, World};
+use crate::{BrokenDelivery, SimConfig, Topology};
+pub(crate) use worker::Worker;
+
+/// The most send requests of one node in a simulated minute.
+pub const DELIVERIES_PER_MINUTE_MAX: u64 = 6_000;
+
+/// The test of a full queue needs a receiver and two senders.
+const NODES_MIN: usize = 3;
+
+/// Every fifth node has no queues, like a node of an older release.
+const PLAIN_ONE_IN: usize = 5;
+
+/// The budgets are small, so that both queues fill up.
+pub(crate) const QUEUE_BYTES: u64 = 200_000;
+const OUTBOX_BYTES: u64 = 500_000;
+
+/// Settings of the delivery workload. The default turns it off.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Deliveries {
+    /// Send requests of each node in a simulated minute, on average.
+    pub per_minute: u64,
+    /// The defect that the checkers must find.
+    pub broken: Option<BrokenDelivery>,
+}
+
+impl Deliveries {
+    /// A workload at this rate, with nothing broken.
+    pub const fn new(per_minute: u64) -> Self {
+        Self {
+            per_minute,
+            broken: None,
+        }
+    }
+
+    /// The command that runs `config` again with this workload.
+    pub fn command(&self, config: &SimConfig) -> String {
+        let mut command = config.command();
+        if self.per_minute > 0 {
+            command += &format!(" --deliveries {}", self.per_minute);
+        }
+        if let Some(broken) = self.broken {
+            command += &format!(" --broken {broken}");
+        }
+        command
+    }
+
+    pub(crate) fn check(&self, config: &SimConfig) -> Result<(), DeliveriesError> {
+        match (self.per_minute, self.broken) {
+            (0, None) => Ok(()),
+            (0, Some(broken)) => Err(DeliveriesError::NoWorkload(broken)),
+            (rate, _) if rate > DELIVERIES_PER_MINUTE_MAX => Err(DeliveriesError::Rate(rate)),
+            _ if config.topology != Topology::Ring || config.nodes < NODES_MIN => {
+                Err(DeliveriesError::Network)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A delivery workload that cannot be run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeliveriesError {
+    /// The rate is too high.
+    #[error("{0} deliveries a minute: give at most {DELIVERIES_PER_MINUTE_MAX}")]
+    Rate(u64),
+    /// The network is a mesh, or too small.
+    #[error("deliveries need the ring topology and at least {NODES_MIN} nodes")]
+    Network,
+    /// The workload is off, so its broken variant would have no effect.
+    #[error("{0} breaks the delivery workload, which is off: add --deliveries 20")]
+    NoWorkload(BrokenDelivery),
+}
+
+/// What the delivery workload did.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeliveryCounts {
+    /// Messages that outboxes accepted.
+    pub accepted: u64,
+    /// Those that reached a final state, by its name.
+    pub ended: BTreeMap<&'static str, u64>,
+    /// Failed send requests, by error code.
+    pub refused: BTreeMap<&'static str, u64>,
+    /// Messages whose idempotency key was recognised.
+    pub deduplicated: u64,
+    /// Messages that were handed to a consumer again.
+    pub redelivered: u64,
+    /// Bundles and acknowledgements that arrived as mail.
+    pub mailed: u64,
+    /// Commits that failed, or that a crash interrupted.
+    pub interrupted_commits: u64,
+}
+
+/// An event of the workload at one node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Step {
+    /// The worker may have input or a due timer.
+    Wake,
+    /// The worker's commit is durable.
+    Synced,
+    /// The producer acts.
+    Produce,
+    /// This consumer has processed its batch.
+    Consume(u64),
+}
+
+/// The state of the workload that outlives the nodes' processes.
+#[derive(Debug, Default)]
+pub(crate) struct Workload {
+    pub(crate) config: Deliveries,
+    pub(crate) counts: DeliveryCounts,
+    checks: QueueChecks,
+    disks: BTreeMap<usize, disk::Disk>,
+    /// The request without a definite answer, by sender and destination. With only one at a time,
+    /// the order of serials is the order of acceptance.
+    unanswered: BTreeMap<(usize, usize), Vec<Serial>>,
+    /// The messages that were signed as single transactions.
+    singles: BTreeMap<TransactionDigest, Serial>,
+    /// When a node last transmitted to a node with queues.
+    transmitted_ms: u64,
+    ending: ending::Ending,
+}
+
+impl Workload {
+    pub(crate) fn has_queues(&self, node: usize) -> bool {
+        self.config.per_minute > 0 && !(node + 1).is_multiple_of(PLAIN_ONE_IN)
+    }
+
+    fn is_broken(&self, broken: BrokenDelivery) -> bool {
+        self.config.broken == Some(broken)
+    }
+}
+
+impl World<'_> {
+    pub(crate) fn delivery_step(&mut self, life: Life, step: Step) {
+        if self.living(life).is_none() {
+            return;
+        }
+        match step {
+            Step::Wake => self.run_round(life.node),
+            Step::Synced => self.finish_round(life.node),
+            Step::Produce => self.produce(life.node),
+            Step::Consume(consumer) => self.consume(life.node, consumer),
+        }
+    }
+
+    fn step_after(&mut self, wait_ms: u64, node: usize, step: Step) {
+        self.after(
+            wait_ms,
+            crate::world::Event::Delivery(self.life(node), step),
+        );
+    }
+
+    fn note_delivery(&mut self, node: usize, text: &str) {
+        let noted = [&node.to_be_bytes(), text.as_bytes()];
+        self.trace.note(self.now_ms, &noted, || {
+            format!("node {node} queues: {text}")
+        });
+    }
+
+    fn observe(&mut self, observed: &Observed<'_>) {
+        for (invariant, text) in self.delivery.checks.see(observed) {
+            self.broke(invariant, text);
+        }
+    }
+}

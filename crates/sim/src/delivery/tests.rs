@@ -1,0 +1,120 @@
+use super::*;
+use crate::{Phase, Sim};
+
+const RATE: u64 = 30;
+
+fn config(seed: u64) -> SimConfig {
+    SimConfig {
+        nodes: 5,
+        minutes: 2,
+        seed,
+        messages_per_minute: 2,
+        groups: 0,
+        references_per_minute: 0,
+        ..SimConfig::default()
+    }
+}
+
+fn sim(config: SimConfig, broken: Option<BrokenDelivery>) -> Sim<'static> {
+    Sim::new(config)
+        .unwrap()
+        .with_deliveries(Deliveries {
+            per_minute: RATE,
+            broken,
+        })
+        .unwrap()
+}
+
+#[test]
+fn the_invariants_hold_under_every_fault_and_a_seed_repeats() {
+    let runs = [2, 3, 2].map(|seed| sim(config(seed), None).run_with_delivery_counts(|_| ()));
+    for (report, _) in &runs {
+        assert_eq!(
+            report.first,
+            [],
+            "{}",
+            Deliveries::new(RATE).command(&report.config)
+        );
+    }
+    assert_eq!(runs[0], runs[2]);
+    let occurs =
+        |test: &dyn Fn(&DeliveryCounts) -> bool| runs.iter().any(|(_, counts)| test(counts));
+    for state in [
+        "delivered",
+        "cancelled",
+        "expired",
+        "cancelled_unconfirmed",
+        "expired_unconfirmed",
+    ] {
+        assert!(occurs(&|it| it.ended.contains_key(state)), "{state}");
+    }
+    assert!(occurs(&|it| it.interrupted_commits > 0));
+    assert!(occurs(&|it| it.mailed > 0
+        && it.redelivered > 0
+        && it.deduplicated > 0));
+}
+
+/// Runs until the invariant is violated, or to the end.
+fn violates(Sim { mut world }: Sim<'_>, invariant: &str) -> bool {
+    world.begin();
+    while world.phase != Phase::Over && !world.checks.by_law().contains_key(invariant) {
+        let (at_ms, event) = world.queue.pop().unwrap();
+        world.now_ms = world.now_ms.max(at_ms);
+        world.happen(event);
+        world.settle();
+    }
+    world.checks.by_law().contains_key(invariant)
+}
+
+#[test]
+fn each_broken_variant_is_caught_by_its_checker() {
+    for &broken in BrokenDelivery::ALL {
+        let invariant = match broken {
+            BrokenDelivery::ForgetfulQueues => "accepted is durable",
+            BrokenDelivery::HolderConfirms => "delivered is stored",
+            BrokenDelivery::SecondEpoch | BrokenDelivery::NewestFirst => "once, in order",
+            BrokenDelivery::AckOnRead => "reading does not destroy",
+            BrokenDelivery::DroppedKey => "a retry is safe",
+            BrokenDelivery::FalseRefusal => "a refusal is final",
+            BrokenDelivery::UnboundedQueue | BrokenDelivery::FullBlocksAll => "full means wait",
+            BrokenDelivery::LostResult => "queues drain and fall silent",
+        };
+        assert!(
+            (2..=3).any(|seed| violates(sim(config(seed), Some(broken)), invariant)),
+            "{broken}"
+        );
+    }
+}
+
+#[test]
+fn a_workload_that_cannot_run_is_refused() {
+    let (rate, broken) = (DELIVERIES_PER_MINUTE_MAX + 1, BrokenDelivery::AckOnRead);
+    assert_eq!(
+        Deliveries::new(rate).check(&config(1)),
+        Err(DeliveriesError::Rate(rate))
+    );
+    let off = Deliveries {
+        per_minute: 0,
+        broken: Some(broken),
+    };
+    assert_eq!(
+        off.check(&config(1)),
+        Err(DeliveriesError::NoWorkload(broken))
+    );
+    for config in [
+        SimConfig {
+            nodes: 2,
+            ..config(1)
+        },
+        SimConfig {
+            topology: Topology::Mesh,
+            ..config(1)
+        },
+    ] {
+        assert_eq!(
+            Deliveries::new(1).check(&config),
+            Err(DeliveriesError::Network)
+        );
+        assert_eq!(Deliveries::default().check(&config), Ok(()));
+    }
+}

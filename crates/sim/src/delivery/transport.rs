@@ -1,0 +1,224 @@
+//! Passes inputs and actions between a peer and its queues, and shows them to the checkers.
+
+use bytes::Bytes;
+use overlane_core::replay::DELIVERY_NAMESPACE;
+use overlane_core::{Did, StreamKey, TransactionDigest};
+use overlane_delivery::wire::Frame;
+use overlane_delivery::{Action, Arrival, Carrier, Input, MessageId, Outcome, Route};
+
+use super::worker::Work;
+use crate::check::queues::{Observed, serials_in};
+use crate::check::{Seen, Signed};
+use crate::node::NETWORK;
+use crate::world::World;
+use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery};
+
+/// A frame without its bodies, for the trace.
+fn describe(frame: &Bytes) -> String {
+    match Frame::decode(frame) {
+        Ok(Frame::Bundle(bundle)) => {
+            let offsets: Vec<u64> = bundle.records.iter().map(|it| it.offset).collect();
+            format!("bundle {offsets:?} from offset {}", bundle.from)
+        }
+        Ok(other) => format!("{other:?}"),
+        Err(_) => "a single transaction".to_owned(),
+    }
+}
+
+impl World<'_> {
+    fn number_of(&self, did: Did) -> usize {
+        self.by_did.get(&did).copied().unwrap_or_default()
+    }
+
+    /// Gives the queues everything that their peer reports.
+    pub(crate) fn feed_queues(&mut self, node: usize) {
+        while let Some(mut input) = self.running(node).and_then(|it| it.peer.poll_queue_input()) {
+            if self.tamper(node, &mut input).is_none() {
+                continue;
+            }
+            match &input {
+                Input::Arrival(arrival) => self.watch_arrival(node, arrival),
+                Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
+                other => self.note_delivery(node, &format!("{other:?}")),
+            }
+            self.give_work(node, Work::Input(input));
+        }
+    }
+
+    /// Applies the broken variants of the transport. `None` if the input is lost.
+    fn tamper(&mut self, node: usize, input: &mut Input) -> Option<()> {
+        match (self.delivery.config.broken, input) {
+            (
+                Some(BrokenDelivery::HolderConfirms),
+                Input::Result(_, _, outcome @ Outcome::Held(..)),
+            ) => {
+                *outcome = Outcome::Delivered;
+            }
+            (Some(BrokenDelivery::LostResult), Input::Result(_, _, Outcome::Signed(..))) => {
+                return None;
+            }
+            (Some(BrokenDelivery::SecondEpoch), Input::Arrival(arrival)) => {
+                if let Ok(Frame::Bundle(mut bundle)) = Frame::decode(&arrival.body) {
+                    let mut copy = arrival.clone();
+                    bundle.epoch ^= 1;
+                    copy.body = Frame::Bundle(bundle).encode();
+                    self.give_work(node, Work::Input(Input::Arrival(copy)));
+                }
+            }
+            (Some(BrokenDelivery::FullBlocksAll), Input::Arrival(arrival)) => {
+                let blocked = &self.worker(node)?.stats.blocked_senders;
+                if !blocked.is_empty() && !blocked.contains(&arrival.source.from) {
+                    self.perform(node, Action::Release(arrival.ticket));
+                    return None;
+                }
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn watch_arrival(&mut self, node: usize, arrival: &Arrival) {
+        let Some(destination) = self.nodes.get(node).map(|it| it.did) else {
+            return;
+        };
+        let (source, mail) = (&arrival.source, arrival.source.mail.is_some());
+        let Carrier { sequence, digest } = source.carrier;
+        let stream = StreamKey {
+            network: NETWORK,
+            origin: source.from,
+            destination,
+            class: source.class,
+        };
+        let signed = Signed {
+            stream,
+            sequence,
+            digest,
+        };
+        let (from, frame) = (self.number_of(source.from), describe(&arrival.body));
+        self.note_delivery(node, &format!("from node {from} (mail: {mail}): {frame}"));
+        if mail {
+            // Mail arrives again after a crash, and the queues deduplicate it.
+            self.delivery.counts.mailed += u64::from(arrival.namespace == DELIVERY_NAMESPACE);
+            self.see(&Seen::Presigned(signed));
+            self.see(&Seen::OfferedAgain(digest));
+            if let Some(mails) = &mut self.checks.mail {
+                mails.asked(digest);
+            }
+        } else {
+            if source.sealed && matches!(Frame::decode(&arrival.body), Ok(Frame::Ack(_))) {
+                // It was signed first and offered afterwards, so later frames may overtake it.
+                self.see(&Seen::OfferedAgain(digest));
+            }
+            self.handed_over(node, signed);
+        }
+        if arrival.namespace == APPLICATIONS_NAMESPACE {
+            self.ask_application(node, |it, outbox| {
+                it.handle_message(source.from, &arrival.body, outbox)
+            });
+        }
+    }
+
+    fn watch_result(&mut self, node: usize, to: Did, token: u64, outcome: &Outcome) {
+        let name = match outcome {
+            Outcome::Signed(..) => "signed",
+            Outcome::Held(..) => "held",
+            Outcome::Delivered => "delivered",
+            Outcome::Failed(code) => code,
+            _ => "sent",
+        };
+        self.note_delivery(
+            node,
+            &format!("to node {} ({token}): {name}", self.number_of(to)),
+        );
+        let serial = self.worker(node).and_then(|worker| {
+            worker.awaited.remove(&token);
+            worker.signing.remove(&token)
+        });
+        if let (Some(serial), Outcome::Signed(_, frame)) = (serial, outcome)
+            && let Some(signed) = crate::drive::signed(frame)
+        {
+            self.delivery.singles.insert(signed.digest, serial);
+            self.mails.insert(signed.digest, signed);
+            self.see(&Seen::Presigned(signed));
+            self.see(&Seen::OfferedAgain(signed.digest));
+        }
+    }
+
+    /// Gives an action of the queues to their peer.
+    pub(super) fn perform(&mut self, node: usize, action: Action) {
+        let (now, now_ms) = (self.now_at(node), self.now_ms);
+        let Some(worker) = self.worker(node) else {
+            return;
+        };
+        let transmission = match &action {
+            Action::Send {
+                to,
+                token,
+                frame,
+                route,
+            } => {
+                let awaited = !matches!(route, Route::Control | Route::Live);
+                Some((
+                    *to,
+                    awaited.then_some(*token),
+                    format!("{route:?} {}", describe(frame)),
+                ))
+            }
+            Action::Sign {
+                to,
+                token,
+                body,
+                position,
+                ..
+            } => {
+                worker
+                    .signing
+                    .extend(serials_in(body).map(|serial| (*token, serial)));
+                Some((
+                    *to,
+                    Some(*token),
+                    format!("sign offset {}", position.offset),
+                ))
+            }
+            Action::Offer { to, token, .. } => Some((*to, Some(*token), "offer".to_owned())),
+            Action::Ping(to) => Some((*to, None, "ping".to_owned())),
+            Action::AskReceipt(to, _) => Some((*to, None, "ask for a receipt".to_owned())),
+            _ => None,
+        };
+        if let Some((to, token, text)) = transmission {
+            worker.awaited.extend(token.map(|token| (token, now_ms)));
+            let (to, token) = (self.number_of(to), token.unwrap_or_default());
+            self.note_delivery(node, &format!("to node {to} ({token}): {text}"));
+            if self.delivery.has_queues(to) {
+                self.delivery.transmitted_ms = now_ms;
+            }
+        }
+        if let Some(running) = self.running(node) {
+            running.peer.handle_queue_action(action, now);
+            self.dirty_nodes.insert(node);
+        }
+    }
+
+    /// A transaction reached the application, which matters here if its node has no queues.
+    pub(crate) fn single_dispatched(&mut self, node: usize, digest: TransactionDigest) {
+        if let Some(&serial) = self.delivery.singles.get(&digest)
+            && !self.delivery.has_queues(node)
+        {
+            self.observe(&Observed::Dispatched(serial));
+        }
+    }
+
+    /// A node reported delivery of a transaction that did not come from its outbox.
+    pub(crate) fn single_confirmed(&mut self, node: usize, digest: Option<TransactionDigest>) {
+        if let Some(signed) = digest.and_then(|digest| self.mails.get(&digest))
+            && self.delivery.has_queues(node)
+            && self
+                .delivery
+                .has_queues(self.number_of(signed.stream.destination))
+        {
+            self.observe(&Observed::Confirmed(MessageId::of_transaction(
+                signed.digest,
+            )));
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! The store worker of a node's queues: it gathers input while a commit is in progress.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use overlane_delivery::{
+    DeliveryError, Input, MessageId, Output, QueueLimits, QueueStats, Queues, Request, RequestId,
+    Response,
+};
+
+use super::{OUTBOX_BYTES, QUEUE_BYTES, Step};
+use crate::check::queues::{Observed, PROGRESS, Serial};
+use crate::node::seed_of;
+use crate::world::World;
+use crate::{BrokenDelivery, Fault, Phase};
+
+/// A timer that is still due after this many consecutive rounds is spinning.
+const OVERDUE_ROUNDS_MAX: u32 = 100;
+
+/// Why a request was made.
+#[derive(Debug)]
+pub(super) enum Purpose {
+    /// A batch to this node.
+    Send(usize),
+    /// An accepted message again, with the same key.
+    Repeat(Serial),
+    /// The key of an accepted message with another body.
+    ReuseKey(Serial),
+    Status(Serial),
+    Receive(u64),
+    Ack(Vec<MessageId>),
+    ListParked,
+    Stats,
+    /// The answer is not needed.
+    Other,
+}
+
+#[derive(Debug)]
+pub(super) enum Work {
+    Input(Input),
+    Request(RequestId, Request),
+}
+
+#[derive(Debug)]
+pub(crate) struct Worker {
+    queues: Queues,
+    work: VecDeque<Work>,
+    requests: BTreeMap<RequestId, Purpose>,
+    last_request: u64,
+    committing: bool,
+    failed: bool,
+    wake_ms: Option<u64>,
+    overdue_rounds: u32,
+    /// When each action that still needs a result began, by token.
+    pub(super) awaited: BTreeMap<u64, u64>,
+    /// The messages that are being signed, by token.
+    pub(super) signing: BTreeMap<u64, Serial>,
+    /// The batch that each consumer is processing.
+    pub(super) batches: BTreeMap<u64, Vec<MessageId>>,
+    /// The latest statistics.
+    pub(super) stats: QueueStats,
+}
+
+impl World<'_> {
+    pub(super) fn worker(&mut self, node: usize) -> Option<&mut Worker> {
+        self.running(node)?.queues.as_mut()
+    }
+
+    /// Recovers the store of a node that has just started, and attaches its queues.
+    pub(crate) fn begin_queues(&mut self, node: usize) -> Option<()> {
+        if self.delivery.config.per_minute == 0 {
+            return None;
+        }
+        let (did, secret) = self.nodes.get(node).map(|it| (it.did, it.sealing()))?;
+        self.running(node)?.peer.open_with(Arc::new(secret?));
+        if !self.delivery.has_queues(node) {
+            return None;
+        }
+        let disk = self.delivery.disks.entry(node).or_default().clone();
+        disk.lock().failing = false;
+        self.delivery.counts.interrupted_commits += u64::from(disk.lock().is_dirty());
+        if self.permille(500) {
+            self.sync_queues(node);
+        }
+        disk.lock().roll_back();
+        let mut limits = QueueLimits::default();
+        (limits.outbox_bytes, limits.failures_max) = (OUTBOX_BYTES, 2);
+        if !self.delivery.is_broken(BrokenDelivery::UnboundedQueue) {
+            limits.queue_bytes = QUEUE_BYTES;
+        }
+        let now = self.now_at(node);
+        let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.chance), now)
+            .and_then(|mut queues| Ok((queues.receiptable()?, queues)));
+        let (stored, queues) = opened
+            .map_err(|error| {
+                self.broke(
+                    "a store opens after any crash",
+                    format!("node {node}: {error}"),
+                )
+            })
+            .ok()?;
+        let seed = *seed_of(&mut self.chance);
+        let running = self.running(node)?;
+        running.peer.attach_queues(stored, seed, now);
+        running.queues = Some(Worker {
+            queues,
+            work: VecDeque::new(),
+            requests: BTreeMap::new(),
+            last_request: 0,
+            committing: false,
+            failed: false,
+            wake_ms: None,
+            overdue_rounds: 0,
+            awaited: BTreeMap::new(),
+            signing: BTreeMap::new(),
+            batches: BTreeMap::new(),
+            stats: QueueStats::default(),
+        });
+        self.start_producer(node);
+        self.start_consumers(node);
+        self.schedule_worker(node)
+    }
+
+    pub(super) fn request(&mut self, node: usize, request: Request, purpose: Purpose) {
+        if let Some(worker) = self.worker(node) {
+            worker.last_request += 1;
+            let id = RequestId(worker.last_request);
+            worker.requests.insert(id, purpose);
+            self.give_work(node, Work::Request(id, request));
+        }
+    }
+
+    pub(super) fn give_work(&mut self, node: usize, work: Work) {
+        if let Some(worker) = self.worker(node) {
+            worker.work.push_back(work);
+            self.schedule_worker(node);
+        }
+    }
+
+    fn schedule_worker(&mut self, node: usize) -> Option<()> {
+        let (clock, now_ms) = (self.nodes.get(node)?.clock, self.now_ms);
+        let worker = self.worker(node).filter(|it| !it.committing)?;
+        let due_ms = if worker.work.is_empty() {
+            clock.when(worker.queues.poll_timeout()?, now_ms + 1)
+        } else {
+            now_ms
+        };
+        if worker.wake_ms.is_none_or(|wake_ms| due_ms < wake_ms) {
+            worker.wake_ms = Some(due_ms);
+            self.step_after(due_ms - now_ms, node, Step::Wake);
+        }
+        Some(())
+    }
+
+    pub(super) fn run_round(&mut self, node: usize) {
+        let (now, now_ms) = (self.now_at(node), self.now_ms);
+        let disk = self.delivery.disks.entry(node).or_default().clone();
+        // The node must have restarted before the network counts as healed.
+        let may_fail = now_ms + 20_000 < self.config.minutes * 60_000 && self.idle_ms(node) == 0;
+        let fails = may_fail && self.config.faults.has(Fault::Disk) && self.permille(1);
+        let Some(worker) = self.worker(node).filter(|it| it.wake_ms == Some(now_ms)) else {
+            return;
+        };
+        (worker.wake_ms, worker.committing) = (None, true);
+        while !worker.queues.is_full()
+            && let Some(work) = worker.work.pop_front()
+        {
+            match work {
+                Work::Input(input) => worker.queues.handle(input, now),
+                Work::Request(id, request) => worker.queues.request(id, request, now),
+            }
+        }
+        disk.lock().failing = fails;
+        worker.queues.flush(now);
+        let overdue = worker
+            .queues
+            .poll_timeout()
+            .is_some_and(|due_ms| due_ms <= now.steady_ms);
+        worker.overdue_rounds = if overdue {
+            worker.overdue_rounds + 1
+        } else {
+            0
+        };
+        let failure = worker.queues.failure().filter(|_| !worker.failed).cloned();
+        worker.failed |= failure.is_some();
+        let writes = !worker.failed && disk.lock().is_dirty();
+        if worker.overdue_rounds == OVERDUE_ROUNDS_MAX {
+            self.broke(PROGRESS, format!("a timer of node {node} spins"));
+        }
+        if let Some(error) = failure {
+            self.counts.stores_failed += 1;
+            self.note_delivery(node, "the store failed");
+            self.mend_later(self.life(node));
+            if !fails {
+                self.broke(
+                    PROGRESS,
+                    format!("node {node} failed on a healthy disk: {error}"),
+                );
+            }
+        }
+        if !writes {
+            return self.finish_round(node);
+        }
+        let slow = self.permille(50);
+        let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 400 } else { 8 });
+        // Other stores write more often, and would otherwise take nearly all power cuts.
+        if self.phase == Phase::Faults
+            && self.config.faults.has(Fault::Crash)
+            && self.permille(2)
+            && let Some(state) = self.nodes.get_mut(node)
+        {
+            state.doomed = true;
+        }
+        self.maybe_cut_power(self.life(node), wait_ms);
+        self.step_after(wait_ms, node, Step::Synced);
+    }
+
+    fn sync_queues(&mut self, node: usize) {
+        if self.delivery.is_broken(BrokenDelivery::ForgetfulQueues) {
+            return;
+        }
+        let bodies = self.delivery.disks.entry(node).or_default().lock().sync();
+        for serial in bodies {
+            self.observe(&Observed::OnDisk(node, serial));
+        }
+    }
+
+    /// The commit has returned, so the round's outputs leave the worker.
+    pub(super) fn finish_round(&mut self, node: usize) {
+        let Some(worker) = self.worker(node) else {
+            return;
+        };
+        worker.committing = false;
+        if !worker.failed {
+            self.sync_queues(node);
+        }
+        while let Some(output) = self.worker(node).and_then(|it| it.queues.poll_output()) {
+            match output {
+                Output::Action(action) => self.perform(node, action),
+                Output::Response(id, response) => self.respond(node, id, response),
+            }
+        }
+        self.schedule_worker(node);
+    }
+
+    fn respond(&mut self, node: usize, id: RequestId, response: Result<Response, DeliveryError>) {
+        let Some(purpose) = self.worker(node).and_then(|it| it.requests.remove(&id)) else {
+            return self.broke(PROGRESS, format!("node {node} answered a request twice"));
+        };
+        match (purpose, response) {
+            (Purpose::Send(to), Ok(Response::Statuses(statuses))) => {
+                self.batch_accepted(node, to, statuses)
+            }
+            (Purpose::Send(to), Err(error)) => self.batch_refused(node, to, &error),
+            (Purpose::Other, _)
+            | (_, Err(DeliveryError::StoreFailed(_) | DeliveryError::Uncertain { .. })) => {}
+            (Purpose::Repeat(serial), response) => {
+                self.delivery.counts.deduplicated += 1;
+                self.observe(&Observed::Repeated(serial, &response));
+            }
+            (Purpose::ReuseKey(serial), response) => {
+                self.observe(&Observed::KeyReused(serial, &response))
+            }
+            (Purpose::Status(serial), Ok(Response::Statuses(statuses))) => {
+                for status in statuses {
+                    self.status_reported(node, serial, status.state);
+                }
+            }
+            (Purpose::Status(serial), Err(DeliveryError::NotPending { state, .. })) => {
+                self.status_reported(node, serial, state)
+            }
+            (Purpose::Status(serial), Err(_)) => self.observe(&Observed::Unknown(serial)),
+            (Purpose::Receive(consumer), Ok(Response::Messages(messages))) => {
+                self.batch_leased(node, consumer, messages)
+            }
+            (Purpose::Ack(ids), Ok(Response::Ids(missed))) => {
+                for id in ids {
+                    self.observe(&Observed::Acked {
+                        id,
+                        found: !missed.contains(&id),
+                    });
+                }
+            }
+            (Purpose::ListParked, Ok(Response::Messages(parked))) => {
+                self.retry_parked(node, &parked)
+            }
+            (Purpose::Stats, Ok(Response::Stats(stats))) => {
+                if let Some(worker) = self.worker(node) {
+                    worker.stats = *stats;
+                }
+            }
+            (purpose, response) => self.broke(
+                PROGRESS,
+                format!("node {node} answered {purpose:?} with {response:?}"),
+            ),
+        }
+    }
+}
