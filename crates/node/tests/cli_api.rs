@@ -388,7 +388,7 @@ fn cli_api_tells_in_its_document_what_it_answers() {
 #[test]
 fn cli_api_shows_streams_and_health() {
     let pair = support::Pair::linked();
-    pair.send(&["hello"]);
+    pair.send(&["hello", support::SINGLE]);
     pair.take();
     let ask = |place: &Place, path: &str| -> Value {
         let home = overlane_node::home::Home::at(place.home());

@@ -129,7 +129,11 @@ fn cli_key_rotation_needs_no_restart_and_breaks_no_stream() {
     let mut delegatees = Vec::new();
     let mut sequences = Vec::new();
     let mut send = |text: &str| {
-        sequences.push(pair.send(&[text])["sequence"].as_u64().expect("a number"));
+        sequences.push(
+            pair.send(&[text, support::SINGLE])["sequence"]
+                .as_u64()
+                .expect("a number"),
+        );
         let taken = pair.take();
         assert_eq!(taken["text"], text);
         taken["verdict"].clone()

@@ -12,7 +12,7 @@ mod support;
 
 use mail_node::{Node, ring_of};
 use serde_json::{Value, json};
-use support::{Answer, Place};
+use support::{Answer, Place, SINGLE};
 use tokio::task::block_in_place;
 
 /// Mails that these nodes keep for one account.
@@ -55,10 +55,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
 
     // To one who is there.
     let sent = words(&sender, &["send", to, "to you"]);
-    assert!(
-        sent.ends_with("delivered: its destination has admitted it\n"),
-        "{sent}"
-    );
+    assert!(sent.starts_with("delivered "), "{sent}");
     let sent = says(&sender, &["send", to, "to you too"]);
     assert_eq!(sent["arrived"], json!({"state": "delivered"}));
     let sent = says(&sender, &["send", to, "its link is enough", "--no-hold"]);
@@ -68,7 +65,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     );
 
     // To one whose key nobody tells.
-    let sent = run(&sender, &["send", NOBODY, "hello", "--json"]);
+    let sent = run(&sender, &["send", NOBODY, "hello", SINGLE, "--json"]);
     let refusal = sent.is_refused(5, "seal/no_key");
     let why = refusal["message"].as_str().expect("words");
     assert!(why.contains("did:key"), "{why}");
@@ -83,11 +80,11 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     for args in [
         &["send", to, "now or never", "--no-hold", "--json"][..],
         &["send", to, "in the open", "--plain", "--json"],
-        &["send", to, &large, "--json"],
+        &["send", to, &large, SINGLE, "--json"],
     ] {
         run(&sender, args).is_refused(5, "route/destination_unreachable");
     }
-    let sent = words(&sender, &["send", to, "letter one"]);
+    let sent = words(&sender, &["send", to, "letter one", SINGLE]);
     let (_, held) = sent
         .split_once("\nheld: its destination does not answer\n")
         .expect("held");
@@ -97,7 +94,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
         let line = lines.find(|line| line.starts_with(&format!("  by {by} until ")));
         assert!(line.is_some_and(|line| line.ends_with(" GMT")), "{held}");
     }
-    let sent = says(&sender, &["send", to, "letter two"]);
+    let sent = says(&sender, &["send", to, "letter two", SINGLE]);
     assert_eq!(sent["arrived"]["state"], "held");
     let by = sent["arrived"]["by"].as_array().expect("holders");
     assert!(
@@ -105,17 +102,18 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
             .all(|it| it["until_ms"].is_u64() && it["did"].is_string())
     );
     // One more than is kept.
-    let refused = run(&sender, &["send", to, "letter three", "--json"]);
+    let refused = run(&sender, &["send", to, "letter three", SINGLE, "--json"]);
     let refusal = refused.is_refused(5, "inbox/not_held");
     let why = refusal["message"].as_str().expect("words");
     assert!(
         why.contains(&format!("{} says log/share_full", third.did)),
         "{why}"
     );
-    let refused = run(&sender, &["send", to, "letter three"]);
+    let refused = run(&sender, &["send", to, "letter three", SINGLE]);
     assert_eq!((refused.code, refused.out.as_str()), (5, ""));
     assert!(
-        refused.err.contains("\ncode:  inbox/not_held\n"),
+        refused.err.contains("\ncode:  inbox/not_held\n")
+            && refused.err.contains("may still arrive"),
         "{refused:?}"
     );
 
@@ -252,14 +250,13 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
     let did = receiver.did.clone();
     receiver.stop();
     sender.until(|seen| seen.holders.is_empty()).await;
-    let sent = words(&sender, &["send", &to, "letter one", "--wait", "0"]);
-    let held = sent.lines().nth(2).expect("where it is");
+    let sent = words(&sender, &["send", &to, "letter one", "--wait", "60"]);
     assert!(
-        held.starts_with("held here until ") && held.contains(" GMT: "),
+        sent.starts_with("held ")
+            && sent.ends_with("only this node has a copy: keep it running)\n"),
         "{sent}"
     );
-    assert!(sent.ends_with("keep it running\n"), "{sent}");
-    let sent = says(&sender, &["send", &did, "letter two", "--wait", "0"]);
+    let sent = says(&sender, &["send", &did, "letter two", "--wait", "60"]);
     assert_eq!(sent["arrived"]["state"], "held");
     let by = sent["arrived"]["by"].as_array().expect("holders");
     assert_eq!((by.len(), &by[0]["here"]), (1, &json!(true)));
@@ -326,17 +323,17 @@ async fn cli_mail_that_made_room_is_told_to_its_sender_as_evicted() {
     let is_gone = |seen: &mail_node::Seen| seen.holders.len() == 2 && !seen.holders.contains(&to);
     sender.until(is_gone).await;
     for text in ["letter one", "letter two"] {
-        let sent = says(&sender, &["send", &to, text]);
+        let sent = says(&sender, &["send", &to, text, SINGLE]);
         assert_eq!(sent["arrived"]["state"], "held", "{sent}");
     }
-    says(other, &["send", &to, "of another"]);
+    says(other, &["send", &to, "of another", SINGLE]);
     sender.until(|seen| seen.ended.len() == 1).await;
     let list = words(&sender, &["inbox", "list"]);
     let end = list.lines().find(|line| line.starts_with("evicted: "));
     let end = end.unwrap_or_else(|| panic!("{list}"));
     assert!(
         end.contains(&format!(" for {to} made room for mail of others, says "))
-            && end.ends_with("; send it again"),
+            && end.ends_with("; the outbox retransmits its own messages"),
         "{list}"
     );
     assert_eq!(list.matches("held for ").count(), 1, "{list}");
@@ -348,10 +345,12 @@ async fn cli_mail_that_was_taken_after_a_backup_does_not_come_again_when_that_is
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
     receiver.stop();
     sender.until(|seen| seen.holders.is_empty()).await;
-    says(&sender, &["send", &receiver.did_key, "once", "--wait", "0"]);
+    says(
+        &sender,
+        &["send", &receiver.did_key, "once", SINGLE, "--wait", "0"],
+    );
     receiver.start().await;
     receiver.until(|seen| seen.came > 0).await;
-    // Its holder does not hear that it is taken.
     sender.stop();
     says(&receiver, &["backup", "copy"]);
     assert!(words(&receiver, &["inbox", "take"]).contains("once"));
@@ -363,17 +362,27 @@ async fn cli_mail_that_was_taken_after_a_backup_does_not_come_again_when_that_is
     receiver.start().await;
     sender.start().await;
     says(&receiver, &["peer", "add", &sender.url()]);
-    receiver.until(|seen| seen.came + seen.lost > 0).await;
+    receiver.until(|seen| !seen.holders.is_empty()).await;
+    says(&receiver, &["inbox", "list", "--fetch"]);
     assert!(receiver.inbox().await.waiting.is_empty());
+    // A consumer that acknowledges gets the restored copy once, marked as a redelivery.
+    let restored = says(&receiver, &["recv", "--timeout", "0"]);
+    assert_eq!(
+        (&restored["text"], &restored["attempt"]),
+        (&json!("once"), &json!(2))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_mail_below_the_window_is_explained_as_waiting_admitted_or_in_a_gap() {
+async fn cli_mail_below_the_window_is_explained_as_admitted_or_in_a_gap() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
     receiver.stop();
     sender.until(|seen| seen.holders.is_empty()).await;
-    let sent = says(&sender, &["send", &receiver.did_key, "mail", "--wait", "0"]);
+    let sent = says(
+        &sender,
+        &["send", &receiver.did_key, "mail", SINGLE, "--wait", "0"],
+    );
     let mail = sent["sequence"].as_u64().expect("a number");
     // What it signs next is a lease ahead.
     sender.stop();
@@ -383,6 +392,7 @@ async fn cli_mail_below_the_window_is_explained_as_waiting_admitted_or_in_a_gap(
     receiver.until(|seen| seen.came > 0).await;
     let sent = says(&sender, &["send", &receiver.did_key, "live"]);
     assert_eq!(sent["arrived"]["state"], "delivered");
+    sender.holds(&receiver.did, 0).await;
     let explained = |sequence: u64| {
         let sequence = sequence.to_string();
         words(
@@ -390,9 +400,10 @@ async fn cli_mail_below_the_window_is_explained_as_waiting_admitted_or_in_a_gap(
             &["explain", &sender.did, &sequence, "--class", "application"],
         )
     };
+    // Custody ends, and the holder drops its copy, once the mail is in the receive queue.
     let waits = explained(mail);
     assert!(
-        waits.contains("custody") && !waits.contains("Stale"),
+        waits.contains("was admitted") && !waits.contains("Stale"),
         "{waits}"
     );
     words(&receiver, &["inbox", "take"]);

@@ -183,7 +183,11 @@ fn cli_a_message_is_taken_once_and_its_bytes_again_are_a_replay() {
         (&more["verdict"], &more["text"]),
         (&"Advance".into(), &"and more".into())
     );
-    let status = pair.there.overlane(["status", "--json"]).json();
+    // The watcher acknowledges after it has printed.
+    let mut statuses = (0..500).map(|_| pair.there.overlane(["status", "--json"]).json());
+    let status = statuses
+        .find(|it| it["counters"]["dispatched"] != 1)
+        .expect("an acknowledgement");
     assert_eq!(status["replay"]["replay"], 1);
     assert_eq!(status["counters"]["dispatched"], 2);
     assert_eq!(watch.terminate(), None, "ended by the signal");
@@ -358,7 +362,7 @@ fn cli_send_says_why_it_cannot() {
     let daemon = place.daemon();
     let nobody = "0f".repeat(20);
     let send = |args: &[&str]| place.overlane(["send"].iter().chain(args).chain(&["--json"]));
-    send(&[&nobody, "hello", "--wait", "0"]).is_refused(5, "send/unreachable");
+    send(&[&nobody, "hello", "--wait", "0", "--no-hold"]).is_refused(5, "send/unreachable");
     send(&[daemon.did(), "hello"]).is_refused(2, "send/to_itself");
     send(&["somebody", "hello"]).is_refused(2, "api/bad_destination");
     send(&[&nobody, "hello", "--namespace", &"n".repeat(65)])
@@ -427,7 +431,7 @@ fn cli_a_peer_of_another_network_is_told_apart() {
     let message = error["message"].as_str().expect("words");
     assert!(message.contains("network"), "{message}");
     let send = ["send", receiver.did(), "hello", "--wait", "0", "--json"];
-    here.overlane(send).is_refused(5, "send/unreachable");
+    assert_eq!(here.overlane(send).json()["state"], "queued");
     let status = there.overlane(["status", "--json"]).json();
     let counted = status["offers_refused"]["delegation/wrong_network"].as_u64();
     assert!(counted.is_some_and(|count| count > 0), "{status}");

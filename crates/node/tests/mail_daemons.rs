@@ -96,13 +96,27 @@ impl Sends {
     }
 }
 
+/// So large that all of them exceed the smallest receive queue and custody together.
 fn letter(number: usize) -> String {
-    format!("letter {number}")
+    format!("letter {number:06000}")
 }
 
 /// Custody is full: mail waits at its holders, and whoever asks is told until when.
 async fn says_until_when_mail_waits(node: &Node) {
-    let inbox = node.inbox().await;
+    // Custody stays full only once the sender's share of the receive queue is full too.
+    let inbox = loop {
+        let inbox = node.inbox().await;
+        let queued: usize = inbox
+            .waiting
+            .iter()
+            .skip(CUSTODY_CAPACITY)
+            .map(|it| it.bytes)
+            .sum();
+        if queued > 400_000 && inbox.full_until_ms.is_some() && inbox == node.inbox().await {
+            break inbox;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    };
     assert_eq!(inbox.custody, CUSTODY_CAPACITY, "{inbox:?}");
     assert!(inbox.waits_until_ms.is_some(), "{inbox:?}");
     let spent = inbox.full_until_ms.expect("it is full");
@@ -148,7 +162,9 @@ async fn mail_200_letters_come_once_though_a_holder_is_killed_and_one_leaves_s25
     assert_eq!(digests.len(), ALL);
 
     // The receiver is back, and takes nothing yet: what has no room waits, and it is said until when.
-    cast.receiver.start().await;
+    cast.receiver
+        .start_with(&["--set", "queue.max_bytes=1048576"])
+        .await;
     cast.receiver
         .until(|seen| seen.came >= CUSTODY_CAPACITY)
         .await;

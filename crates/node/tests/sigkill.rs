@@ -215,6 +215,8 @@ async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice_s14() {
     let mut lost = 0;
     let mut points = kill_points(seed).into_iter().peekable();
     let mut taken_before = 0;
+    // Messages that an earlier life admitted and left in the queue.
+    let mut inherited = 0;
     while (sender.receipts.len() as u64) < MESSAGES {
         sender.send().await;
         let sent = sender.receipts.len() as u64;
@@ -225,15 +227,21 @@ async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice_s14() {
         }
         let up = *links.borrow();
         life.kill().await;
+        taken_before = count(&seen);
         life = Life::begin(&there, &seen).await;
         // Until the new link is there, the sender may not know that the old one leads nowhere.
         at_least(&mut links, up + 1).await;
-        taken_before = count(&seen);
         sender.offer_all().await;
         at_least(&mut life.judged, sent).await;
-        let admitted = admitted(&status(&there).await);
-        at_least(&mut life.taken, admitted).await;
-        lost = sent - count(&seen);
+        // The queue keeps the order, so it is drained once one more message is taken.
+        sender.send().await;
+        let last = &sender.receipts.last().expect("a message").digest;
+        while !seen.lock().expect("seen").digests.contains(last) {
+            life.taken.changed().await.expect("the daemon lives");
+        }
+        inherited = count(&seen) - taken_before - admitted(&status(&there).await);
+        assert!(inherited <= ON_THE_WAY_MAX + 1, "{inherited} inherited");
+        lost = sent + 1 - count(&seen);
     }
     assert_eq!(points.next(), None, "every kill came");
     at_least(&mut life.taken, MESSAGES - lost - taken_before).await;
@@ -271,7 +279,7 @@ async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice_s14() {
         MESSAGES
     );
     assert_eq!(replay(&after, &["fork"]), 0);
-    assert_eq!(after.counters["dispatched"], admitted(&after));
+    assert_eq!(after.counters["dispatched"], admitted(&after) + inherited);
     assert_eq!(after.counters["dispatched"], *life.taken.borrow());
     let sending_status: StatusReport = client(&here).get("/v1/status").await.expect("a status");
     // The node's own words about mail are sent messages too.

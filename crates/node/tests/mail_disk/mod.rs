@@ -1,5 +1,7 @@
 //! A holder whose whole home lies on a disk that is full.
 
+mod queues;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
@@ -12,7 +14,7 @@ use tempfile::TempDir;
 use tokio::task::block_in_place;
 
 use crate::mail_node::{Node, ring_with};
-use crate::support::{Answer, Place};
+use crate::support::{Answer, Place, SINGLE};
 
 /// What the records, the databases and some mail take, and little more.
 const DISK: &str = "40m";
@@ -101,7 +103,7 @@ fn run(node: &Node, args: &[&str]) -> Answer {
 
 /// Sends a letter to one who is away; whether that node is among those that say they hold it.
 fn letter(from: &Node, to: &str, text: &str, holder: &Node) -> bool {
-    let sent = run(from, &["send", to, text, "--json"]);
+    let sent = run(from, &["send", to, text, SINGLE, "--json"]);
     assert_eq!(sent.code, 0, "{sent:?}");
     let arrived = &sent.json()["arrived"];
     assert_eq!(arrived["state"], "held", "{arrived}");
@@ -188,7 +190,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
         metrics.out.contains("overlane_mail_durable 0"),
         "{metrics:?}"
     );
-    let own = run(&holder, &["send", &to, "its own", "--json"]);
+    let own = run(&holder, &["send", &to, "its own", SINGLE, "--json"]);
     own.is_refused(4, "inbox/store_failed");
 
     // There is room again. It is started anew, alone, and has all that it said it holds.
@@ -218,7 +220,10 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
     holder.holds(&to, 0).await;
     receiver.stop();
     holder.until(|seen| seen.holders.is_empty()).await;
-    let own = run(&holder, &["send", &to, "its own", "--wait", "0", "--json"]);
+    let own = run(
+        &holder,
+        &["send", &to, "its own", SINGLE, "--wait", "0", "--json"],
+    );
     assert_eq!(
         own.json()["arrived"]["by"][0]["here"],
         json!(true),

@@ -65,7 +65,11 @@ impl Node {
     }
 
     pub(crate) async fn start(&mut self) {
-        let mut run = self.place.command(["run", "--json"]);
+        self.start_with(&[]).await;
+    }
+
+    pub(crate) async fn start_with(&mut self, options: &[&str]) {
+        let mut run = self.place.command(["run", "--json"].iter().chain(options));
         run.env("OVERLANE_INBOX_MAILS", self.mails_kept.to_string());
         let mut log = File::options();
         let log = log.create(true).append(true);

@@ -12,6 +12,9 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
+/// Makes `send` bypass the outbox: one transaction, which is held as mail if need be.
+pub(crate) const SINGLE: &str = "--class=application";
+
 /// A folder of its own, with a home in it that nobody has made yet.
 pub(crate) struct Place {
     pub(crate) dir: TempDir,

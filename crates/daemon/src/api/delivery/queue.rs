@@ -7,6 +7,7 @@ use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use data_encoding::HEXLOWER;
 use overlane_runtime::delivery::{Disposition, MessageId, QueuedMessage, Receiver};
 use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
@@ -111,7 +112,7 @@ pub(super) async fn receive(
                 message.transaction = Some(Box::new(report::message(&delivery)))
             }
             (_, Some(text)) => message.text = Some(text.to_owned()),
-            (_, None) => message.hex = Some(hex::encode(&queued.body)),
+            (_, None) => message.hex = Some(HEXLOWER.encode(&queued.body)),
         }
     }
     Ok(json_response(&MessageList { messages }))

@@ -1,5 +1,8 @@
 //! Responses of the delivery routes.
 
+use std::borrow::Cow;
+
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -114,6 +117,19 @@ pub struct ReceivedMessage {
     /// On request, the transaction that carried it. The body is then only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<Box<TakenMessage>>,
+}
+
+impl ReceivedMessage {
+    /// The body, from `text` or `hex`.
+    pub fn body(&self) -> Option<Cow<'_, [u8]>> {
+        match &self.text {
+            Some(text) => Some(Cow::Borrowed(text.as_bytes())),
+            None => HEXLOWER
+                .decode(self.hex.as_ref()?.as_bytes())
+                .ok()
+                .map(Cow::Owned),
+        }
+    }
 }
 
 /// Messages of the receive queue.

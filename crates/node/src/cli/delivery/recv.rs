@@ -161,9 +161,7 @@ impl Printer {
 }
 
 pub(super) fn body(message: &ReceivedMessage) -> Result<Cow<'_, [u8]>, Failure> {
-    let text = message.text.as_ref().map(|text| text.as_bytes().into());
-    let body = text.or_else(|| hex::decode(message.hex.as_ref()?).ok().map(Cow::Owned));
-    body.ok_or_else(|| {
+    message.body().ok_or_else(|| {
         Failure::new(
             "api/broken",
             Fault::Unreachable,
