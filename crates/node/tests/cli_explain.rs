@@ -53,6 +53,7 @@ fn in_sources() -> BTreeSet<String> {
     for krate in [
         "core",
         "storage-native",
+        "delivery",
         "peer",
         "link",
         "runtime",
@@ -64,6 +65,11 @@ fn in_sources() -> BTreeSet<String> {
             &workspace().join("crates").join(krate).join("src"),
             &mut codes,
         );
+    }
+    // The reasons why a message waits are plain strings, not errors.
+    for file in fs::read_dir(workspace().join("crates/delivery/src/outbox")).expect("a folder") {
+        let source = fs::read_to_string(file.expect("an entry").path()).expect("text");
+        codes_in(&source, &mut codes);
     }
     // How reconciliations end, which groups and what is refused of mail show.
     let ends = workspace().join("crates/recon/src/report.rs");

@@ -3,6 +3,7 @@
 //! it against the codes in the sources, both ways.
 
 mod consumers;
+mod delivery;
 mod groups;
 mod inbox;
 mod links;
@@ -49,6 +50,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
     let areas = [
         consumers::ENTRIES,
         local::ENTRIES,
+        delivery::ENTRIES,
         groups::ENTRIES,
         inbox::ENTRIES,
         links::ENTRIES,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 
+use crate::delivery::QueueLimits;
 use crate::{NodeBuilder, Quotas};
 
 /// The part of the configuration that can gain fields.
@@ -12,6 +13,8 @@ use crate::{NodeBuilder, Quotas};
 pub struct ExtendedConfig {
     /// Rate limits on inbound messages.
     pub quotas: Quotas,
+    /// Limits of the outbox and the receive queue.
+    pub queues: QueueLimits,
     /// How long mail is held for an offline peer, in milliseconds.
     pub inbox_lifetime_ms: u64,
 }
@@ -20,6 +23,7 @@ impl Default for ExtendedConfig {
     fn default() -> Self {
         Self {
             quotas: Quotas::default(),
+            queues: QueueLimits::default(),
             inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
         }
     }
@@ -30,6 +34,7 @@ impl ExtendedConfig {
     pub fn apply(&self, builder: NodeBuilder) -> NodeBuilder {
         builder
             .quotas(self.quotas.clone())
+            .queue_limits(self.queues)
             .inbox_lifetime(Duration::from_millis(self.inbox_lifetime_ms))
     }
 }

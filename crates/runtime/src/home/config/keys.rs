@@ -57,6 +57,9 @@ pub(super) enum Key {
     LimitsDispatch,
     LimitsChunks,
     LimitsQueued,
+    OutboxMaxBytes,
+    QueueMaxBytes,
+    QueueMaxFailures,
     InboxMails,
     InboxLifetime,
     QuotaDirectMessages,
@@ -133,6 +136,9 @@ impl KeySpec {
         }
     }
 }
+
+/// The range of both queues' budgets: 1 KiB to 16 TiB.
+const QUEUE_BUDGET: Kind = Kind::Number(1 << 10, 1 << 44);
 
 /// Every key, in the order of the file: those of no table first.
 pub const KEYS: &[KeySpec] = &[
@@ -314,6 +320,31 @@ pub const KEYS: &[KeySpec] = &[
         unit: "bytes",
         what: "Bytes that wait in the lanes of all links beyond each lane's reserve; at it, a lane takes no more \
                until some have left.",
+    },
+    KeySpec {
+        key: Key::OutboxMaxBytes,
+        name: "outbox.max_bytes",
+        kind: QUEUE_BUDGET,
+        unit: "bytes",
+        what: "Disk budget for sent messages that their destination has not confirmed. One destination \
+               may use 15/16 of it. When it is full, sends fail with `delivery/outbox_full`.",
+    },
+    KeySpec {
+        key: Key::QueueMaxBytes,
+        name: "queue.max_bytes",
+        kind: QUEUE_BUDGET,
+        unit: "bytes",
+        what: "Disk budget for received messages that no consumer has acknowledged. A sender may use as \
+               much as it leaves free, so about half if it is the only one; its further messages wait \
+               in its outbox. A message larger than the budget is rejected.",
+    },
+    KeySpec {
+        key: Key::QueueMaxFailures,
+        name: "queue.max_failures",
+        kind: Kind::Number(1, 1_000_000),
+        unit: "attempts",
+        what: "A received message is parked after this many failed attempts to process it. `overlane \
+               queue retry` returns it to the queue.",
     },
     KeySpec {
         key: Key::InboxMails,

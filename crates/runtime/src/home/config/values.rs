@@ -70,6 +70,11 @@ pub(super) fn set(
         Key::LimitsDispatch => config.limits.dispatch_max_bytes = number(spec, value)?,
         Key::LimitsChunks => config.limits.chunks_max_bytes = number(spec, value)?,
         Key::LimitsQueued => config.limits.queued_max_bytes = size(number(spec, value)?),
+        Key::OutboxMaxBytes => extended.queues.outbox_bytes = number(spec, value)?,
+        Key::QueueMaxBytes => extended.queues.queue_bytes = number(spec, value)?,
+        Key::QueueMaxFailures => {
+            extended.queues.failures_max = u32::try_from(number(spec, value)?).unwrap_or(u32::MAX)
+        }
         Key::InboxMails => config.inbox_mails = number(spec, value)?,
         Key::InboxLifetime => extended.inbox_lifetime_ms = number(spec, value)?,
         Key::QuotaDirectMessages => {
@@ -143,6 +148,9 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::LimitsDispatch => number(limits.dispatch_max_bytes),
         Key::LimitsChunks => number(limits.chunks_max_bytes),
         Key::LimitsQueued => number(limits.queued_max_bytes as u64),
+        Key::OutboxMaxBytes => number(extended.queues.outbox_bytes),
+        Key::QueueMaxBytes => number(extended.queues.queue_bytes),
+        Key::QueueMaxFailures => number(extended.queues.failures_max.into()),
         Key::InboxMails => number(*inbox_mails),
         Key::InboxLifetime => number(extended.inbox_lifetime_ms),
         Key::QuotaDirectMessages => quota::write_rate(extended.quotas.direct.messages_per_s),

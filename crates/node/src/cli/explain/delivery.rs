@@ -1,0 +1,128 @@
+//! Errors of the outbox and the receive queue, and the reasons why a pending message waits.
+
+use super::{Entry, entry};
+
+pub(super) const ENTRIES: &[Entry] = &[
+    entry(
+        "delivery/bad_id",
+        "The text is not a message id.",
+        "copy the whole id from the output of `send`, `recv --json`, `{overlane} outbox list` or \
+         `{overlane} queue list`",
+    ),
+    entry(
+        "delivery/bad_key",
+        "The idempotency key is empty or longer than 256 bytes. Nothing was sent.",
+        "use a key of 1 to 256 bytes, such as an order number or a UUID",
+    ),
+    entry(
+        "delivery/bad_namespace",
+        "The namespace is too long. Nothing was sent.",
+        "choose a shorter namespace; the error states the limit",
+    ),
+    entry(
+        "delivery/bad_ttl",
+        "The time to live is zero or longer than 30 days. Nothing was sent.",
+        "choose a time in that range, for example `--ttl 12h`",
+    ),
+    entry(
+        "delivery/diverged",
+        "The destination acknowledged messages that this outbox has no record of sending. Either \
+         this home was rolled back without `restore`, or the destination is faulty. The affected \
+         messages are no longer retransmitted; new messages are sent normally.",
+        "find them with `{overlane} outbox list`, ask the receiver which arrived, cancel them, \
+         and resend only the missing ones with new keys",
+    ),
+    entry(
+        "delivery/key_reused",
+        "The idempotency key already names a different message to this destination. The new \
+         message was not sent.",
+        "to retry, send the original body and namespace; for a new message, use a new key",
+    ),
+    entry(
+        "delivery/no_store",
+        "The node was built without a queue store, so it has no outbox and no receive queue.",
+        "start it with `Node::open`, or call `NodeBuilder::queue_store`",
+    ),
+    entry(
+        "delivery/not_pending",
+        "The message cannot be cancelled because it has reached a final state.",
+        "`{overlane} outbox show ID` shows that state; a delivered message cannot be recalled",
+    ),
+    entry(
+        "delivery/offline",
+        "The destination does not answer. The message stays in the outbox and is retransmitted \
+         until it expires.",
+        "do not resend; if the destination should be online, run `{overlane} doctor peer DID`",
+    ),
+    entry(
+        "delivery/outbox_full",
+        "The outbox, or this destination's share of it, is full. Nothing was sent, so a retry is \
+         safe.",
+        "wait for deliveries, cancel messages (`{overlane} outbox list`), or raise \
+         `outbox.max_bytes` and restart the node",
+    ),
+    entry(
+        "delivery/receiver_conversations",
+        "The destination tracks too many senders, or too many new or restored outboxes of this \
+         account. The message stays in the outbox.",
+        "do not resend; if the destination is reached through a relay, link to it with \
+         `{overlane} peer add URL`; otherwise it frees entries that have been idle for 38 days",
+    ),
+    entry(
+        "delivery/receiver_failed",
+        "The destination's queue store has failed. The message stays in the outbox.",
+        "do not resend; delivery resumes when the destination's operator fixes its disk and \
+         restarts it",
+    ),
+    entry(
+        "delivery/receiver_full",
+        "This sender's share of the destination's receive queue is full. The message stays in the \
+         outbox.",
+        "do not resend; delivery resumes when the destination consumes messages (`overlane recv`) \
+         or raises `queue.max_bytes`",
+    ),
+    entry(
+        "delivery/retransmitting",
+        "Messages were lost in transit and are being retransmitted.",
+        "do not resend; if this persists, check the route with `{overlane} doctor peer DID`",
+    ),
+    entry(
+        "delivery/store_failed",
+        "The store of the outbox and the receive queue has failed. The node accepts and hands out \
+         no messages until it restarts.",
+        "free disk space or repair the disk, then restart the node; do not delete the store, \
+         which holds accepted messages",
+    ),
+    entry(
+        "delivery/too_large",
+        "The body is larger than 60 MB. Nothing was sent.",
+        "run `{overlane} share FILE` and send the ticket instead",
+    ),
+    entry(
+        "delivery/too_many_destinations",
+        "The outbox tracks 65,536 destinations and cannot add another. Nothing was sent.",
+        "cancel messages to destinations that no longer exist, and retry once idle destinations \
+         have been evicted",
+    ),
+    entry(
+        "delivery/uncertain",
+        "The node stopped or its store failed during the request, which may or may not have taken \
+         effect.",
+        "restart the node, then repeat the request with the same idempotency key (`--id`); a send \
+         without a key may arrive twice, so ask the receiver first",
+    ),
+    entry(
+        "delivery/unconfirmed",
+        "The message was transmitted, but its signature expired before a confirmation came. The \
+         destination may run an older release that cannot detect a duplicate, so it is not signed \
+         again.",
+        "upgrade the destination or bring it online; resend only if the receiver confirms that \
+         the message is missing",
+    ),
+    entry(
+        "delivery/unknown_message",
+        "The outbox has no record of this id. Final states are kept for 7 days.",
+        "check the id, and that this home sent the message; an unknown id does not mean that the \
+         message was lost",
+    ),
+];
