@@ -21,6 +21,10 @@ tests:
       - { series: 'overlane_durable_wait_seconds_bucket{instance="a",le="5.0"}', values: '0+105x60' }
       - { series: 'overlane_durable_wait_seconds_bucket{instance="a",le="+Inf"}', values: '0+105x60' }
       - { series: 'overlane_delegation_end_timestamp_seconds{instance="a"}', values: '2592000x60' }
+      - { series: 'overlane_queues_durable{instance="a"}', values: '1x60' }
+      - { series: 'overlane_queue_blocked_senders{instance="a"}', values: '0x60' }
+      - { series: 'overlane_queue_oldest_age_seconds{instance="a"}', values: '3600x60' }
+      - { series: 'overlane_outbox_oldest_age_seconds{instance="a"}', values: '86400x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: each alert rings for what it is for
@@ -43,6 +47,10 @@ tests:
       - { series: 'overlane_durable_wait_seconds_bucket{instance="a",le="5.0"}', values: '0+105x60' }
       - { series: 'overlane_durable_wait_seconds_bucket{instance="a",le="+Inf"}', values: '0+105x60' }
       - { series: 'overlane_delegation_end_timestamp_seconds{instance="a"}', values: '4000x60' }
+      - { series: 'overlane_queues_durable{instance="a"}', values: '0x60' }
+      - { series: 'overlane_queue_blocked_senders{instance="a"}', values: '1x60' }
+      - { series: 'overlane_queue_oldest_age_seconds{instance="a"}', values: '3601x60' }
+      - { series: 'overlane_outbox_oldest_age_seconds{instance="a"}', values: '86401x60' }
     promql_expr_test:
       - expr: 'sort_desc(count by (alertname) (ALERTS{alertstate="firing"}))'
         eval_time: 60m
@@ -59,3 +67,7 @@ tests:
           - { labels: '{alertname="OverlaneAlone"}', value: 1 }
           - { labels: '{alertname="OverlaneIceServerNoHelp"}', value: 1 }
           - { labels: '{alertname="OverlaneDelegationEnding"}', value: 1 }
+          - { labels: '{alertname="OverlaneQueueStoreFailed"}', value: 1 }
+          - { labels: '{alertname="OverlaneReceiveQueueFull"}', value: 1 }
+          - { labels: '{alertname="OverlaneMessagesUnread"}', value: 1 }
+          - { labels: '{alertname="OverlaneDeliveryDelayed"}', value: 1 }

@@ -80,3 +80,30 @@ groups:
         annotations:
           summary: The delegation ends within three days; the node cannot sign once it has ended.
           what_to_do: "See the clock of the machine, and the node's log; where the account is kept elsewhere, `overlane key request`."
+      - alert: OverlaneQueueStoreFailed
+        expr: overlane_queues_durable == 0
+        labels: { severity: page }
+        annotations:
+          summary: The queue store failed; no message is accepted, received or consumed.
+          what_to_do: "`overlane status` shows the cause. Fix the disk, then restart the node."
+      - alert: OverlaneReceiveQueueFull
+        expr: overlane_queue_blocked_senders > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: Senders are waiting because the receive queue is full.
+          what_to_do: "Check that a consumer runs, or raise `queue.max_bytes`."
+      - alert: OverlaneMessagesUnread
+        expr: overlane_queue_oldest_age_seconds > 3600
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: A received message has not been acknowledged for over an hour.
+          what_to_do: "Check that a consumer runs, and see `overlane queue list --parked`."
+      - alert: OverlaneDeliveryDelayed
+        expr: overlane_outbox_oldest_age_seconds > 86400
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: A sent message has been pending for over a day.
+          what_to_do: "`overlane doctor` names the destination and the cause. Do not resend."

@@ -376,13 +376,19 @@ impl Queues {
                 }
                 Some(Response::Done)
             }
-            Request::Stats => {
-                let oldest_age_ms = queue.oldest_age_ms(cx)?;
-                let mut stats = self.stats();
-                stats.queue.oldest_age_ms = oldest_age_ms;
-                Some(Response::Stats(stats))
-            }
+            Request::Stats => Some(Response::Stats(self.read_stats()?)),
         })
+    }
+
+    /// The statistics of both queues, uncommitted changes included.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn read_stats(&mut self) -> Result<Box<QueueStats>, StoreError> {
+        let oldest_age_ms = self.queue.oldest_age_ms(&mut self.cx)?;
+        let mut stats = self.stats();
+        stats.queue.oldest_age_ms = oldest_age_ms;
+        Ok(stats)
     }
 
     fn stats(&self) -> Box<QueueStats> {

@@ -113,9 +113,10 @@ fn fill_the_disk(of: &Running) {
 }
 
 /// Asks the local API for so many sends at once, and waits for none.
-fn flood(place: &Place, to: &str, count: usize) -> UnixStream {
+fn flood(place: &Place, to: &str, count: usize, hold: bool) -> UnixStream {
     let mut stream = UnixStream::connect(place.home().join("overlane.sock")).expect("it listens");
-    let body = json!({"destination": to, "namespace": "text", "body": "00"}).to_string();
+    let body =
+        json!({"destination": to, "namespace": "text", "body": "00", "hold": hold}).to_string();
     let request = format!(
         "POST /v1/send HTTP/1.1\r\nHost: overlane\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
@@ -138,7 +139,17 @@ fn cli_metrics_each_moves_by_what_it_tells() {
     text += "\n[[ice.servers]]\nurl = \"stun:127.0.0.1:9\"\n";
     fs::write(&config, text).expect("written");
     let (sender, own) = daemon(&here, &[]);
-    let (receiver, up) = daemon(&there, &["--set", "api.listen=127.0.0.1:0"]);
+    let (receiver, up) = daemon(
+        &there,
+        &[
+            "--set",
+            "api.listen=127.0.0.1:0",
+            "--set",
+            "queue.max_bytes=4096",
+            "--set",
+            "queue.max_failures=1",
+        ],
+    );
     let text = |of: &Value, name: &str| of[name].as_str().expect("text").to_owned();
     let (own, to) = (text(&own, "did"), text(&up, "did"));
     let (url, api) = (text(&up, "url"), text(&up, "api"));
@@ -213,19 +224,49 @@ fn cli_metrics_each_moves_by_what_it_tells() {
             "frames_refused_total",
             "offers_refused_total",
             "api_refused_total",
-            "dispatch_held",
-            "dispatch_held_high_water",
+            "queue_messages",
+            "queue_oldest_age_seconds",
+            "delivery_events_total",
             "batch_answers",
             "batch_write_seconds",
             "durable_wait_seconds",
         ],
     );
     run(&here, &["send", absent, "for later", "--json"]);
-    a.until(&families, &["mail"]);
+    a.until(
+        &families,
+        &[
+            "mail",
+            "outbox_messages",
+            "outbox_oldest_age_seconds",
+            "outbox_destinations",
+        ],
+    );
+
+    // One consumer misses its deadline, and another is still working.
+    run(&here, &["send", &to, "second"]);
+    for lease in ["1ms", "1h"] {
+        run(
+            &there,
+            &["recv", "--count", "1", "--no-ack", "--lease", lease],
+        );
+    }
+    b.until(
+        &families,
+        &["queue_parked_messages", "queue_leased_messages"],
+    );
 
     // A receiver whose application takes nothing, and then one that does not run on.
-    let waiting = flood(&here, &to, 250);
-    b.until(&families, &["lane_untaken"]);
+    let waiting = flood(&here, &to, 250, false);
+    b.until(
+        &families,
+        &[
+            "lane_untaken",
+            "dispatch_held",
+            "dispatch_held_high_water",
+            "queue_blocked_senders",
+        ],
+    );
     receiver.signal("-STOP");
     fs::write(here.dir.path().join("large"), vec![7; 40_000_000]).expect("written");
     let mut upload = here.command(["send", &to, "--file", "large", "--no-hold"]);
@@ -266,14 +307,27 @@ fn cli_metrics_each_moves_by_what_it_tells() {
     run(&alone, &["send", absent, "held here", "--wait", "0"]);
     let mut c = Watched::new(&alone);
     fill_the_disk(&holder);
-    let mut held = alone.command(["send", absent, "not held", "--wait", "0"]);
-    let held = held.stdout(Stdio::null()).stderr(Stdio::null());
-    let mut held = held.spawn().expect("started");
+    let _held = flood(&alone, absent, 1, true);
     c.until(&families, &["mail_durable"]);
-    held.kill().expect("ended");
-    held.wait().expect("its end");
 
-    let moved: BTreeSet<_> = [&a, &b, &c].into_iter().flat_map(|it| &it.moved).collect();
+    // A failed queue store is unhealthy by itself, and the node still reports its state.
+    let (failing, _) = daemon(&gone, &[]);
+    let mut d = Watched::new(&gone);
+    fill_the_disk(&failing);
+    assert_eq!(gone.overlane(["send", &to, "lost", "--wait", "0"]).code, 4);
+    d.until(&families, &["queues_durable"]);
+    for (command, code) in [("health", 1), ("doctor", 1), ("status", 0), ("bounds", 0)] {
+        let answer = gone.overlane([command]);
+        assert!(
+            answer.code == code && answer.out.contains("the queue store failed"),
+            "{answer:?}"
+        );
+    }
+
+    let moved: BTreeSet<_> = [&a, &b, &c, &d]
+        .into_iter()
+        .flat_map(|it| &it.moved)
+        .collect();
     let still = families.iter().filter(|it| !moved.contains(it));
     let still: Vec<_> = still.collect();
     assert!(still.is_empty(), "nothing here moves {still:?}");

@@ -567,4 +567,7 @@ fn cli_demo_tells_every_verdict_as_it_should() {
     // The evidence of the fork is both signatures, and what the store keeps is what was told.
     assert_eq!(lines[5]["evidence"]["both_signed"], true);
     assert_eq!(lines[10]["evidence"], lines[5]["evidence"]);
+    // The receiver was killed with an unread message.
+    assert_eq!(lines[11]["recovered"]["text"], "order 1042");
+    assert_eq!(lines[11]["recovered"]["intact"], true);
 }

@@ -19,7 +19,8 @@ pub struct Health {
     pub store: StoreStatus,
     /// Why the store of references failed: all about them is refused.
     pub references_failed: Option<String>,
-    /// Why the store of mail failed: nothing is held, fetched or taken.
+    /// Why the mail store or the queue store failed. Either failure stops incoming mail;
+    /// [`Node::queue_stats`] tells them apart.
     pub mail_failed: Option<String>,
     /// Why the store of logs failed: all about groups is refused.
     pub groups_failed: Option<String>,
@@ -60,6 +61,7 @@ pub(crate) struct Teller {
     told: (Failed, Waiting),
     /// Messages in the receive queue: all, and those that waited as mail.
     pub(crate) queued: (u64, u64),
+    pub(crate) queues_failed: Option<String>,
     groups_failed: Option<String>,
 }
 
@@ -82,6 +84,7 @@ impl Teller {
             waiting,
             told: (failed(peer, false), self::waiting(peer)),
             queued: (0, 0),
+            queues_failed: None,
             groups_failed: None,
         };
         let watches = Watches {
@@ -99,12 +102,14 @@ impl Teller {
     /// Tells what is otherwise than it was told last.
     pub(crate) fn look(&mut self, peer: &Peer) {
         let mut now = (failed(peer, self.groups_failed.is_some()), waiting(peer));
+        now.0.mail |= self.queues_failed.is_some();
         let (all, mails) = self.queued;
         now.1.messages += all.saturating_sub(mails) as usize;
         now.1.mails += mails as usize;
         if now.0 != self.told.0 {
-            let groups_failed = self.groups_failed.clone();
-            self.health.send_replace(health(peer, groups_failed));
+            let mut health = health(peer, self.groups_failed.clone());
+            health.mail_failed = health.mail_failed.or_else(|| self.queues_failed.clone());
+            self.health.send_replace(health);
         }
         if now.1 != self.told.1 {
             self.waiting.send_replace(now.1);

@@ -13,15 +13,15 @@ use utoipa::IntoParams;
 
 use super::delivery::{Params, idempotency_key, keyed};
 use super::error::ApiError;
-use super::metrics::{METRICS_CONTENT_TYPE, metrics_text};
+use super::metrics::METRICS_CONTENT_TYPE;
 use super::object::Object;
 use super::openapi::{Refused, openapi};
+use super::queue_status::FullStatusReport;
 use super::server::{Answer, Asked, Daemon, Edit, Shared, bytes, destination, sealing};
 use super::types::{
     BackupReport, BackupRequest, BoundsReport, DelegateeReport, DestinationRequest, HealthReport,
     LinksReport, LogReport, LogRequest, Nothing, OfferAgainRequest, PeerChanged, PeerRequest,
-    PeersReport, PingReport, RouteReport, SendReceipt, SendRequest, StatusReport, StreamsReport,
-    UploadRequest,
+    PeersReport, PingReport, RouteReport, SendReceipt, SendRequest, StreamsReport, UploadRequest,
 };
 use super::{inbox, report};
 use crate::home::peer_url;
@@ -38,7 +38,7 @@ pub(super) async fn document() -> Response {
     responses((status = 200, description = "as asked", body = HealthReport), Refused))]
 pub(super) async fn health(State(daemon): Shared) -> Answer<HealthReport> {
     daemon
-        .status()
+        .full_status()
         .await
         .map(|status| Json(report::health(&status)))
 }
@@ -130,19 +130,19 @@ pub(super) async fn streams(State(daemon): Shared) -> Answer<StreamsReport> {
 
 /// What the node knows: links, peers, streams, counters.
 #[utoipa::path(get, path = "/v1/status",
-    responses((status = 200, description = "as asked", body = StatusReport), Refused))]
-pub(super) async fn status(State(daemon): Shared) -> Answer<StatusReport> {
-    daemon.status().await.map(Json)
+    responses((status = 200, description = "as asked", body = FullStatusReport), Refused))]
+pub(super) async fn status(State(daemon): Shared) -> Answer<FullStatusReport> {
+    daemon.full_status().await.map(Json)
 }
 
 /// The numbers of the node as OpenMetrics text.
 #[utoipa::path(get, path = "/metrics",
     responses((status = 200, description = "as asked", body = String, content_type = "application/openmetrics-text"), Refused))]
 pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError> {
-    let status = daemon.status().await?;
+    let status = daemon.full_status().await?;
     let bounds = daemon.bounds().await?;
     // An empty text would say that there is nothing to tell.
-    let Ok(text) = metrics_text(status, bounds) else {
+    let Ok(text) = status.metrics_text(bounds) else {
         return Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
     };
     Ok(([(CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response())

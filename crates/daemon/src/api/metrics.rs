@@ -17,6 +17,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
+use super::queue_status::{DeliveryReport, FullStatusReport};
 use super::types::{BoundReport, LaneReport, StatusReport};
 
 /// What every name begins with.
@@ -36,6 +37,7 @@ const MICROS: u32 = 1_000_000;
 #[derive(Debug)]
 struct Sample {
     status: StatusReport,
+    delivery: Option<DeliveryReport>,
     bounds: Vec<BoundReport>,
 }
 
@@ -348,6 +350,72 @@ const FAMILIES: &[Family] = &[
         |sample| table(&sample.status.mail),
     ),
     gauge(
+        "queues_durable",
+        &[],
+        "Whether the store of the outbox and the receive queue accepts writes: 1, or 0 after a failure",
+        |sample| of_delivery(sample, |it| one(f64::from(it.failed.is_none()))),
+    ),
+    gauge(
+        "outbox_messages",
+        &[],
+        "Sent messages that their destination has not confirmed",
+        |sample| of_delivery(sample, |it| one(it.outbox.messages as f64)),
+    ),
+    gauge(
+        "outbox_oldest_age_seconds",
+        &[],
+        "Age of the oldest message in the outbox; 0 if it is empty",
+        |sample| of_delivery(sample, |it| one(it.outbox.oldest_age_ms as f64 / 1_000.0)),
+    ),
+    gauge(
+        "queue_messages",
+        &[],
+        "Received messages that no consumer has acknowledged, leased and parked ones included",
+        |sample| of_delivery(sample, |it| one(it.queue.messages as f64)),
+    ),
+    gauge(
+        "queue_oldest_age_seconds",
+        &[],
+        "Age of the oldest message in the receive queue; 0 if it is empty",
+        |sample| of_delivery(sample, |it| one(it.queue.oldest_age_ms as f64 / 1_000.0)),
+    ),
+    gauge(
+        "queue_leased_messages",
+        &[],
+        "Messages that consumers are processing",
+        |sample| of_delivery(sample, |it| one(it.leased as f64)),
+    ),
+    gauge(
+        "queue_parked_messages",
+        &[],
+        "Messages that are parked after repeated failures",
+        |sample| of_delivery(sample, |it| one(it.parked as f64)),
+    ),
+    gauge(
+        "queue_blocked_senders",
+        &[],
+        "Senders that wait because their share of the receive queue is full",
+        |sample| of_delivery(sample, |it| one(it.blocked_senders.len() as f64)),
+    ),
+    gauge(
+        "outbox_destinations",
+        &["code"],
+        "Destinations with pending messages, by the reason why they wait, or none",
+        |sample| {
+            of_delivery(sample, |it| {
+                counted(&it.destinations, |to| {
+                    vec![to.problem.as_deref().unwrap_or("none").to_owned()]
+                })
+            })
+        },
+    ),
+    counter(
+        "delivery_events",
+        &["event"],
+        "Events of both queues, such as accepted, delivered, undelivered, received and acked messages",
+        |sample| of_delivery(sample, |it| table(&it.counters)),
+    ),
+    gauge(
         "bound_limit",
         &["bound"],
         "A bound: of replay protection, or one that the configuration sets",
@@ -369,11 +437,29 @@ const FAMILIES: &[Family] = &[
 /// # Errors
 /// None that can happen: the text goes to memory.
 pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<String, fmt::Error> {
-    let mut registry = Registry::with_prefix(PREFIX);
-    registry.register_collector(Box::new(Sample { status, bounds }));
-    let mut answer = String::new();
-    text::encode(&mut answer, &registry)?;
-    Ok(answer)
+    FullStatusReport {
+        node: status,
+        delivery: None,
+    }
+    .metrics_text(bounds)
+}
+
+impl FullStatusReport {
+    /// Like [`metrics_text`], with the metrics of the outbox and the receive queue.
+    ///
+    /// # Errors
+    /// As [`metrics_text`].
+    pub fn metrics_text(self, bounds: Vec<BoundReport>) -> Result<String, fmt::Error> {
+        let mut registry = Registry::with_prefix(PREFIX);
+        registry.register_collector(Box::new(Sample {
+            status: self.node,
+            delivery: self.delivery,
+            bounds,
+        }));
+        let mut answer = String::new();
+        text::encode(&mut answer, &registry)?;
+        Ok(answer)
+    }
 }
 
 /// The page of the documentation.
@@ -531,4 +617,8 @@ fn of_bounds(sample: &Sample, value: fn(&BoundReport) -> u64) -> Vec<Value> {
     bounds
         .map(|bound| (vec![bound.name.clone()], value(bound) as f64))
         .collect()
+}
+
+fn of_delivery(sample: &Sample, values: fn(&DeliveryReport) -> Vec<Value>) -> Vec<Value> {
+    sample.delivery.as_ref().map_or_else(Vec::new, values)
 }

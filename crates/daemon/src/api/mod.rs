@@ -3,7 +3,7 @@
 //!
 //! | request | answer |
 //! |---|---|
-//! | `GET /v1/status` | [`StatusReport`] |
+//! | `GET /v1/status` | [`FullStatusReport`], which extends [`StatusReport`] |
 //! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, where it goes by way of others, a report or an answer of its destination came |
 //! | `/v1/messages`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
@@ -63,6 +63,7 @@ mod metrics;
 mod names;
 mod object;
 mod openapi;
+mod queue_status;
 mod references;
 mod report;
 mod server;
@@ -92,6 +93,7 @@ pub use inbox::{
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use names::{ClassName, FaultName};
 pub use openapi::openapi;
+pub use queue_status::{BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
 pub use references::{
     DropRequest, FetchLine, FetchRequest, FileReport, ReasonReport, ReferenceReport,
     ReferencesReport, RevokeRequest, ShareRequest, SharedReport,

@@ -18,6 +18,7 @@ use overlane_runtime::{
 };
 
 use super::names::ClassName;
+use super::queue_status::FullStatusReport;
 use super::types::{
     AttemptReport, BucketReport, Cause, DistributionReport, EventLine, HealthReport,
     IceServerReport, Identity, LaneReport, LinkReport, NeighbourReport, PeerReport, QueueReport,
@@ -118,7 +119,8 @@ pub(super) fn streams(peer: &Peer) -> StreamsReport {
 }
 
 /// Whether the node does its work: its stores keep what they are given.
-pub(super) fn health(status: &StatusReport) -> HealthReport {
+pub(super) fn health(full: &FullStatusReport) -> HealthReport {
+    let status = &full.node;
     let store = &status.store;
     let up = status.links.iter().filter(|link| link.up).count();
     let not = |why: String| HealthReport {
@@ -130,6 +132,9 @@ pub(super) fn health(status: &StatusReport) -> HealthReport {
         let cause = store.error.as_ref();
         let cause = cause.map_or(String::new(), |cause| format!(": {}", cause.message));
         return not(format!("the replay store is {}{cause}", store.state));
+    }
+    if let Some(cause) = full.delivery.as_ref().and_then(|it| it.failed.as_ref()) {
+        return not(cause.message.clone());
     }
     match (&status.references_failed, &status.groups_failed) {
         (Some(cause), _) => not(format!("the store of references failed: {cause}")),

@@ -337,7 +337,11 @@ impl Daemon {
 
     pub(super) async fn bounds(&self) -> Result<Vec<BoundReport>, ApiError> {
         let status = self.node.status().await?;
-        Ok(status.bounds.into_iter().map(BoundReport::from).collect())
+        let queues = self.queue_stats().await?;
+        let bounds = status.bounds.into_iter().map(BoundReport::from);
+        Ok(bounds
+            .chain(queues.iter().flat_map(BoundReport::of_queues))
+            .collect())
     }
 
     /// Waits until a link leads to `destination`, and at most `wait_ms`, [`LINK_WAIT_MAX_MS`] in any case. What comes of it the

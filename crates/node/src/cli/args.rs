@@ -271,7 +271,7 @@ pub(super) enum Command {
     /// Write the manual pages of this program and of each of its commands
     #[command(after_help = "Example: overlane man ~/.local/share/man/man1")]
     Man(Manual),
-    /// Three nodes in one process show every verdict over real WebRTC on loopback
+    /// Show replay protection and a message surviving kill -9, with three nodes on loopback
     #[command(after_help = "Example: overlane demo --json")]
     Demo,
     /// Run many nodes of this program on a virtual clock, network and disk, and check every law

@@ -1,26 +1,33 @@
-//! `bounds`: the bound sheet of replay protection.
+//! `bounds`: the bound sheet of replay protection and the queues.
 
 use overlane_core::identity::Verified;
 use overlane_core::replay::{Engine, EngineConfig};
 use overlane_core::transaction::Payload;
-use overlane_node::api::{BoundReport, BoundsReport, Client};
+use overlane_node::api::{BoundReport, BoundsReport, Client, DeliveryReport};
 use overlane_node::home::Home;
 
 use super::output::{Done, Failure, Output};
-use super::{ask, only_if_running, replay};
+use super::{ask, depths, only_if_running, replay};
 
 /// Shows it: the running node's, or what the store of a stopped one comes to.
 pub(super) fn bounds(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
     let answer = ask(async { only_if_running(client.get::<BoundsReport>("/v1/bounds").await) })?;
-    let bounds = match answer {
-        Some(report) => report.bounds,
-        None => of_store(home)?,
+    let (bounds, queues) = match answer {
+        Some(report) => (report.bounds, depths::of_running(home)?),
+        None => {
+            let (mut bounds, stats) = (of_store(home)?, depths::of_stopped(home)?);
+            bounds.extend(stats.iter().flat_map(BoundReport::of_queues));
+            (bounds, stats.map(DeliveryReport::from))
+        }
     };
     if output.json {
         return show_all(&bounds, output);
     }
     output.line(&table(&bounds))?;
+    if let Some(queues) = queues {
+        output.line(&format!("\n{}", depths::summary(&queues)))?;
+    }
     Ok(Done::Yes)
 }
 
@@ -41,7 +48,7 @@ fn of_store(home: &Home) -> Result<Vec<BoundReport>, Failure> {
 
 fn table(bounds: &[BoundReport]) -> String {
     let mut text = format!(
-        "{:<28} {:>8} {:>8} {:>10}  at the limit",
+        "{:<28} {:>10} {:>10} {:>10}  at the limit",
         "bound", "limit", "current", "high water"
     );
     for bound in bounds {
@@ -53,8 +60,9 @@ fn table(bounds: &[BoundReport]) -> String {
             unit,
             at_limit,
         } = bound;
-        text +=
-            &format!("\n{name:<28} {limit:>8} {current:>8} {high_water:>10}  {at_limit}  [{unit}]");
+        text += &format!(
+            "\n{name:<28} {limit:>10} {current:>10} {high_water:>10}  {at_limit}  [{unit}]"
+        );
     }
     text
 }

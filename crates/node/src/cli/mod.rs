@@ -9,6 +9,7 @@ mod config;
 mod dashboard;
 mod delivery;
 mod demo;
+mod depths;
 mod doctor;
 mod explain;
 mod groups;

@@ -2,24 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{Client, StatusReport};
+use overlane_node::api::{Client, FullStatusReport, StatusReport};
 use overlane_node::home::Home;
 
 use super::output::{Done, Failure, Output};
-use super::{ask, peers};
+use super::{ask, depths, peers};
 
 /// Shows it.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
     let report = ask(async {
-        let report = client.get::<StatusReport>("/v1/status").await;
+        let report = client.get::<FullStatusReport>("/v1/status").await;
         report.map_err(|error| Failure::of_daemon(&error))
     })?;
     output.answer(&report, in_words)?;
     Ok(Done::Yes)
 }
 
-fn in_words(report: &StatusReport) -> String {
+fn in_words(report: &FullStatusReport) -> String {
     let StatusReport {
         identity,
         home,
@@ -48,7 +48,7 @@ fn in_words(report: &StatusReport) -> String {
         api,
         api_refused,
         ..
-    } = report;
+    } = &report.node;
     let mut text = format!(
         "  did      {}\n  did:key  {}\n  peer id  {}\n  network  {}\n  url      {}\n  home     {home}\n  up       {} s\n  store    {} in {}: {}",
         identity.did,
@@ -75,6 +75,9 @@ fn in_words(report: &StatusReport) -> String {
     }
     if let Some(cause) = mail_failed {
         text += &format!("\n  mail failed, and is refused: {cause}");
+    }
+    if let Some(delivery) = &report.delivery {
+        text += &format!("\n\n{}", depths::summary(delivery));
     }
     let up = links.iter().filter(|link| link.up).count();
     text += &format!("\n\nlinks: {up}");
@@ -137,7 +140,10 @@ fn in_words(report: &StatusReport) -> String {
     for neighbour in neighbours {
         text += &format!("\n  {}", peers::neighbour_in_words(neighbour));
     }
-    text += "\n\nadmitted and not taken:";
+    text += match report.delivery {
+        Some(_) => "\n\nadmitted, waiting for the receive queue:",
+        None => "\n\nadmitted and not taken:",
+    };
     for queue in queues {
         text += &format!(
             "\n  {:<16} {:>10}  (at most {})",
@@ -145,6 +151,9 @@ fn in_words(report: &StatusReport) -> String {
         );
     }
     text += &format!("\n\nsends under way: {pending_sends}");
+    if let Some(delivery) = &report.delivery {
+        text += &counts("delivery", &delivery.counters);
+    }
     for (title, table) in [
         ("counters", counters),
         ("replay", replay),

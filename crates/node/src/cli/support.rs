@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use overlane_core::Fault;
-use overlane_node::api::{BoundsReport, Client, LogReport, StatusReport, metrics_text};
+use overlane_node::api::{BoundsReport, Client, FullStatusReport, LogReport};
 use overlane_node::home::{Home, Sources};
 use overlane_node::logs::Redactor;
 use serde_json::{Value, json};
@@ -52,7 +52,7 @@ pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, 
 fn collected(home: &Home, output: &Output) -> Result<Value, Failure> {
     let client = Client::of(home);
     let asked = ask(async {
-        let status = only_if_running(client.get::<StatusReport>("/v1/status").await)?;
+        let status = only_if_running(client.get::<FullStatusReport>("/v1/status").await)?;
         let bounds = only_if_running(client.get::<BoundsReport>("/v1/bounds").await)?;
         let log = only_if_running(client.get::<LogReport>("/v1/log").await)?;
         Ok((status, bounds, log))
@@ -64,7 +64,7 @@ fn collected(home: &Home, output: &Output) -> Result<Value, Failure> {
     };
     let (status, bounds, log) = running;
     let metrics = status.clone().zip(bounds.clone());
-    let metrics = metrics.and_then(|(status, bounds)| metrics_text(status, bounds.bounds).ok());
+    let metrics = metrics.and_then(|(status, bounds)| status.metrics_text(bounds.bounds).ok());
     Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "platform": {"os": std::env::consts::OS, "architecture": std::env::consts::ARCH},

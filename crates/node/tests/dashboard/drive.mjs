@@ -148,7 +148,7 @@ await test("it works by keyboard, with a focus that is seen, and landmarks", asy
   await state(page, "live");
   for (const role of ["banner", "main", "contentinfo"]) assert.equal(await page.getByRole(role).count(), 1, role);
   const parts = await page.locator("main section[aria-labelledby]:visible h2").allTextContents();
-  assert.deepEqual(parts, ["Node", "Ring", "Links and lanes", "Latest events", "Admissions", "Mail", "Bounds"]);
+  assert.deepEqual(parts, ["Node", "Ring", "Links and lanes", "Latest events", "Queues", "Admissions", "Mail", "Bounds"]);
   await page.close();
 });
 
@@ -271,6 +271,28 @@ await test("a node that knows nobody says what to do", async () => {
   assert.deepEqual(page.wrong, []);
   await page.close();
   await alone.process.stop();
+});
+
+await test("both queues are shown, and a full one is flagged until it is consumed", async () => {
+  const small = await (await new Daemon("small", 7491).init()).run("--set", "queue.max_bytes=30000");
+  const sender = await (await new Daemon("sender").init()).run();
+  await sender.overlane("peer", "add", small.url);
+  for (let sent = 0; sent < 2; sent++) await sender.send(small, "x".repeat(13_000), "--wait", "0");
+  await small.send({ did: other.did_key }, "for an offline peer", "--wait", "0");
+  const page = await open(await small.dashboard());
+  await state(page, "unwell");
+  await says(page, "queues", `Outbox1\\d+ s.*Receive queue1\\d+ s.*full for ${sender.did.slice(0, 8)}.*delivery/offline`);
+  await shot(page, "queue-full");
+  await page.setViewportSize({ width: 320, height: 740 });
+  assert.ok(await narrow(page) <= 320);
+  await accessible(page, "queue full");
+  await page.locator("section:has(#queues)").screenshot({ path: join(shots, "queue-full-320.png") });
+  await small.overlane("recv", "--count", "2");
+  await state(page, "live");
+  await says(page, "queues", "Receive queue0–0 B");
+  assert.deepEqual(page.wrong, []);
+  await page.close();
+  for (const node of [small, sender]) await node.process.stop();
 });
 
 await browser.end();

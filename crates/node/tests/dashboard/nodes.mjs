@@ -29,9 +29,9 @@ export class Daemon {
   }
 
   // With the API at the address of its own, if it has a port there.
-  async run() {
+  async run(...options) {
     const api = this.port ? ["--set", `api.listen=${ADDRESS}:${this.port}`] : [];
-    this.process = await start(program, ["--home", this.home, "run", "--json", ...api],
+    this.process = await start(program, ["--home", this.home, "run", "--json", ...api, ...options],
       (text) => text.includes("\n") && JSON.parse(text.slice(0, text.indexOf("\n"))), { env: environment() });
     Object.assign(this, this.process.said);
     return this;

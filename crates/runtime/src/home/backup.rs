@@ -268,11 +268,16 @@ impl Backup {
     /// What putting it back costs, in words.
     pub fn cost(&self) -> String {
         format!(
-            "It is the state of {}. Putting it back loses what this home learnt since: peers, references, \
-             and which messages were admitted. So that none is admitted twice, the node is not started for {} minutes after it \
-             was put back, as long as a proof from before may live, and refuses all mail that was sent before. So that no \
-             sequence is signed twice, every stream of this node goes on above all that it can have signed: its readers see a \
-             gap, and lose nothing. The node it is of must have stopped for good.",
+            "This is the state of {}. Stop the original node for good before you restore it.\n\
+             - Later changes to peers, references and groups are lost.\n\
+             - The restored node cannot start for {} minutes and refuses mail that was sent earlier, \
+             so that it admits no transaction twice.\n\
+             - Messages in the backup's receive queue are redelivered with the same ids, even if a \
+             consumer has acknowledged them since.\n\
+             - Messages delivered to this node after the backup are lost. `doctor` reports a gap \
+             when a sender's outbox next sends here.\n\
+             - Messages in the backup's outbox are retransmitted, and receivers discard duplicates. \
+             Messages, cancellations and idempotency keys from after the backup are forgotten.",
             instant(self.taken_ms),
             RIPE_MS.div_ceil(60_000),
         )
@@ -382,6 +387,10 @@ pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
     Ok(backup)
 }
 
+pub(super) fn is_backup(home: &Home) -> Result<bool, HomeError> {
+    files::exists(&home.dir().join(LIST))
+}
+
 /// Whether a node may be started in a home: not in a copy, and not too soon in one that was put back.
 ///
 /// # Errors
@@ -391,7 +400,7 @@ pub fn check_start(home: &Home) -> Result<(), BackupError> {
     struct Until {
         until_ms: u64,
     }
-    if files::exists(&home.dir().join(LIST))? {
+    if is_backup(home)? {
         return Err(BackupError::IsCopy(home.dir().to_owned()));
     }
     let path = home.dir().join(RESTORED);

@@ -28,6 +28,7 @@ mod key;
 mod lock;
 mod neighbours;
 mod open;
+mod queue_stats;
 mod sealed;
 mod secrets;
 mod store;

@@ -334,6 +334,7 @@ impl Driver {
             Output::Groups(output) => self.handle_groups(output),
             Output::Queues(output) => {
                 self.teller.queued = output.unread;
+                self.teller.queues_failed = output.failure.map(|error| error.to_string());
                 for action in output.actions {
                     self.peer.handle_queue_action(action, now);
                 }

@@ -26,6 +26,7 @@ pub(crate) struct QueueOutput {
     pub(crate) actions: Vec<Action>,
     /// Unacknowledged messages: all, and those that waited as mail.
     pub(crate) unread: (u64, u64),
+    pub(crate) failure: Option<DeliveryError>,
 }
 
 /// The machine, and the transactions that can still get a receipt.
@@ -44,7 +45,7 @@ pub(super) fn open(
         queues,
         replies: BTreeMap::new(),
         answers: Vec::new(),
-        reported: (0, 0),
+        reported: ((0, 0), false),
     };
     Ok((Box::new(machine), stored))
 }
@@ -53,7 +54,8 @@ struct QueueMachine {
     queues: Queues,
     replies: BTreeMap<RequestId, Reply>,
     answers: Vec<(Reply, Result<Response, DeliveryError>)>,
-    reported: (u64, u64),
+    /// The unread counts that the driver knows, and whether it knows of a failure.
+    reported: ((u64, u64), bool),
 }
 
 impl Machine for QueueMachine {
@@ -90,8 +92,14 @@ impl Machine for QueueMachine {
             }
         }
         let unread = self.queues.unread();
-        if std::mem::replace(&mut self.reported, unread) != unread || !actions.is_empty() {
-            return Some(Output::Queues(QueueOutput { actions, unread }));
+        let failure = self.queues.failure().cloned().map(DeliveryError::from);
+        let state = (unread, failure.is_some());
+        if std::mem::replace(&mut self.reported, state) != state || !actions.is_empty() {
+            return Some(Output::Queues(QueueOutput {
+                actions,
+                unread,
+                failure,
+            }));
         }
         self.answers
             .drain(..)

@@ -7,6 +7,7 @@ import { showBounds } from "./bounds.js";
 import { handleEvent, showEvents } from "./events.js";
 import { showLinks, showNode } from "./links.js";
 import { showMail } from "./mail.js";
+import { showQueues } from "./queues.js";
 import { showRing } from "./ring.js";
 import { clock, count, short } from "./words.js";
 
@@ -48,10 +49,11 @@ function state(name, words, problem) {
 }
 
 function live() {
-  const { store, references_failed, groups_failed, mail_failed, links } = latest;
-  const failed = store.state !== "durable" || references_failed || groups_failed || mail_failed;
+  const { store, references_failed, groups_failed, mail_failed, links, delivery } = latest;
+  const failed = store.state !== "durable" || references_failed || groups_failed || mail_failed || delivery?.failed;
+  const problem = failed ? "A store failed" : delivery?.blocked_senders.length > 0 && "Receive queue full";
   const words = paused ? "Paused" : count(links.length, "link", "links");
-  state(failed ? "unwell" : "live", failed ? `A store failed, ${words}` : words);
+  state(problem ? "unwell" : "live", problem ? `${problem}, ${words}` : words);
 }
 
 async function refresh(token, signal) {
@@ -64,6 +66,7 @@ async function refresh(token, signal) {
   showNode(status);
   showRing(status);
   showLinks(status);
+  showQueues(status.delivery);
   showAdmissions(admissions);
   showRefused(status);
   showBounds(bounds);

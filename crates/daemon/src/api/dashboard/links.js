@@ -16,9 +16,9 @@ function linksInWords({ links }) {
   return [...kinds, ...(quiet > 0 ? [`${quiet} of them not heard for a while`] : [])].join(", ");
 }
 
-function storeInWords({ store, references_failed, groups_failed, mail_failed }) {
+function storeInWords({ store, references_failed, groups_failed, mail_failed, delivery }) {
   const wrong = [store.error && `${store.error.message} (${store.error.error})`, references_failed && `references: ${references_failed}`,
-    groups_failed && `groups: ${groups_failed}`, mail_failed && `mail: ${mail_failed}`].filter(Boolean);
+    groups_failed && `groups: ${groups_failed}`, mail_failed && `mail: ${mail_failed}`, delivery?.failed?.message].filter(Boolean);
   const words = `${store.kind}, ${store.state}`;
   return store.state === "durable" && wrong.length === 0 ? words
     : el("strong", { class: "bad" }, [words, ...wrong].join("; "));

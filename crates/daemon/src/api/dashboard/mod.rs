@@ -40,6 +40,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("ring.js", SCRIPT, include_str!("ring.js")),
     ("links.js", SCRIPT, include_str!("links.js")),
     ("admissions.js", SCRIPT, include_str!("admissions.js")),
+    ("queues.js", SCRIPT, include_str!("queues.js")),
     ("mail.js", SCRIPT, include_str!("mail.js")),
     ("bounds.js", SCRIPT, include_str!("bounds.js")),
     ("events.js", SCRIPT, include_str!("events.js")),

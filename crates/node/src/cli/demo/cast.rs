@@ -18,13 +18,13 @@ use crate::cli::identity::new_account;
 use crate::cli::output::Failure;
 
 /// How long a node may take to say what it makes of a frame. On loopback it takes milliseconds.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 
 /// One of the three.
 pub(super) struct Actor {
     pub(super) name: &'static str,
     pub(super) account: Account,
-    home: Home,
+    pub(super) home: Home,
     running: Option<Running>,
 }
 
@@ -65,7 +65,8 @@ impl Actor {
         let node = Node::builder()
             .network(NETWORK)
             .account(self.account.clone())
-            .store(store);
+            .store(store)
+            .queue_store(self.home.open_queues()?);
         let node = node.spawn().await?;
         let events = node.events();
         self.running = Some(Running { node, events });

@@ -4,6 +4,7 @@
 //! than it should ends the story with exit code 1.
 
 mod cast;
+mod crash;
 mod forge;
 mod tell;
 
@@ -165,13 +166,18 @@ impl Story {
         teller.say("\nbob's node is stopped")?;
         let line = self.evidence(signed)?;
         teller.tell(line, Expected::verdict("Fork"))?;
-        self.bob.restart().await?;
+        let recovered = crash::survive(&mut self.alice, &mut self.bob, teller).await?;
         self.alice.link_to(&self.bob).await?;
-        teller.say("bob's node runs again, on the same store\n")?;
+        teller.say("alice is back, and linked to bob\n")?;
         let step = "after the restart, the first one's signed bytes again";
-        let again = signed.first.signed.to_vec();
-        self.offer(step, again, Expected::verdict("Replay"), teller)
-            .await
+        let again = self
+            .alice
+            .node()?
+            .offer_again(signed.first.signed.clone())
+            .await?;
+        let mut line = Line::of(step, &again, self.bob.answer().await?);
+        line.recovered = Some(recovered);
+        teller.tell(line, Expected::verdict("Replay"))
     }
 
     /// The evidence of the fork, as the stopped node's store keeps it, checked by its signatures.

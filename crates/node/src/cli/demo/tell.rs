@@ -9,6 +9,7 @@ use overlane_node::{Receipt, Refusal};
 use serde::Serialize;
 
 use super::cast::Answer;
+use super::crash::Recovered;
 use super::verdict_of;
 use crate::cli::output::{Done, Failure, Output};
 
@@ -47,6 +48,8 @@ pub(super) struct Line {
     message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     evidence: Option<Evidence>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) recovered: Option<Recovered>,
     expected: bool,
 }
 
@@ -77,6 +80,7 @@ impl Line {
             sequence: receipt.sequence,
             message,
             evidence,
+            recovered: None,
             expected: false,
         }
     }
@@ -104,6 +108,7 @@ impl Line {
                 offered: offered.to_string(),
                 both_signed: fork.both_signed,
             }),
+            recovered: None,
             expected: false,
         }
     }
@@ -177,7 +182,9 @@ impl<'a> Teller<'a> {
     }
 
     pub(super) fn tell(&mut self, mut line: Line, expected: Expected) -> Result<(), Failure> {
-        line.expected = line.verdict == expected.verdict && line.error == expected.error;
+        line.expected = line.verdict == expected.verdict
+            && line.error == expected.error
+            && line.recovered.as_ref().is_none_or(|it| it.intact);
         self.told += 1;
         self.unexpected += usize::from(!line.expected);
         let number = self.told;

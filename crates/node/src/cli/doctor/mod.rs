@@ -4,6 +4,7 @@
 //! without a daemon and without a network: then it looks at what the daemon would look at when it
 //! starts. With a daemon it asks it, and opens nothing that the daemon holds.
 
+mod delivery;
 mod mail;
 mod running;
 mod stopped;
@@ -161,6 +162,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.push(Step::good("daemon", "ask it by its socket", found));
             steps.extend(running::steps(&status, output));
             steps.extend(mail::in_short(home, output)?);
+            steps.extend(delivery::of_running(home, output)?);
         }
         None => {
             let step = Step::good("daemon", "ask it by its socket", "none runs here");
@@ -168,6 +170,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             let meaning = "nothing is sent or received; what follows is what it would meet";
             steps.push(step.but(Finding::Warning, meaning, next));
             steps.extend(stopped::of_start(home, output));
+            steps.extend(delivery::of_stopped(home, output));
         }
     }
     Ok(steps)

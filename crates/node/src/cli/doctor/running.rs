@@ -309,8 +309,8 @@ fn queues(status: &StatusReport, output: &Output) -> Step {
     let full = status.queues.iter().filter(|queue| queue.held >= HELD_MANY);
     let full: Vec<_> = full.map(|queue| queue.class.to_string()).collect();
     let held: usize = status.queues.iter().map(|queue| queue.held).sum();
-    let found = format!("{held} admitted messages wait to be taken");
-    let step = Step::good("application", "count what nobody has taken", found);
+    let found = format!("{held} admitted messages");
+    let step = Step::good("application", "count messages that wait in memory", found);
     if full.is_empty() {
         return step;
     }

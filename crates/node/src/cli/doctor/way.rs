@@ -79,6 +79,7 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
             )
         }
     });
+    steps.extend(super::delivery::of_peer(home, &route.destination, output)?);
     Ok(steps)
 }
 

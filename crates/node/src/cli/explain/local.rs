@@ -256,6 +256,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "see its path, its permissions and the room left there",
     ),
     entry(
+        "demo/daemon",
+        "The demo could not start a daemon in its temporary folder.",
+        "the message names the cause; if a path is too long, set TMPDIR to a shorter one",
+    ),
+    entry(
         "demo/delegatee",
         "The demo could not make a second delegatee.",
         NOTHING,

@@ -70,6 +70,11 @@ pub(super) fn to_do(code: &str, overlane: &str) -> Option<String> {
     (!to_do.is_empty()).then_some(to_do)
 }
 
+/// What a code means.
+pub(super) fn meaning(code: &str) -> Option<&'static str> {
+    Some(entries().find(|entry| entry.code == code)?.meaning)
+}
+
 /// Whether a running node is to be asked.
 pub(super) fn is_of_a_transaction(asked: &Explain) -> bool {
     story::asked(asked).is_some()

@@ -1,0 +1,173 @@
+//! The outbox and the receive queue in the node's status and bounds.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Did;
+use overlane_runtime::delivery::{DeliveryError, Depth, QueueStats};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::error::ApiError;
+use super::server::Daemon;
+use super::types::{BoundReport, Cause, StatusReport};
+
+/// The whole answer of `GET /v1/status`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct FullStatusReport {
+    /// Identity, links, stores and counters.
+    #[serde(flatten)]
+    pub node: StatusReport,
+    /// The outbox and the receive queue, if the node has a queue store.
+    pub delivery: Option<DeliveryReport>,
+}
+
+/// The state of the outbox and the receive queue.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct DeliveryReport {
+    /// Why the queue store failed. The other fields may then be inaccurate.
+    pub failed: Option<Cause>,
+    /// Sent messages that their destination has not confirmed.
+    pub outbox: DepthReport,
+    /// Destinations with pending messages, oldest first.
+    pub destinations: Vec<BacklogReport>,
+    /// Received messages that no consumer has acknowledged, leased and parked ones included.
+    pub queue: DepthReport,
+    /// Messages that consumers are processing.
+    pub leased: u64,
+    /// Messages that are parked after repeated failures.
+    pub parked: u64,
+    /// Senders that wait because their share of the receive queue is full.
+    pub blocked_senders: Vec<String>,
+    /// Event counts since the node started.
+    pub counters: BTreeMap<String, u64>,
+}
+
+/// How full a queue is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct DepthReport {
+    /// Messages in the queue.
+    pub messages: u64,
+    /// Bytes charged to the budget.
+    pub bytes: u64,
+    /// The budget.
+    pub max_bytes: u64,
+    /// The age of the oldest message; zero if the queue is empty.
+    pub oldest_age_ms: u64,
+}
+
+/// The pending messages to one destination.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct BacklogReport {
+    /// The destination.
+    pub to: String,
+    /// Pending messages.
+    pub messages: u64,
+    /// The age of the oldest.
+    pub oldest_age_ms: u64,
+    /// Why they are waiting, as an error code.
+    pub problem: Option<String>,
+}
+
+impl From<Depth> for DepthReport {
+    fn from(depth: Depth) -> Self {
+        Self {
+            messages: depth.messages,
+            bytes: depth.bytes,
+            max_bytes: depth.budget_bytes,
+            oldest_age_ms: depth.oldest_age_ms,
+        }
+    }
+}
+
+impl From<QueueStats> for DeliveryReport {
+    fn from(stats: QueueStats) -> Self {
+        let counts = stats.counters;
+        let counters = [
+            ("accepted", counts.accepted),
+            ("delivered", counts.delivered),
+            ("undelivered", counts.undelivered),
+            ("retransmitted", counts.retransmitted),
+            ("received", counts.received),
+            ("duplicates", counts.duplicates),
+            ("acked", counts.acked),
+            ("redelivered", counts.redelivered),
+            ("invalid_frames", counts.invalid_frames),
+            ("restore_gaps", counts.restore_gaps),
+        ];
+        let destinations = stats.destinations.iter().map(|it| BacklogReport {
+            to: it.to.to_string(),
+            messages: it.messages,
+            oldest_age_ms: it.oldest_age_ms,
+            problem: it.problem.map(str::to_owned),
+        });
+        Self {
+            failed: stats
+                .failure
+                .map(|error| Cause::of(&DeliveryError::from(error))),
+            outbox: stats.outbox.into(),
+            destinations: destinations.collect(),
+            queue: stats.queue.into(),
+            leased: stats.leased,
+            parked: stats.parked,
+            blocked_senders: stats.blocked_senders.iter().map(Did::to_string).collect(),
+            counters: counters
+                .map(|(name, count)| (name.to_owned(), count))
+                .into(),
+        }
+    }
+}
+
+impl BoundReport {
+    /// The bounds of the outbox and the receive queue.
+    pub fn of_queues(stats: &QueueStats) -> Vec<Self> {
+        let budget = |name: &str, depth: Depth, at_limit: &str| Self {
+            name: name.to_owned(),
+            limit: depth.budget_bytes,
+            current: depth.bytes,
+            high_water: depth.high_water_bytes,
+            unit: "bytes".to_owned(),
+            at_limit: at_limit.to_owned(),
+        };
+        vec![
+            budget(
+                "outbox_bytes",
+                stats.outbox,
+                "sends fail with delivery/outbox_full",
+            ),
+            budget(
+                "queue_bytes",
+                stats.queue,
+                "senders wait with delivery/receiver_full; a single sender waits at half",
+            ),
+        ]
+    }
+}
+
+impl Daemon {
+    pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
+        Ok(FullStatusReport {
+            node: self.status().await?,
+            delivery: self.queue_stats().await?.map(DeliveryReport::from),
+        })
+    }
+
+    /// `None` if the node has no queue store.
+    pub(super) async fn queue_stats(&self) -> Result<Option<QueueStats>, ApiError> {
+        let stats = match self.node.queue_stats().await {
+            // The store failed during this request. From now on the statistics report the failure.
+            Err(DeliveryError::StoreFailed(_) | DeliveryError::Uncertain { .. }) => {
+                self.node.queue_stats().await
+            }
+            stats => stats,
+        };
+        match stats {
+            Ok(stats) => Ok(Some(stats)),
+            Err(DeliveryError::NoStore) => Ok(None),
+            Err(_) => Err(ApiError::Stopping),
+        }
+    }
+}

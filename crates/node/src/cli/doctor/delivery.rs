@@ -1,0 +1,219 @@
+//! Checks of the outbox and the receive queue.
+
+use std::collections::BTreeMap;
+
+use overlane_node::api::{BacklogReport, DeliveryReport, DepthReport, counted};
+use overlane_node::home::Home;
+
+use super::{Finding, Step};
+use crate::cli::depths::{self, backlog, depth, list};
+use crate::cli::explain::{meaning, to_do};
+use crate::cli::output::{Failure, Output};
+
+const OUTBOX_WARNING_PERCENT: u64 = 80;
+
+/// Half of the outbox's threshold, because a single sender may fill only half of the receive queue.
+const QUEUE_WARNING_PERCENT: u64 = OUTBOX_WARNING_PERCENT / 2;
+
+/// A received message of this age suggests that no consumer runs.
+const UNREAD_WARNING_MS: u64 = 3_600_000;
+
+const CHECK_STORE: &str = "check the queue store";
+
+pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
+    Ok(depths::of_running(home)?.map_or_else(Vec::new, |it| steps(&it, &output.overlane)))
+}
+
+pub(super) fn of_stopped(home: &Home, output: &Output) -> Vec<Step> {
+    match depths::of_stopped(home) {
+        Ok(stats) => stats.map_or_else(Vec::new, |it| steps(&it.into(), &output.overlane)),
+        Err(failure) => {
+            let meaning = "the daemon would not start";
+            vec![Step::failed(
+                "queues",
+                CHECK_STORE,
+                &failure,
+                meaning,
+                output,
+            )]
+        }
+    }
+}
+
+/// Delivery to and from one peer.
+pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>, Failure> {
+    let Some(mut report) = depths::of_running(home)? else {
+        return Ok(Vec::new());
+    };
+    if let Some(step) = failed(&report, &output.overlane) {
+        return Ok(vec![step]);
+    }
+    report.destinations.retain(|it| it.to == did);
+    report.blocked_senders.retain(|it| it == did);
+    let mut steps = problems(&report.destinations, &output.overlane);
+    if steps.is_empty() {
+        let found = report
+            .destinations
+            .first()
+            .map_or("none".to_owned(), backlog);
+        steps.push(Step::good("delivery", "check pending messages", found));
+    }
+    steps.extend(blocked(&report, &output.overlane));
+    Ok(steps)
+}
+
+fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
+    if let Some(step) = failed(report, overlane) {
+        return vec![step];
+    }
+    let mut steps = vec![outbox(&report.outbox, overlane)];
+    steps.extend(problems(&report.destinations, overlane));
+    steps.push(queue(report, overlane));
+    steps.extend(blocked(report, overlane));
+    steps.extend(parked(report, overlane));
+    steps.extend(restore_gaps(report, overlane));
+    steps
+}
+
+fn failed(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    let cause = report.failed.as_ref()?;
+    let step = Step::good(
+        "queues",
+        CHECK_STORE,
+        format!("{} ({})", cause.message, cause.error),
+    );
+    let meaning = "no message is accepted, received or handed to a consumer";
+    Some(step.but(Finding::Bad, meaning, to_do(&cause.error, overlane)))
+}
+
+fn reaches(depth: &DepthReport, percent: u64) -> bool {
+    depth.bytes.saturating_mul(100) >= depth.max_bytes.saturating_mul(percent)
+}
+
+fn outbox(outbox: &DepthReport, overlane: &str) -> Step {
+    let step = Step::good("outbox", "measure the outbox", depth(outbox));
+    if !reaches(outbox, OUTBOX_WARNING_PERCENT) {
+        return step;
+    }
+    let meaning = "the outbox is full or nearly full; a message that does not fit is refused";
+    step.but(
+        Finding::Warning,
+        meaning,
+        to_do("delivery/outbox_full", overlane),
+    )
+}
+
+/// One step for each reason why messages wait.
+fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
+    let mut by_code = BTreeMap::<_, Vec<_>>::new();
+    for destination in destinations {
+        if let Some(code) = destination.problem.as_deref() {
+            by_code.entry(code).or_default().push(backlog(destination));
+        }
+    }
+    let step = |(code, backlogs): (&str, Vec<String>)| {
+        // Every other problem can end without this node's operator.
+        let finding = if code == "delivery/diverged" {
+            Finding::Bad
+        } else {
+            Finding::Warning
+        };
+        // The remedy of a transport error may say to send again, which would queue a duplicate.
+        let next = match code.starts_with("delivery/") {
+            true => to_do(code, overlane),
+            false => Some("do not resend; the outbox retries until the cause is fixed".to_owned()),
+        };
+        let found = format!("{} ({code})", list(backlogs, "; "));
+        Step::good("delivery", "check pending messages", found).but(
+            finding,
+            meaning(code).unwrap_or(code),
+            next,
+        )
+    };
+    by_code.into_iter().map(step).collect()
+}
+
+fn make_room(overlane: &str) -> String {
+    format!(
+        "consume messages with `{overlane} recv`, or raise `queue.max_bytes` and restart the node"
+    )
+}
+
+fn queue(report: &DeliveryReport, overlane: &str) -> Step {
+    let queue = &report.queue;
+    let step = Step::good("queue", "measure the receive queue", depth(queue));
+    if reaches(queue, QUEUE_WARNING_PERCENT) {
+        let meaning = "the receive queue is filling up; one sender may use at most half of it";
+        step.but(Finding::Warning, meaning, make_room(overlane))
+    } else if queue.oldest_age_ms >= UNREAD_WARNING_MS && queue.messages > report.parked {
+        let meaning = "a message has waited for over an hour; check that a consumer runs";
+        step.but(Finding::Warning, meaning, format!("{overlane} queue list"))
+    } else {
+        step
+    }
+}
+
+fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    (!report.blocked_senders.is_empty()).then(|| {
+        let found = list(report.blocked_senders.iter().cloned(), ", ");
+        let meaning = "the receive queue is full for these senders, so their messages wait";
+        Step::good("senders", "look for blocked senders", found).but(
+            Finding::Bad,
+            meaning,
+            make_room(overlane),
+        )
+    })
+}
+
+fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    (report.parked > 0).then(|| {
+        let step = Step::good(
+            "parked",
+            "count parked messages",
+            counted(report.parked, "message"),
+        );
+        let meaning = "consumers failed on them repeatedly, so they are not redelivered";
+        let next = format!(
+            "`{overlane} queue list --parked`, then `queue retry ID`, or `ack ID` to delete one"
+        );
+        step.but(Finding::Warning, meaning, next)
+    })
+}
+
+fn restore_gaps(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    let gaps = report.counters.get("restore_gaps").filter(|it| **it > 0)?;
+    let step = Step::good(
+        "restore",
+        "look for gaps left by a restore",
+        counted(gaps, "gap"),
+    );
+    let meaning = "messages delivered after the backup are missing, and senders have deleted them";
+    let next = format!(
+        "ask the senders for any that were not processed; `{overlane} log --lines` has details"
+    );
+    Some(step.but(Finding::Warning, meaning, next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queues_get_a_warning_before_they_are_full_and_when_nobody_reads() {
+        let warnings = |outbox_bytes, queue_bytes, age_ms| -> Vec<_> {
+            let mut report = DeliveryReport::default();
+            (report.outbox.bytes, report.outbox.max_bytes) = (outbox_bytes, 1_000);
+            (report.queue.bytes, report.queue.max_bytes) = (queue_bytes, 1_000);
+            (report.queue.messages, report.queue.oldest_age_ms) = (1, age_ms);
+            let steps = steps(&report, "overlane").into_iter();
+            steps
+                .filter(|it| it.finding == Finding::Warning)
+                .map(|it| it.step)
+                .collect()
+        };
+        assert!(warnings(799, 399, 3_599_999).is_empty());
+        assert_eq!(warnings(800, 0, 0), ["outbox"]);
+        assert_eq!(warnings(0, 400, 0), ["queue"]);
+        assert_eq!(warnings(0, 1, 3_600_000), ["queue"]);
+    }
+}

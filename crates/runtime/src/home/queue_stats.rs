@@ -1,0 +1,41 @@
+//! Reads the queue statistics of a stopped node.
+
+use overlane_core::store::StoreError;
+use overlane_delivery::{Changes, QueueLimits, QueueStats, QueueStore, Queues, Row};
+
+use super::{Home, files};
+use crate::NodeError;
+use crate::runtime::Clock;
+
+/// Discards the writes of a start, which belong to the node's next real start.
+struct DryRun<S>(S);
+
+impl<S: QueueStore> QueueStore for DryRun<S> {
+    fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
+        self.0.first(from, to)
+    }
+
+    fn commit(&mut self, _: &Changes) -> Result<(), StoreError> {
+        Ok(())
+    }
+}
+
+impl Home {
+    /// The state of a stopped node's outbox and receive queue; `None` if it has no queue store yet,
+    /// or if this is a backup. Blocks, and changes no message.
+    ///
+    /// # Errors
+    /// The home is in use, or its queue store is damaged.
+    pub fn queue_stats(&self, limits: QueueLimits) -> Result<Option<QueueStats>, NodeError> {
+        let own = self.account_key()?.0.did();
+        let _lock = self.lock()?;
+        // Opening a database may rewrite its header, which would invalidate a backup's checksums.
+        if super::backup::is_backup(self)? || !files::exists(&self.queues_path())? {
+            return Ok(None);
+        }
+        let store = Box::new(DryRun(self.open_queues()?));
+        // Nothing is sent or stored, so the seed need not be random.
+        let mut queues = Queues::open(store, own, limits, [0; 32], Clock::start().now())?;
+        Ok(Some(*queues.read_stats()?))
+    }
+}
