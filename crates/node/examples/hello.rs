@@ -1,10 +1,10 @@
-//! Two nodes exchange a message over WebRTC, and the receiver rejects a duplicate.
+//! Two nodes exchange a message over WebRTC, and a retry does not duplicate it.
 //!
 //! Run it with `cargo run --example hello`. It needs only `overlane-node` and `tokio`.
 
 use std::error::Error;
 
-use overlane_node::{Coded, Event, Message, Namespace, Node};
+use overlane_node::Node;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -17,25 +17,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .await?;
     println!("alice {} is linked to bob {peer}", alice.did());
 
-    let hello = Message::Application {
-        namespace: Namespace::new("hello")?,
-        body: b"hello, bob",
-    };
-    let sent = alice.send(bob.did(), hello).await?;
-    println!("alice signed sequence {} of {}", sent.sequence, sent.stream);
-    let delivery = bob.messages().next().await.ok_or("bob has shut down")?;
-    let text = String::from_utf8_lossy(delivery.item().message().body());
-    println!("bob admitted it as {}: {text:?}", delivery.verdict().name());
+    // This returns once the message is in alice's outbox, on disk.
+    let sent = alice.message(peer, "hello, bob").key("greeting").await?;
+    println!("message {} is {}", sent.id(), sent.finished().await?.state);
 
-    // Send the same signed bytes again.
-    let mut events = bob.events();
-    alice.offer_again(sent.signed).await?;
-    loop {
-        if let Event::Refused { refusal, .. } = events.recv().await? {
-            println!("bob rejected the duplicate: {refusal} ({})", refusal.code());
-            break;
-        }
-    }
+    // The message stays in bob's queue until he acknowledges it.
+    let mut receiver = bob.receiver();
+    let message = receiver.recv().await?;
+    println!("bob received {:?}", message.text().unwrap_or_default());
+    message.ack().await?;
+
+    // A retry with the same key sends nothing.
+    let retry = alice.message(peer, "hello, bob").key("greeting").await?;
+    assert!(retry.is_duplicate());
+    println!("a retry returns the same message, {}", retry.id());
 
     alice.shutdown().await;
     bob.shutdown().await;

@@ -1,8 +1,8 @@
 //! An embeddable peer-to-peer node. Nodes exchange signed, end-to-end encrypted messages over
-//! WebRTC, and a receiver admits each message at most once, even across crashes.
+//! WebRTC. A message enters its receiver's queue once and in order, even across crashes.
 //!
 //! ```
-//! use overlane_node::{Message, Namespace, Node};
+//! use overlane_node::Node;
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -13,11 +13,14 @@
 //!     let bob = Node::open("bob").await?;
 //!     alice.connect(bob.url().ok_or("bob is not listening")?).await?;
 //!
-//!     let namespace = Namespace::new("chat")?;
-//!     alice.send(bob.did(), Message::Application { namespace, body: b"hello" }).await?;
+//!     // The outbox stores the message and retransmits it until bob has stored it.
+//!     alice.message(bob.did(), "hello").await?;
 //!
-//!     let delivery = bob.messages().next().await.ok_or("bob has shut down")?;
-//!     assert_eq!(delivery.item().message().body(), b"hello");
+//!     // Without the acknowledgement, bob would get the message again.
+//!     let mut receiver = bob.receiver();
+//!     let message = receiver.recv().await?;
+//!     assert_eq!(message.text(), Some("hello"));
+//!     message.ack().await?;
 //!
 //!     alice.shutdown().await;
 //!     bob.shutdown().await;
@@ -31,6 +34,7 @@
 //! # Where to start
 //!
 //! - [`Node`] connects, sends and receives. [`NodeBuilder`] changes settings and stores.
+//! - [`Node::message`] and [`Node::receiver`] use the durable queues of [`delivery`].
 //! - [`inbox`] stores mail for offline nodes, and [`groups`] replicates shared logs.
 //! - [`refs`] and [`share`] offer services and files through revocable references.
 //! - [`policy`] filters links, messages and mail.

@@ -8,6 +8,7 @@
 )]
 
 mod embedded;
+mod embedded_delivery;
 mod support;
 
 use std::fs;
