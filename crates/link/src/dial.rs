@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use overlane_core::Backoff;
 use overlane_core::lane::CloseReason;
 use overlane_peer::driver::registry::{Direction, Stage};
 use tokio::sync::Notify;
@@ -24,11 +25,8 @@ const FALLBACK_DELAY: Duration = Duration::from_secs(4);
 /// takes at least two round trips; ICE, DTLS and SCTP together take about eight.
 const FALLBACK_SIGNALLING_FACTOR: u32 = 4;
 
-/// The first delay before WebRTC is retried beside a WebSocket link. It doubles after each failure.
-const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
-
-/// The longest delay between those retries.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
+/// When WebRTC is retried beside a WebSocket link.
+const WEBRTC_RETRY: Backoff = Backoff::new(5_000, 300_000);
 
 impl Links {
     /// Links to the node at `url` and waits until the link is open.
@@ -162,10 +160,9 @@ impl Links {
     /// Dials WebRTC beside a WebSocket link until cancelled. A link that opens replaces the
     /// WebSocket link, as any newer link to the same peer does.
     async fn retry_webrtc(self, link: LinkId, dialled: String, at: NodeUrl) {
-        let mut delay = RETRY_DELAY_MIN;
+        let mut retries = 0;
         loop {
-            sleep(delay).await;
-            delay = RETRY_DELAY_MAX.min(delay * 2);
+            sleep(Duration::from_millis(WEBRTC_RETRY.next_ms(&mut retries))).await;
             let peer = {
                 let registry = lock(&self.shared.registry);
                 let peer = registry.link(link).map(|link| link.peer);

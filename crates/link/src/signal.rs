@@ -47,22 +47,20 @@ pub fn router(links: Links) -> Router {
         .with_state((links, Requests::default()))
 }
 
-/// Serves [`router`] until `stop` resolves. A trusted proxy may use all connections, as its
-/// clients are limited by request.
-pub async fn serve(listener: TcpListener, links: Links, stop: impl Future<Output = ()>) {
+/// Serves `routes`, which contain the [`router`] of `links`, until `stop` resolves. A trusted proxy
+/// may use all connections, as its clients are limited by request.
+pub async fn serve(
+    listener: TcpListener,
+    routes: Router,
+    links: Links,
+    stop: impl Future<Output = ()>,
+) {
     let proxies = links.web().trusted_proxies.clone();
     let source = move |address| match proxies.contains(address) {
         true => Source::Local,
         false => Source::of(address),
     };
-    serve_sources(
-        listener,
-        router(links),
-        ServerLimits::default(),
-        source,
-        stop,
-    )
-    .await;
+    serve_sources(listener, routes, ServerLimits::default(), source, stop).await;
 }
 
 async fn preflight() -> impl IntoResponse {

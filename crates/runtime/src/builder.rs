@@ -51,6 +51,7 @@ pub struct NodeBuilder {
     pub(crate) require_sealed: bool,
     pub(crate) connection: ConnectionConfig,
     pub(crate) addresses: crate::addresses::Addresses,
+    pub(crate) web: Option<overlane_link::WebConfig>,
     pub(crate) connector: Option<(Arc<dyn Connector>, Held)>,
     pub(crate) policies: Policies,
 }
@@ -81,6 +82,7 @@ impl NodeBuilder {
             require_sealed: false,
             connection: ConnectionConfig::default(),
             addresses: Default::default(),
+            web: None,
             connector: None,
             policies: Policies::default(),
         }

@@ -27,6 +27,7 @@ pub mod share;
 mod status;
 mod store_times;
 mod watch;
+mod web;
 #[doc(hidden)]
 pub mod words;
 

@@ -279,7 +279,7 @@ pub(super) async fn offer_again(
     responses((status = 200, description = "as asked", body = PeersReport), Refused))]
 pub(super) async fn peers(State(daemon): Shared) -> Answer<PeersReport> {
     let status = daemon.node.status().await?;
-    let links = daemon.node.links();
+    let links = report::links(&daemon.node);
     Ok(Json(PeersReport {
         peers: report::peers(&status, &links),
         neighbours: report::neighbours(&status, &links),

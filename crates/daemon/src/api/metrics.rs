@@ -221,7 +221,7 @@ const FAMILIES: &[Family] = &[
     gauge(
         "link_paths",
         &["path"],
-        "Links by the way they took: direct, direct through a NAT, relayed by a TURN server",
+        "Links by the way they took: direct, direct through a NAT, relayed by a TURN server, WebSocket",
         |sample| {
             let links = sample.status.links.iter();
             let paths: Vec<_> = links.filter_map(|link| link.path.clone()).collect();

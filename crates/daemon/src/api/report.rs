@@ -8,7 +8,7 @@ use overlane_core::replay::{self, SLOT_FLOOR, Verdict};
 use overlane_core::ring::{Path, PathEnd};
 use overlane_core::{Class, Coded, Did};
 use overlane_link::LinkStatus;
-use overlane_link::ice::{IceServerState, LinkPath};
+use overlane_link::ice::IceServerState;
 use overlane_link::tried::{Attempt, AttemptEnd};
 use overlane_peer::inbox::MailEvent;
 use overlane_peer::{Counters, Peer};
@@ -40,11 +40,26 @@ pub const fn verdict_word(verdict: Verdict) -> &'static str {
     }
 }
 
+/// A link and the name of its path.
+pub(super) struct Link {
+    status: LinkStatus,
+    path: Option<&'static str>,
+}
+
+pub(super) fn links(node: &overlane_runtime::Node) -> Vec<Link> {
+    let link = |status: LinkStatus| {
+        let websocket = node.is_websocket(status.link).then_some("WebSocket");
+        let path = status.path.map(|path| path.word()).or(websocket);
+        Link { status, path }
+    };
+    node.links().into_iter().map(link).collect()
+}
+
 pub(super) fn status(
     account: &AccountKey,
     home: String,
     store: StoreReport,
-    links: &[LinkStatus],
+    links: &[Link],
     status: &Status,
 ) -> StatusReport {
     let queues = status.queues.iter().map(|queue| QueueReport {
@@ -167,7 +182,7 @@ pub(super) fn store(store: &StoreStatus) -> StoreReport {
 }
 
 /// The nodes of the configuration, and how each is reached.
-pub(super) fn peers(status: &Status, links: &[LinkStatus]) -> Vec<PeerReport> {
+pub(super) fn peers(status: &Status, links: &[Link]) -> Vec<PeerReport> {
     let report = |it: &PeerStatus| {
         let did = it.did;
         let path = did.and_then(|did| path_to(did, links));
@@ -178,18 +193,20 @@ pub(super) fn peers(status: &Status, links: &[LinkStatus]) -> Vec<PeerReport> {
 }
 
 /// The nodes that the ring needs, and how each is reached.
-pub(super) fn neighbours(status: &Status, links: &[LinkStatus]) -> Vec<NeighbourReport> {
+pub(super) fn neighbours(status: &Status, links: &[Link]) -> Vec<NeighbourReport> {
     let report = |it: &NeighbourStatus| neighbour(it, path_to(it.did, links));
     status.neighbours.iter().map(report).collect()
 }
 
 /// The way that the link to `did` took.
-fn path_to(did: Did, links: &[LinkStatus]) -> Option<LinkPath> {
-    let mut links = links.iter().filter(|link| !link.leaving);
-    links.find(|link| link.peer == did)?.path
+fn path_to(did: Did, links: &[Link]) -> Option<&'static str> {
+    let links = links.iter().filter(|link| !link.status.leaving);
+    links
+        .filter(|link| link.status.peer == did)
+        .find_map(|link| link.path)
 }
 
-fn peer(peer: &PeerStatus, path: Option<LinkPath>, via: Option<Did>) -> PeerReport {
+fn peer(peer: &PeerStatus, path: Option<&'static str>, via: Option<Did>) -> PeerReport {
     let state = match peer.state {
         PeerState::Dialing => "dialing",
         PeerState::Linked => "linked",
@@ -204,7 +221,7 @@ fn peer(peer: &PeerStatus, path: Option<LinkPath>, via: Option<Did>) -> PeerRepo
         did: peer.did.map(|did| did.to_string()),
         state: state.to_owned(),
         path: match (path, via) {
-            (Some(path), _) => Some(path.word().to_owned()),
+            (Some(path), _) => Some(path.to_owned()),
             (None, Some(_)) => Some("via".to_owned()),
             (None, None) => None,
         },
@@ -227,7 +244,7 @@ pub(super) fn outcome(outcome: Outcome) -> SendOutcome {
     }
 }
 
-fn neighbour(neighbour: &NeighbourStatus, path: Option<LinkPath>) -> NeighbourReport {
+fn neighbour(neighbour: &NeighbourStatus, path: Option<&'static str>) -> NeighbourReport {
     let role = match neighbour.role {
         Role::Successor => "successor",
         Role::Predecessor => "predecessor",
@@ -243,7 +260,7 @@ fn neighbour(neighbour: &NeighbourStatus, path: Option<LinkPath>) -> NeighbourRe
         did: neighbour.did.to_string(),
         role: role.to_owned(),
         link: link.to_owned(),
-        path: path.map(|path| path.word().to_owned()),
+        path: path.map(str::to_owned),
         via: via.map(|via| via.to_string()),
         error: neighbour.error.map(str::to_owned),
     }
@@ -391,7 +408,7 @@ fn mail_event(event: &MailEvent) -> EventLine {
     }
 }
 
-fn link(link: &LinkStatus, status: &Status) -> LinkReport {
+fn link(Link { status: link, path }: &Link, status: &Status) -> LinkReport {
     let slot = status.slots.get(&link.link);
     LinkReport {
         link: link.link.0,
@@ -403,7 +420,7 @@ fn link(link: &LinkStatus, status: &Status) -> LinkReport {
             floor: SLOT_FLOOR,
         }),
         dialed_url: link.dialed_url.clone(),
-        path: link.path.map(|path| path.word().to_owned()),
+        path: path.map(str::to_owned),
         disturbed: link.disturbed,
         round_trip_ms: link.session.round_trip_ms,
         clock_ahead_ms: link.clock_ahead_ms,

@@ -318,7 +318,7 @@ impl Daemon {
         };
         let home = self.home.dir().display().to_string();
         let account = self.node.account();
-        let links = self.node.links();
+        let links = report::links(&self.node);
         let (failed, numbers) = references::numbers(&self.node.references().await?);
         let (groups_failed, groups) = groups::numbers(self.node.group_numbers().await);
         let (mail_failed, mail) = inbox::numbers(&self.node.mail().await?);

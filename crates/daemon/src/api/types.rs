@@ -270,7 +270,7 @@ impl From<Bound> for BoundReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PeerRequest {
-    /// Its signalling address, `http://HOST:PORT`.
+    /// Its signalling address, `http://HOST:PORT` or `https://HOST/PATH`, or up to four separated by commas.
     pub url: String,
 }
 

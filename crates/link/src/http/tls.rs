@@ -20,6 +20,12 @@ pub struct Roots {
     config: Arc<OnceCell<Arc<ClientConfig>>>,
 }
 
+impl PartialEq for Roots {
+    fn eq(&self, other: &Self) -> bool {
+        self.extra.as_ref().map(|it| &it.roots) == other.extra.as_ref().map(|it| &it.roots)
+    }
+}
+
 impl Roots {
     /// The system's authorities and those in a PEM file.
     ///
@@ -54,8 +60,8 @@ impl Roots {
         {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(io::Error::other(format!(
-                "TLS failed: {error}{}",
-                remedy(&error)
+                "TLS failed: {}",
+                describe(&error)
             ))),
         }
     }
@@ -83,12 +89,18 @@ impl Roots {
     }
 }
 
-fn remedy(error: &io::Error) -> &'static str {
+fn describe(error: &io::Error) -> String {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "; to trust a private CA, set http.ca_file"
+            "the certificate's issuer is unknown; to trust a private CA, set http.ca_file".into()
         }
-        Some(Error::InvalidMessage(_)) => "; if that port serves plain HTTP, use http://",
-        _ => "",
+        // rustls lists bare host names here, which the log would not redact.
+        Some(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })) => {
+            "the certificate is for another host; dial a name that it lists".into()
+        }
+        Some(Error::InvalidMessage(_)) => {
+            format!("{error}; if that port serves plain HTTP, use http://")
+        }
+        _ => error.to_string(),
     }
 }

@@ -132,7 +132,7 @@ async fn https_needs_a_trusted_certificate_for_the_host() {
         },
     )
     .await;
-    assert_fails(&a, &by_address, "link/unreachable", "not valid for name").await;
+    assert_fails(&a, &by_address, "link/unreachable", "for another host").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -379,7 +379,7 @@ pub(super) enum Peer {
     /// Stay linked to the node at URL; the configuration keeps it
     #[command(after_help = "Example: overlane peer add http://127.0.0.1:7421")]
     Add {
-        /// The node's address, as its `overlane run` shows it
+        /// The node's address, as its `overlane run` shows it, or https://HOST/PATH behind a proxy
         url: String,
     },
     /// Ask a node whether it is there, by way of the ring; shows the time and the hops

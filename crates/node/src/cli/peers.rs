@@ -9,6 +9,7 @@ use overlane_node::api::{
     Client, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport,
 };
 use overlane_node::home::{Home, peer_url};
+use overlane_node::link::http::URL_SEPARATOR;
 use serde::Serialize;
 
 use super::args::Peer;
@@ -27,7 +28,7 @@ struct Changed {
 pub(super) fn peer(home: &Home, peer: Peer, output: &Output) -> Result<Done, Failure> {
     match peer {
         Peer::Add { url } => add(home, named(&url)?, output),
-        Peer::Drop { url } => drop_peer(home, named(&url)?, output),
+        Peer::Drop { url } => drop_peer(home, configured_as(home, named(&url)?), output),
         Peer::List => list(home, output),
         Peer::Ping { did } => overlay::ping(home, did, output),
     }
@@ -35,6 +36,15 @@ pub(super) fn peer(home: &Home, peer: Peer, output: &Output) -> Result<Done, Fai
 
 pub(super) fn named(url: &str) -> Result<String, Failure> {
     peer_url(url).map_err(|cause| Failure::new("api/bad_peer_url", Fault::Usage, cause))
+}
+
+/// The configured peer that has `url` among its alternatives, or else `url` itself.
+fn configured_as(home: &Home, url: String) -> String {
+    let peers = config(home).map(|it| it.peers).unwrap_or_default();
+    let matching = peers
+        .into_iter()
+        .filter(|peer| peer.split(URL_SEPARATOR).any(|it| it == url));
+    matching.min_by_key(String::len).unwrap_or(url)
 }
 
 fn add(home: &Home, url: String, output: &Output) -> Result<Done, Failure> {

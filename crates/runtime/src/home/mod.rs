@@ -42,9 +42,9 @@ use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, Sto
 
 pub use backup::{Backup, BackupError, Kept, Stillness, backup, check_ripe, check_start, restore};
 pub use config::{
-    ALLOWED_MAX, ApiConfig, Config, ExtendedConfig, GroupsConfig, KEYS, KeyConfig, KeySpec, Kind,
-    LinksConfig, LogFilter, LogsConfig, Origin, Profile, Setting, Settings, Sources, config_page,
-    key, peer_url,
+    ALLOWED_MAX, ApiConfig, Config, ExtendedConfig, GroupsConfig, HttpConfig, KEYS, KeyConfig,
+    KeySpec, Kind, LinksConfig, LogFilter, LogsConfig, Origin, Profile, Setting, Settings, Sources,
+    config_page, key, peer_url,
 };
 pub use delegated::DelegatedKey;
 pub use error::HomeError;

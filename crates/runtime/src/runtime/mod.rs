@@ -146,14 +146,17 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         ..LinkConfig::default()
     };
     let signer = Arc::clone(&identity) as _;
-    let (links, link_events) = match builder.connector {
-        Some((connector, held)) => Links::over(connector, held, link_config, signer),
-        None => Links::start(link_config, signer),
+    let (links, link_events) = match (builder.connector, builder.web) {
+        (Some((connector, held)), None) => Links::over(connector, held, link_config, signer),
+        (Some((connector, held)), Some(web)) => {
+            Links::over_with(connector, held, link_config, web, signer)
+        }
+        (None, web) => Links::start_with(link_config, web.unwrap_or_default(), signer),
     };
     links.ask_policy(builder.policies);
     let (stop_listening, url) = match listener {
         Some((listener, address)) => {
-            let stop = serve(listener, link::signal::router(links.clone()));
+            let stop = serve(listener, link::signal::router(links.clone()), links.clone());
             let address = reached_at(address, links_at);
             (Some(stop), Some(format!("http://{address}")))
         }
@@ -264,14 +267,13 @@ fn reached_at(bound: SocketAddr, links: IpAddr) -> SocketAddr {
 }
 
 /// Serves strangers, each within its limits, until the sender is used or dropped.
-fn serve(listener: TcpListener, router: axum::Router) -> oneshot::Sender<()> {
+fn serve(listener: TcpListener, router: axum::Router, links: Links) -> oneshot::Sender<()> {
     let (stop, stopped) = oneshot::channel::<()>();
     tokio::spawn(async move {
         let stopped = async {
             let _ = stopped.await;
         };
-        let limits = link::server::ServerLimits::default();
-        link::server::serve(listener, router, limits, stopped).await;
+        link::signal::serve(listener, router, links, stopped).await;
     });
     stop
 }

@@ -142,7 +142,7 @@ pub struct LinkReport {
     pub slot: Option<SlotReport>,
     /// The address this node dialled; `None` when the other side did.
     pub dialed_url: Option<String>,
-    /// The way it took: `direct`, `direct through a NAT`, `relayed by a TURN server`.
+    /// The way it took: `direct`, `direct through a NAT`, `relayed by a TURN server`, `WebSocket`.
     #[serde(default)]
     pub path: Option<String>,
     /// Whether nothing was heard of the peer for a while: what the link takes may be lost.

@@ -1,10 +1,11 @@
 //! What can be found out without a daemon: the files of the home, and what a start would meet.
 
-use std::net::{TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{TcpListener, UdpSocket};
 use std::time::{Duration, SystemTime};
 
 use overlane_core::replay::restored;
-use overlane_node::home::{Config, Home, Sources, check_start};
+use overlane_node::home::{Config, Home, Settings, Sources, check_start};
+use overlane_node::link::http::{Client, NodeUrl};
 use overlane_storage_native::kind_of;
 use overlane_storage_native::vfs::RealVfs;
 
@@ -16,7 +17,7 @@ use super::{Finding, Step};
 use overlane_node::api::instant;
 
 /// How long an address of a peer may take to answer.
-const DIAL_WITHIN: Duration = Duration::from_secs(2);
+const DIAL_WITHIN: Duration = Duration::from_secs(4);
 
 /// A delegation that ends within this is warned of.
 const ENDS_SOON_MS: u64 = 3 * DAY_MS;
@@ -46,7 +47,10 @@ pub(super) fn of_files(home: &Home, output: &Output) -> Vec<Step> {
 
 /// Whether the node may start, store, port and peers: what a daemon holds or asks for itself while it runs.
 pub(super) fn of_start(home: &Home, output: &Output) -> Vec<Step> {
-    let Ok(config) = home.settings(&Sources::of_process()).map(|it| it.config) else {
+    let Ok(Settings {
+        config, extended, ..
+    }) = home.settings(&Sources::of_process())
+    else {
         return Vec::new();
     };
     let mut steps = Vec::new();
@@ -61,7 +65,7 @@ pub(super) fn of_start(home: &Home, output: &Output) -> Vec<Step> {
         listen(&config, output),
         ports(&config, output),
     ]);
-    steps.extend(peers(&config, output));
+    steps.extend(peers(&config, &extended.http.web().client, output));
     steps
 }
 
@@ -333,22 +337,25 @@ fn reachable(step: Step, config: &Config) -> Step {
     step.but(Finding::Warning, meaning, next.to_owned())
 }
 
-fn peers(config: &Config, output: &Output) -> Vec<Step> {
+fn peers(config: &Config, client: &Client, output: &Output) -> Vec<Step> {
     if config.peers.is_empty() {
         let step = Step::good("peers", "read the configuration", "no peer is configured");
         let meaning = "this node waits until others dial it";
         let next = format!("{0} peer add URL, or {0} join TICKET", output.overlane);
         return vec![step.but(Finding::Warning, meaning, next)];
     }
-    config.peers.iter().map(|url| peer(url, output)).collect()
+    config
+        .peers
+        .iter()
+        .map(|url| peer(url, client, output))
+        .collect()
 }
 
-fn peer(url: &str, output: &Output) -> Step {
+fn peer(url: &str, client: &Client, output: &Output) -> Step {
     let tried = format!("connect to {url}");
-    let place = url.trim_start_matches("http://").trim_end_matches('/');
-    let connected = place.to_socket_addrs().and_then(|mut addresses| {
-        let address = addresses.next().ok_or(std::io::ErrorKind::NotFound)?;
-        TcpStream::connect_timeout(&address, DIAL_WITHIN)
+    let connected = crate::cli::ask(async {
+        let urls = NodeUrl::parse_list(url)?;
+        Ok(client.first_reachable(&urls, DIAL_WITHIN).await?)
     });
     match connected {
         Ok(_) => Step::good("peers", tried, "something answers there"),
@@ -359,7 +366,7 @@ fn peer(url: &str, output: &Output) -> Step {
                 "see that it runs; if it moved: {} peer drop {url}",
                 output.overlane
             );
-            Step::good("peers", tried, cause.to_string()).but(Finding::Warning, meaning, next)
+            Step::good("peers", tried, cause.message()).but(Finding::Warning, meaning, next)
         }
     }
 }

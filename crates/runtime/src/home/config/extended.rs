@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 
+use super::HttpConfig;
 use crate::delivery::QueueLimits;
 use crate::{NodeBuilder, Quotas};
 
@@ -11,6 +12,8 @@ use crate::{NodeBuilder, Quotas};
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct ExtendedConfig {
+    /// HTTP signalling and WebSocket links.
+    pub http: HttpConfig,
     /// Rate limits on inbound messages.
     pub quotas: Quotas,
     /// Limits of the outbox and the receive queue.
@@ -22,6 +25,7 @@ pub struct ExtendedConfig {
 impl Default for ExtendedConfig {
     fn default() -> Self {
         Self {
+            http: HttpConfig::default(),
             quotas: Quotas::default(),
             queues: QueueLimits::default(),
             inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
@@ -33,6 +37,7 @@ impl ExtendedConfig {
     /// Applies these settings to `builder`.
     pub fn apply(&self, builder: NodeBuilder) -> NodeBuilder {
         builder
+            .web(self.http.web())
             .quotas(self.quotas.clone())
             .queue_limits(self.queues)
             .inbox_lifetime(Duration::from_millis(self.inbox_lifetime_ms))

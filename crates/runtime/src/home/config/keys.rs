@@ -1,5 +1,6 @@
 //! The table of every key: what `explain`, the written file and `docs/config.md` are made from.
 
+use super::http::TRUSTED_PROXIES_MAX;
 use super::quota;
 use crate::PEERS_MAX;
 use crate::quota::MAIL_LIFE_MIN_MS;
@@ -53,6 +54,9 @@ pub(super) enum Key {
     LinksRequire,
     LinksMax,
     LinksPorts,
+    LinksWebSocket,
+    HttpCaFile,
+    HttpTrustedProxies,
     LimitsSends,
     LimitsDispatch,
     LimitsChunks,
@@ -186,7 +190,7 @@ pub const KEYS: &[KeySpec] = &[
     KeySpec {
         key: Key::Peers,
         name: "peers",
-        kind: Kind::List("http://HOST:PORT", PEERS_MAX),
+        kind: Kind::List("http://HOST:PORT or https://HOST/PATH", PEERS_MAX),
         unit: "",
         what: "The nodes to stay linked to. `overlane peer add` and `overlane peer drop` edit this line.",
     },
@@ -288,6 +292,31 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "The UDP ports that links are bound to, for the rules of a firewall. Nodes on one machine may share \
                a range. A range needs a port for each link and each handshake under way: no fewer than 64.",
+    },
+    KeySpec {
+        key: Key::LinksWebSocket,
+        name: "links.websocket",
+        kind: Kind::Word(&["fallback", "always", "off"]),
+        unit: "",
+        what: "When a peer that is dialled by URL is linked over a WebSocket. \"fallback\": while \
+               WebRTC does not connect, as where UDP is blocked. \"always\": without trying WebRTC. \
+               \"off\": never, and no WebSocket link is accepted either.",
+    },
+    KeySpec {
+        key: Key::HttpCaFile,
+        name: "http.ca_file",
+        kind: Kind::Text("an absolute path", "/etc/overlane/ca.pem"),
+        unit: "",
+        what: "A PEM file of certificate authorities to trust for HTTPS, in addition to the \
+               system's.",
+    },
+    KeySpec {
+        key: Key::HttpTrustedProxies,
+        name: "http.trusted_proxies",
+        kind: Kind::List("an IP address or a CIDR range", TRUSTED_PROXIES_MAX),
+        unit: "",
+        what: "Reverse proxies whose X-Forwarded-For header names the client, so that limits apply \
+               to each client and not to the proxy. Loopback is always trusted.",
     },
     KeySpec {
         key: Key::LimitsSends,

@@ -192,12 +192,16 @@ pub(super) fn resolve(
             Err(wrong) => reader.mistaken(spec.name, &origin, wrong),
         }
     }
-    let settings = Settings {
+    let mut settings = Settings {
         config,
         extended,
         strays,
         origins,
     };
+    if let Err(cause) = settings.extended.http.load_ca_file() {
+        let origin = settings.origin(Key::HttpCaFile);
+        reader.mistaken("http.ca_file", &origin, Wrong { at: None, cause });
+    }
     if reader.mistakes.is_empty() {
         reader.together(&settings);
     }

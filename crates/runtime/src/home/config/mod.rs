@@ -5,6 +5,7 @@
 //! from it.
 
 mod extended;
+mod http;
 mod keys;
 mod layers;
 mod log;
@@ -36,6 +37,7 @@ use super::files::{OTHERS, PRIVATE};
 
 pub use crate::Profile;
 pub use extended::ExtendedConfig;
+pub use http::HttpConfig;
 pub use keys::{KEYS, KeySpec, Kind};
 pub use layers::{Origin, Setting, Settings, Sources};
 pub use log::LogFilter;
