@@ -62,6 +62,7 @@ impl Links {
 
     /// Dials `at`, one of the URLs in `dialled`.
     async fn dial_at(&self, dialled: &str, at: &NodeUrl) -> Result<LinkUp, LinkError> {
+        self.ice_servers().network().dialing(&at.to_string());
         match self.web().websocket {
             WebSocketMode::Fallback => self.dial_with_fallback(dialled, at).await,
             WebSocketMode::Always => self.dial_websocket(dialled, at).await,

@@ -340,6 +340,7 @@ fn cli_api_tells_in_its_document_what_it_answers() {
         "/v1/send",
         "/v1/status",
         "/v1/streams",
+        "/v1/urls",
         "/v1/upload",
     ] {
         assert!(paths.contains_key(path), "{path}");

@@ -147,6 +147,16 @@ fn cli_tickets_that_are_none_or_lead_elsewhere_are_refused() {
     let elsewhere = ["invite", "--url", "http://192.0.2.1:7420", "--json"];
     let elsewhere = place.overlane(elsewhere).json();
     assert_eq!(elsewhere["urls"][0], "http://192.0.2.1:7420");
+    let urls = ["https://localhost/node", "http://[::1]:7420"];
+    let several = place
+        .overlane(["invite", "--url", urls[0], "--url", urls[1], "--json"])
+        .json();
+    let several: overlane_core::ring::Ticket = several["ticket"]
+        .as_str()
+        .expect("text")
+        .parse()
+        .expect("a ticket");
+    assert_eq!(several.urls, urls);
     // Nobody reaches a node at 0.0.0.0, so no ticket leads there.
     let everywhere = Place::new();
     let made = everywhere.overlane(["init", "--listen", "0.0.0.0:0"]);

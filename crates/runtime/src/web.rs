@@ -1,5 +1,9 @@
 //! A node's use of HTTP: signalling and WebSocket links.
 
+use std::net::{IpAddr, SocketAddr};
+
+use overlane_core::ring::TICKET_URLS_MAX;
+use overlane_link::network::{Host, local_addresses};
 use overlane_link::{LinkId, WebConfig};
 
 use crate::{Node, NodeBuilder};
@@ -16,8 +20,78 @@ impl NodeBuilder {
 }
 
 impl Node {
+    /// The URLs for a ticket to this node: its advertised hosts, then the addresses it listens on.
+    /// There are at most [`TICKET_URLS_MAX`], and none if the node does not listen.
+    pub fn urls(&self) -> Vec<String> {
+        let url = self.current_url();
+        let Some(primary) = url
+            .as_ref()
+            .and_then(|it| it.strip_prefix("http://")?.parse().ok())
+        else {
+            return Vec::from_iter(url);
+        };
+        let wildcard = self.interfaces().listener().filter(IpAddr::is_unspecified);
+        let mut others = local_addresses();
+        others.retain(|ip| wildcard.is_some_and(|it| it.is_ipv6() || ip.is_ipv4()));
+        ticket_urls(&self.interfaces().advertised(), primary, &others)
+    }
+
     /// Whether one of [`links`](Self::links) runs over a WebSocket instead of WebRTC.
     pub fn is_websocket(&self, link: LinkId) -> bool {
         self.parts().links.is_websocket(link)
+    }
+}
+
+fn ticket_urls(advertised: &[Host], primary: SocketAddr, others: &[IpAddr]) -> Vec<String> {
+    let port = primary.port();
+    // No forwarded port leads to loopback. The primary address always keeps its slot.
+    let slots = if primary.ip().is_loopback() {
+        0
+    } else {
+        TICKET_URLS_MAX - 1
+    };
+    let advertised = advertised
+        .iter()
+        .take(slots)
+        .map(|host| format!("http://{host}:{port}"));
+    let others = others.iter().map(|ip| SocketAddr::new(*ip, port));
+    let local = std::iter::once(primary)
+        .chain(others)
+        .map(|address| format!("http://{address}"));
+    let mut urls = Vec::new();
+    for url in advertised.chain(local) {
+        if urls.len() < TICKET_URLS_MAX && !urls.contains(&url) {
+            urls.push(url);
+        }
+    }
+    urls
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticket_urls_are_unique_and_bounded_and_include_the_primary_address() {
+        let hosts = ["a", "b", "c", "d"].map(|it| it.parse().unwrap());
+        let others = ["192.0.2.1", "2001:db8::1"].map(|it| it.parse().unwrap());
+        let primary = "192.0.2.1:7".parse().unwrap();
+        assert_eq!(
+            ticket_urls(&hosts[..1], primary, &others),
+            ["http://a:7", "http://192.0.2.1:7", "http://[2001:db8::1]:7"]
+        );
+        assert_eq!(
+            ticket_urls(&hosts, primary, &others),
+            [
+                "http://a:7",
+                "http://b:7",
+                "http://c:7",
+                "http://192.0.2.1:7"
+            ]
+        );
+        assert_eq!(
+            ticket_urls(&hosts, "127.0.0.1:7".parse().unwrap(), &[]),
+            ["http://127.0.0.1:7"]
+        );
     }
 }

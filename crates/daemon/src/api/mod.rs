@@ -8,6 +8,7 @@
 //! | `/v1/messages`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
+//! | `GET /v1/urls` | [`UrlsReport`] |
 //! | `GET /v1/peers` | [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |
@@ -72,6 +73,7 @@ mod story;
 mod streams;
 mod types;
 mod upload;
+mod urls;
 
 pub use crate::home::ALLOWED_MAX;
 pub use crate::words::{counted, instant};
@@ -111,3 +113,4 @@ pub use types::{
     SendRequest, SendingReport, SlotReport, StatusReport, StoreReport, StreamsReport, TakeRequest,
     TakenMessage, UploadLine, UploadRequest, WayReport,
 };
+pub use urls::UrlsReport;

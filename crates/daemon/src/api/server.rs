@@ -225,6 +225,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::status))
         .routes(routes!(handlers::health))
         .routes(routes!(handlers::links))
+        .routes(routes!(super::urls::urls))
         .routes(routes!(handlers::streams))
         .routes(routes!(handlers::bounds))
         .routes(routes!(admissions::admissions))

@@ -109,8 +109,10 @@ pub(super) enum Command {
     #[command(after_help = "Example: overlane invite --url http://192.0.2.1:7420")]
     Invite {
         /// Where others reach this node, if that is not where it listens
+        ///
+        /// Repeat it for up to four URLs.
         #[arg(long, value_name = "URL")]
-        url: Option<String>,
+        url: Vec<String>,
     },
     /// Join the ring of the node that a ticket is of
     ///

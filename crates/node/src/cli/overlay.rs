@@ -5,8 +5,10 @@ use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
     Client, DestinationRequest, PeerChanged, PeerRequest, PingReport, RouteReport, StatusReport,
+    UrlsReport,
 };
 use overlane_node::home::Home;
+use overlane_node::link::http::URL_SEPARATOR;
 use serde::Serialize;
 
 use super::config::config;
@@ -30,32 +32,36 @@ struct Joined {
 }
 
 /// Prints a ticket to this node.
-pub(super) fn invite(home: &Home, url: Option<String>, output: &Output) -> Result<Done, Failure> {
+pub(super) fn invite(home: &Home, given: &[String], output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
     let report = ask(async {
         let report = client.get::<StatusReport>("/v1/status").await;
         report.map_err(|error| Failure::of_daemon(&error))
     })?;
-    let url = match url {
-        Some(url) => Some(peers::named(&url)?),
-        None => report.url,
+    let urls: Vec<String> = if given.is_empty() {
+        // An older daemon lacks the route, and has one URL.
+        let listed = ask(async { Ok(client.get::<UrlsReport>("/v1/urls").await) })?;
+        listed.map_or_else(|_| Vec::from_iter(report.url), |it| it.urls)
+    } else {
+        let list = peers::named(&given.join(URL_SEPARATOR))?;
+        list.split(URL_SEPARATOR).map(str::to_owned).collect()
     };
-    let Some(url) = url else {
+    if urls.is_empty() {
         let message = "this node takes no offers: give the URL where others reach it with --url";
         return Err(Failure::new("ticket/no_url", Fault::Usage, message));
-    };
+    }
     let did = report.identity.did;
     let invalid = |_| Failure::new("ticket/malformed", Fault::Usage, "the node's Did is none");
     let ticket = Ticket {
         network: overlane_core::NetworkId(report.identity.network),
         did: did.parse().map_err(invalid)?,
-        urls: vec![url.clone()],
+        urls: urls.clone(),
     };
     let invited = Invited {
         ticket: ticket.to_string(),
         did,
         network: report.identity.network,
-        urls: vec![url],
+        urls,
     };
     output.answer(&invited, |invited| invited.ticket.clone())?;
     Ok(Done::Yes)

@@ -1,0 +1,25 @@
+//! The URLs at which other nodes can dial this one.
+
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::openapi::Refused;
+use super::server::Shared;
+
+/// The URLs for a ticket to this node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct UrlsReport {
+    /// At most four, the preferred one first; none if the node does not listen.
+    pub urls: Vec<String>,
+}
+
+/// The URLs at which other nodes can dial this one.
+#[utoipa::path(get, path = "/v1/urls",
+    responses((status = 200, description = "as asked", body = UrlsReport), Refused))]
+pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
+    let urls = daemon.node.urls();
+    Json(UrlsReport { urls })
+}
