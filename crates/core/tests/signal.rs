@@ -136,7 +136,7 @@ fn offer_counts_on_its_network_and_in_its_life_only() {
             .map(drop)
             .map_err(|error| error.code())
     };
-    let last_ms = LIFE.last_ms();
+    let last_ms = LIFE.last_ms() + CLOCK_SKEW_MS;
     assert_eq!(code(NETWORK, NOW_MS - CLOCK_SKEW_MS), Ok(()));
     assert_eq!(code(NETWORK, last_ms), Ok(()));
     assert_eq!(code(NETWORK, last_ms + 1), Err("signal/expired"));
@@ -199,7 +199,7 @@ fn law_an_offer_is_let_through_once_however_the_clock_goes() {
     let mut guard = OfferGuard::new();
     let offer = verified(offer());
     assert_eq!(guard.admit(&offer, HERE, NOW_MS), Ok(()));
-    for now_ms in [NOW_MS, NOW_MS - 1_000_000, LIFE.last_ms()] {
+    for now_ms in [NOW_MS, NOW_MS - 1_000_000, LIFE.last_ms() + CLOCK_SKEW_MS] {
         let code = guard.admit(&offer, HERE, now_ms).unwrap_err().code();
         assert_eq!(code, "signal/replayed");
     }
@@ -213,7 +213,7 @@ fn law_an_offer_is_let_through_once_however_the_clock_goes() {
         };
         offer.verify(&context).unwrap()
     };
-    let (new, jumped_ms) = (sign(2, NOW_MS + 1), LIFE.last_ms() + 1);
+    let (new, jumped_ms) = (sign(2, NOW_MS + 1), LIFE.last_ms() + CLOCK_SKEW_MS + 1);
     let _ = guard.admit(&offer, HERE, jumped_ms);
     assert!(guard.is_empty());
     assert_eq!(
@@ -273,7 +273,7 @@ fn law_a_full_guard_refuses_until_an_offer_is_over() {
         assert_eq!(refused.code(), "signal/guard_full");
     }
     let later = Life {
-        issued_ms: LIFE.last_ms() + 1,
+        issued_ms: LIFE.last_ms() + CLOCK_SKEW_MS + 1,
         ..LIFE
     };
     let new = nth(OFFER_GUARD_MAX, later);
@@ -294,7 +294,7 @@ fn law_identities_minted_at_one_source_leave_the_guard_to_others() {
     assert_eq!(guard.admit(&nth(taken, LIFE), honest, NOW_MS), Ok(()));
     // What is over gives its place back.
     let later = Life {
-        issued_ms: LIFE.last_ms() + 1,
+        issued_ms: LIFE.last_ms() + CLOCK_SKEW_MS + 1,
         ..LIFE
     };
     let again = guard.admit(&nth(taken + 1, later), greedy, later.issued_ms);

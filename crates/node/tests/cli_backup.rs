@@ -69,7 +69,7 @@ fn cli_backup_of_a_running_node_is_put_back_and_signs_and_admits_nothing_twice()
         assert!(
             backup["cost"]
                 .as_str()
-                .is_some_and(|it| it.contains("101 minutes")),
+                .is_some_and(|it| it.contains("115 minutes")),
             "{backup}"
         );
         pair.here

@@ -71,7 +71,7 @@ impl World<'_> {
         let signer = node.running.as_ref().map(|it| &it.signer);
         let issued_ms = signer.map(|it| it.delegation().life().issued_ms);
         let true_ms = START_MS + self.now_ms;
-        let right = issued_ms.is_some_and(|it| it <= true_ms + CLOCK_SKEW_MS);
+        let right = issued_ms.is_some_and(|it| it <= true_ms + CLOCK_SKEW_MS / 2);
         node.clock.wrong_by_ms == 0 && right
     }
 

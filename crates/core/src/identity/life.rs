@@ -3,7 +3,13 @@
 use crate::wire::cbor::{CborError, Reader, Writer};
 
 /// σ: how far two honest clocks may be apart, in milliseconds.
-pub const CLOCK_SKEW_MS: u64 = 3_000;
+pub const CLOCK_SKEW_MS: u64 = 300_000;
+
+/// The clock offset that every release accepts, in milliseconds.
+///
+/// A node whose clock was set back by more than this signs its delegation and rosters again.
+/// Their dates would otherwise use up the skew that its peers allow.
+pub const CLOCK_SLACK_MS: u64 = 3_000;
 
 /// The life of something signed: live iff `issued − σ ≤ now ≤ issued + ttl`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -57,7 +63,10 @@ impl Life {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LifeError {
     /// Issued more than σ after now.
-    #[error("issued at {issued_ms}, in the future of {now_ms}; compare the two clocks")]
+    #[error(
+        "issued at {issued_ms}, in the future of {now_ms} by {} s; compare the two clocks",
+        issued_ms.abs_diff(*now_ms).div_ceil(1_000)
+    )]
     FromTheFuture {
         /// When it says it was issued.
         issued_ms: u64,
@@ -89,14 +98,14 @@ mod tests {
     #[test]
     fn law_life_is_closed_at_both_ends_and_begins_a_skew_early() {
         let life = Life {
-            issued_ms: 10_000,
+            issued_ms: 310_000,
             ttl_ms: 500,
         };
         let at = |now_ms| life.check(now_ms, 500);
-        assert!(matches!(at(6_999), Err(LifeError::FromTheFuture { .. })));
-        assert_eq!(at(7_000), Ok(()));
-        assert_eq!(at(10_500), Ok(()));
-        assert!(matches!(at(10_501), Err(LifeError::Expired { .. })));
+        assert!(matches!(at(9_999), Err(LifeError::FromTheFuture { .. })));
+        assert_eq!(at(10_000), Ok(()));
+        assert_eq!(at(310_500), Ok(()));
+        assert!(matches!(at(310_501), Err(LifeError::Expired { .. })));
         assert!(matches!(
             life.check(10_000, 499),
             Err(LifeError::TooLong { .. })

@@ -35,7 +35,7 @@ pub use delegation::{
     DelegationError, DelegationReason,
 };
 pub use libp2p_identity::PeerId;
-pub use life::{CLOCK_SKEW_MS, Life, LifeError};
+pub use life::{CLOCK_SKEW_MS, CLOCK_SLACK_MS, Life, LifeError};
 pub use request::{DelegationRequest, GrantError, NotDelegationText};
 pub use signer::{OtherDelegatee, Signer};
 pub use statement::{Statement, StatementError, StatementReason, Subject};

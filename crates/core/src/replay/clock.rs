@@ -1,14 +1,17 @@
 //! The two clocks, and who confirms the one that can be set.
 //!
 //! The wall clock decides nothing that forgets: a stream retires only while fresh proofs of peers
-//! place the wall clock within a few σ. A wrong clock together with a peer that lies the same way
+//! place the wall clock within about σ. A wrong clock together with a peer that lies the same way
 //! is the residual; then the steady clock and the mail floor still hold. Source: protocol
 //! decision 4 (two-clock retirement).
 
 use crate::identity::CLOCK_SKEW_MS;
 
-/// How far a fresh proof's issue may lie from the wall clock: both clocks' σ and the way between.
-pub const WITNESS_WITHIN_MS: u64 = 4 * CLOCK_SKEW_MS;
+/// How far a fresh proof's issue may lie from the wall clock: σ plus transit time.
+pub const WITNESS_WITHIN_MS: u64 = CLOCK_SKEW_MS + 9_000;
+
+/// How far the wall clock may move against the monotonic clock before it needs a new witness.
+pub(super) const WITNESS_DRIFT_MS: u64 = 12_000;
 
 /// How long a witness confirms the wall clock, by the steady one.
 pub const WITNESS_LIFE_MS: u64 = 600_000;
@@ -44,7 +47,7 @@ impl Witness {
             return false;
         };
         let expected_ms = last.wall_ms.saturating_add(steady);
-        steady <= WITNESS_LIFE_MS && now.wall_ms.abs_diff(expected_ms) <= WITNESS_WITHIN_MS
+        steady <= WITNESS_LIFE_MS && now.wall_ms.abs_diff(expected_ms) <= WITNESS_DRIFT_MS
     }
 }
 
@@ -69,6 +72,7 @@ mod tests {
         assert!(!witness.confirms(at(start + WITNESS_LIFE_MS + 1, WITNESS_LIFE_MS + 1)));
         assert!(!witness.confirms(at(start + 24 * HOUR_MS, 1)));
         assert!(!witness.confirms(at(start - 24 * HOUR_MS, 1)));
+        assert!(!witness.confirms(at(start - WITNESS_DRIFT_MS, 1)));
         assert!(witness.confirms(at(start, 1)));
     }
 

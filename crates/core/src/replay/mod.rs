@@ -53,7 +53,7 @@ pub use slots::{
     INBOX_SHARE, Introducer, OWN_SHARE, SLOT_FLOOR, SLOT_POOL, SLOTS, STREAM_CAPACITY, SUCCESSORS,
     Share, ShareFull, Slot, slot_count,
 };
-pub use spent::{MAIL_LIFE_MAX_MS, RIPE_MS, spent_ms};
+pub use spent::{MAIL_LIFE_MAX_MS, RIPE_MS, retire_after_ms, spent_ms};
 pub use unrestorable::{Bad, Unrestorable};
 pub use verdicts::VERDICTS;
 pub use volatile::{DELEGATING_NAMESPACES, VOLATILE_STREAMS};

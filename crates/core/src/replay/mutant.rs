@@ -48,6 +48,14 @@ mod variants {
         AsksNoFloorOfLateOnes,
         /// New streams are taken by a clock that is behind a retirement.
         BelievesAClockSetBack,
+        /// Retirement does not add σ to a recorded instant.
+        RetiresAtTheRecordedInstant,
+        /// Mail is compared with the floor by an instant that includes σ.
+        WidensTheMailFloorCheck,
+        /// The monotonic wait does not cover a witness's tolerance.
+        RipensAfterTwoSkews,
+        /// A witness overrides a floor that is within σ of the wall clock.
+        OverridesANearFloor,
     }
 
     thread_local! {

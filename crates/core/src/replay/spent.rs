@@ -1,10 +1,12 @@
 //! Spent instants: when everything a stream admitted, or signed, can no longer be delivered.
 //!
-//! Law (spent): after its spent instant no transaction of the stream passes verification on any
-//! node whose clock is right within σ, however it travels. A proof is live until its last instant;
-//! a clock σ behind sees that σ later. An application transaction may also come out of a relay
-//! inbox that took it while its proof lived, kept it seven days, and runs σ behind.
-//! Sources: seed 1, "Receiver streams by connection slot"; protocol decision 4.
+//! Records and the mail floor hold *recorded* instants ([`spent_ms`]), which do not depend on σ.
+//! Retirement adds σ when it reads them ([`retire_after_ms`]). A store written under a smaller σ
+//! therefore needs no conversion, and its floor still covers everything that was retired.
+//!
+//! Invariant: after [`retire_after_ms`], no transaction of the stream passes verification on a
+//! clock up to σ behind. A proof is live until its last instant. An application transaction may
+//! also come from a relay inbox that took it while it was live and kept it for seven days.
 
 use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::Class;
@@ -15,15 +17,35 @@ pub const MAIL_LIFE_MAX_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
 /// How long a process has run since it loaded a stream or last used it, before it may retire it:
 /// by then every proof the stream ever admitted has expired, whatever the wall clock says.
-pub const RIPE_MS: u64 = PROOF_TTL_MAX_MS + 2 * CLOCK_SKEW_MS;
+///
+/// One σ covers a signer that was ahead, one a witness that is behind, and one the witness's
+/// tolerance and transit time.
+pub const RIPE_MS: u64 = PROOF_TTL_MAX_MS + 3 * CLOCK_SKEW_MS;
 
-/// The instant from which a transaction whose proof lives until `last_ms` is spent.
+/// ρ: the margin included in recorded instants. It is part of the store format: with a larger
+/// value, mail that an existing floor refuses would be admitted again.
+pub(super) const RECORDED_MARGIN_MS: u64 = 3_000;
+
+/// The spent instant that is recorded for a transaction whose proof lives until `last_ms`.
 pub const fn spent_ms(class: Class, last_ms: u64) -> u64 {
-    let live = last_ms.saturating_add(CLOCK_SKEW_MS);
+    let live = last_ms.saturating_add(RECORDED_MARGIN_MS);
     match class {
-        Class::Application => live.saturating_add(MAIL_LIFE_MAX_MS + CLOCK_SKEW_MS),
+        Class::Application => live.saturating_add(MAIL_LIFE_MAX_MS + RECORDED_MARGIN_MS),
         Class::Control | Class::Storage | Class::E2e => live,
     }
+}
+
+/// The wall-clock instant after which a stream or custody entry with this recorded spent instant
+/// may be forgotten.
+pub fn retire_after_ms(class: Class, spent_ms: u64) -> u64 {
+    const WIDENING_MS: u64 = CLOCK_SKEW_MS - RECORDED_MARGIN_MS;
+    if mutant!(RetiresAtTheRecordedInstant) {
+        return spent_ms;
+    }
+    spent_ms.saturating_add(match class {
+        Class::Application => 2 * WIDENING_MS,
+        Class::Control | Class::Storage | Class::E2e => WIDENING_MS,
+    })
 }
 
 #[cfg(test)]

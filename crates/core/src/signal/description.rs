@@ -2,8 +2,8 @@
 
 use super::error::{SignalError, SignalRefusal};
 use crate::identity::{
-    AccountKey, Checked, Delegation, Life, LifeError, Signature, Signer, Verified, VerifyContext,
-    sealed, transcript,
+    AccountKey, CLOCK_SKEW_MS, Checked, Delegation, Life, LifeError, Signature, Signer, Verified,
+    VerifyContext, sealed, transcript,
 };
 use crate::ids::Did;
 use crate::wire::bounds::{SDP_MAX_BYTES, SIGNAL_MAX_BYTES};
@@ -23,6 +23,12 @@ const _: () = assert!(SIGNAL_TTL_DEFAULT_MS <= SIGNAL_TTL_MAX_MS);
 const OFFER_DOMAIN: &str = "overlane offer";
 const OFFER_DIGEST_DOMAIN: &str = "overlane offer digest";
 const ANSWER_DOMAIN: &str = "overlane answer";
+
+/// The last instant at which an offer or answer is accepted. Its life is shorter than σ, so
+/// one from a clock that is behind would otherwise arrive expired.
+pub(super) fn accepted_until_ms(life: Life) -> u64 {
+    life.last_ms().saturating_add(CLOCK_SKEW_MS)
+}
 
 /// Names one signed offer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -93,8 +99,10 @@ impl Description {
         signature: &Signature,
         context: &VerifyContext,
     ) -> Result<SignalFacts, SignalError> {
-        let live = self.life.check(context.now_ms, SIGNAL_TTL_MAX_MS);
-        live.map_err(|error| self.refuse(SignalRefusal::Life(error)))?;
+        match self.life.check(context.now_ms, SIGNAL_TTL_MAX_MS) {
+            Err(LifeError::Expired { now_ms, .. }) if now_ms <= accepted_until_ms(self.life) => {}
+            live => live.map_err(|error| self.refuse(SignalRefusal::Life(error)))?,
+        }
         self.delegation.check_live(context)?;
         if !self.delegation.delegatee().verifies(signed, signature) {
             return Err(self.refuse(SignalRefusal::BadSignature));

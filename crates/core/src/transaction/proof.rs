@@ -15,6 +15,10 @@ pub const PROOF_TTL_DEFAULT_MS: u64 = 600_000;
 pub const PROOF_TTL_MAX_MS: u64 = 6_000_000;
 
 const _: () = assert!(PROOF_TTL_DEFAULT_MS <= PROOF_TTL_MAX_MS);
+const _: () = assert!(
+    PROOF_TTL_DEFAULT_MS >= 2 * crate::identity::CLOCK_SKEW_MS,
+    "a proof from a clock that is σ behind has σ left to arrive"
+);
 
 /// How a proof names its delegation.
 #[derive(Debug, Clone, PartialEq, Eq)]

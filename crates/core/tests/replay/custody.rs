@@ -79,7 +79,7 @@ fn law_custody_sixty_four_mails_in_the_whole_store() {
     let mut mails: Vec<_> = (0..CUSTODY_CAPACITY as u64)
         .map(|at| hold(&mut node, at % 8, 100 + at))
         .collect();
-    let earliest_ms = node.now.wall_ms + 600_000 + 3_000 + 7 * DAY_MS + 3_000;
+    let earliest_ms = node.now.wall_ms + 600_000 + 300_000 + 7 * DAY_MS + 300_000;
     node.pass(60_000);
     for origin in [3, 99] {
         let item = node.item(stream(origin), 500, 1);
@@ -118,7 +118,7 @@ fn law_custody_ends_when_the_mail_is_spent_and_not_before() {
     let slot = Introducer::Slot(node.engine.claim_slot(did(1)).unwrap());
     node.admit(node.item(stream(50), 1, 1), slot);
     let mail = hold(&mut node, 1, 5);
-    let life_ms = 600_000 + 3_000 + 7 * DAY_MS + 3_000;
+    let life_ms = 600_000 + 300_000 + 7 * DAY_MS + 300_000;
     node.pass(life_ms);
     node.admit(node.item(stream(50), 2, 1), slot);
     node.admit(node.item(stream(50), 3, 1), slot);

@@ -64,8 +64,8 @@ impl Watched {
     }
 }
 
-/// A control transaction lives 600 s; its stream is spent 3 s later.
-const CONTROL_SPENT_MS: u64 = 600_000 + 3_000;
+/// A control transaction lives 600 s; its stream is spent 300 s later.
+const CONTROL_SPENT_MS: u64 = 600_000 + 300_000;
 
 #[test]
 fn law_two_clocks_a_stream_retires_only_by_both_clocks_and_a_witness() {
@@ -116,7 +116,7 @@ fn law_spent_streams_of_each_class_retire_in_their_time() {
         let item = watched.node.item(stream_of(origin, class), 5, 1);
         watched.admit(item, Introducer::Own);
     }
-    let spent = spent_ms(Class::Application, start_ms + 600_000) - start_ms;
+    let spent = 600_000 + 300_000 + 7 * DAY_MS + 300_000;
     for (after_ms, application) in [(RIPE_MS, true), (spent, true), (spent + 1, false)] {
         watched.pass(start_ms + after_ms - watched.node.now.wall_ms);
         watched.witness();

@@ -99,7 +99,7 @@ fn law_what_a_successor_lies_about_its_neighbours_is_refused_and_changes_nothing
 
 #[test]
 fn a_node_whose_clock_is_off_by_more_than_the_skew_is_refused_until_it_is_right() {
-    for (ahead_ms, taken) in [(CLOCK_SKEW_MS - 1, true), (CLOCK_SKEW_MS + 1, false)] {
+    for (ahead_ms, taken) in [(CLOCK_SKEW_MS, true), (CLOCK_SKEW_MS + 1, false)] {
         let mut mesh = Mesh::new(2, 32);
         mesh.link(0, 1);
         let [wrong, right] = [mesh.nodes[0].did, mesh.nodes[1].did];

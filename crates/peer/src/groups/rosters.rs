@@ -6,7 +6,7 @@ use overlane_core::Did;
 use overlane_core::group::{
     GroupError, GroupId, GroupKey, Membership, ROSTER_TTL_MAX_MS, Roster, RosterSubject,
 };
-use overlane_core::identity::{CLOCK_SKEW_MS, Life, Verified, VerifyContext};
+use overlane_core::identity::{CLOCK_SLACK_MS, Life, Verified, VerifyContext};
 use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_relay::log::{Access, LogId, LogStore, Numbering};
@@ -459,9 +459,9 @@ impl Group {
     }
 }
 
-/// Whether others refuse what begins to count then, for now.
+/// Whether this was signed before the node's clock was set back, so that peers may refuse it.
 fn is_ahead(life: Life, now: Now) -> bool {
-    life.issued_ms > now.wall_ms.saturating_add(CLOCK_SKEW_MS)
+    life.issued_ms > now.wall_ms.saturating_add(CLOCK_SLACK_MS)
 }
 
 fn key_row(log: &LogId, epoch: u64) -> Vec<u8> {

@@ -239,7 +239,11 @@ impl Peer {
             return None;
         }
         let entries = self.engine.receivers().flat_map(|it| &it.custody);
-        entries.map(|it| it.spent_ms).min()
+        let spent_ms = entries.map(|it| it.spent_ms).min()?;
+        Some(overlane_core::replay::retire_after_ms(
+            overlane_core::Class::Application,
+            spent_ms,
+        ))
     }
 
     /// Asks the holders of this node's inbox for what they have, now.

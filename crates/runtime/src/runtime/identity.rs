@@ -303,7 +303,7 @@ impl LinkIdentity for Identity {
 
 #[cfg(test)]
 mod tests {
-    use overlane_core::identity::CLOCK_SKEW_MS;
+    use overlane_core::identity::CLOCK_SLACK_MS;
 
     use super::*;
 
@@ -316,8 +316,8 @@ mod tests {
             ttl_ms: 1_000_000,
         };
         let due = |wall_ms| is_rotation_due(life, wall_ms);
-        assert!(due(life.issued_ms - CLOCK_SKEW_MS - 1));
-        assert!(!due(life.issued_ms - CLOCK_SKEW_MS));
+        assert!(due(life.issued_ms - CLOCK_SLACK_MS - 1));
+        assert!(!due(life.issued_ms - CLOCK_SLACK_MS));
         assert!(!due(life.issued_ms + life.ttl_ms / 2 - 1));
         assert!(due(life.issued_ms + life.ttl_ms / 2));
     }

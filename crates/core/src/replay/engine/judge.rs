@@ -16,7 +16,7 @@ use crate::replay::outcome::Candidate;
 use crate::replay::record::{Op, ReceiverRecord, Table};
 use crate::replay::refusal::{Forked, Refusal};
 use crate::replay::slots::{Introducer, STREAM_CAPACITY, Slot};
-use crate::replay::spent::spent_ms;
+use crate::replay::spent::{RECORDED_MARGIN_MS, retire_after_ms, spent_ms};
 use crate::replay::volatile::VOLATILE_STREAMS;
 use crate::replay::window::{Verdict, Window, observe};
 use crate::transaction::PROOF_TTL_MAX_MS;
@@ -208,8 +208,11 @@ impl State {
                 last_ms,
             });
         }
-        let below = former && last_ms.saturating_add(CLOCK_SKEW_MS) < floor_ms;
-        if below && !self.witness.confirms(now) && !mutant!(BelievesAClockSetBack) {
+        let below = former && last_ms.saturating_add(RECORDED_MARGIN_MS) < floor_ms;
+        // A witness shows that the floor is wrong only if the floor is more than σ ahead.
+        let far = floor_ms > now.wall_ms.saturating_add(CLOCK_SKEW_MS);
+        let overridden = (far || mutant!(OverridesANearFloor)) && self.witness.confirms(now);
+        if below && !overridden && !mutant!(BelievesAClockSetBack) {
             let stream = item.stream();
             return Err(Refusal::ClockSuspect { stream, floor_ms });
         }
@@ -218,7 +221,11 @@ impl State {
 
     fn check_mail(&self, item: &impl Candidate, floor_ms: u64) -> Result<(), Refusal> {
         let stream = item.stream();
-        if spent_ms(stream.class, item.last_ms()) < floor_ms {
+        let mut recorded_ms = spent_ms(stream.class, item.last_ms());
+        if mutant!(WidensTheMailFloorCheck) {
+            recorded_ms = retire_after_ms(stream.class, recorded_ms);
+        }
+        if recorded_ms < floor_ms {
             let sequence = item.sequence();
             return Err(Refusal::SpentMail {
                 stream,
@@ -227,10 +234,10 @@ impl State {
             });
         }
         match self.tables.custody.first() {
-            Some(&(earliest_ms, ..)) if self.tables.custody.len() >= CUSTODY_CAPACITY => {
+            Some(&(spent_ms, held, _)) if self.tables.custody.len() >= CUSTODY_CAPACITY => {
                 Err(Refusal::RelayCustodyFull {
                     stream,
-                    earliest_ms,
+                    earliest_ms: retire_after_ms(held.class, spent_ms),
                 })
             }
             _ => Ok(()),

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::StreamKey;
 use crate::replay::clock::Now;
 use crate::replay::spent::RIPE_MS;
@@ -15,6 +16,9 @@ use crate::replay::spent::RIPE_MS;
 pub(super) fn ripe_ms(used_ms: u64) -> u64 {
     if mutant!(TrustsTheWallClock) {
         return 0;
+    }
+    if mutant!(RipensAfterTwoSkews) {
+        return used_ms.saturating_add(RIPE_MS - CLOCK_SKEW_MS);
     }
     used_ms.saturating_add(RIPE_MS)
 }

@@ -15,6 +15,7 @@ use crate::replay::quota::{Bucket, Quota};
 use crate::replay::record::{DeltaError, ForkRecord, Op, RecordId, Table};
 use crate::replay::record::{ReceiverRecord, SenderRecord};
 use crate::replay::slots::Slot;
+use crate::replay::spent::retire_after_ms;
 use crate::replay::volatile::Volatile;
 use crate::replay::window::Window;
 
@@ -209,7 +210,8 @@ impl State {
     fn expire_custody(&mut self, now: Now) {
         while let Some(&(spent_ms, stream, sequence)) = self.tables.custody.first() {
             let op = Op::LeaveCustody { sequence };
-            if spent_ms >= now.wall_ms || self.change_receiver(stream, op, None).is_err() {
+            let deliverable = retire_after_ms(stream.class, spent_ms) >= now.wall_ms;
+            if deliverable || self.change_receiver(stream, op, None).is_err() {
                 break;
             }
             self.open.retired.custody += 1;
@@ -225,7 +227,7 @@ impl State {
         receivers_due.pop(now, |stream| {
             receivers.get(stream).map(|it| Due {
                 ripe_ms: ripe_ms(it.used_ms),
-                spent_ms: it.record.spent_ms,
+                spent_ms: retire_after_ms(stream.class, it.record.spent_ms),
             })
         })
     }
@@ -239,7 +241,7 @@ impl State {
         let stream = senders_due.pop(now, |stream| {
             senders.get(stream).map(|it| Due {
                 ripe_ms: ripe_ms(it.used_ms),
-                spent_ms: it.record.spent_ms,
+                spent_ms: retire_after_ms(stream.class, it.record.spent_ms),
             })
         })?;
         let end = senders.get(&stream)?.lease.end();

@@ -5,6 +5,8 @@
 //! A peer may lie as far as protocol decision 4 takes it: it confirms a clock that is ahead. A peer
 //! that confirms a clock set back is the stated residual and is not in this world.
 
+mod skew;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::item::{Item, stream};

@@ -326,7 +326,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "signal/from_the_future",
         "The offer or answer was issued later than this clock says it is.",
-        "compare the clocks of both machines: date -u; they may differ by three seconds",
+        "compare the clocks of both machines: date -u; they may differ by five minutes",
     ),
     entry(
         "signal/guard_full",
