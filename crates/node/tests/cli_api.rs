@@ -332,6 +332,7 @@ fn cli_api_tells_in_its_document_what_it_answers() {
         "/metrics",
         "/v1/admissions",
         "/v1/bounds",
+        "/v1/diagnosis",
         "/v1/events",
         "/v1/health",
         "/v1/links",

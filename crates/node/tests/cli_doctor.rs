@@ -7,6 +7,7 @@
     reason = "a test that cannot go on has failed, helpers' parts too"
 )]
 
+mod doctor_links;
 mod queue_operations;
 mod support;
 
@@ -157,10 +158,10 @@ fn cli_doctor_finds_a_bad_record_and_a_peer_that_is_away() {
     let away = (0..2_000).find_map(|_| {
         let (steps, ..) = doctor(&here, &[]);
         let mut peers = steps.into_iter().filter(|it| it["step"] == "peers");
-        peers.find(|it| it["meaning"].is_string())
+        peers.find(|it| found(it, "the last dial"))
     });
     let away = away.expect("it is noticed");
-    assert_eq!(away["finding"], "warning", "{away}");
+    assert_eq!(away["finding"], "bad", "{away}");
 }
 
 #[test]

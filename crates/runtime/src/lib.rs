@@ -5,6 +5,7 @@
 mod addresses;
 mod builder;
 pub mod delivery;
+mod diagnosis;
 mod error;
 pub mod groups;
 mod handlers;
@@ -32,6 +33,7 @@ mod web;
 pub mod words;
 
 pub use builder::NodeBuilder;
+pub use diagnosis::{ClockOffset, Diagnosis, DuplicateIdentity};
 pub use error::NodeError;
 pub use handlers::HANDLER_DEADLINE_MS;
 pub use mail::SentMail;

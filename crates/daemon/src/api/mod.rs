@@ -13,6 +13,7 @@
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |
 //! | `POST /v1/route` with [`DestinationRequest`] | [`RouteReport`] |
+//! | `GET /v1/diagnosis` | [`DiagnosisReport`] |
 //! | `GET /v1/bounds` | [`BoundsReport`] |
 //! | `GET /v1/admissions` | [`AdmissionsReport`] |
 //! | `GET /v1/health` | [`HealthReport`] |
@@ -55,6 +56,7 @@ mod admissions;
 mod client;
 mod dashboard;
 pub mod delivery;
+mod diagnosis;
 mod error;
 mod gate;
 mod groups;
@@ -80,6 +82,7 @@ pub use crate::words::{counted, instant};
 pub use admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
 pub use client::{Call, Client, ClientError, Connection, Lines};
 pub use dashboard::DASHBOARD_PATH;
+pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};
 pub use error::ApiError;
 pub use gate::{Gate, GateError, token_of};
 pub use groups::{

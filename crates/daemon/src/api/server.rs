@@ -239,6 +239,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::ping))
         .routes(routes!(handlers::route))
         .routes(routes!(story::explain))
+        .routes(routes!(super::diagnosis::diagnosis))
         .routes(routes!(
             handlers::peers,
             handlers::add_peer,

@@ -117,10 +117,14 @@ pub(super) enum Command {
     /// Join the ring of the node that a ticket is of
     ///
     /// This node stays linked to that one, and by way of it finds its own neighbours.
+    /// If the node is running, this waits for the link; exit code 1 and the cause if there is none.
     #[command(after_help = "Example: overlane join TICKET")]
     Join {
         /// What `overlane invite` printed
         ticket: String,
+        /// How long to wait for the link; 0 only saves the peer
+        #[arg(long, value_name = "SECONDS", default_value_t = 25)]
+        wait: u64,
     },
     /// Show the way that messages to a node take, hop by hop; exit code 1 if they do not arrive
     #[command(after_help = "Example: overlane route 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c")]

@@ -10,11 +10,13 @@ mod dashboard;
 mod delivery;
 mod demo;
 mod depths;
+mod dials;
 mod doctor;
 mod explain;
 mod groups;
 mod identity;
 mod inbox;
+mod join;
 mod keys;
 mod log;
 mod metrics;
@@ -113,7 +115,7 @@ fn run(Cli { global, command }: Cli) -> ExitCode {
         Command::Status => status::status(&home, &output),
         Command::Peer(peer) => peers::peer(&home, peer, &output),
         Command::Invite { url } => overlay::invite(&home, &url, &output),
-        Command::Join { ticket } => overlay::join(&home, &ticket, &output),
+        Command::Join { ticket, wait } => join::join(&home, &ticket, wait, &output),
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),
         Command::Recv(args) => delivery::recv(&home, &args, &output),

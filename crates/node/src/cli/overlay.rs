@@ -1,17 +1,15 @@
-//! `invite`, `join`, `peer ping`, `route`: a node's place among others.
+//! `invite`, `peer ping`, `route`: a node's place among others.
 
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
-    Client, DestinationRequest, PeerChanged, PeerRequest, PingReport, RouteReport, StatusReport,
-    UrlsReport,
+    Client, DestinationRequest, PingReport, RouteReport, StatusReport, UrlsReport,
 };
 use overlane_node::home::Home;
 use overlane_node::link::http::URL_SEPARATOR;
 use serde::Serialize;
 
-use super::config::config;
 use super::output::{Done, Failure, Output};
 use super::{ask, peers};
 
@@ -21,14 +19,6 @@ struct Invited {
     did: String,
     network: u32,
     urls: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct Joined {
-    did: String,
-    urls: Vec<String>,
-    changed: bool,
-    running: bool,
 }
 
 /// Prints a ticket to this node.
@@ -64,51 +54,6 @@ pub(super) fn invite(home: &Home, given: &[String], output: &Output) -> Result<D
         urls,
     };
     output.answer(&invited, |invited| invited.ticket.clone())?;
-    Ok(Done::Yes)
-}
-
-/// Keeps a link to the node of a ticket from now on, and so joins its ring.
-pub(super) fn join(home: &Home, ticket: &str, output: &Output) -> Result<Done, Failure> {
-    let ticket: Ticket = ticket.parse()?;
-    home.require_account()?;
-    let (own, network) = (home.account_key()?.0.did(), config(home)?.network);
-    if ticket.network != network {
-        let message = format!(
-            "the ticket is for network {}, and this node is of network {network}: make one with \
-             `overlane init --network {}`",
-            ticket.network, ticket.network
-        );
-        return Err(Failure::new("ticket/other_network", Fault::Usage, message));
-    }
-    if ticket.did == own {
-        let message = "the ticket is this node's own: give it to another";
-        return Err(Failure::new("ticket/own", Fault::Usage, message));
-    }
-    let (mut changed, mut running) = (false, false);
-    for url in &ticket.urls {
-        let url = peers::named(url)?;
-        let asked = PeerRequest { url: url.clone() };
-        let answer: Option<PeerChanged> = peers::change(home, Method::POST, &asked)?;
-        running = answer.is_some();
-        changed |= match answer {
-            Some(answer) => answer.changed,
-            None => peers::add_without_daemon(home, &url)?,
-        };
-    }
-    let joined = Joined {
-        did: ticket.did.to_string(),
-        urls: ticket.urls,
-        changed,
-        running,
-    };
-    output.answer(&joined, |joined| {
-        let next = if joined.running {
-            format!("see how far it is: {} peer list", output.overlane)
-        } else {
-            format!("it is dialled by: {} run", output.overlane)
-        };
-        format!("joining by way of {}; {next}", joined.did)
-    })?;
     Ok(Done::Yes)
 }
 

@@ -12,17 +12,27 @@ use overlane_peer::{Ask, OfferId};
 use tokio::sync::{mpsc, oneshot};
 
 use super::driver::{Command, DialReply};
+use crate::diagnosis::{Observer, REPLACED};
 
 /// Has offers brought to their nodes.
 #[derive(Clone)]
 pub(crate) struct Courier {
     links: Links,
     commands: mpsc::WeakSender<Command>,
+    observer: Observer,
 }
 
 impl Courier {
-    pub(crate) fn new(links: Links, commands: mpsc::WeakSender<Command>) -> Self {
-        Self { links, commands }
+    pub(crate) fn new(
+        links: Links,
+        commands: mpsc::WeakSender<Command>,
+        observer: Observer,
+    ) -> Self {
+        Self {
+            links,
+            commands,
+            observer,
+        }
     }
 
     /// Dials the node of this account by way of the ring. The peer hears of it as a link, or as one
@@ -30,10 +40,15 @@ impl Courier {
     pub(crate) fn dial(&self, peer: Did, reply: Option<DialReply>) {
         let courier = self.clone();
         tokio::spawn(async move {
+            // A caller that asks for the link is not delayed, only the ring's own redialling.
+            if reply.is_none() && courier.observer.holdoff(peer).is_some() {
+                return courier.tell(Command::ConnectFailed(peer, REPLACED)).await;
+            }
             let carry = |offer| courier.carry(peer, offer);
             let dialed = courier.links.dial_peer(peer, carry).await;
             if let Err(error) = &dialed {
                 tracing::debug!(%peer, %error, "no link by way of the ring");
+                courier.observer.dial_failed(peer, error);
                 let failed = Command::ConnectFailed(peer, error.code());
                 courier.tell(failed).await;
             }

@@ -31,6 +31,7 @@ use super::stores::Stores;
 use super::supervisor::LinksUp;
 use super::verify::{Worked, Workers};
 use super::worker::Output;
+use crate::diagnosis::Observer;
 use crate::error::NodeError;
 use crate::messages::{Ended, Messages, Taken};
 use crate::places::Place;
@@ -153,6 +154,7 @@ pub(crate) struct Driver {
     pub(crate) up: watch::Sender<LinksUp>,
     pub(crate) teller: Teller,
     pub(crate) courier: Courier,
+    pub(crate) observer: Observer,
     pub(crate) questions: BTreeMap<AskId, AskReply>,
     pub(crate) receipts: BTreeMap<Admission, ReceiptReply>,
     pub(crate) next_ask: u64,
@@ -380,6 +382,7 @@ impl Driver {
     }
 
     fn handle_link(&mut self, event: LinkEvent) {
+        self.observer.link_event(&event);
         let now = self.clock.now();
         match event {
             LinkEvent::Up {
@@ -709,6 +712,7 @@ impl Driver {
     }
 
     fn tell(&self, event: Event) {
+        self.observer.peer_event(&event);
         match event {
             Event::SendProgress {
                 id,

@@ -38,6 +38,7 @@ use zeroize::Zeroizing;
 
 use crate::builder::NodeBuilder;
 use crate::delivery::{HandOver, QueueClient};
+use crate::diagnosis::Observer;
 use crate::error::NodeError;
 use crate::messages::Messages;
 use crate::node::{Node, Parts};
@@ -154,9 +155,12 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         (None, web) => Links::start_with(link_config, web.unwrap_or_default(), signer),
     };
     links.ask_policy(builder.policies);
+    let observer = Observer::default();
     let (stop_listening, url) = match listener {
         Some((listener, address)) => {
-            let stop = serve(listener, link::signal::router(links.clone()), links.clone());
+            let router =
+                observer.watch_offers(link::signal::router(links.clone()), builder.network);
+            let stop = serve(listener, router, links.clone());
             let address = reached_at(address, links_at);
             (Some(stop), Some(format!("http://{address}")))
         }
@@ -172,7 +176,12 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (mut known, keep) = builder.neighbours.unwrap_or_default();
     known.retain(|it| it.did != identity.did());
     let (neighbours, keeping) = Neighbours::new(known, keep);
-    let supervisor = Supervisor::new(links.clone(), up.clone(), neighbours.clone());
+    let supervisor = Supervisor::new(
+        links.clone(),
+        up.clone(),
+        neighbours.clone(),
+        observer.clone(),
+    );
     let (dropped_out, dropped) = mpsc::unbounded_channel();
     let refs = Shared::new(dropped_out, commands.downgrade());
     let groups = stores.groups.clone();
@@ -188,7 +197,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         messages: messages.clone(),
         events: events.clone(),
         up: up_out,
-        courier: Courier::new(links.clone(), commands.downgrade()),
+        courier: Courier::new(links.clone(), commands.downgrade(), observer.clone()),
+        observer,
         questions: BTreeMap::new(),
         receipts: BTreeMap::new(),
         next_ask: 0,

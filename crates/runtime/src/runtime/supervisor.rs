@@ -16,6 +16,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::neighbours::{Neighbour, Neighbours};
+use crate::diagnosis::{Observer, REPLACED};
 use crate::status::{PeerState, PeerStatus};
 
 /// Configured peers at most.
@@ -35,6 +36,7 @@ pub(crate) struct Supervisor {
     peers: Arc<Mutex<BTreeMap<String, Entry>>>,
     neighbours: Neighbours,
     seeking: Arc<OnceLock<AbortHandle>>,
+    observer: Observer,
 }
 
 struct Entry {
@@ -45,14 +47,25 @@ struct Entry {
 
 impl Supervisor {
     /// A supervisor of no peer yet.
-    pub(crate) fn new(links: Links, up: watch::Receiver<LinksUp>, neighbours: Neighbours) -> Self {
+    pub(crate) fn new(
+        links: Links,
+        up: watch::Receiver<LinksUp>,
+        neighbours: Neighbours,
+        observer: Observer,
+    ) -> Self {
         Self {
             links,
             up,
             peers: Arc::default(),
             neighbours,
             seeking: Arc::default(),
+            observer,
         }
+    }
+
+    /// The observer that receives the result of each dial.
+    pub(crate) fn observer(&self) -> &Observer {
+        &self.observer
     }
 
     /// Dials the neighbours of before from now on whenever the node has no link for a moment.
@@ -156,11 +169,26 @@ impl Supervisor {
                     return;
                 }
             }
+            if let Some(holdoff) = did.and_then(|did| self.observer.holdoff(did)) {
+                self.note(&url, |status| {
+                    let cause = "the peer keeps closing the link: this identity may run twice";
+                    status.state = PeerState::Waiting;
+                    status.last_error = Some((REPLACED, cause.to_owned()));
+                });
+                self.note_next(&url, Instant::now().checked_add(holdoff));
+                let relinked = matches!(timeout(holdoff, up.wait_for(linked)).await, Ok(Ok(_)));
+                self.note_next(&url, None);
+                if relinked {
+                    continue;
+                }
+            }
             self.note(&url, |status| {
                 status.state = PeerState::Dialing;
                 status.dials = status.dials.saturating_add(1);
             });
-            match self.links.dial(&url).await {
+            let result = self.links.dial(&url).await;
+            self.observer.dialled(&url, did, &result);
+            match result {
                 Ok(dialed) => {
                     did = Some(dialed.peer);
                     self.note(&url, |status| {
@@ -218,6 +246,7 @@ async fn seek(supervisor: Supervisor) {
         links,
         mut up,
         neighbours,
+        observer,
         ..
     } = supervisor.clone();
     let mut backoff = Redial::default();
@@ -236,13 +265,17 @@ async fn seek(supervisor: Supervisor) {
             Err(_) => {}
         }
         let known = neighbours.known().into_iter();
-        for neighbour in known.filter(|it| !supervisor.keeps(it)) {
+        for neighbour in
+            known.filter(|it| !supervisor.keeps(it) && observer.holdoff(it.did).is_none())
+        {
             if !up.borrow().is_empty() {
                 break;
             }
             let url = neighbour.url();
             neighbours.seek_at(Some(url.clone()));
-            match links.dial(&url).await {
+            let result = links.dial(&url).await;
+            observer.dialled(&url, Some(neighbour.did), &result);
+            match result {
                 Ok(dialed) if dialed.peer == neighbour.did => break,
                 // It is linked all the same: one that proved its account is as good a way in.
                 Ok(_) => neighbours.forget(&neighbour),

@@ -6,18 +6,20 @@
 
 mod delivery;
 mod mail;
+mod peers;
 mod running;
 mod stopped;
 mod way;
 
 use std::time::{Duration, Instant};
 
-use overlane_node::api::{Client, HealthReport, StatusReport, counted};
+use overlane_node::api::{Client, DiagnosisReport, HealthReport, StatusReport, counted};
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde_json::json;
 
 use super::args::{Doctor, DoctorOf, Health};
+use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
 use super::output::{Done, Failure, Output};
 use super::{ask, only_if_running};
@@ -156,11 +158,11 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         // What a daemon would stumble over first; the rest would only say it again.
         return Ok(steps);
     }
-    match running_status(home)? {
+    match settled_status(home, output)? {
         Some(status) => {
             let found = format!("it runs, for {} s", status.uptime_ms / 1_000);
             steps.push(Step::good("daemon", "ask it by its socket", found));
-            steps.extend(running::steps(&status, output));
+            steps.extend(running::steps(&status, &diagnosis(home), output));
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);
         }
@@ -174,6 +176,30 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         }
     }
     Ok(steps)
+}
+
+/// How long `doctor` waits for the first dials of a node without links.
+const DIAL_WAIT: Duration = Duration::from_secs(12);
+
+/// The daemon's status once its dials have a result, so that a node that just started is not
+/// reported as broken.
+fn settled_status(home: &Home, output: &Output) -> Result<Option<StatusReport>, Failure> {
+    match running_status(home)? {
+        Some(status) if !status.links.iter().any(|link| link.up) => {
+            await_peers(home, DIAL_WAIT, output, |peers| {
+                peers.iter().any(is_linked) || peers.iter().all(has_failed)
+            })?;
+            running_status(home)
+        }
+        status => Ok(status),
+    }
+}
+
+/// The daemon's own observations. A daemon of an older release has none.
+fn diagnosis(home: &Home) -> DiagnosisReport {
+    let client = Client::of(home);
+    let report = ask(async { only_if_running(client.get("/v1/diagnosis").await) });
+    report.ok().flatten().unwrap_or_default()
 }
 
 fn running_status(home: &Home) -> Result<Option<StatusReport>, Failure> {

@@ -3,15 +3,15 @@
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use overlane_core::identity::CLOCK_SKEW_MS;
-use overlane_node::api::{IceServerReport, StatusReport};
+use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
+use overlane_node::api::{DiagnosisReport, IceServerReport, StatusReport};
 use overlane_node::link::tried::Nat;
 
 use super::super::explain::to_do;
 use super::super::output::Output;
 use super::super::replay::now;
 use super::stopped::ending;
-use super::{Finding, Step};
+use super::{Finding, Step, peers};
 use overlane_node::api::instant;
 
 /// How long this machine may take to answer itself.
@@ -21,16 +21,21 @@ const KNOCK_WITHIN: Duration = Duration::from_secs(2);
 const HELD_MANY: usize = 200;
 
 /// Stores, links, peers, neighbours, queues and what was refused.
-pub(super) fn steps(status: &StatusReport, output: &Output) -> Vec<Step> {
+pub(super) fn steps(
+    status: &StatusReport,
+    diagnosis: &DiagnosisReport,
+    output: &Output,
+) -> Vec<Step> {
     let mut steps = vec![delegation(status, output)];
     steps.extend(stores(status, output));
     steps.extend(listens(status));
     steps.push(links(status, output));
-    steps.extend(clocks(status));
+    steps.extend(peers::clock_offsets(status, diagnosis).or_else(|| clocks(status)));
     steps.extend(ways(status, output));
     steps.extend(ice_servers(status, output));
     steps.extend(nat(status, output));
-    steps.extend(peers(status, output));
+    steps.extend(peers::duplicates(status, diagnosis, output));
+    steps.extend(peers::unlinked(status, output));
     steps.push(neighbours(status, output));
     steps.push(queues(status, output));
     steps.push(refusals(status, output));
@@ -106,7 +111,8 @@ fn clocks(status: &StatusReport) -> Option<Step> {
 
 /// Where more than half of the peers are off to one side by more than is allowed for, the clock here is wrong.
 fn against(step: Step, skews: &[i64]) -> Step {
-    let most = i64::try_from(CLOCK_SKEW_MS).unwrap_or(i64::MAX);
+    // The slack covers the transit time in each reading.
+    let most = i64::try_from(CLOCK_SKEW_MS + CLOCK_SLACK_MS).unwrap_or(i64::MAX);
     let off = |far: &dyn Fn(i64) -> bool| skews.iter().filter(|it| far(**it)).count();
     let (behind, ahead) = (off(&|it| it > most), off(&|it| it < -most));
     let half = skews.len() / 2;
@@ -184,7 +190,11 @@ fn links(status: &StatusReport, output: &Output) -> Step {
     if links == 0 {
         let meaning = "nothing leaves or comes now; what can be held is held here";
         let next = format!("{0} peer add URL, or {0} join TICKET", output.overlane);
-        return step.but(Finding::Warning, meaning, next);
+        return step.but(
+            Finding::Warning,
+            meaning,
+            status.peers.is_empty().then_some(next),
+        );
     }
     if quiet > 0 {
         let meaning = "what a quiet link took may be lost: its peer may be gone";
@@ -252,36 +262,6 @@ fn ice_servers(status: &StatusReport, output: &Output) -> Vec<Step> {
         Step::good("ice", tried, found).but(Finding::Warning, meaning, next)
     };
     status.ice_servers.iter().map(step).collect()
-}
-
-fn peers(status: &StatusReport, output: &Output) -> Vec<Step> {
-    let away = status.peers.iter().filter(|peer| peer.state != "linked");
-    away.map(|peer| {
-        let cause = peer.error.as_ref();
-        let found = cause.map_or(peer.state.clone(), |cause| {
-            format!(
-                "{}; the last dial: {} ({})",
-                peer.state, cause.message, cause.error
-            )
-        });
-        let next = cause.and_then(|cause| {
-            // What the other side refused, it said by a code of its own.
-            let theirs = code_in(&cause.message).and_then(|code| to_do(code, &output.overlane));
-            theirs.or_else(|| to_do(&cause.error, &output.overlane))
-        });
-        Step::good("peers", format!("ask for {}", peer.url), found).but(
-            Finding::Warning,
-            "it is not linked; it is dialled again by itself",
-            next,
-        )
-    })
-    .collect()
-}
-
-/// The code in parentheses that a message ends with.
-fn code_in(message: &str) -> Option<&str> {
-    let (_, code) = message.strip_suffix(')')?.rsplit_once('(')?;
-    code.contains('/').then_some(code)
 }
 
 fn neighbours(status: &StatusReport, output: &Output) -> Step {
@@ -353,8 +333,7 @@ fn refusals(status: &StatusReport, output: &Output) -> Step {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::explain::to_do;
-    use super::{Finding, Step, against, code_in};
+    use super::{Finding, Step, against};
 
     #[test]
     fn a_clock_that_most_peers_disagree_with_is_wrong_and_one_peers_that_is_off_is_theirs() {
@@ -365,20 +344,5 @@ mod tests {
         assert_eq!(finding(&[-100_000_000]), Finding::Bad);
         // Two that are off to either side say nothing of this one.
         assert_eq!(finding(&[-100_000_000, 100_000_000]), Finding::Warning);
-    }
-
-    #[test]
-    fn what_the_other_side_said_by_a_code_is_looked_up() {
-        let said = "http://a:1 refused the offer: expired at 1, before 2 (signal/expired)";
-        assert_eq!(code_in(said), Some("signal/expired"));
-        assert!(to_do("signal/expired", "overlane").is_some_and(|it| it.contains("date -u")));
-        for none in [
-            "",
-            "it (maybe)",
-            "refused (signal/expired) today",
-            "(os error 111)",
-        ] {
-            assert_eq!(code_in(none), None, "{none}");
-        }
     }
 }

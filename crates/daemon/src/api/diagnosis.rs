@@ -1,0 +1,62 @@
+//! `GET /v1/diagnosis`: clock offsets and duplicate identities.
+
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::openapi::Refused;
+use super::server::{Answer, Shared};
+
+/// The faults that the node observed in the last three minutes and cannot repair.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct DiagnosisReport {
+    /// Peers whose clocks are too far from this node's.
+    pub clock_offsets: Vec<ClockOffsetReport>,
+    /// Identities that appear to run twice.
+    pub duplicates: Vec<DuplicateReport>,
+}
+
+/// A peer whose clock is too far from this node's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ClockOffsetReport {
+    /// The peer's DID, or the URL at which it was dialled.
+    pub peer: String,
+    /// How far its clock is ahead, in milliseconds; negative if it is behind.
+    pub ahead_ms: i64,
+}
+
+/// Links that ended repeatedly, as they do when two processes share an identity.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct DuplicateReport {
+    /// The DID at the other end of those links.
+    pub peer: String,
+    /// Whether the duplicated identity is this node's; otherwise it is the peer's.
+    pub own: bool,
+    /// How many links ended in a row.
+    pub takeovers: u32,
+}
+
+/// Clock offsets and duplicate identities that the node currently observes.
+#[utoipa::path(get, path = "/v1/diagnosis",
+    responses((status = 200, description = "the observed faults", body = DiagnosisReport), Refused))]
+pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> {
+    let diagnosis = daemon.node.diagnosis();
+    let offsets = diagnosis.clock_offsets.into_iter();
+    let offsets = offsets.map(|it| ClockOffsetReport {
+        peer: it.peer,
+        ahead_ms: it.ahead_ms,
+    });
+    let duplicates = diagnosis.duplicates.iter().map(|it| DuplicateReport {
+        peer: it.peer.to_string(),
+        own: it.own,
+        takeovers: it.takeovers,
+    });
+    Ok(Json(DiagnosisReport {
+        clock_offsets: offsets.collect(),
+        duplicates: duplicates.collect(),
+    }))
+}

@@ -1,0 +1,83 @@
+//! Waiting for the daemon's dials, and explaining those that failed.
+
+use std::time::{Duration, Instant};
+
+use overlane_node::api::{Cause, Client, PeerReport, PeersReport};
+use overlane_node::home::Home;
+
+use super::ask;
+use super::explain::to_do;
+use super::output::{Failure, Output};
+
+/// How often the daemon is asked.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A wait that lasts this long is announced on standard error.
+const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
+
+/// Polls the configured peers until `done` accepts them or `wait` has passed.
+pub(super) fn await_peers(
+    home: &Home,
+    wait: Duration,
+    output: &Output,
+    done: impl Fn(&[PeerReport]) -> bool,
+) -> Result<Vec<PeerReport>, Failure> {
+    let (client, started) = (Client::of(home), Instant::now());
+    let mut announce = !output.json;
+    ask(async {
+        loop {
+            let report = client.get::<PeersReport>("/v1/peers").await;
+            let peers = report.map_err(|error| Failure::of_daemon(&error))?.peers;
+            if done(&peers) || started.elapsed() >= wait {
+                return Ok(peers);
+            }
+            if started.elapsed() >= ANNOUNCE_AFTER && std::mem::take(&mut announce) {
+                eprintln!("dialling; waiting up to {} s for a link", wait.as_secs());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    })
+}
+
+pub(super) fn is_linked(peer: &PeerReport) -> bool {
+    peer.state == "linked"
+}
+
+/// Whether the last dial failed. Crossed offers resolve by themselves.
+pub(super) fn has_failed(peer: &PeerReport) -> bool {
+    peer.error
+        .as_ref()
+        .is_some_and(|it| it.error != "link/crossed")
+}
+
+/// What to do about a failed dial. The peer's own code is more specific than "refused".
+pub(super) fn remedy(cause: &Cause, output: &Output) -> Option<String> {
+    let theirs = code_in(&cause.message).and_then(|code| to_do(code, &output.overlane));
+    theirs.or_else(|| to_do(&cause.error, &output.overlane))
+}
+
+/// The code in parentheses that a message ends with.
+fn code_in(message: &str) -> Option<&str> {
+    let (_, code) = message.strip_suffix(')')?.rsplit_once('(')?;
+    code.contains('/').then_some(code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_other_side_said_by_a_code_is_looked_up() {
+        let said = "http://a:1 refused the offer: expired at 1, before 2 (signal/expired)";
+        assert_eq!(code_in(said), Some("signal/expired"));
+        assert!(to_do("signal/expired", "overlane").is_some_and(|it| it.contains("date -u")));
+        for none in [
+            "",
+            "it (maybe)",
+            "refused (signal/expired) today",
+            "(os error 111)",
+        ] {
+            assert_eq!(code_in(none), None, "{none}");
+        }
+    }
+}

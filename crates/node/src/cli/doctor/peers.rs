@@ -1,0 +1,131 @@
+//! Why a running node is not linked to its peers.
+
+use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
+use overlane_node::api::{
+    ClockOffsetReport, DiagnosisReport, DuplicateReport, PeerReport, StatusReport,
+};
+
+use super::super::dials::{is_linked, remedy};
+use super::super::output::Output;
+use super::{Finding, Step};
+
+/// Clock offsets that are listed; further ones are counted.
+const OFFSETS_SHOWN_MAX: usize = 4;
+
+/// One step for each configured peer without a link. They fail if the node has no link at all.
+pub(super) fn unlinked(status: &StatusReport, output: &Output) -> Vec<Step> {
+    let (finding, meaning) = match status.links.iter().any(|link| link.up) {
+        true => (
+            Finding::Warning,
+            "this peer is not linked, but others are; the node keeps dialling",
+        ),
+        false => (
+            Finding::Bad,
+            "the node has no link, so it can neither send nor receive; it keeps dialling",
+        ),
+    };
+    let step = |peer: &PeerReport| {
+        let found = match &peer.error {
+            Some(cause) => format!(
+                "{}; the last dial: {} ({})",
+                peer.state, cause.message, cause.error
+            ),
+            None => format!("{}; no dial has completed yet", peer.state),
+        };
+        let next = peer.error.as_ref().and_then(|cause| remedy(cause, output));
+        let next = next.unwrap_or_else(|| {
+            "check that the peer runs and that no firewall drops traffic to it".to_owned()
+        });
+        Step::good("peers", format!("ask for {}", peer.url), found).but(finding, meaning, next)
+    };
+    status
+        .peers
+        .iter()
+        .filter(|it| !is_linked(it))
+        .map(step)
+        .collect()
+}
+
+/// The clocks that are too far off. The step fails unless a linked peer agrees with this clock.
+pub(super) fn clock_offsets(status: &StatusReport, diagnosis: &DiagnosisReport) -> Option<Step> {
+    let offsets = &diagnosis.clock_offsets;
+    let largest_ms = offsets.iter().map(|it| it.ahead_ms.unsigned_abs()).max()?;
+    let mut found: Vec<_> = offsets
+        .iter()
+        .take(OFFSETS_SHOWN_MAX)
+        .map(describe)
+        .collect();
+    if offsets.len() > OFFSETS_SHOWN_MAX {
+        found.push(format!("and {} more", offsets.len() - OFFSETS_SHOWN_MAX));
+    }
+    let step = Step::good("clocks", "compare with the peers' clocks", found.join("; "));
+    let limit = match largest_ms > CLOCK_SKEW_MS {
+        true => format!(
+            "nodes refuse clocks more than {} s apart",
+            CLOCK_SKEW_MS / 1_000
+        ),
+        false => format!(
+            "older releases refuse clocks more than {} s apart",
+            CLOCK_SLACK_MS / 1_000
+        ),
+    };
+    let mut links = status.links.iter().filter(|link| link.up);
+    let agreed = links.any(|link| offsets.iter().all(|it| it.peer != link.peer));
+    let next = "compare `date -u` on both machines, and enable NTP on the wrong one".to_owned();
+    Some(match agreed {
+        true => step.but(
+            Finding::Warning,
+            format!("{limit}; other peers agree with this one"),
+            next,
+        ),
+        false => step.but(Finding::Bad, limit, next),
+    })
+}
+
+fn describe(offset: &ClockOffsetReport) -> String {
+    let seconds = (offset.ahead_ms.unsigned_abs() + 500) / 1_000;
+    let side = if offset.ahead_ms > 0 {
+        "ahead of"
+    } else {
+        "behind"
+    };
+    format!("{} is {seconds} s {side} this clock", offset.peer)
+}
+
+/// One step for each sign of an identity that runs twice.
+pub(super) fn duplicates(
+    status: &StatusReport,
+    diagnosis: &DiagnosisReport,
+    output: &Output,
+) -> Vec<Step> {
+    let step = |DuplicateReport {
+                    peer,
+                    own,
+                    takeovers,
+                    ..
+                }: &DuplicateReport| {
+        let tried = "look for an identity that runs twice";
+        if !own {
+            let found = format!("{peer} replaced its own working link {takeovers} times");
+            let meaning =
+                "two processes appear to use that peer's key; each gets part of its messages";
+            let next = "ask its operator to stop one of them".to_owned();
+            return Step::good("identity", tried, found).but(Finding::Warning, meaning, next);
+        }
+        // A full ring neighbour also closes links that it does not need.
+        let configured = status.peers.iter().any(|it| it.did.as_ref() == Some(peer));
+        let finding = if configured {
+            Finding::Bad
+        } else {
+            Finding::Warning
+        };
+        let found = format!("{peer} accepted and then closed {takeovers} links in a row");
+        let meaning = "another process appears to use this node's key, as after copying a home; redialling backs off";
+        let next = format!(
+            "stop the copy and give it a new home with `overlane init`; if there is none, see whether the peer is full: {} config explain links.max",
+            output.overlane
+        );
+        Step::good("identity", tried, found).but(finding, meaning, next)
+    };
+    diagnosis.duplicates.iter().map(step).collect()
+}
