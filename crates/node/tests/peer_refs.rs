@@ -9,6 +9,7 @@
 )]
 
 mod mesh;
+mod refs_relayed;
 
 use mesh::Mesh;
 use overlane_core::Class;

@@ -176,6 +176,7 @@ impl Peer {
             return self.take_back_paced(id, paced, outgoing.data.is_large());
         }
         let way = self.way(destination, (outgoing.via, outgoing.reply_via));
+        let way = way.filter(|(_, relay)| self.may_route(id, destination, relay.next_hop));
         if let Outcome::Reserved(reservation) = &outcome
             && (self.sign_only.contains(&id) || way.is_none() && self.mail.is_to_be_held(id))
         {
@@ -299,6 +300,13 @@ impl Peer {
 
     /// The same transaction goes to another neighbour, under another hop proof. Whether that could be signed.
     fn redirect(&mut self, placing: &mut Placing, relay: RelayFields, now: Now) -> bool {
+        if !self.may_route(
+            placing.id,
+            placing.receipt.stream.destination,
+            relay.next_hop,
+        ) {
+            return false;
+        }
         if let Some(cut) = &mut placing.cut {
             (cut.relay, cut.next) = (relay, 0);
         } else if let Some(receipt) = self.carry_elsewhere(&placing.receipt, relay, now) {

@@ -121,9 +121,13 @@ impl World<'_> {
             return;
         };
         let seed = *seed_of(&mut self.chance);
+        let secret = self.nodes.get(number).and_then(|node| node.sealing());
         let Some(running) = self.running(number) else {
             return;
         };
+        if let Some(secret) = secret {
+            running.peer.open_with(secret.into());
+        }
         running.peer.carry(references, seed);
         running.refs = Some(RefsRoom {
             store,

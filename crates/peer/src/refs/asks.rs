@@ -264,9 +264,10 @@ impl References {
         if far.door.is_some() {
             return Some(self.knock(link, secret, now_ms));
         }
-        if !far.linked {
+        if !far.linked && !self.can_relay() {
             return Some(Err(ReferenceError::Unreachable { peer }));
         }
+        self.open_route(link, now_ms);
         let waits = self.wait_for_epoch(link, ask, secret, now_ms);
         waits.err().map(Err)
     }

@@ -24,6 +24,8 @@ pub(super) struct Far {
     pub(super) door: Option<LocalObject>,
     /// Whether a link leads there.
     pub(super) linked: bool,
+    /// Whether a route through relays is open.
+    pub(super) relayed: bool,
     /// The epoch this node asked for, until it begins.
     pub(super) asked: Option<Asked>,
     /// When an epoch last began at its wish.
@@ -112,6 +114,7 @@ impl Far {
             floor,
             door,
             linked: false,
+            relayed: false,
             asked: None,
             began_ms: None,
             newest: 0,
@@ -120,16 +123,20 @@ impl Far {
         }
     }
 
+    pub(super) fn is_reachable(&self) -> bool {
+        self.linked || self.relayed
+    }
+
     /// Something to say, if anybody hears it.
     pub(super) fn say(&mut self, saying: Saying) {
-        if self.linked {
+        if self.is_reachable() {
             self.queue.push(saying);
         }
     }
 
     /// What to say next, as long as not too much is on its way.
     pub(super) fn next(&mut self) -> Option<Saying> {
-        if !self.linked || self.in_hand >= IN_HAND_MAX {
+        if !self.is_reachable() || self.in_hand >= IN_HAND_MAX {
             return None;
         }
         let saying = self.queue.pop()?;

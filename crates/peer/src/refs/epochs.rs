@@ -102,7 +102,7 @@ impl References {
 
     /// To a node that nothing is shared with: what it speaks of is over.
     pub(super) fn say_stray(&mut self, peer: Did, frame: &[u8]) {
-        if self.strays >= STRAYS_MAX || !self.linked.contains(&peer) {
+        if self.strays >= STRAYS_MAX || !(self.linked.contains(&peer) || self.can_relay()) {
             return;
         }
         if let Ok(data) = Said::Frame(frame).to_data() {
@@ -239,7 +239,7 @@ impl References {
         });
         self.counters.begins += 1;
         self.keep_far(link);
-        if self.book.far(link).is_some_and(|far| !far.linked) {
+        if self.book.far(link).is_some_and(|far| !far.is_reachable()) {
             let step = self.tables.handle_disconnected(link);
             self.follow(step, now_ms);
         }
@@ -275,7 +275,7 @@ impl References {
 
     /// Whether nothing is shared with a node but the doors. What one that only ever knocked in vain left behind, or was
     /// answered, is nothing: anybody can do that, and never acknowledge it.
-    fn is_idle(&self, link: LinkId, door: Option<LocalObject>) -> bool {
+    pub(super) fn is_idle(&self, link: LinkId, door: Option<LocalObject>) -> bool {
         if door.is_none() || !self.tables.has_introduced(link) {
             return true;
         }
@@ -293,6 +293,7 @@ impl References {
             self.follow(step, 0);
         }
         self.book.remove(link);
+        self.routes.forget(link);
         self.change(Key::Far(link).is_gone());
     }
 }

@@ -56,14 +56,18 @@ pub enum ReferenceError {
     /// A call that is answered already, or never was one.
     #[error("the call is not open; it was answered, or its caller is gone")]
     NoSuchCall,
-    /// No link leads to the node.
-    #[error("no link to {peer}: add it as a peer, or wait until it is linked")]
+    /// Neither a link nor a relay leads to the node.
+    #[error(
+        "no link or route to {peer}: check that it is online, and join its ring or add it as a peer"
+    )]
     Unreachable {
         /// The node.
         peer: Did,
     },
     /// The node is linked, and does not speak of references.
-    #[error("{peer} does not answer about references: it may run without a store of them")]
+    #[error(
+        "{peer} does not answer about references: it may run without a store of them, or be an older release that needs a direct link"
+    )]
     NoAnswer {
         /// The node.
         peer: Did,

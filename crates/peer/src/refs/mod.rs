@@ -21,6 +21,7 @@ mod effect;
 mod epochs;
 mod error;
 mod open;
+mod routes;
 mod rows;
 mod view;
 mod wire;
@@ -41,9 +42,10 @@ use super::Now;
 pub use effect::{Ask, AskId, Call, Commit, CommitId, Effect, Handle, RefState, Reply, TakenBack};
 pub use error::ReferenceError;
 pub use open::OpenError;
+pub use routes::ROUTE_IDLE_MS;
 pub use rows::{CallId, Token};
 pub use view::{FarView, KeptView, ReferenceCounters};
-pub use wire::{REFERENCES_NAMESPACE, RESERVED_NAMESPACES};
+pub use wire::{REFERENCES_NAMESPACE, RESERVED_NAMESPACES, SEALED_REFERENCES_NAMESPACE};
 
 #[doc(hidden)]
 pub use asks::ticket_digest;
@@ -120,6 +122,7 @@ pub struct References {
     base_ms: u64,
     linked: BTreeSet<Did>,
     book: Book,
+    routes: routes::Routes,
     strays: usize,
     numbers: Numbers,
     kept: BTreeMap<Token, KeptRow>,
@@ -174,34 +177,30 @@ impl References {
 
     /// A node is linked, or linked once more.
     pub fn handle_linked(&mut self, peer: Did, now: Now) {
+        let was_offline = self.linked.is_empty();
         self.linked.insert(peer);
         let now_ms = self.at(now);
         if let Some(link) = self.book.link(peer)
             && let Some(far) = self.book.far_mut(link)
         {
-            far.linked = true;
+            (far.linked, far.relayed) = (true, false);
+            self.routes.forget(link);
             let shared = far.door.is_some();
             if shared && self.failure.is_none() {
                 let step = self.tables.handle_connected(link, now_ms);
                 self.follow(step, now_ms);
             }
         }
+        if was_offline {
+            self.announce(now_ms);
+        }
     }
 
     /// No link leads to a node any more.
     pub fn handle_unlinked(&mut self, peer: Did, now: Now) {
         self.linked.remove(&peer);
-        let now_ms = self.at(now);
-        let Some(link) = self.book.link(peer) else {
-            return;
-        };
-        if let Some(far) = self.book.far_mut(link) {
-            far.linked = false;
-            far.forget_sayings();
-        }
-        if self.failure.is_none() {
-            let step = self.tables.handle_disconnected(link);
-            self.follow(step, now_ms);
+        if let Some(link) = self.book.link(peer) {
+            self.disconnect(link, self.at(now));
         }
     }
 
@@ -237,6 +236,7 @@ impl References {
             return;
         }
         let now_ms = self.at(now);
+        self.maintain_routes(now_ms);
         if self
             .tables
             .poll_timeout()
@@ -284,7 +284,11 @@ impl References {
         if self.failure.is_some() {
             return None;
         }
-        let due = [self.tables.poll_timeout(), self.book.due_ms()];
+        let due = [
+            self.tables.poll_timeout(),
+            self.book.due_ms(),
+            self.routes.due_ms(),
+        ];
         let due_ms = due.into_iter().flatten().min()?;
         Some(due_ms.saturating_sub(self.base_ms))
     }
@@ -426,6 +430,9 @@ impl References {
         for transmit in step.transmits {
             let saying = Saying::frame(transmit.seq, transmit.bytes);
             self.say(transmit.link, saying);
+            if transmit.seq.is_some() {
+                self.seek_route(transmit.link, now_ms);
+            }
         }
         for (index, event) in step.events.into_iter().enumerate() {
             match event {

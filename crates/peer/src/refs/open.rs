@@ -66,6 +66,7 @@ impl References {
             base_ms: now.wall_ms.saturating_sub(now.steady_ms),
             linked: BTreeSet::new(),
             book: Book::default(),
+            routes: super::routes::Routes::default(),
             strays: 0,
             numbers: Numbers::default(),
             kept: BTreeMap::new(),

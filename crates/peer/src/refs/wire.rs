@@ -1,5 +1,6 @@
 //! What two nodes say to each other about references, each in one application transaction.
 
+use overlane_core::seal::SEALED_OVERHEAD_BYTES;
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
@@ -13,12 +14,20 @@ pub const RESERVED_NAMESPACES: &str = "overlane/";
 /// The namespace that references travel in.
 pub const REFERENCES_NAMESPACE: &str = "overlane/refs";
 
+/// The namespace of sealed messages about references, which relays may carry. It ends in the
+/// version of the format.
+pub const SEALED_REFERENCES_NAMESPACE: &str = "overlane/refs/sealed/1";
+
 /// The tag, the heads of two arrays and of the body, and the namespace.
 const AROUND_A_FRAME_BYTES: usize = 32 + REFERENCES_NAMESPACE.len();
 
 const _: () = assert!(
-    FRAME_MAX_BYTES + AROUND_A_FRAME_BYTES <= DATA_MAX_BYTES,
-    "every frame of references fits a transaction"
+    FRAME_MAX_BYTES
+        + AROUND_A_FRAME_BYTES
+        + SEALED_OVERHEAD_BYTES
+        + SEALED_REFERENCES_NAMESPACE.len()
+        <= DATA_MAX_BYTES,
+    "every frame of references fits a transaction, also when sealed"
 );
 
 /// One message about references.

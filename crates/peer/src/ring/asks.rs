@@ -119,7 +119,10 @@ impl Peer {
         result: Result<RingAnswer, RingError>,
         now: Now,
     ) {
-        if self.key_answered(request, &result, now) || self.chain_answered(request, &result, now) {
+        if self.key_answered(request, &result, now)
+            || self.chain_answered(request, &result, now)
+            || self.reference_ping_done(request, result.is_ok(), now)
+        {
             return;
         }
         if let Some(id) = self.ring.asks.asked.remove(&request) {

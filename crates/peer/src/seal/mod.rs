@@ -10,6 +10,7 @@ mod asking;
 mod job;
 mod keys;
 mod opening;
+mod reserved;
 mod sealing;
 
 use std::sync::Arc;

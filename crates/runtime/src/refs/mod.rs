@@ -11,6 +11,7 @@ mod call;
 mod error;
 mod handle;
 mod of_node;
+mod reach;
 mod service;
 mod ticket;
 

@@ -6,7 +6,6 @@ use overlane_core::{Coded, Fault};
 use overlane_peer::Peer;
 use overlane_peer::refs::{Ask, References, ticket_digest};
 use tokio::sync::oneshot;
-use tokio::time::{Duration, timeout};
 
 use super::{
     CallError, FarView, KeptView, Pending, Ref, ReferenceCounters, ReferenceError, Service,
@@ -18,9 +17,6 @@ use crate::runtime::{Command, Given};
 
 /// How often a ticket's node is asked, when the link to it is lost just then.
 const REACH_TRIES: u32 = 3;
-
-/// How long a link that the other side dialled may take after a dial that failed.
-const REACH_WITHIN: Duration = Duration::from_secs(2);
 
 /// Why a ticket gave no reference.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -139,8 +135,8 @@ impl Node {
         })
     }
 
-    /// The reference that a ticket leads to. Links to its node first, if there is no link and the
-    /// ticket says where.
+    /// The reference that a ticket leads to. Its node is reached by a direct link if possible,
+    /// and otherwise through relays, sealed.
     ///
     /// # Errors
     /// [`RedeemError`]
@@ -191,7 +187,7 @@ impl Node {
     async fn knock(&self, ticket: &Ticket) -> Result<Pending, RedeemError> {
         let mut tries = 1;
         loop {
-            self.reach(ticket).await?;
+            self.reach(ticket.peer, ticket.url.as_deref()).await?;
             let ask = Ask::Redeem(ticket.peer, ticket.secret);
             match self.parts().refs.ask(ask, None, Vec::new()).await {
                 Ok(Given::Pending(pending)) => return Ok(pending),
@@ -199,27 +195,6 @@ impl Node {
                 Err(ReferenceError::Unreachable { .. }) if tries < REACH_TRIES => tries += 1,
                 Err(error) => return Err(error.into()),
             }
-        }
-    }
-
-    /// Links to a ticket's node, if no link is up and the ticket says where.
-    async fn reach(&self, ticket: &Ticket) -> Result<(), RedeemError> {
-        let up = &self.parts().up;
-        let linked = up.borrow().values().any(|did| *did == ticket.peer);
-        let (false, Some(url)) = (linked, &ticket.url) else {
-            return Ok(());
-        };
-        match self.connect(url).await {
-            Ok(found) if found == ticket.peer => Ok(()),
-            Ok(found) => {
-                let wanted = ticket.peer;
-                Err(RedeemError::OtherNode { wanted, found })
-            }
-            // It may have dialled this node at the same time, and its link stands.
-            Err(error) => match timeout(REACH_WITHIN, self.linked(ticket.peer)).await {
-                Ok(true) => Ok(()),
-                _ => Err(error.into()),
-            },
         }
     }
 

@@ -1,20 +1,14 @@
 //! The side that gets the file.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use tokio::time::sleep;
 
 use super::note::{About, Note, Wanted};
 use super::{PART_BYTES, PARTS_AHEAD, ShareError};
 use crate::node::Node;
 use crate::refs::{CallError, Reason, Ref, RefState, Reply, Ticket, Token};
-
-/// How long after a dial that failed the next one is.
-const DIAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A file that is being fetched. Its reference is kept, so that it can be fetched again, and its
 /// owner's word on it is heard.
@@ -151,18 +145,6 @@ async fn stay_linked(
     peer: Did,
     url: Option<String>,
 ) -> Option<Result<(u64, Bytes), ShareError>> {
-    let Some(url) = url else {
-        return std::future::pending().await;
-    };
-    let mut up = node.parts().up.clone();
-    loop {
-        let gone = up.wait_for(|links| links.values().all(|did| *did != peer));
-        if gone.await.is_err() {
-            return std::future::pending().await;
-        }
-        // Whoever answers there instead is no harm: only its own node has the file.
-        if node.connect(&url).await.ok() != Some(peer) {
-            sleep(DIAL_PAUSE).await;
-        }
-    }
+    node.keep_dialling(peer, url.as_deref()).await;
+    std::future::pending().await
 }

@@ -1,0 +1,91 @@
+//! Finds a path to the owner of a reference: a direct link if possible, otherwise relays.
+
+use overlane_core::Did;
+use tokio::time::{Duration, sleep, timeout};
+
+use super::{RedeemError, ReferenceError};
+use crate::node::Node;
+
+/// The delay before each ping through relays. The first gives a direct link a head start.
+const PING_DELAY: Duration = Duration::from_millis(700);
+
+/// How long a link or route may still take once every dial has failed.
+const AFTER_DIALS: Duration = Duration::from_secs(4);
+
+/// The delay between attempts to reach an owner that is offline.
+const OFFLINE_RETRY: Duration = Duration::from_secs(1);
+
+/// The delay between attempts to replace relays by a direct link.
+const UPGRADE_RETRY: Duration = Duration::from_secs(30);
+
+impl Node {
+    /// Waits until `owner` is linked or answers through relays.
+    pub(super) async fn reach(&self, owner: Did, url: Option<&str>) -> Result<(), RedeemError> {
+        if self.parts().up.borrow().values().any(|did| *did == owner) {
+            return Ok(());
+        }
+        // Dialling continues after relays answer: a link is faster, and older releases need one.
+        let (node, url) = (self.clone(), url.map(str::to_owned));
+        let dialling = tokio::spawn(async move { node.dial_owner(owner, url.as_deref()).await });
+        let direct = async {
+            let dialled = dialling.await.map_err(|_| ReferenceError::Closed)?;
+            // The owner may have dialled this node at the same time.
+            match timeout(AFTER_DIALS, self.linked(owner)).await {
+                Ok(true) => Ok(()),
+                _ => dialled,
+            }
+        };
+        let relayed = async {
+            loop {
+                sleep(PING_DELAY).await;
+                if self.ping(owner).await.is_ok() {
+                    return Ok(());
+                }
+            }
+        };
+        tokio::select! {
+            reached = direct => reached,
+            reached = relayed => reached,
+        }
+    }
+
+    /// Dials `owner` whenever it is not linked. Returns when the node shuts down.
+    pub(crate) async fn keep_dialling(&self, owner: Did, mut url: Option<&str>) {
+        let mut up = self.parts().up.clone();
+        while up
+            .wait_for(|links| links.values().all(|did| *did != owner))
+            .await
+            .is_ok()
+        {
+            match self.dial_owner(owner, url).await {
+                Ok(()) => continue,
+                Err(RedeemError::OtherNode { .. }) => url = None,
+                Err(_) => {}
+            }
+            let relayed = self.ping(owner).await.is_ok();
+            sleep(if relayed {
+                UPGRADE_RETRY
+            } else {
+                OFFLINE_RETRY
+            })
+            .await;
+        }
+    }
+
+    /// Dials the ticket's address, then signals through the ring. The address's error is the one
+    /// reported, as the user can act on it.
+    async fn dial_owner(&self, owner: Did, url: Option<&str>) -> Result<(), RedeemError> {
+        let error = match url {
+            Some(url) => match self.connect(url).await {
+                Ok(found) if found == owner => return Ok(()),
+                Ok(found) => RedeemError::OtherNode {
+                    wanted: owner,
+                    found,
+                },
+                Err(error) => error.into(),
+            },
+            None => ReferenceError::Unreachable { peer: owner }.into(),
+        };
+        self.link_to(owner).await.map_err(|_| error)
+    }
+}
