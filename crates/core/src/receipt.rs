@@ -229,7 +229,7 @@ mod tests {
             refused(good.clone(), NOW + 11 * 365 * 24 * 3_600_000),
             "statement/expired"
         );
-        assert_eq!(refused(good, NOW - 10_000), "statement/from_the_future");
+        assert_eq!(refused(good, NOW - 310_000), "statement/from_the_future");
         let shadow = receipt(&other, one.did());
         assert_eq!(refused(shadow, later), "receipt/not_the_destination");
     }

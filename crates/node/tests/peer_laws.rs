@@ -338,7 +338,7 @@ fn every_refusal_is_counted_under_its_code_and_gives_its_credit_back() {
         ),
         (
             "payload/from_the_future",
-            frame(&sender, to, 1, life(START_MS + 60_000, 600_000)),
+            frame(&sender, to, 1, life(START_MS + 360_000, 600_000)),
         ),
         (
             "payload/wrong_destination",

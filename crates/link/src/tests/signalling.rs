@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use axum::body::Bytes;
 use axum::routing::post;
-use overlane_core::identity::Life;
+use overlane_core::identity::{CLOCK_SKEW_MS, Life};
 use overlane_core::signal::{Offer, SIGNAL_TTL_DEFAULT_MS, Source};
 use overlane_core::{Coded, NetworkId};
 use tokio::net::TcpListener;
@@ -69,13 +69,14 @@ async fn an_offer_counts_once_on_its_network_in_its_life_by_its_signer() {
     assert_eq!(code(tampered), "signal/bad_signature");
 
     let early = Identity::new(4);
-    early.advance(60_000);
+    early.advance(CLOCK_SKEW_MS + 60_000);
     let early = offer_of(&early).await;
     let early = b.links.answer(&early.to_bytes(), Source::Local).await;
     assert_eq!(code(early), "signal/from_the_future");
 
     let late = offer_of(&alice).await;
-    b.identity.advance(SIGNAL_TTL_DEFAULT_MS + 1);
+    b.identity
+        .advance(SIGNAL_TTL_DEFAULT_MS + CLOCK_SKEW_MS + 1);
     let late = b.links.answer(&late.to_bytes(), Source::Local).await;
     assert_eq!(code(late), "signal/expired");
 

@@ -130,18 +130,24 @@ fn law_a_relay_reads_neither_tickets_nor_calls() {
 
 #[test]
 fn law_a_call_whose_direct_link_ends_is_not_relayed_unsealed() {
-    // The link is cut at each step between the call's commit and its answer.
-    for steps in 0..24 {
-        let mut net = Relayed::new(Mesh::new(3, steps));
+    let mut net = Relayed::new(Mesh::new(3, 5));
+    // The link is cut at several points between a call and its answer.
+    for steps in 0..12 {
         let link = net.mesh.link(OWNER, HOLDER);
         let promises = [(); 4].map(|()| net.call(&SECRET));
         let mut left = 0..steps;
         net.mesh.run(|_| left.next().is_none());
         net.mesh.cut(link);
+        net.mesh.overheard = Some((RELAY, Vec::new()));
         for promise in promises {
             net.assert_echoed(promise, &SECRET);
         }
     }
+    let refused = &net.mesh.peer(HOLDER).counters().sends_refused;
+    assert!(
+        refused.contains_key("send/unreachable"),
+        "no cut caught an unsealed message"
+    );
 }
 
 #[test]

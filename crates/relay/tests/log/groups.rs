@@ -114,7 +114,7 @@ fn group_posts_are_taken_from_members_and_hosts_and_from_nobody_else() {
     assert_eq!(send(&mut host, 2, b"x"), "group/malformed");
     // Dated ahead, and dated back beyond what a member may.
     assert_eq!(
-        send(&mut host, 2, &post(2, &old, 6, NOW_MS + 3_001)),
+        send(&mut host, 2, &post(2, &old, 6, NOW_MS + 300_001)),
         "log/too_old"
     );
     let long_ago = NOW_MS - POST_AGE_MAX_MS - 1;
