@@ -6,7 +6,7 @@ mod redial;
 pub mod registry;
 pub mod rule;
 
-use overlane_core::identity::{CLOCK_SKEW_MS, Life};
+use overlane_core::identity::{CLOCK_SLACK_MS, Life};
 
 pub use redial::{QUICK_PAUSE_MS, Redial};
 
@@ -29,6 +29,6 @@ pub const GATHERED_MAX: usize = 512;
 /// Whether a delegation of this life is to be followed by another: half of it is over, or the clock
 /// ran ahead when it was issued and is right now, so that nobody else takes it yet.
 pub fn is_rotation_due(life: Life, wall_ms: u64) -> bool {
-    let ahead = life.issued_ms > wall_ms.saturating_add(CLOCK_SKEW_MS);
+    let ahead = life.issued_ms > wall_ms.saturating_add(CLOCK_SLACK_MS);
     ahead || wall_ms.saturating_sub(life.issued_ms) >= life.ttl_ms / 2
 }
