@@ -48,7 +48,12 @@ impl Courier {
             let dialed = courier.links.dial_peer(peer, carry).await;
             if let Err(error) = &dialed {
                 tracing::debug!(%peer, %error, "no link by way of the ring");
-                courier.observer.dial_failed(peer, error);
+                // Only another node's report shows that the peer is offline, not a lack of links here.
+                if let LinkError::Ring(RingError::Unreachable { reporter, .. }) = error
+                    && *reporter != courier.links.did()
+                {
+                    courier.observer.dial_failed(peer, error);
+                }
                 let failed = Command::ConnectFailed(peer, error.code());
                 courier.tell(failed).await;
             }
