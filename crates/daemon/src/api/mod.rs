@@ -12,6 +12,7 @@
 //! | `GET /v1/peers` | [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |
+//! | `POST /v1/advertised` with [`PeerRequest`] | [`AdvertisedReport`] |
 //! | `POST /v1/route` with [`DestinationRequest`] | [`RouteReport`] |
 //! | `GET /v1/diagnosis` | [`DiagnosisReport`] |
 //! | `GET /v1/bounds` | [`BoundsReport`] |
@@ -53,6 +54,7 @@
 //! another user is refused by its credentials. On TCP, if that is switched on, [`Gate`] stands before it.
 
 mod admissions;
+mod advertised;
 mod client;
 mod dashboard;
 pub mod delivery;
@@ -80,6 +82,7 @@ mod urls;
 pub use crate::home::ALLOWED_MAX;
 pub use crate::words::{counted, instant};
 pub use admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
+pub use advertised::AdvertisedReport;
 pub use client::{Call, Client, ClientError, Connection, Lines};
 pub use dashboard::DASHBOARD_PATH;
 pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};

@@ -194,7 +194,7 @@ pub struct OpenedStore {
 /// What every answer is made from.
 pub(super) struct Daemon {
     pub(super) node: Node,
-    home: Home,
+    pub(super) home: Home,
     store: OpenedStore,
     pub(super) logs: Logs,
     pub(super) stopping: watch::Receiver<bool>,
@@ -238,6 +238,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::renew))
         .routes(routes!(handlers::ping))
         .routes(routes!(handlers::route))
+        .routes(routes!(super::advertised::advertise))
         .routes(routes!(story::explain))
         .routes(routes!(super::diagnosis::diagnosis))
         .routes(routes!(

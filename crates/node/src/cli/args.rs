@@ -110,7 +110,7 @@ pub(super) enum Command {
     Invite {
         /// Where others reach this node, if that is not where it listens
         ///
-        /// Repeat it for up to four URLs.
+        /// Repeat it for up to four URLs. Their hosts are added to links.advertise.
         #[arg(long, value_name = "URL")]
         url: Vec<String>,
     },

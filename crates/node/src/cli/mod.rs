@@ -1,6 +1,7 @@
 //! The command line. What is typed comes in through [`args`], what is shown goes out through
 //! [`output`], and between them each command is one function.
 
+mod advertise;
 mod api;
 mod args;
 mod backup;

@@ -10,6 +10,7 @@ use overlane_node::home::Home;
 use overlane_node::link::http::URL_SEPARATOR;
 use serde::Serialize;
 
+use super::advertise::advertise;
 use super::output::{Done, Failure, Output};
 use super::{ask, peers};
 
@@ -34,6 +35,7 @@ pub(super) fn invite(home: &Home, given: &[String], output: &Output) -> Result<D
         listed.map_or_else(|_| Vec::from_iter(report.url), |it| it.urls)
     } else {
         let list = peers::named(&given.join(URL_SEPARATOR))?;
+        advertise(&client, &list);
         list.split(URL_SEPARATOR).map(str::to_owned).collect()
     };
     if urls.is_empty() {

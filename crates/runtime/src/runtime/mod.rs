@@ -136,7 +136,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     // Of use where what links reach can reach the listener too.
     let reach = Reach::of(builder.connection.bind);
     let reached = listener.as_ref().map(|(_, address)| address);
-    let reached = reached.filter(|it| Reach::of(it.ip()) == reach);
+    let reached = reached.filter(|it| !builder.addresses.pinned || Reach::of(it.ip()) == reach);
     let links_at = builder.connection.bind;
     let link_config = LinkConfig {
         peers_max: limits.links_max,

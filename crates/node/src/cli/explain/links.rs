@@ -226,22 +226,22 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "sdp/candidate",
         "A candidate of the session description is malformed.",
-        THEIRS,
+        "upgrade the node that refused: only the first release rejects this",
     ),
     entry(
         "sdp/candidate_name",
         "A candidate names a host; only addresses are taken.",
-        THEIRS,
+        "upgrade the node that refused: only the first release rejects this",
     ),
     entry(
         "sdp/candidate_reach",
         "A candidate's address is out of this node's reach.",
-        "have both nodes listen on addresses that reach each other",
+        "check that both machines have a network address, and that links.bind is not loopback",
     ),
     entry(
         "sdp/candidate_transport",
         "A candidate is not over UDP.",
-        THEIRS,
+        "upgrade the node that refused: only the first release rejects this",
     ),
     entry(
         "sdp/fingerprint_kind",
@@ -266,7 +266,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "sdp/no_candidate",
         "The session description has no address to reach its peer at.",
-        THEIRS,
+        "upgrade the node that refused: only the first release rejects this",
     ),
     entry(
         "sdp/not_a_line",
@@ -286,7 +286,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "sdp/too_many_candidates",
         "The session description has more candidates than any needs.",
-        THEIRS,
+        "upgrade the node that refused: only the first release rejects this",
     ),
     entry(
         "sdp/too_many_lines",
@@ -400,7 +400,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "transport/lost",
-        "Nothing was heard of the other side any more.",
+        "The peer fell silent, its path carried no data, or this machine's address changed.",
         "see its network; the dial is repeated by itself",
     ),
     entry(

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_link::network::Host;
 
 use super::HttpConfig;
 use crate::delivery::QueueLimits;
@@ -12,6 +13,8 @@ use crate::{NodeBuilder, Quotas};
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct ExtendedConfig {
+    /// Hosts that are offered to peers as addresses of this node.
+    pub advertised: Vec<Host>,
     /// HTTP signalling and WebSocket links.
     pub http: HttpConfig,
     /// Rate limits on inbound messages.
@@ -25,6 +28,7 @@ pub struct ExtendedConfig {
 impl Default for ExtendedConfig {
     fn default() -> Self {
         Self {
+            advertised: Vec::new(),
             http: HttpConfig::default(),
             quotas: Quotas::default(),
             queues: QueueLimits::default(),
@@ -36,6 +40,8 @@ impl Default for ExtendedConfig {
 impl ExtendedConfig {
     /// Applies these settings to `builder`.
     pub fn apply(&self, builder: NodeBuilder) -> NodeBuilder {
+        let advertised = self.advertised.iter().cloned();
+        let builder = advertised.fold(builder, NodeBuilder::advertise);
         builder
             .web(self.http.web())
             .quotas(self.quotas.clone())

@@ -51,6 +51,7 @@ pub(super) enum Key {
     PassphraseFile,
     UnlockFile,
     LinksBind,
+    LinksAdvertise,
     LinksRequire,
     LinksMax,
     LinksPorts,
@@ -262,9 +263,16 @@ pub const KEYS: &[KeySpec] = &[
         name: "links.bind",
         kind: Kind::Text("an address of this machine", "192.0.2.1"),
         unit: "",
-        what: "The address of this machine that links are bound to. Without it: the address in `listen`; where \
-               that is all of them, the one that faces the network. A node that listens on loopback and links to \
-               other machines, or through a NAT, names its own address here.",
+        what: "Keeps links on this one address of the machine. Without it they use every interface, IPv4 and \
+               IPv6, and follow address changes.",
+    },
+    KeySpec {
+        key: Key::LinksAdvertise,
+        name: "links.advertise",
+        kind: Kind::List("HOST", overlane_link::network::ADVERTISED_MAX),
+        unit: "",
+        what: "Public IP addresses or DNS names that forward `links.ports` to this node with the same port \
+               numbers, as a router or a container's host does. `overlane invite --url` adds one.",
     },
     KeySpec {
         key: Key::LinksRequire,

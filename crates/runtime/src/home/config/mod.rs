@@ -4,6 +4,7 @@
 //! alone; reading, showing, explaining, the written file and the page of the documentation are made
 //! from it.
 
+mod advertise;
 mod extended;
 mod http;
 mod keys;
@@ -161,7 +162,7 @@ pub struct ApiConfig {
 /// How links are made.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinksConfig {
-    /// The address of this machine that links are bound to; one that fits `listen` if none is set.
+    /// The address of this machine that links are bound to; they use all if none is set.
     pub bind: Option<IpAddr>,
     /// Whether a link by way of a TURN server is refused.
     pub require_direct: bool,
@@ -212,7 +213,7 @@ impl Config {
         Ok(settings)
     }
 
-    /// The address that links are bound to.
+    /// `links.bind`, or else the address that links prefer.
     pub fn links_bind(&self) -> IpAddr {
         let listen = self.listen.ip();
         let fits = || {

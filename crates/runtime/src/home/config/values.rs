@@ -63,6 +63,10 @@ pub(super) fn set(
         Key::Store => config.store = store(value)?,
         Key::Peers => config.peers = peers(value)?,
         Key::Log => config.log = parsed(value)?,
+        Key::LinksAdvertise => {
+            texts(spec, value)?;
+            extended.advertised = items(value)?.iter().map(parsed).collect::<Result<_, _>>()?;
+        }
         Key::LinksBind => config.links.bind = optional::<IpAddr>(value)?,
         Key::LinksRequire => config.links.require_direct = direct(value)?,
         Key::LinksMax => config.limits.links_max = size(number(spec, value)?),
@@ -139,6 +143,9 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::Store => store.name().into(),
         Key::Peers => peers.iter().collect::<Array>().into(),
         Key::Log => log.text().into(),
+        Key::LinksAdvertise => {
+            Array::from_iter(extended.advertised.iter().map(ToString::to_string)).into()
+        }
         Key::LinksBind => links.bind?.to_string().into(),
         Key::LinksRequire => if links.require_direct {
             "direct"

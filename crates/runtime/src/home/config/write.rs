@@ -109,6 +109,16 @@ fn in_words(spec: &KeySpec) -> String {
 
 /// Puts `peers` in place of the list in the file, and keeps everything else, comments too.
 pub(in crate::home) fn write_peers(path: &Path, peers: &[String]) -> Result<(), HomeError> {
+    write_list(path, None, "peers", peers)
+}
+
+/// Replaces the list `key`, in `table` or at the top level, and keeps everything else.
+pub(super) fn write_list(
+    path: &Path,
+    table: Option<&str>,
+    key: &str,
+    items: &[String],
+) -> Result<(), HomeError> {
     let Written { text: before, mode } = written(path)?;
     let mut document: DocumentMut =
         before
@@ -118,9 +128,20 @@ pub(in crate::home) fn write_peers(path: &Path, peers: &[String]) -> Result<(), 
                 line: line(&before, error.span().map_or(0, |span| span.start)),
                 cause: error.message().to_owned(),
             })?;
-    let list: Array = peers.iter().collect();
-    let decor = document
-        .get("peers")
+    let parent = match table {
+        Some(name) => document.entry(name).or_insert(toml_edit::table()),
+        None => document.as_item_mut(),
+    };
+    let parent = parent
+        .as_table_like_mut()
+        .ok_or_else(|| HomeError::Config {
+            path: path.to_owned(),
+            line: 1,
+            cause: format!("{key} is not in a table"),
+        })?;
+    let list: Array = items.iter().collect();
+    let decor = parent
+        .get(key)
         .and_then(Item::as_value)
         .map(|value| value.decor().clone());
     let mut value = Value::from(list);
@@ -129,9 +150,9 @@ pub(in crate::home) fn write_peers(path: &Path, peers: &[String]) -> Result<(), 
     }
     let value = Item::Value(value);
     // Inserting would put a bare key in the place of one that has comments above it.
-    match document.get_mut("peers") {
+    match parent.get_mut(key) {
         Some(there) => *there = value,
-        None => drop(document.insert("peers", value)),
+        None => drop(parent.insert(key, value)),
     }
     files::replace(path, document.to_string().as_bytes(), mode)
 }

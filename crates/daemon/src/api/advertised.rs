@@ -1,0 +1,62 @@
+//! Advertising the host of a URL at which the node is reachable.
+
+use axum::Json;
+use axum::extract::State;
+use overlane_link::network::{ADVERTISED_MAX, Host};
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+use utoipa::ToSchema;
+
+use super::error::ApiError;
+use super::object::Object;
+use super::openapi::Refused;
+use super::server::{Answer, Asked, Shared};
+use super::types::PeerRequest;
+use crate::home::peer_url;
+
+/// The hosts that a node offers to its peers besides its own addresses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AdvertisedReport {
+    /// IP addresses and DNS names.
+    pub hosts: Vec<String>,
+    /// Why a host was not added, or not saved.
+    pub warnings: Vec<String>,
+}
+
+/// Adds the host of a URL to `links.advertise`, at once and in the configuration file. Loopback is ignored.
+#[utoipa::path(post, path = "/v1/advertised", request_body = PeerRequest,
+    responses((status = 200, description = "as asked", body = AdvertisedReport), Refused))]
+pub(super) async fn advertise(
+    State(daemon): Shared,
+    asked: Asked<PeerRequest>,
+) -> Answer<AdvertisedReport> {
+    let Json(Object(PeerRequest { url })) = asked?;
+    let urls = peer_url(&url).map_err(|cause| ApiError::BadPeerUrl { cause })?;
+    let _editing = daemon.editing.lock().await;
+    let (network, mut warnings) = (daemon.node.interfaces(), Vec::new());
+    for host in urls.split(',').filter_map(Host::of_url) {
+        if network.advertised().contains(&host) {
+            continue;
+        }
+        let full = format!(
+            "links.advertise already has {ADVERTISED_MAX} hosts: remove one and restart the node"
+        );
+        if !network.advertise(host.clone()) {
+            warnings.push(format!("{host} is not advertised: {full}"));
+            continue;
+        }
+        let (home, added) = (daemon.home.clone(), host.clone());
+        let saved = spawn_blocking(move || home.advertise(added)).await;
+        let cause = match saved.map_err(|_| ApiError::Stopping)? {
+            Ok(true) => continue,
+            Ok(false) => full,
+            Err(error) => error.to_string(),
+        };
+        warnings.push(format!(
+            "{host} is advertised only until a restart: {cause}"
+        ));
+    }
+    let hosts = network.advertised().iter().map(Host::to_string).collect();
+    Ok(Json(AdvertisedReport { hosts, warnings }))
+}

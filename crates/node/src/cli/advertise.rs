@@ -1,0 +1,28 @@
+//! The advertised address that `invite --url` implies.
+
+use std::io::Write;
+
+use axum::http::Method;
+use overlane_node::api::{AdvertisedReport, Client, PeerRequest};
+
+use super::ask;
+use super::output::Failure;
+
+/// Has the daemon advertise the URL's host. A failure is only a warning, because the ticket is valid
+/// either way.
+pub(super) fn advertise(client: &Client, url: &str) {
+    let request = PeerRequest {
+        url: url.to_owned(),
+    };
+    let report: Result<AdvertisedReport, _> = ask(async {
+        let report = client.call(Method::POST, "/v1/advertised", &request).await;
+        report.map_err(|error| Failure::of_daemon(&error))
+    });
+    let warnings = match report {
+        Ok(report) => report.warnings,
+        Err(failure) => vec![format!("cannot advertise {url}: {}", failure.message())],
+    };
+    for warning in warnings {
+        let _ = writeln!(std::io::stderr(), "warning: {warning}");
+    }
+}
