@@ -27,14 +27,12 @@ pub use receiver::{Received, Receiver};
 impl crate::NodeBuilder {
     /// Sets the store of the outbox and the receive queue. Without one, the node sends only single
     /// transactions and keeps received messages in memory.
-    #[must_use]
     pub fn queue_store(mut self, store: impl QueueStore + 'static) -> Self {
         self.queue_store = Some(Box::new(store));
         self
     }
 
     /// Sets the budgets of both queues, and when a failing message is parked.
-    #[must_use]
     pub fn queue_limits(mut self, limits: QueueLimits) -> Self {
         self.queue_limits = limits;
         self
