@@ -131,7 +131,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "link/not_opened",
         "The offer was answered, and then no link came up.",
-        "see that UDP passes between the two nodes; the dial is repeated by itself",
+        "allow UDP between the two nodes, or WebSockets on the signalling port; the dial is retried",
     ),
     entry(
         "link/other_signer",
