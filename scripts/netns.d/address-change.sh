@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Addresses and routes change while the nodes run. They relink without a restart.
 
+webrtc_only
 router r
 host a 1
 space b

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # A node behind port forwarding, as in a container, is reached from behind a NAT without a STUN server.
 
+webrtc_only
 router r
 natted a 1
 natted b 2 fully-random

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # A machine with many interfaces and no default route links over each of them, by IPv4 and IPv6.
 
+webrtc_only
 space hub four six unused
 for n in 1 2 3 4 5 6; do
   ip link add "bridge$n" netns hub type veth peer name "bridge$n" netns unused

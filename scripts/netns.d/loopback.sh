@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Nodes that listen on loopback send nothing elsewhere, until one of them joins another machine.
 
+webrtc_only
 router r
 host a 1
 host b 2

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Paths that drop large packets: a small interface MTU, and routers that send no ICMP.
 
+webrtc_only
 router r
 host a 1
 host b 2

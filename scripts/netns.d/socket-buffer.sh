@@ -2,6 +2,7 @@
 # A kernel that refuses large receive buffers, as the BSDs do, instead of clamping them.
 # needs: cc:gcc
 
+webrtc_only
 cc -shared -fPIC -o "$W/refuse.so" -x c - <<'C'
 #include <errno.h>
 #include <sys/socket.h>

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # A path that passes ICE keepalives but no data is reported, and its link is closed.
 
+webrtc_only
 router r
 host a 1
 host b 2

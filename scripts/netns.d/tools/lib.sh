@@ -114,6 +114,9 @@ ask() {
   timeout "${LIMIT:-60}" "${enter[@]}" "$OVERLANE" --home "$W/$1" "${@:2}"
 }
 
+# webrtc_only: disables the WebSocket fallback, which would hide a fault of WebRTC.
+webrtc_only() { export OVERLANE_LINKS_WEBSOCKET=off; }
+
 # new NODE LISTEN: creates a home.
 new() { ask "$1" init --listen "$2" >/dev/null; }
 
