@@ -436,7 +436,7 @@ async fn holders_keep_mail_for_the_configured_lifetime() {
             + WEEK_MS
     };
     let earliest = in_a_week();
-    let sent = says(&nodes[0], &["send", &offline.did_key, "hello"]);
+    let sent = says(&nodes[0], &["send", &offline.did_key, "hello", SINGLE]);
     let until_ms = sent["arrived"]["by"][0]["until_ms"]
         .as_u64()
         .expect("a holder");
