@@ -370,10 +370,14 @@ fn cli_api_tells_in_its_document_what_it_answers() {
     ];
     let served = ask(&address, "GET /v1/openapi.json", &headers, "");
     assert!(served.contains("Overlane local API"), "{served}");
+    let sent = place
+        .overlane(["send", &"0f".repeat(20), "x", "--wait=0", "--json"])
+        .json();
+    let id = sent["id"].as_str().expect("a message id");
     // What takes no body is answered as the document says.
     for (path, operations) in paths {
-        let streams = ["/v1/events", "/v1/watch"].contains(&path.as_str());
-        let path = path.replace("{file}", "style.css");
+        let streams = ["/v1/consumer", "/v1/events", "/v1/watch"].contains(&path.as_str());
+        let path = path.replace("{file}", "style.css").replace("{id}", id);
         if operations.get("get").is_some() && !streams {
             let answer = ask(&address, &format!("GET {path}"), &headers, "");
             assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");

@@ -203,6 +203,8 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
     let (told_here, code) = told(&pair.here, &[&digest]);
     assert_eq!(code, 0, "{told_here}");
     assert_eq!(steps(&told_here)[..3], ["signed", "way", "in_lane"]);
+    let status = pair.here.overlane(["status", "--json"]).json();
+    assert_eq!(status["counters"]["offered_again"], 0, "--keep sends once");
     let lane = &told_here["stories"][0]["steps"][2];
     assert_eq!(lane["did"], pair.receiver.did(), "{lane}");
     let lease = &told_here["stores"][0];

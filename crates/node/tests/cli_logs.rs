@@ -132,15 +132,14 @@ fn cli_support_bundle_holds_no_secret_and_names_nobody() {
 }
 
 #[test]
-fn cli_a_node_that_is_stopped_warns_of_messages_that_nobody_took() {
+fn cli_a_node_that_is_stopped_keeps_unread_messages_and_does_not_warn() {
     let mut pair = Pair::linked();
     for text in ["taken", "left"] {
         pair.send(&[text, "--plain", "--receipt"]);
     }
     pair.take();
-    for (daemon, warns) in [(&mut pair.receiver, true), (&mut pair.sender, false)] {
-        assert_eq!(daemon.running.terminate(), Some(0));
-        let log = daemon.running.log();
-        assert_eq!(log.contains("nobody took"), warns, "{log}");
-    }
+    assert_eq!(pair.receiver.running.terminate(), Some(0));
+    assert_eq!(pair.receiver.running.log(), "");
+    pair.receiver = pair.there.daemon();
+    assert_eq!(pair.take()["text"], "left");
 }

@@ -403,7 +403,7 @@ async fn cli_mail_below_the_window_is_explained_as_admitted_or_in_a_gap() {
     // Custody ends, and the holder drops its copy, once the mail is in the receive queue.
     let waits = explained(mail);
     assert!(
-        waits.contains("was admitted") && !waits.contains("Stale"),
+        waits.contains("was admitted") && waits.contains("handed to the application's queue"),
         "{waits}"
     );
     words(&receiver, &["inbox", "take"]);

@@ -498,23 +498,23 @@ fn cli_a_torn_record_refuses_its_own_stream_and_is_kept() {
         refused["message"].as_str().expect("words").contains(name),
         "{refused}"
     );
-    pair.send(&["another class, another stream", "--class", "storage"]);
+    pair.send(&["another class, another stream", "--class", "e2e"]);
     assert_eq!(event(&mut watch, "admitted")["verdict"], "First");
     assert_eq!(fs::read(&record).expect("still there"), torn);
 }
 
-/// The one file of a record in the receiver's store.
+/// The file of the receiver's one application stream. The ring and mail may have opened others.
 fn the_record_in(place: &Place) -> PathBuf {
-    let entries = fs::read_dir(place.home().join("replay")).expect("a store");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
-    let is_record = |path: &PathBuf| {
-        let name = path
-            .file_name()
-            .and_then(|name| name.to_str())
-            .unwrap_or_default();
-        name.len() == 40 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    let listed = place.overlane(["replay", "list", "--json"]).out;
+    let path = |line: &str| {
+        let line: Value = serde_json::from_str(line).expect("an object");
+        let path = place.home().join("replay").join(line["record"].as_str()?);
+        line["stream"]
+            .as_str()?
+            .ends_with("/application")
+            .then_some(path)
     };
-    let records: Vec<PathBuf> = paths.filter(is_record).collect();
+    let records: Vec<PathBuf> = listed.lines().filter_map(path).collect();
     assert_eq!(records.len(), 1, "{records:?}");
     records.into_iter().next().expect("one")
 }

@@ -26,6 +26,10 @@ use overlane_storage_native::{JournalConfig, JournalStore, StoreAdmin as _, Stor
 use serde_json::Value;
 use support::{Answer, Pair, Place, event};
 
+/// The ring and mail open streams at times of their own. With a message in every class, the number of
+/// receiving streams does not depend on that.
+const CLASSES: [&str; 4] = ["application", "storage", "e2e", "control"];
+
 /// A receiver, stopped, that admitted one message in each of these classes.
 fn stopped_receiver(kind: &str, classes: &[&str]) -> Pair {
     let mut pair = Pair::of(Place::with_node(), Place::with_store(kind));
@@ -53,6 +57,7 @@ fn name_of(place: &Place, class: &str) -> String {
         line["stream"]
             .as_str()
             .is_some_and(|it| it.ends_with(class))
+            && line["table"] == "receiver"
     };
     let line = lines.iter().find(of_class).expect("a record");
     line["record"].as_str().expect("a name").to_owned()
@@ -61,16 +66,17 @@ fn name_of(place: &Place, class: &str) -> String {
 #[test]
 fn cli_replay_shows_a_sound_store_of_either_kind() {
     for kind in ["journal", "files"] {
-        let pair = stopped_receiver(kind, &["application", "storage"]);
+        let pair = stopped_receiver(kind, &CLASSES);
         let verified = pair.there.overlane(["replay", "verify", "--json"]);
         assert_eq!(verified.code, 0, "{verified:?}");
         let verified = verified.json();
+        let sending = verified["restores"]["sender"].as_u64().unwrap_or_default();
         assert_eq!(
             (&verified["kind"], &verified["records"]),
-            (&kind.into(), &2.into())
+            (&kind.into(), &(4 + sending).into())
         );
-        assert_eq!(verified["restores"]["receiver"], 2);
-        let name = name_of(&pair.there, "storage");
+        assert_eq!(verified["restores"]["receiver"], 4);
+        let name = name_of(&pair.there, "e2e");
         let shown = pair
             .there
             .overlane(["replay", "show", &name, "--json"])
@@ -373,8 +379,10 @@ fn forge(pair: &Pair, sequence: u64) -> Vec<u8> {
 #[test]
 fn cli_bounds_are_those_of_the_daemon_or_of_its_store() {
     let mut pair = Pair::linked();
-    pair.send(&["hello", "--no-hold"]);
-    pair.take();
+    for class in CLASSES {
+        pair.send(&["hello", "--class", class, "--no-hold"]);
+        pair.take();
+    }
     let bound = |name: &str| -> Value {
         let sheet = lines(&pair.there.overlane(["bounds", "--json"]));
         sheet
@@ -385,9 +393,9 @@ fn cli_bounds_are_those_of_the_daemon_or_of_its_store() {
     let running = bound("replay_receiver_streams");
     assert_eq!(
         (&running["limit"], &running["current"]),
-        (&16_384.into(), &1.into())
+        (&16_384.into(), &4.into())
     );
-    assert_eq!(running["high_water"], 1);
+    assert_eq!(running["high_water"], 4);
     assert!(
         running["at_limit"]
             .as_str()
@@ -405,7 +413,7 @@ fn cli_bounds_are_those_of_the_daemon_or_of_its_store() {
             .find(|bound| bound["name"] == name)
             .expect("in the sheet")
     };
-    assert_eq!(bound("replay_receiver_streams")["current"], 1);
+    assert_eq!(bound("replay_receiver_streams")["current"], 4);
     assert_eq!(bound("replay_slots")["current"], 0, "nobody is connected");
 }
 

@@ -71,7 +71,7 @@ impl Peer {
         }
         let neighbour = relay.next_hop;
         self.note_sent(id, &receipt, neighbour);
-        if !self.queue_port.carries_message(id) {
+        if !self.queue_port.carries_message(id) && !self.is_unsent(&receipt.digest) {
             self.note_send(id, &receipt, Step::OfferedAgain, now);
         }
         self.note_way(id, &receipt, neighbour, now);
@@ -118,6 +118,8 @@ impl Peer {
         }
         let peer = self.links.link(link).map(|link| link.peer);
         let step = Step::InLane { link, peer };
+        let presigned = placing.id != FORWARDED && placing.paced.is_none();
+        let first_offer = presigned && self.is_unsent(&placing.receipt.digest);
         self.note_send(placing.id, &placing.receipt, step, now);
         if placing.id == FORWARDED {
             self.was_forwarded(class);
@@ -125,7 +127,9 @@ impl Peer {
             let counter = match placing.paced {
                 _ if is_own(placing.id) => &mut self.counters.ring_sent,
                 Some(_) => &mut self.counters.sent,
-                None if self.queue_port.carries_message(placing.id) => &mut self.counters.sent,
+                None if first_offer || self.queue_port.carries_message(placing.id) => {
+                    &mut self.counters.sent
+                }
                 None => &mut self.counters.offered_again,
             };
             *counter = counter.saturating_add(1);

@@ -262,6 +262,17 @@ impl Peer {
         }
     }
 
+    /// Whether a transaction was signed here recently and has not been in a lane yet.
+    pub(super) fn is_unsent(&self, digest: &TransactionDigest) -> bool {
+        let shelves = [&self.stories.own, &self.stories.by_themselves];
+        let story = shelves.iter().find_map(|shelf| shelf.stories.get(digest));
+        story.is_some_and(|story| {
+            let mut steps = story.steps.iter().map(|(_, step)| step);
+            matches!(steps.next(), Some(Step::Signed))
+                && steps.all(|step| matches!(step, Step::Way { .. }))
+        })
+    }
+
     /// Remembers a step of one that has a story already.
     pub(super) fn note_later(&mut self, digest: TransactionDigest, step: Step, now: Now) {
         let by_itself = &self.stories.by_themselves.stories;
