@@ -463,9 +463,8 @@ impl<S: LogStore> Keeper<S> {
                 let (digest, by, until_ms) = (proof.digest(), proof.signer(), proof.until_ms());
                 match self.book.hold_too(digest, by, until_ms) {
                     Ok(Some(changed)) => self.write(changed),
-                    // Nobody asked its signer, or it is one of those that are noted.
-                    Ok(None) => self.bad_frames += 1,
-                    Err(()) => self.told.push(Told::Receipt(proof)),
+                    // It may answer a second deposit. The sender discards unsolicited receipts.
+                    Ok(None) | Err(()) => self.told.push(Told::Receipt(proof)),
                 }
             }
             Event::Outcome(outcome) => {

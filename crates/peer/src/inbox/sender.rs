@@ -306,6 +306,10 @@ impl Peer {
         sending.tries = sending.tries.saturating_add(1);
         sending.due_ms = now.steady_ms.saturating_add(HELD_WITHIN_MS);
         sending.asked.extend(chain);
+        // A holder that inherited this mail answers with the receipt of an earlier holder.
+        if let Some(earlier) = self.mail.sender.held.get(&digest) {
+            sending.asked.extend(earlier.by.keys());
+        }
         sending.state = State::Given {
             to: chain.iter().copied().collect(),
             receipts: Vec::new(),

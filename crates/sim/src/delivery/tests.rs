@@ -27,7 +27,7 @@ fn sim(config: SimConfig, broken: Option<BrokenDelivery>) -> Sim<'static> {
 
 #[test]
 fn the_invariants_hold_under_every_fault_and_a_seed_repeats() {
-    let runs = [2, 3, 2].map(|seed| sim(config(seed), None).run_with_delivery_counts(|_| ()));
+    let runs = [2, 26, 2].map(|seed| sim(config(seed), None).run_with_delivery_counts(|_| ()));
     for (report, _) in &runs {
         assert_eq!(
             report.first,
@@ -80,7 +80,9 @@ fn each_broken_variant_is_caught_by_its_checker() {
             BrokenDelivery::LostResult => "queues drain and fall silent",
         };
         assert!(
-            (2..=3).any(|seed| violates(sim(config(seed), Some(broken)), invariant)),
+            [2, 26]
+                .into_iter()
+                .any(|seed| violates(sim(config(seed), Some(broken)), invariant)),
             "{broken}"
         );
     }

@@ -62,3 +62,44 @@ impl Peer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::Did;
+    use overlane_core::mail::{MAIL_LIFE_DEFAULT_MS, Mail};
+
+    use super::super::HeldElsewhere;
+    use super::*;
+    use crate::inbox::fixture::{NOW, mail, peer, signer};
+
+    #[test]
+    fn a_second_deposit_accepts_the_receipt_of_an_earlier_holder_and_of_no_stranger() {
+        let held = Mail::hold(mail(3, 1), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS).unwrap();
+        let (proof, stream) = (held.hold_proof(), held.payload().stream());
+        let (digest, destination) = (proof.digest(), stream.destination);
+        for (earlier, accepted) in [(proof.signer(), 1), (Did([5; 20]), 0)] {
+            let (mut peer, by) = (peer(), [(earlier, proof.until_ms())].into());
+            peer.note_held(
+                digest,
+                Some(HeldElsewhere {
+                    digest,
+                    destination,
+                    by,
+                    end: None,
+                }),
+            );
+            let receipt = Receipt {
+                stream,
+                sequence: 1,
+                digest,
+                signed: Bytes::new(),
+            };
+            peer.mail.sender.asked.insert(SendId(1));
+            peer.note_mail_sent(SendId(1), &Ok(receipt));
+            peer.give(digest, &[Did([6; 20])], NOW);
+            peer.handle_receipt(proof.clone(), NOW);
+            peer.end_giving(digest, NOW);
+            assert_eq!(peer.mail.counters.held, accepted);
+        }
+    }
+}
