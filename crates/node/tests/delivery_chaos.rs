@@ -238,6 +238,10 @@ fn cli_messages_survive_kills_of_sender_receiver_relay_holder_and_consumer() {
     let (mut seen, mut redelivered) = (Vec::<(Value, u64)>::new(), 0);
     for line in network.printed().lines() {
         let message: Value = serde_json::from_str(line).expect("JSON");
+        if message["error"].is_string() {
+            // A consumer's last line when its node is killed.
+            continue;
+        }
         let number: usize = message["text"]
             .as_str()
             .and_then(|it| it.parse().ok())
