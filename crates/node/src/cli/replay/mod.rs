@@ -14,7 +14,7 @@ use overlane_core::Fault;
 use overlane_core::replay::inspect::{self, Bound, Figures, RecordLine, Verified};
 use overlane_core::replay::{Now, restored};
 use overlane_core::store::RecordName;
-use overlane_node::home::{Home, HomeLock};
+use overlane_node::home::{BackupError, Home, HomeLock, check_start};
 use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{StoreAdmin, StoreSummary, kind_of};
 
@@ -47,6 +47,10 @@ impl Opened {
     /// Opens it.
     pub(super) fn of(home: &Home) -> Result<Self, Failure> {
         home.require_account()?;
+        // Opening a store writes to it, after which a backup would fail its checksums.
+        if let Err(error @ BackupError::IsCopy(_)) = check_start(home) {
+            return Err(error.into());
+        }
         let lock = home.lock()?;
         let path = home.store_path();
         let kind = kind_of(&RealVfs, &path)?.ok_or_else(|| {
