@@ -124,6 +124,9 @@ fn flood(place: &Place, to: &str, count: usize, hold: bool) -> UnixStream {
     // In one write: the socket takes it whole, whether it is read or not.
     let requests = request.repeat(count);
     stream.write_all(requests.as_bytes()).expect("asked");
+    // Unread responses would stop the daemon from reading further requests.
+    let mut responses = stream.try_clone().expect("a socket");
+    std::thread::spawn(move || std::io::copy(&mut responses, &mut std::io::sink()));
     stream
 }
 
@@ -284,7 +287,7 @@ fn cli_metrics_each_moves_by_what_it_tells() {
     receiver.signal("-CONT");
     upload.kill().expect("ended");
     upload.wait().expect("its end");
-    drop(waiting);
+    waiting.shutdown(std::net::Shutdown::Both).expect("closed");
     b.until(&families, &["links_not_opened_total"]);
 
     // Stores that cannot write: each says so once something is to be kept in it.

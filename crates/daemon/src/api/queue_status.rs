@@ -134,12 +134,12 @@ impl BoundReport {
         };
         vec![
             budget(
-                "outbox_bytes",
+                "outbox.max_bytes",
                 stats.outbox,
                 "sends fail with delivery/outbox_full",
             ),
             budget(
-                "queue_bytes",
+                "queue.max_bytes",
                 stats.queue,
                 "senders wait with delivery/receiver_full; a single sender waits at half",
             ),

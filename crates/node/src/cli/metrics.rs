@@ -1,7 +1,7 @@
 //! `metrics`: a node's numbers as OpenMetrics text.
 
 use overlane_core::Fault;
-use overlane_node::api::{BoundsReport, Client, StatusReport, metrics_page, metrics_text};
+use overlane_node::api::{BoundsReport, Client, FullStatusReport, metrics_page};
 use overlane_node::home::Home;
 use serde_json::json;
 
@@ -22,12 +22,13 @@ pub(super) fn metrics(home: &Home, asked: &Metrics, output: &Output) -> Result<D
     }
     let client = Client::of(home);
     let (status, bounds) = ask(async {
-        let status = client.get::<StatusReport>("/v1/status").await;
+        let status = client.get::<FullStatusReport>("/v1/status").await;
         let bounds = client.get::<BoundsReport>("/v1/bounds").await;
         let failed = |error| Failure::of_daemon(&error);
         Ok::<_, Failure>((status.map_err(failed)?, bounds.map_err(failed)?))
     })?;
-    let text = metrics_text(status, bounds.bounds)
+    let text = status
+        .metrics_text(bounds.bounds)
         .map_err(|cause| Failure::new("cli/metrics", Fault::Usage, cause.to_string()))?;
     output.answer(&json!({ "openmetrics": text }), |_| {
         text.trim_end().to_owned()

@@ -282,6 +282,7 @@ await test("both queues are shown, and a full one is flagged until it is consume
   const page = await open(await small.dashboard());
   await state(page, "unwell");
   await says(page, "queues", `Outbox1\\d+ s.*Receive queue1\\d+ s.*full for ${sender.did.slice(0, 8)}.*delivery/offline`);
+  assert.doesNotMatch(await text(page, "bounds"), /None is near/);
   await shot(page, "queue-full");
   await page.setViewportSize({ width: 320, height: 740 });
   assert.ok(await narrow(page) <= 320);

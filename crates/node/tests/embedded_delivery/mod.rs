@@ -32,6 +32,12 @@ async fn depth(node: &Node) -> u64 {
     node.queue_stats().await.expect("statistics").queue.messages
 }
 
+async fn wait_for_depth(node: &Node, messages: u64) {
+    while depth(node).await < messages {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 fn text(body: &[u8]) -> Message<'_> {
     let namespace = Namespace::new("text").expect("a namespace");
     Message::Application { namespace, body }
@@ -152,11 +158,7 @@ async fn every_reader_gets_sealed_plain_and_large_messages_from_the_queue() {
             expected.extend([(body, true), (body, true), (body, false)]);
         }
     }
-    bob.watch_waiting()
-        .wait_for(|it| it.messages >= 4 * expected.len())
-        .await
-        .expect("running");
-    while depth(&bob).await < 4 * expected.len() as u64 {}
+    wait_for_depth(&bob, 4 * expected.len() as u64).await;
     alice.shutdown().await;
     bob.shutdown().await;
 
@@ -212,9 +214,7 @@ async fn mail_and_live_messages_share_the_queue() {
         assert!(matches!(sent.arrived, Ok(Arrived::Held(_))), "{sent:?}");
     }
     link(&alice, &bob).await;
-    while depth(&bob).await < 2 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    wait_for_depth(&bob, 2).await;
     let mail = bob.take_mail(None).await.expect("a mail");
     assert_eq!(
         bob.open_mail(&mail).expect("it opens").message(),
@@ -277,8 +277,9 @@ async fn confirmation_follows_the_commit(result: Result<(), StoreError>) {
         .await
         .expect("signed");
     let offer = async || {
-        let sent = alice.presigned(signed.signed.clone()).or_hold().await;
-        sent.expect("sent").arrived == Ok(Arrived::Delivered)
+        let sent = alice.presigned(signed.signed.clone()).or_hold();
+        let sent = tokio::time::timeout(Duration::from_secs(2), sent).await;
+        sent.is_ok_and(|it| it.expect("sent").arrived == Ok(Arrived::Delivered))
     };
     let has_receipt = async |seconds| {
         let receipt = alice.receipt(&signed, Duration::from_secs(seconds)).await;

@@ -71,7 +71,10 @@ fn configured(setting: &str) -> Place {
 /// Replaces a stopped node's home with its backup, and skips the waiting period.
 fn restore(place: &Place) {
     // Inspecting a backup must leave it restorable.
-    place.overlane(["--home", "copy", "doctor"]);
+    for command in ["doctor", "bounds", "replay verify"] {
+        let answer = place.overlane(format!("--home copy --json {command}").split(' '));
+        assert!(answer.out.contains("backup/is_copy"), "{answer:?}");
+    }
     fs::remove_dir_all(place.home()).expect("removed");
     run(place, &["restore", "copy"]);
     fs::write(place.home().join("restored.json"), r#"{"until_ms": 1}"#).expect("written");
@@ -101,7 +104,7 @@ fn both_ends_report_a_full_receive_queue_until_it_is_consumed() {
         assert!(run(there, &[command]).contains("receive queue: 1 message, oldest "));
     }
     let bound =
-        json_lines(&run(there, &["bounds", "--json"])).find(|it| it["name"] == "queue_bytes");
+        json_lines(&run(there, &["bounds", "--json"])).find(|it| it["name"] == "queue.max_bytes");
     let bound = bound.expect("a bound");
     assert_eq!(
         (&bound["limit"], &bound["current"]),

@@ -69,7 +69,7 @@ async function refresh(token, signal) {
   showQueues(status.delivery);
   showAdmissions(admissions);
   showRefused(status);
-  showBounds(bounds);
+  showBounds(bounds, status.delivery);
   showMail(inbox);
   showEvents();
 }

@@ -26,14 +26,17 @@ function row(bound) {
     (near || was) && el("p", {}, el("strong", {}, near ? "Near its limit. " : "Was near its limit. "), `There: ${at_limit}.`));
 }
 
-export function showBounds(bounds) {
+export function showBounds(bounds, delivery) {
+  // A sender's share fills before the whole budget does.
+  const blocked = delivery?.blocked_senders.length > 0;
   const fill = (bound) => Math.max(part(bound.current, bound.limit), part(bound.high_water, bound.limit) * 0.99);
   const sorted = [...bounds].sort((a, b) => fill(b) - fill(a));
   const near = sorted.filter((bound) => fill(bound) >= NEAR * 0.99);
   const shown = sorted.slice(0, Math.max(near.length, SHOWN));
   const rest = sorted.length - shown.length;
   show("bounds",
-    el("p", {}, near.length === 0 ? "None is near its limit, or was since the start." : `${count(near.length, "bound is", "bounds are")} near the limit, or were.`),
+    blocked && el("p", { class: "bad" }, "A sender has filled its share of ", code("queue.max_bytes"), "."),
+    (!blocked || near.length > 0) && el("p", {}, near.length === 0 ? "None is near its limit, or was since the start." : `${count(near.length, "bound is", "bounds are")} near the limit, or were.`),
     el("ul", { class: "bounds" }, shown.map(row)),
     rest > 0 && el("p", { class: "empty" }, `${count(rest, "other is", "others are")} emptier: `, code("overlane bounds"), "."));
 }

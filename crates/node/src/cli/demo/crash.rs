@@ -45,10 +45,10 @@ pub(super) async fn survive(
         sent.state, sent.id
     ))?;
 
-    drop(daemon);
     sender.stop().await;
+    drop(daemon);
     teller.say(&format!(
-        "kill -9 {pid}: {to} dies before reading it, and {from} goes offline"
+        "{from} goes offline, and {to} is killed before reading it: kill -9 {pid}"
     ))?;
 
     receiver.restart().await?;
