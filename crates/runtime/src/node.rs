@@ -215,7 +215,10 @@ impl Node {
         let parts = self.parts();
         let peers = self.peers();
         let known: Vec<Did> = peers.iter().filter_map(|peer| peer.did).collect();
-        let seen = self.seen(move |peer| Seen::of(peer, &known)).await?;
+        let mut seen = self.seen(move |peer| Seen::of(peer, &known)).await?;
+        for (&code, count) in parts.queues.refused().iter() {
+            *seen.counters.sends_refused.entry(code).or_default() += count;
+        }
         Ok(Status {
             did: self.did(),
             network: self.network(),

@@ -1,12 +1,13 @@
 //! Requests to the queues' store worker.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
-use overlane_core::Did;
+use overlane_core::{Coded, Did};
 use overlane_delivery::{
     ConsumerId, DeliveryError, Disposition, MessageId, NewMessage, QueueStats, QueuedMessage,
     Request, RequestId, Response, SendStatus,
@@ -51,6 +52,7 @@ struct Shared {
     worker: Option<Worker<QueueInput>>,
     next_id: AtomicU64,
     submitted: Arc<Semaphore>,
+    refused: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 impl fmt::Debug for QueueClient {
@@ -66,6 +68,7 @@ impl QueueClient {
             worker,
             next_id: AtomicU64::new(0),
             submitted,
+            refused: Mutex::default(),
         }))
     }
 
@@ -133,7 +136,16 @@ impl QueueClient {
             drop(permit);
             statuses
         };
-        self.ask_with(Request::Send(to, messages), accepted).await
+        let answer = self.ask_with(Request::Send(to, messages), accepted).await;
+        answer.inspect_err(|error| *self.refused().entry(error.code()).or_default() += 1)
+    }
+
+    /// Sends that the outbox refused, by error code.
+    pub(crate) fn refused(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
+        self.0
+            .refused
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Submits a [`Request::Receive`] of this consumer.
