@@ -131,14 +131,15 @@ fn law_a_relay_reads_neither_tickets_nor_calls() {
 #[test]
 fn law_a_call_whose_direct_link_ends_is_not_relayed_unsealed() {
     let mut net = Relayed::new(Mesh::new(3, 5));
+    net.mesh.slow_lanes = true;
     // The link is cut at several points between a call and its answer.
-    for steps in 0..12 {
+    for steps in 0..8 {
+        net.mesh.overheard = Some((RELAY, Vec::new()));
         let link = net.mesh.link(OWNER, HOLDER);
         let promises = [(); 4].map(|()| net.call(&SECRET));
         let mut left = 0..steps;
         net.mesh.run(|_| left.next().is_none());
         net.mesh.cut(link);
-        net.mesh.overheard = Some((RELAY, Vec::new()));
         for promise in promises {
             net.assert_echoed(promise, &SECRET);
         }

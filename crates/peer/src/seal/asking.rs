@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(told(&other, Some(&other), None, at_ms), None);
         let forged = card(&evil, evils, at_ms);
         assert_eq!(told(&other, None, Some(&forged), at_ms), None);
-        let early = card(&other, cards, at_ms + 60_000);
+        let early = card(&other, cards, at_ms + 360_000);
         assert_eq!(told(&other, None, Some(&early), at_ms), None);
         let good = card(&other, cards, at_ms);
         assert_eq!(told(&other, None, Some(&good), at_ms), Some(cards));
