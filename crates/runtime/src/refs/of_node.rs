@@ -127,10 +127,12 @@ impl Node {
         let secret = self.parts().identity.nonce();
         let ask = Ask::Admit(token, ticket_digest(&secret));
         self.parts().refs.ask(ask, None, Vec::new()).await?;
-        let url = self.url().filter(|url| url.len() <= TICKET_URL_MAX_BYTES);
+        let url = self
+            .current_url()
+            .filter(|url| url.len() <= TICKET_URL_MAX_BYTES);
         Ok(Ticket {
             peer: self.did(),
-            url: url.map(str::to_owned),
+            url,
             secret,
         })
     }
