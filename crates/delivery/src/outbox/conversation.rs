@@ -439,7 +439,12 @@ impl Conversation {
         status.info = Some(MessageInfo {
             namespace: String::from_utf8_lossy(&record.namespace).into_owned(),
             bytes: record.total_bytes.into(),
-            acked_bytes: self.tx.expected.saturating_sub(record.offset) * PART_BYTES as u64,
+            acked_bytes: self
+                .tx
+                .expected
+                .clamp(record.offset, record.end() - 1)
+                .saturating_sub(record.offset)
+                * PART_BYTES as u64,
             accepted_ms: page.accepted_ms,
             expires_ms: page.expires_ms,
         });
