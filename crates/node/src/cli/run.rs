@@ -310,7 +310,7 @@ impl Up {
             "{text}
 
 next, in other terminals:
-  {overlane} watch                     messages as they are admitted
+  {overlane} recv                      receive messages
   {overlane} peer add URL              stay linked to the node at URL
   {overlane} send DID \"hello\"          to a linked node
   {overlane} share FILE                a ticket, with which others fetch it

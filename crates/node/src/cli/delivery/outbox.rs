@@ -94,7 +94,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
         ),
         "cancelled" | "expired" => "it was never transmitted".to_owned(),
         "cancelled_unconfirmed" | "expired_unconfirmed" => {
-            "it was transmitted, so it may have arrived or may still arrive".to_owned()
+            "it was sent or stored as mail, so it may have arrived or may still arrive".to_owned()
         }
         "rejected" => "it is too large for the destination".to_owned(),
         _ => return None,

@@ -107,7 +107,10 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 output.answer(&listed, |listed| {
                     match (listed.messages.as_slice(), parked) {
                         ([], true) => "no messages are parked".to_owned(),
-                        ([], false) => "no messages are waiting".to_owned(),
+                        ([], false) => {
+                            "no messages are waiting; `status` counts leased and parked ones"
+                                .to_owned()
+                        }
                         (messages, _) => messages.iter().map(row).collect::<Vec<_>>().join("\n"),
                     }
                 })?;

@@ -124,6 +124,9 @@ impl Printer {
                 None => serde_json::to_writer(&mut *line, message),
             };
             encoded.map_err(|cause| Failure::of_output(&cause.into()))?;
+            if self.terminal {
+                *line = escape_json(&String::from_utf8_lossy(line)).into_bytes();
+            }
         } else {
             if self.with_id {
                 line.extend(message.id.bytes().chain(*b" "));
@@ -186,8 +189,7 @@ fn escape(text: &str, one_line: bool) -> String {
     for letter in text.chars() {
         let special = match letter {
             '\n' | '\t' | '\\' => one_line,
-            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
-            _ => letter.is_control(),
+            _ => affects_terminal(letter),
         };
         match special {
             true => escaped.extend(letter.escape_default()),
@@ -195,4 +197,34 @@ fn escape(text: &str, one_line: bool) -> String {
         }
     }
     escaped
+}
+
+/// Control characters, line separators and changes of text direction.
+fn affects_terminal(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes what JSON allows in a string but a terminal would interpret.
+fn escape_json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for letter in json.chars() {
+        match affects_terminal(letter) {
+            true => escaped += &format!("\\u{:04x}", u32::from(letter)),
+            false => escaped.push(letter),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_on_a_terminal_has_no_control_characters_and_the_same_value() {
+        let text = "a\u{9b}31m\u{202e}\u{7f}";
+        let json = escape_json(&serde_json::to_string(text).unwrap());
+        assert_eq!(json, r#""a\u009b31m\u202e\u007f""#);
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
+    }
 }
