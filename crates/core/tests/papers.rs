@@ -329,6 +329,7 @@ fn the_page_names_every_context_and_every_code() {
     let mut sources = files(&root().join("crates/core/src"), ".rs");
     sources.extend(files(&root().join("crates/peer/src/groups"), ".rs"));
     sources.push(root().join("crates/peer/src/receipts.rs"));
+    sources.push(root().join("crates/link/src/signal.rs"));
     let sources = sources.iter().map(|it| fs::read_to_string(it).unwrap());
     let source: String = sources.collect();
     let lower = |it: &str| it.chars().all(|c| c.is_ascii_lowercase() || c == '_');
