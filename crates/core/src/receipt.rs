@@ -79,7 +79,7 @@ pub enum ReceiptError {
     #[error(transparent)]
     Statement(#[from] StatementError),
     /// It is signed by somebody else than the stream's destination.
-    #[error("the receipt is signed by {signer}, and the stream leads to {destination}")]
+    #[error("the receipt is signed by {signer}, not by the destination {destination}")]
     NotTheDestination {
         /// Who signed.
         signer: Did,
@@ -158,7 +158,7 @@ impl<'a> Decode<'a> for AdmissionSubject {
             1 => Entered::Advance,
             2 => Entered::Late,
             3 => Entered::Before,
-            _ => return Err(Reader::invalid(at, "how it was admitted")),
+            _ => return Err(Reader::invalid(at, "admission verdict")),
         };
         Ok(Self {
             stream,

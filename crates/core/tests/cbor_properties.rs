@@ -219,27 +219,27 @@ fn golden_a_typed_structure_refuses_what_is_not_its_own() {
     for (bytes, text) in [
         (
             "830000f6",
-            "CBOR at byte 0: expected a length of 2, found 3",
+            "invalid CBOR at byte 0: expected a length of 2, found 3",
         ),
         (
             "820043010203",
-            "CBOR at byte 2: expected a length of 2, found 3",
+            "invalid CBOR at byte 2: expected a length of 2, found 3",
         ),
         (
             "821a00010000f6",
-            "CBOR at byte 1: not a valid integer: too large",
+            "invalid CBOR at byte 1: not a valid integer: too large",
         ),
         (
             "822000",
-            "CBOR at byte 1: expected an unsigned integer, found a negative integer",
+            "invalid CBOR at byte 1: expected an unsigned integer, found a negative integer",
         ),
         (
             "820060",
-            "CBOR at byte 2: expected a byte string, found text",
+            "invalid CBOR at byte 2: expected a byte string, found text",
         ),
         (
             "8200f7",
-            "CBOR at byte 2: tags, undefined and unassigned simple values are not used",
+            "invalid CBOR at byte 2: tags, undefined and unassigned simple values are not supported",
         ),
     ] {
         let error = from_slice::<Pair>(&hex::decode(bytes).unwrap())

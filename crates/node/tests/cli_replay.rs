@@ -192,7 +192,7 @@ fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
             assert_eq!(fs::read(file).expect("still there"), left);
         }
         let words = pair.there.overlane(["replay", "verify"]);
-        assert!(words.out.contains("3 do not restore"), "{words:?}");
+        assert!(words.out.contains("3 damaged"), "{words:?}");
         assert!(words.out.contains("replay clear"), "{words:?}");
 
         // The node runs on: each stream fails closed alone.
@@ -247,7 +247,7 @@ fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
         assert!(
             asked["cost"]
                 .as_str()
-                .is_some_and(|cost| cost.contains("once more")),
+                .is_some_and(|cost| cost.contains("can be admitted again")),
             "{asked}"
         );
         assert_eq!(

@@ -184,7 +184,7 @@ fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
     let words = refusal["message"].as_str().expect("words");
     assert!(
         ends.iter()
-            .any(|end| words.ends_with(&format!("says {end}"))),
+            .any(|end| words.ends_with(&format!("reported by {end})"))),
         "{words}"
     );
     let ping = pair.here.overlane(["peer", "ping", NOBODY]);

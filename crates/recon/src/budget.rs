@@ -12,7 +12,7 @@ pub struct Budget {
 
 /// The allowance is used up. The wire code is `retry/backpressure`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the peer's allowance of {of} is used up; it may ask again in {retry_ms} ms")]
+#[error("the peer exceeded its rate limit for {of}: retry in {retry_ms} ms")]
 pub struct Exhausted {
     /// Which allowance: `work` or `pushes`.
     pub of: &'static str,

@@ -76,10 +76,10 @@ pub enum FrameFault {
     #[error("the frame is not canonical CBOR: {0}")]
     Cbor(#[from] CborFault),
     /// A tag that has no part in an exchange.
-    #[error("tag {0} has no part in an exchange")]
+    #[error("unexpected frame tag {0}")]
     Tag(u64),
     /// More bytes than a frame may have.
-    #[error("a frame of {0} bytes is more than 1 MiB and 4 KiB")]
+    #[error("frame too large: {0} bytes (limit 1 MiB + 4 KiB)")]
     TooLarge(usize),
 }
 

@@ -29,7 +29,7 @@ pub const RECORD_BYTES: usize = 40;
 
 /// An item at seq 2^64-1 lies in no range, so no set holds one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("seq 2^64-1 is the top bound and names no item (id {id}); number the item below it")]
+#[error("seq 2^64-1 is reserved as the upper bound: give item {id} a lower one")]
 pub struct ReservedSeq {
     /// The item that was offered.
     pub id: Id,

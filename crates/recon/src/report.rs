@@ -65,9 +65,9 @@ impl fmt::Display for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Settled => f.write_str("settled"),
-            Self::GaveUp(bound) => write!(f, "gave up: {bound}"),
+            Self::GaveUp(bound) => write!(f, "aborted: {bound}"),
             Self::Refused { code } => write!(f, "refused by the peer: {code}"),
-            Self::BrokeRules { refusal } => write!(f, "the peer broke the rules: {refusal}"),
+            Self::BrokeRules { refusal } => write!(f, "protocol violation by the peer: {refusal}"),
         }
     }
 }
@@ -75,14 +75,14 @@ impl fmt::Display for End {
 impl fmt::Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Rounds => "too many rounds; open again to continue",
-            Self::Bytes => "too many bytes; open again to continue",
-            Self::Pushes => "the peer pushes without end",
-            Self::Idle => "the peer is silent; open again when it answers",
+            Self::Rounds => "round limit reached; start another sync to continue",
+            Self::Bytes => "byte limit reached; start another sync to continue",
+            Self::Pushes => "the peer pushed too many items",
+            Self::Idle => "the peer stopped responding; retry when it is back",
             Self::Stalled => {
-                "the peer repeats itself; it may withhold items, or hold too many at one seq"
+                "no progress; the peer may be withholding items, or has too many with one seq"
             }
-            Self::Link => "the link closed; open again when it is back",
+            Self::Link => "the link closed; retry when it is back",
         })
     }
 }

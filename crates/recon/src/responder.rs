@@ -99,7 +99,7 @@ pub enum NotAnswered<E: core::error::Error + 'static> {
     #[error(transparent)]
     Exhausted(#[from] Exhausted),
     /// The peer sent a message before it was given the last answer whole.
-    #[error("the last answer is not sent yet; {0} pieces are waiting")]
+    #[error("the previous answer is still being sent ({0} pieces queued)")]
     Unread(usize),
 }
 

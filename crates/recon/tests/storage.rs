@@ -201,7 +201,7 @@ fn law_a_failing_log_answers_nothing() {
     let error = respond(&mut log, &opening, &Limits::default()).unwrap_err();
     assert_eq!(error.code(), "retry/backpressure");
     assert!(
-        error.to_string().starts_with("the set could not be read"),
+        error.to_string().starts_with("cannot read the set"),
         "{error}"
     );
 }

@@ -166,14 +166,14 @@ await test("a person lists, shows, verifies and clears", async () => {
   const lines = await page.locator("#records code").allTextContents();
   assert.equal(lines.length, 4);
   for (const line of lines) assert.match(line, /^[0-9a-f]{40}  receiver  \S+/);
-  assert.match(await press(page, "#verify"), /^indexeddb store in overlane-replay\/inspected: 4 of 32768 records\n +4 receiver records restore\nevery record restores$/);
+  assert.match(await press(page, "#verify"), /^indexeddb store in overlane-replay\/inspected: 4 of 32768 records\n +4 valid receiver records\nall records are valid$/);
   const shown = await press(page, "#records tr:nth-child(1) button:text('Show')");
   assert.match(shown, /high +41/);
 
   // Clearing asks first, and says what it costs.
   const names = lines.map((line) => line.slice(0, 40));
   const clear = (at) => press(page, `#records tr:nth-child(${at}) button:text('Clear')`);
-  assert.match(await clear(4), /starts again from First.*\nnothing was changed yet$/s);
+  assert.match(await clear(4), /replay window is reset.*\nnothing was changed yet$/s);
   assert.equal(await press(page, "#no"), "nothing was changed");
   await clear(4);
   assert.match(await press(page, "#yes"), new RegExp(`cleared; what was there is kept in cleared/${names[3]}/0$`));
@@ -196,13 +196,13 @@ await test("a person lists, shows, verifies and clears", async () => {
   assert.match(verified, new RegExp(`${names[0]}  \\?         BAD unreadable: its row holds no bytes`));
   assert.match(verified, new RegExp(`${names[1]}  \\?         BAD missing: `));
   assert.equal(await page.isVisible("#yes"), false, "nothing is asked");
-  assert.match(verified, /1 receiver records restore/);
-  assert.match(verified, /2 do not restore; each refuses its own stream and no other/);
+  assert.match(verified, /1 valid receiver records/);
+  assert.match(verified, /2 damaged; each blocks only its own stream/);
   await page.screenshot({ path: join(shots, "inspect.png") });
   await clear(1);
   await page.screenshot({ path: join(shots, "clear.png") });
   await press(page, "#yes");
-  assert.match(await press(page, "#verify"), /\n1 do not restore/);
+  assert.match(await press(page, "#verify"), /\n1 damaged/);
   await press(page, "#close");
   await page.close();
 

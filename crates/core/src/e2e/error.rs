@@ -12,25 +12,25 @@ use crate::wire::cbor::CborError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionRefusal {
     /// Not the one form of a message of a session.
-    #[error("malformed message of a session: {0}")]
+    #[error("malformed session message: {0}")]
     Malformed(#[from] CborError),
     /// The handshake does not hold: other keys, another network or account, or changed on the way.
-    #[error("the handshake of a session does not hold for who signed it")]
+    #[error("session handshake does not match its signer")]
     Handshake,
     /// It began more handshakes than it may.
-    #[error("more handshakes than may begin in a minute")]
+    #[error("session handshake rate limit exceeded")]
     Paced,
     /// An answer to no handshake of this node's.
-    #[error("an answer to no handshake that is open ({0:?})")]
+    #[error("handshake response matches no pending handshake ({0:?})")]
     Unasked(SessionId),
     /// A session that is not known here; its node is told.
-    #[error("no session {0:?} is known here: it ended, or this node was restarted")]
+    #[error("unknown session {0:?}: it has ended, or this node restarted")]
     Unknown(SessionId),
     /// It does not open under its session.
-    #[error("the message does not open under its session")]
+    #[error("cannot decrypt session message")]
     DoesNotOpen,
     /// It was taken before.
-    #[error("message {number} of the session was taken before")]
+    #[error("duplicate session message {number}")]
     Again {
         /// Its number.
         number: u64,
@@ -62,26 +62,25 @@ impl Coded for SessionRefusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     /// Larger than a session's messages may be.
-    #[error("a body of {bytes} bytes; a session carries at most {BODY_MAX_BYTES} at once")]
+    #[error("body too large for a session: {bytes} bytes (limit {BODY_MAX_BYTES})")]
     TooLarge {
         /// How large.
         bytes: usize,
     },
     /// As many bodies to this node as may be wait for a session.
     #[error(
-        "{SESSION_WAITING_MAX} bodies, or {SESSION_WAITING_MAX_BYTES} bytes of them, wait for a session with this node already"
+        "too many messages are waiting for a session with this peer (limit {SESSION_WAITING_MAX} \
+         messages or {SESSION_WAITING_MAX_BYTES} bytes)"
     )]
     WaitingFull,
     /// The other node does not answer the handshake.
-    #[error(
-        "the other node answered none of {SESSION_TRIES} handshakes, {SESSION_ANSWER_MS} ms each"
-    )]
+    #[error("session handshake timed out after {SESSION_TRIES} attempts of {SESSION_ANSWER_MS} ms")]
     NoAnswer,
     /// The session was ended meanwhile.
-    #[error("the session was ended before this was sent")]
+    #[error("the session ended before the message was sent")]
     Ended,
     /// The other node's key gives every secret the same answer.
-    #[error("the other node's key is of small order: no session can be had with it")]
+    #[error("the peer's public key is a low-order point and cannot secure a session")]
     WeakKey,
 }
 

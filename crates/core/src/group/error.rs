@@ -11,13 +11,13 @@ use crate::wire::cbor::CborError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// Not the one form of a post or roster.
-    #[error("neither post nor roster: {0}")]
+    #[error("malformed group post or roster: {0}")]
     Malformed(#[from] CborError),
     /// Its statement does not count.
     #[error(transparent)]
     Statement(#[from] StatementError),
     /// Of another group.
-    #[error("of group {found}, not of {wanted}")]
+    #[error("wrong group: expected {wanted}, found {found}")]
     OtherGroup {
         /// The group asked about.
         wanted: GroupId,
@@ -25,7 +25,7 @@ pub enum GroupError {
         found: GroupId,
     },
     /// By someone who is no member.
-    #[error("{author} is no member of group {group}: ask its owner for an invitation")]
+    #[error("{author} is not a member of group {group}: ask its owner for an invitation")]
     NotAMember {
         /// The group.
         group: GroupId,
@@ -33,19 +33,19 @@ pub enum GroupError {
         author: Did,
     },
     /// Sealed under a key this member does not have.
-    #[error("a post of epoch {epoch}, whose key this member does not have")]
+    #[error("this member has no group key for epoch {epoch}")]
     NoKey {
         /// The epoch.
         epoch: u64,
     },
     /// It does not open under its epoch's key.
-    #[error("the post does not open under the key of epoch {epoch}")]
+    #[error("cannot decrypt the post with the group key of epoch {epoch}")]
     DoesNotOpen {
         /// The epoch.
         epoch: u64,
     },
     /// The group key could not be sealed to, or opened by, a member.
-    #[error("the group key of {member}: {error}")]
+    #[error("cannot use the group key for {member}: {error}")]
     Key {
         /// The member.
         member: Did,
@@ -53,7 +53,7 @@ pub enum GroupError {
         error: SealError,
     },
     /// Too many members or hosts, or a post too long.
-    #[error("{found} {what}; at most {bound} are allowed")]
+    #[error("too many {what}: {found} (limit {bound})")]
     OverBound {
         /// What there is too much of.
         what: &'static str,
@@ -63,7 +63,7 @@ pub enum GroupError {
         bound: usize,
     },
     /// A roster that is not newer than the one in force.
-    #[error("a roster of revision {found} does not follow revision {current}")]
+    #[error("roster revision {found} is not newer than the current revision {current}")]
     OldRevision {
         /// The revision in force.
         current: u64,

@@ -91,7 +91,7 @@ impl GroupKey {
             .cipher()
             .encrypt(&XNonce::from(*nonce), Payload { msg, aad });
         sealed.map_err(|_| GroupError::OverBound {
-            what: "bytes of a post",
+            what: "bytes in a post",
             found: plain.len(),
             bound: super::POST_BODY_MAX_BYTES,
         })

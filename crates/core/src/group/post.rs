@@ -55,7 +55,7 @@ impl Post {
     ) -> Result<Self, GroupError> {
         let (found, bound) = (body.len(), POST_BODY_MAX_BYTES);
         if found > bound {
-            let what = "bytes of a post";
+            let what = "bytes in a post";
             return Err(GroupError::OverBound { what, found, bound });
         }
         let subject = PostSubject {

@@ -32,13 +32,13 @@ pub enum KeyKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// Not a key of a known kind in its one form.
-    #[error("not an Ed25519 or secp256k1 key in its canonical form")]
+    #[error("not a canonical Ed25519 or secp256k1 public key")]
     Malformed,
     /// A key of small order: a signature under it proves nothing.
-    #[error("the key is of small order or not canonical, so a signature under it proves nothing")]
+    #[error("weak public key: it is a low-order point or is not canonical")]
     Weak,
     /// Text that does not begin `did:key:z`, or is not base58btc.
-    #[error("expected did:key:z followed by base58btc")]
+    #[error("invalid did:key: expected did:key:z followed by base58btc")]
     NotDidKey,
 }
 

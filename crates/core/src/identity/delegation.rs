@@ -309,7 +309,7 @@ impl<'a> Decode<'a> for Delegation {
 
 /// A delegation that does not count, and the account it claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("delegation of {account}: {reason}")]
+#[error("invalid delegation from {account}: {reason}")]
 pub struct DelegationError {
     /// The account the delegation claims.
     pub account: Did,
@@ -321,7 +321,7 @@ pub struct DelegationError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DelegationReason {
     /// For another network.
-    #[error("for network {found}; this node is on {wanted}")]
+    #[error("issued for network {found}, but this node is on network {wanted}")]
     WrongNetwork {
         /// This node's network.
         wanted: NetworkId,
@@ -332,10 +332,10 @@ pub enum DelegationReason {
     #[error(transparent)]
     Life(#[from] LifeError),
     /// The delegatee did not prove that it holds its key.
-    #[error("the delegatee's proof of possession does not verify")]
+    #[error("the delegatee's proof of possession is invalid")]
     WrongPossession,
     /// The account did not sign it.
-    #[error("the account's signature does not verify")]
+    #[error("the account's signature is invalid")]
     BadSignature,
 }
 

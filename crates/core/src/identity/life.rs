@@ -82,7 +82,7 @@ pub enum LifeError {
         now_ms: u64,
     },
     /// It asks for a longer life than such things may have.
-    #[error("a life of {ttl_ms} ms; at most {ttl_max_ms} ms are allowed")]
+    #[error("lifetime too long: {ttl_ms} ms (limit {ttl_max_ms} ms)")]
     TooLong {
         /// The life it asks for.
         ttl_ms: u64,

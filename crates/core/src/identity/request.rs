@@ -33,7 +33,8 @@ pub struct DelegationRequest {
 pub enum GrantError {
     /// Another account is asked.
     #[error(
-        "{asked} is asked, and this is the account {own}: grant it where that account's key is"
+        "the request is addressed to account {asked}, but this is {own}: grant it where that \
+         account's key is"
     )]
     OtherAccount {
         /// Whose word is asked for.
@@ -54,11 +55,11 @@ pub enum GrantError {
 pub enum NotDelegationText {
     /// It is no request.
     #[error(
-        "that is no request for a delegation, or not all of one: copy what `overlane key request` prints"
+        "invalid or incomplete delegation request: copy the whole output of `overlane key request`"
     )]
     Request,
     /// It is no delegation.
-    #[error("that is no delegation, or not all of one: copy what `overlane key delegate` prints")]
+    #[error("invalid or incomplete delegation: copy the whole output of `overlane key delegate`")]
     Delegation,
 }
 

@@ -17,7 +17,7 @@ pub struct Signer {
 
 /// A delegation to another key than the delegatee's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the delegation is to another key; issue one to this delegatee")]
+#[error("the delegation was issued to a different key")]
 pub struct OtherDelegatee;
 
 impl Signer {

@@ -33,7 +33,7 @@ pub struct Statement<T> {
 
 /// A statement that does not count, and the account that would have made it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the {kind} of {signer}: {reason}")]
+#[error("invalid {kind} from {signer}: {reason}")]
 pub struct StatementError {
     /// What was stated.
     pub kind: &'static str,
@@ -53,7 +53,7 @@ pub enum StatementReason {
     #[error(transparent)]
     Delegation(#[from] DelegationError),
     /// The signature does not verify.
-    #[error("the delegatee's signature does not verify")]
+    #[error("the delegatee's signature is invalid")]
     BadSignature,
 }
 

@@ -80,34 +80,34 @@ pub enum Gathered {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkRefusal {
     /// The message can be verified no more.
-    #[error("a chunk of a message that expired at {expiry_ms}")]
+    #[error("chunk belongs to a message that expired at {expiry_ms}")]
     Expired {
         /// When it did.
         expiry_ms: u64,
     },
     /// The message was whole already, or was given up.
-    #[error("a chunk of a message that is finished")]
+    #[error("chunk belongs to a message that is already complete")]
     Finished,
     /// It says another total or expiry than the chunks before it, or other bytes in its place.
-    #[error("a chunk that disagrees with the others of its message")]
+    #[error("chunk conflicts with earlier chunks of its message")]
     Disagrees,
     /// The chunks are more than a message may be.
-    #[error("chunks of more than {MESSAGE_MAX_BYTES} bytes in all")]
+    #[error("chunked message too large (limit {MESSAGE_MAX_BYTES} bytes)")]
     TooLarge,
     /// The link brought as many messages in part as it may.
-    #[error("the link brought {SETS_PER_LINK_MAX} messages in part")]
+    #[error("too many incomplete messages on this link (limit {SETS_PER_LINK_MAX})")]
     LinkSets,
     /// All links did.
-    #[error("{SETS_MAX} messages are there in part")]
+    #[error("too many incomplete messages on this node (limit {SETS_MAX})")]
     NodeSets,
     /// The link brought as many bytes as it may.
-    #[error("the link brought {LINK_CHUNKS_MAX_BYTES} bytes of messages in part")]
+    #[error("reassembly buffer of this link is full (limit {LINK_CHUNKS_MAX_BYTES} bytes)")]
     LinkBytes,
     /// All links did.
-    #[error("as many bytes of messages are there in part as this node holds")]
+    #[error("reassembly buffer of this node is full (limits.chunks_max_bytes)")]
     NodeBytes,
     /// What the chunks gave together is no such payload.
-    #[error("the chunks together are no payload of theirs")]
+    #[error("reassembled chunks are not a valid payload from their sender")]
     NotWhole,
 }
 

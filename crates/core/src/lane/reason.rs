@@ -11,8 +11,7 @@ use crate::wire::frame::FrameError;
 pub enum SendError {
     /// The lane's reserve and the shared places are full.
     #[error(
-        "the {class} lane holds {queued} frames and the peer's {QUEUED_MAX} places are used up: \
-         wait until some have left"
+        "send queue is full: the {class} lane holds {queued} frames (limit {QUEUED_MAX} per peer)"
     )]
     LaneFull {
         /// The lane.
@@ -22,8 +21,8 @@ pub enum SendError {
     },
     /// The lane's reserve of bytes and the shared bytes are full.
     #[error(
-        "the {class} lane holds {queued_bytes} bytes and the peer's {QUEUED_MAX_BYTES} are used up: \
-         wait until some have left"
+        "send queue is full: the {class} lane holds {queued_bytes} bytes (limit \
+         {QUEUED_MAX_BYTES} per peer)"
     )]
     LaneFullBytes {
         /// The lane.
@@ -33,10 +32,7 @@ pub enum SendError {
     },
     /// The lane's reserve of bytes is full, and so is what all lanes of the node may hold beyond
     /// theirs.
-    #[error(
-        "the lanes of this node hold as many bytes beyond their reserves as they may: wait until some \
-         have left"
-    )]
+    #[error("the send queues of this node are full (limits.queued_max_bytes)")]
     NodeFull {
         /// The lane.
         class: Class,
@@ -45,7 +41,7 @@ pub enum SendError {
     #[error("not a payload frame: {0}")]
     NotPayload(FrameError),
     /// The link is closing or closed.
-    #[error("the link takes no more frames: it is closing or closed")]
+    #[error("the link is closing or closed")]
     Ended,
 }
 
@@ -89,7 +85,7 @@ pub enum CloseReason {
     #[error("closed by the peer")]
     Peer,
     /// Not every channel answered its HELLO in time.
-    #[error("the handshake did not end within {deadline_ms} ms; still unanswered: {waiting}")]
+    #[error("handshake timed out after {deadline_ms} ms; no reply on: {waiting}")]
     HandshakeTimeout {
         /// The deadline.
         deadline_ms: u64,
@@ -97,7 +93,7 @@ pub enum CloseReason {
         waiting: String,
     },
     /// A closing link did not deliver what was queued in time.
-    #[error("closing took more than {deadline_ms} ms; {unconfirmed} frames may be undelivered")]
+    #[error("close timed out after {deadline_ms} ms; {unconfirmed} frames may be undelivered")]
     FinTimeout {
         /// The deadline.
         deadline_ms: u64,
@@ -105,16 +101,16 @@ pub enum CloseReason {
         unconfirmed: u64,
     },
     /// A probe was not answered.
-    #[error("the peer did not answer a probe for {unanswered_ms} ms")]
+    #[error("keepalive timed out after {unanswered_ms} ms")]
     Gone {
         /// How long the probe went unanswered.
         unanswered_ms: u64,
     },
     /// The transport ended under the link.
-    #[error("the transport ended: {0}")]
+    #[error("connection lost: {0}")]
     Transport(String),
     /// The other end did what no honest one does.
-    #[error("the peer broke the link protocol: {0}")]
+    #[error("link protocol violation by the peer: {0}")]
     Violation(#[from] Violation),
 }
 
@@ -151,7 +147,7 @@ pub enum Violation {
     #[error("malformed link control frame: {0}")]
     Control(#[from] CborError),
     /// A control frame on a channel that it does not belong to.
-    #[error("a control frame of the {belongs} channel came on the {arrived} channel")]
+    #[error("control frame for the {belongs} channel arrived on the {arrived} channel")]
     WrongChannel {
         /// Where it belongs.
         belongs: Class,
@@ -159,7 +155,7 @@ pub enum Violation {
         arrived: Class,
     },
     /// The other end is of another network.
-    #[error("the peer is in network {theirs}, this node in {ours}")]
+    #[error("the peer is on network {theirs}, but this node is on network {ours}")]
     WrongNetwork {
         /// This end's network.
         ours: NetworkId,
@@ -167,22 +163,22 @@ pub enum Violation {
         theirs: NetworkId,
     },
     /// A HELLO that differs from the first.
-    #[error("a HELLO on the {0} channel differs from the link's first one")]
+    #[error("HELLO on the {0} channel contradicts the link's first HELLO")]
     HelloChanged(Class),
     /// More HELLOs on one channel than an honest end sends.
-    #[error("more than {HELLOS_TAKEN_MAX} HELLOs on the {0} channel")]
+    #[error("too many HELLO frames on the {0} channel (limit {HELLOS_TAKEN_MAX})")]
     HelloFlood(Class),
     /// Anything before the channel's HELLO.
-    #[error("a frame came on the {0} channel before its HELLO")]
+    #[error("frame arrived before HELLO on the {0} channel")]
     BeforeHello(Class),
     /// An answer to a HELLO or a FIN that this end has not sent.
-    #[error("an answer on the {0} channel to what was not sent")]
+    #[error("unsolicited reply on the {0} channel")]
     Unasked(Class),
     /// A payload frame after the lane's FIN.
-    #[error("a payload frame came on the {0} lane after its FIN")]
+    #[error("payload frame arrived after FIN on the {0} lane")]
     AfterFin(Class),
     /// A FIN that tells another number of frames than came.
-    #[error("the {class} lane ended with {announced} frames, {received} came")]
+    #[error("FIN on the {class} lane announced {announced} frames, but {received} arrived")]
     FinCount {
         /// The lane.
         class: Class,
@@ -192,10 +188,10 @@ pub enum Violation {
         received: u64,
     },
     /// More messages with payload on a lane than were granted.
-    #[error("more untaken messages on the {0} lane than were granted")]
+    #[error("message window exceeded on the {0} lane")]
     OverLaneFrames(Class),
     /// More payload bytes on a lane than were granted.
-    #[error("more than {window_bytes} untaken bytes on the {class} lane")]
+    #[error("byte window exceeded on the {class} lane (limit {window_bytes})")]
     OverLaneBytes {
         /// The lane.
         class: Class,
@@ -203,16 +199,16 @@ pub enum Violation {
         window_bytes: u64,
     },
     /// More payload bytes on the link than were granted.
-    #[error("more than {window_bytes} uncredited bytes on the link")]
+    #[error("byte window of the link exceeded (limit {window_bytes})")]
     OverLinkBytes {
         /// The link's window.
         window_bytes: u64,
     },
     /// More control frames than the window allows before an answer.
-    #[error("more than {CONTROL_WINDOW_FRAMES} unanswered control frames")]
+    #[error("too many unacknowledged control frames (limit {CONTROL_WINDOW_FRAMES})")]
     OverControl,
     /// Control frame numbers that do not follow each other.
-    #[error("control frame {number} came after {heard}")]
+    #[error("control frame {number} is out of order; the previous one was {heard}")]
     ControlGap {
         /// The number that came.
         number: u64,
@@ -220,10 +216,10 @@ pub enum Violation {
         heard: u64,
     },
     /// Credit for what was never sent.
-    #[error("credit on the {0} lane for more than was sent")]
+    #[error("credit on the {0} lane exceeds the data sent")]
     CreditUnsent(Class),
     /// The other end says it heard, drained or answers what was never sent.
-    #[error("the peer says it heard more than was sent")]
+    #[error("the peer acknowledged a control frame that was never sent")]
     HeardUnsent,
 }
 

@@ -10,19 +10,19 @@ use crate::wire::cbor::CborError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MailError {
     /// Not the one form of held mail.
-    #[error("not held mail: {0}")]
+    #[error("malformed mail: {0}")]
     Malformed(#[from] CborError),
     /// Only application mail is held.
-    #[error("a transaction of class {class}; only sealed application messages are held")]
+    #[error("only application messages can be held as mail, not class {class}")]
     NotApplication {
         /// Its class.
         class: Class,
     },
     /// Its holders could read it.
-    #[error("the message is not sealed to its destination; holders keep sealed messages alone")]
+    #[error("unencrypted messages cannot be held as mail")]
     NotSealed,
     /// Too large to be held.
-    #[error("{size_bytes} bytes of data; mail has at most {bound_bytes}")]
+    #[error("too large to hold as mail: {size_bytes} bytes (limit {bound_bytes})")]
     TooLarge {
         /// Its data.
         size_bytes: usize,
@@ -30,7 +30,7 @@ pub enum MailError {
         bound_bytes: usize,
     },
     /// For another destination than the inbox's owner.
-    #[error("mail for {found} does not belong in the inbox of {wanted}")]
+    #[error("mail for {found} was deposited in the inbox of {wanted}")]
     WrongDestination {
         /// The inbox's owner.
         wanted: Did,
@@ -38,13 +38,13 @@ pub enum MailError {
         found: Did,
     },
     /// The hold proof is of another transaction.
-    #[error("the hold proof is of another transaction than the one beside it")]
+    #[error("the hold proof belongs to a different transaction")]
     OtherTransaction,
     /// The hold proof does not count.
     #[error(transparent)]
     Hold(#[from] StatementError),
     /// The payload does not verify as of the hold instant.
-    #[error("as of its hold instant: {0}")]
+    #[error("the mail was invalid when it was deposited: {0}")]
     Payload(#[from] VerifyError),
 }
 

@@ -78,8 +78,8 @@ const fn line(
 }
 
 const SHEET: [Line; LEVELS] = {
-    const SHARE: &str = "a new stream is refused: replay/stream_share_full";
-    const QUOTA: &str = "a stream without a record is refused: replay/quota_records";
+    const SHARE: &str = "new streams are refused with replay/stream_share_full";
+    const QUOTA: &str = "untracked streams are refused with replay/quota_records";
     use Level::*;
     [
         line(
@@ -94,7 +94,7 @@ const SHEET: [Line; LEVELS] = {
             "replay_sender_streams",
             STREAM_CAPACITY,
             "streams",
-            "a new stream is refused: replay/sender_streams_full",
+            "new streams are refused with replay/sender_streams_full",
         ),
         // The limit depends on the successors; it is filled in.
         line(
@@ -102,14 +102,14 @@ const SHEET: [Line; LEVELS] = {
             "replay_slots",
             0,
             "connections",
-            "a new connection gets no slot",
+            "new connections get no slot",
         ),
         line(
             SlotFloor,
             "replay_slot_floor",
             SLOT_FLOOR,
             "streams of the fullest slot",
-            "the slot goes on with its fair claim on the pool",
+            "further streams use the slot's fair share of the pool",
         ),
         line(
             SlotPool,
@@ -131,7 +131,7 @@ const SHEET: [Line; LEVELS] = {
             "replay_custody",
             CUSTODY_CAPACITY,
             "mails",
-            "mail waits at its holders: replay/relay_custody_full",
+            "further mail stays with its holders (replay/relay_custody_full)",
         ),
         line(
             QuotaControl,
@@ -166,35 +166,35 @@ const SHEET: [Line; LEVELS] = {
             "replay_link_local_streams",
             VOLATILE_STREAMS,
             "streams of the fullest connection",
-            "a new stream is refused: replay/link_local_streams_full",
+            "new streams are refused with replay/link_local_streams_full",
         ),
         line(
             Namespaces,
             "replay_delegating_namespaces",
             DELEGATING_NAMESPACES,
             "namespaces",
-            "a registration is refused",
+            "new namespaces cannot be registered",
         ),
         line(
             ForkLog,
             "replay_fork_log",
             FORK_LOG_CAPACITY,
             "evidences",
-            "a new evidence is refused: replay/fork_log_full",
+            "new evidence is refused with replay/fork_log_full",
         ),
         line(
             Headers,
             "replay_accepted_headers",
             HEADER_RING_CAPACITY,
             "headers",
-            "the oldest header is let go; a fork of it is evidenced by its digest",
+            "the oldest header is evicted; fork evidence then has only its digest",
         ),
         line(
             Pending,
             "replay_pending",
             PENDING_MAX,
             "transitions",
-            "a call is refused: replay/pending_full",
+            "admissions and sends are refused with replay/pending_full",
         ),
     ]
 };

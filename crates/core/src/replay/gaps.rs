@@ -128,7 +128,7 @@ impl Encode for Gaps {
 impl<'a> Decode<'a> for Gaps {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        let invalid = || Reader::invalid(at, "no admissions lead to such gaps");
+        let invalid = || Reader::invalid(at, "inconsistent gap list");
         let count = reader.array()?;
         if count % 2 == 0 || count > EDGES_MAX {
             return Err(invalid());

@@ -195,7 +195,7 @@ impl Figures {
                 format!(
                     "{kind} store in {path}: {records} records, {held_bytes} of {budget_bytes} bytes"
                 ),
-                "entries of its folder",
+                "directory entries",
             ),
             Bound::Records { records_max } => (
                 format!("{kind} store in {path}: {records} of {records_max} records"),
@@ -203,10 +203,10 @@ impl Figures {
             ),
         };
         if *foreign_entries > 0 {
-            text += &format!("\n  {foreign_entries:>6} {entries} are nobody's, and left alone");
+            text += &format!("\n  {foreign_entries:>6} unrecognised {entries} (ignored)");
         }
         if *cleared_kept > 0 {
-            text += &format!("\n  {cleared_kept:>6} cleared records are kept aside");
+            text += &format!("\n  {cleared_kept:>6} cleared records (archived)");
         }
         text
     }
@@ -260,17 +260,17 @@ impl Verified {
         } = self;
         let mut text = figures.in_words();
         for (table, count) in restores {
-            text += &format!("\n  {count:>6} {table} records restore");
+            text += &format!("\n  {count:>6} valid {table} records");
         }
         if bad.is_empty() {
-            return text + "\nevery record restores";
+            return text + "\nall records are valid";
         }
         for line in bad {
             text += &format!("\n{}", line.in_words());
         }
         let count = bad.len();
         text + &format!(
-            "\n{count} do not restore; each refuses its own stream and no other, until: {clear}"
+            "\n{count} damaged; each blocks only its own stream until it is cleared: {clear}"
         )
     }
 }
@@ -279,32 +279,31 @@ impl Verified {
 pub fn cost(record: &Result<Record, Bad>) -> String {
     match record {
         Ok(Record::Receiver(record)) => format!(
-            "Its stream starts again from First. What it admitted may be admitted once more, as \
-             long as its proof lives, and as mail 7 days longer: none of it after {} ms of Unix time.",
+            "The stream's replay window is reset. Messages that it has admitted can be admitted \
+             again until their signatures expire, and as mail for 7 more days. The risk ends at \
+             Unix time {} ms.",
             record.spent_ms
         ),
         Ok(Record::Sender(_)) => SENDER.to_owned(),
         Ok(Record::Floor(_)) => String::from(
-            "Mail of streams that were retired may be admitted once more, and a sending stream \
-             that was retired may sign used sequences, if this clock was ever wrong by more than \
-             their lives.",
+            "If this machine's clock was ever far off, mail on retired streams can be admitted \
+             again, and retired sending streams can reuse sequence numbers.",
         ),
         Ok(Record::Fork(_)) => String::from(
-            "The store forgets the evidence of this fork; export it first: overlane replay forks \
-             --export DIR. A later fork of the stream is evidenced anew.",
+            "The evidence of this fork is removed from the store. Export it first with: overlane \
+             replay forks --export DIR. A later fork of the stream is recorded again.",
         ),
         Err(_) => format!(
-            "What it holds cannot be read, so which stream it is of is not known. If it is a \
-             receiver's: the stream starts again from First, and what it admitted may be admitted \
-             once more as long as its proof lives, and as mail 7 days longer. If it is a \
-             sender's: {SENDER}"
+            "The record is unreadable, so its stream is unknown. For a receiving stream, the \
+             replay window is reset: messages that it has admitted can be admitted again until \
+             their signatures expire, and as mail for 7 more days. For a sending stream: {SENDER}"
         ),
     }
 }
 
-const SENDER: &str = "The stream goes on above all it signed, as sequences begin at the clock's \
-                      instant; only if this clock was set back since, its destination refuses \
-                      what it signs, as Stale or as a Fork, and those messages are lost.";
+const SENDER: &str = "The stream continues above its old sequence numbers, which are derived from the clock. If \
+     the clock has been set back, the destination refuses new messages as stale or as forks, and \
+     they are lost.";
 
 /// What is wrong with an evidence whose record is whole.
 fn unverified(record: &Record) -> Option<String> {

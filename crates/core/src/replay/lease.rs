@@ -22,7 +22,7 @@ pub const START_SHIFT: u32 = 20;
 /// The sequences of a stream ran out, or its clock is beyond what a start can hold. The stream
 /// fails closed; it never wraps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the stream has no sequence left")]
+#[error("the stream has run out of sequence numbers")]
 pub struct SequencesExhausted;
 
 /// What a sender stream may hand out without a write, and what comes next.

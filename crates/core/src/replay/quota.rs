@@ -46,19 +46,19 @@ impl Default for QuotaLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum QuotaRefusal {
     /// Too many messages.
-    #[error("the stream's message quota is used up: again in {again_ms} ms")]
+    #[error("message rate limit exceeded: retry in {again_ms} ms")]
     Messages {
         /// In how long one message is allowed.
         again_ms: u64,
     },
     /// Too many bytes.
-    #[error("the stream's byte quota is used up: again in {again_ms} ms")]
+    #[error("byte rate limit exceeded: retry in {again_ms} ms")]
     Bytes {
         /// In how long as many bytes are allowed.
         again_ms: u64,
     },
     /// More bytes than the quota ever allows at once.
-    #[error("{data_bytes} bytes at once; the quota allows {burst_bytes}")]
+    #[error("message of {data_bytes} bytes exceeds the burst limit of {burst_bytes}")]
     OverBurst {
         /// The transaction's data.
         data_bytes: u64,
@@ -66,7 +66,7 @@ pub enum QuotaRefusal {
         burst_bytes: u64,
     },
     /// Every quota record of the class is in use by a stream that has not rested.
-    #[error("all {QUOTA_RECORDS} quota records of the class are in use")]
+    #[error("the rate limiter tracks too many streams in this class (limit {QUOTA_RECORDS})")]
     Records,
 }
 

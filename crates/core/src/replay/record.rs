@@ -279,7 +279,7 @@ impl Record {
 
 /// Bytes that are no record: not strict CBOR, or not a state any engine leaves.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("not a record: {0}")]
+#[error("malformed record: {0}")]
 pub struct RecordError(#[from] pub CborError);
 
 /// Bytes that are not the record their name says.
@@ -289,7 +289,7 @@ pub enum NotFiled {
     #[error(transparent)]
     Invalid(#[from] RecordError),
     /// They are another's record, which only something outside the store can have put there.
-    #[error("it is the record {own}")]
+    #[error("it contains record {own}")]
     Foreign {
         /// The record's own name.
         own: RecordName,

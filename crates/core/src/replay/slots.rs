@@ -96,7 +96,7 @@ pub enum Share {
 
 /// A new stream refused: its introducer's share is used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{introducer} holds {held} streams, its {} is {limit}: it ends as they are spent", share.name())]
+#[error("{introducer} holds {held} streams and its {} is {limit}; idle streams expire over time", share.name())]
 pub struct ShareFull {
     /// Whose share.
     pub introducer: Introducer,

@@ -46,8 +46,8 @@ impl fmt::Display for Bad {
             Self::Torn(cause) | Self::Corrupt(cause) | Self::Unreadable(cause) => {
                 write!(f, "{}: {cause}", self.name())
             }
-            Self::Foreign(own) => write!(f, "foreign: it is the record {own}"),
-            Self::Missing => f.write_str("missing: it was made durable and is gone"),
+            Self::Foreign(own) => write!(f, "foreign: it contains record {own}"),
+            Self::Missing => f.write_str("missing: it was committed but no longer exists"),
         }
     }
 }

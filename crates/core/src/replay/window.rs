@@ -80,10 +80,10 @@ pub struct Window {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidWindow {
     /// The highest sequence is not among the admitted ones.
-    #[error("the highest sequence is not admitted")]
+    #[error("the highest sequence number is not marked as admitted")]
     HighNotAdmitted,
     /// An admitted slot lies below sequence zero.
-    #[error("a slot below sequence zero is admitted")]
+    #[error("a negative sequence number is marked as admitted")]
     BelowZero,
     /// The digests are not as many as the admitted slots.
     #[error("{digests} digests for {slots} admitted slots")]

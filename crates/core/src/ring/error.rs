@@ -13,7 +13,7 @@ pub enum RingRefusal {
     #[error("malformed ring message: {0}")]
     Malformed(#[from] CborError),
     /// An answer to no request of this node's, or by another node than it asked.
-    #[error("{from} answers request {} that it was not asked", id.0)]
+    #[error("unsolicited reply from {from} to request {}", id.0)]
     Unasked {
         /// Who answers.
         from: Did,
@@ -21,19 +21,19 @@ pub enum RingRefusal {
         id: RequestId,
     },
     /// Neighbours that are not in the order of the ring.
-    #[error("{from} names neighbours out of the ring's order")]
+    #[error("{from} listed its neighbours out of ring order")]
     Disordered {
         /// Who names them.
         from: Did,
     },
     /// A lookup's answer that lies no nearer, or an owner that cannot own the place.
-    #[error("{from} answers a lookup with a node that is no nearer to the place")]
+    #[error("{from} answered a lookup with a node that is no closer to the target")]
     NoProgress {
         /// Who answers.
         from: Did,
     },
     /// An answer of another kind than was asked for.
-    #[error("{from} answers request {} with something else", id.0)]
+    #[error("{from} answered request {} with the wrong type of reply", id.0)]
     OtherAnswer {
         /// Who answers.
         from: Did,
@@ -62,7 +62,7 @@ impl Coded for RingRefusal {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
     /// No answer came.
-    #[error("{to} gave no answer within {waited_ms} ms: it may be down, or not on this ring")]
+    #[error("no reply from {to} within {waited_ms} ms: it may be offline or not in this ring")]
     NoAnswer {
         /// Who was asked.
         to: Did,
@@ -70,7 +70,7 @@ pub enum RingError {
         waited_ms: u64,
     },
     /// A node on the way says that nothing leads there.
-    #[error("{to} is not reachable ({}), says {reporter}", why.code())]
+    #[error("{to} is unreachable ({}, reported by {reporter})", why.code())]
     Unreachable {
         /// Who was asked.
         to: Did,
@@ -80,7 +80,7 @@ pub enum RingError {
         why: WhyUnreachable,
     },
     /// The request could not be sent.
-    #[error("the request to {to} could not be sent: {code}")]
+    #[error("cannot send the request to {to}: {code}")]
     NotSent {
         /// Who was to be asked.
         to: Did,
@@ -88,7 +88,7 @@ pub enum RingError {
         code: &'static str,
     },
     /// An offer was declined.
-    #[error("{by} takes no link from this node now: {code}")]
+    #[error("{by} declined the link: {code}")]
     Declined {
         /// Who declined.
         by: Did,
@@ -96,16 +96,16 @@ pub enum RingError {
         code: String,
     },
     /// This node is in no ring.
-    #[error("this node has joined no ring")]
+    #[error("this node has not joined a ring")]
     NotJoined,
     /// It is this node that would be asked.
-    #[error("{did} is this node itself")]
+    #[error("{did} is this node's own DID")]
     ToItself {
         /// This node.
         did: Did,
     },
     /// As many requests as may be have no answer yet.
-    #[error("{REQUESTS_MAX} requests wait for their answers: wait for one of them")]
+    #[error("too many ring requests are waiting for replies (limit {REQUESTS_MAX})")]
     TooManyRequests,
 }
 

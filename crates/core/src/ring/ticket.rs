@@ -36,7 +36,7 @@ pub struct Ticket {
 
 /// Text that is no ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("that is no ticket, or not all of one: copy what `overlane invite` prints")]
+#[error("invalid or incomplete ticket: copy the whole output of `overlane invite`")]
 pub struct NotATicket;
 
 impl Coded for NotATicket {

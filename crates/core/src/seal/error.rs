@@ -7,19 +7,21 @@ use crate::wire::cbor::CborError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
     /// A public key that gives every secret the same answer.
-    #[error("the sealing key is of small order: ask its owner for another contact card")]
+    #[error("the encryption key is a low-order point: ask its owner for a new contact card")]
     WeakKey,
     /// Not the form of a sealed message.
-    #[error("not a sealed message: {0}")]
+    #[error("malformed sealed message: {0}")]
     Malformed(CborError),
     /// It does not open: sealed to another key, for another network or origin, or changed on the way.
-    #[error("the message does not open with this key for its network, origin and destination")]
+    #[error(
+        "cannot decrypt the message: wrong key, network, sender or destination, or modified in transit"
+    )]
     DoesNotOpen,
     /// What is inside, or was to be, is no application message, or one that is sealed itself.
-    #[error("what is sealed is no application message: {0}")]
+    #[error("the decrypted content is not an application message: {0}")]
     NotAMessage(CborError),
     /// Too large for a message once sealed.
-    #[error("a sealed message of {size_bytes} bytes; at most {bound_bytes} are sent")]
+    #[error("sealed message too large: {size_bytes} bytes (limit {bound_bytes})")]
     TooLarge {
         /// Its size once sealed.
         size_bytes: usize,

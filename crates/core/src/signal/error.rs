@@ -11,13 +11,13 @@ use crate::wire::cbor::CborError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignalError {
     /// Larger than any offer or answer.
-    #[error("{size_bytes} bytes; an offer or an answer has at most {SIGNAL_MAX_BYTES}")]
+    #[error("offer or answer too large: {size_bytes} bytes (limit {SIGNAL_MAX_BYTES})")]
     Oversized {
         /// Its size.
         size_bytes: usize,
     },
     /// A session description over its bound.
-    #[error("a session description of {size_bytes} bytes; at most {SDP_MAX_BYTES} are taken")]
+    #[error("session description too large: {size_bytes} bytes (limit {SDP_MAX_BYTES})")]
     DescriptionTooLong {
         /// Its size.
         size_bytes: usize,
@@ -29,7 +29,7 @@ pub enum SignalError {
     #[error(transparent)]
     Delegation(#[from] DelegationError),
     /// Whole, but refused.
-    #[error("offer or answer of {signer}: {refusal}")]
+    #[error("rejected offer or answer from {signer}: {refusal}")]
     Refused {
         /// The account it claims.
         signer: Did,
@@ -45,22 +45,24 @@ pub enum SignalRefusal {
     #[error(transparent)]
     Life(LifeError),
     /// Its signature does not verify.
-    #[error("the signature does not verify")]
+    #[error("invalid signature")]
     BadSignature,
     /// An answer to another offer.
-    #[error("it answers another offer")]
+    #[error("the answer belongs to a different offer")]
     OtherOffer,
     /// An offer that came before.
-    #[error("the offer was taken once already; make a new one")]
+    #[error("the offer has already been used")]
     Replayed,
     /// A session description that another account signed before.
-    #[error("{first} signed this session description before")]
+    #[error("the session description was already signed by {first}")]
     Resigned {
         /// The account that signed it first.
         first: Did,
     },
     /// An offer that was over when the guard forgot offers of its time.
-    #[error("it was over at {last_ms}, and offers were forgotten up to {floor_ms}")]
+    #[error(
+        "too old to check for replays: its expiry is {last_ms}, and the cache starts after {floor_ms}"
+    )]
     BeforeFloor {
         /// Its last instant.
         last_ms: u64,
@@ -68,12 +70,10 @@ pub enum SignalRefusal {
         floor_ms: u64,
     },
     /// The guard remembers as many live offers as it may.
-    #[error("{OFFER_GUARD_MAX} offers are remembered; try again when some are over")]
+    #[error("the replay cache for offers is full (limit {OFFER_GUARD_MAX}); retry later")]
     GuardFull,
     /// The source of the offer has as many places as are left for all others.
-    #[error(
-        "{held} offers from there are remembered, as many as there is room for from elsewhere; try again when some are over"
-    )]
+    #[error("too many recent offers from this address ({held}); retry later")]
     ShareFull {
         /// Places that the source holds.
         held: usize,

@@ -26,16 +26,16 @@ pub fn seal(name: RecordName, record: &[u8]) -> Vec<u8> {
 /// What a file under this name holds.
 pub fn open(name: RecordName, file: &[u8]) -> Found {
     let Some((sealed, checksum)) = file.split_last_chunk::<CHECKSUM_BYTES>() else {
-        return Found::Torn(format!("{} bytes are too few for a record", file.len()));
+        return Found::Torn(format!("too short for a record ({} bytes)", file.len()));
     };
     if blake3::derive_key(CHECKSUM_CONTEXT, sealed) != *checksum {
-        return Found::Torn("its checksum does not match".into());
+        return Found::Torn("checksum mismatch".into());
     }
     let parts = sealed
         .strip_prefix(&MARKER)
         .and_then(|rest| rest.split_first_chunk::<NAME_BYTES>());
     match parts {
-        None => Found::Torn("it is no record".into()),
+        None => Found::Torn("not a record".into()),
         Some((own, _)) if *own != name.0 => Found::Foreign(RecordName(*own)),
         Some((_, record)) => Found::Bytes(record.to_vec()),
     }

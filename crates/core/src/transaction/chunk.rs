@@ -53,7 +53,7 @@ impl<'a> Chunk<'a> {
         let at = reader.at();
         let (index, total) = (reader.u32()?, reader.u32()?);
         if !(2..=CHUNKS_MAX).contains(&total) || index >= total {
-            return Err(Reader::invalid(at, "place of a chunk"));
+            return Err(Reader::invalid(at, "chunk position"));
         }
         let expiry_ms = reader.uint()?;
         Ok(Self {

@@ -12,7 +12,7 @@ pub struct Namespace<'a>(&'a str);
 
 /// A namespace over its bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a namespace of {size_bytes} bytes; at most {NAMESPACE_MAX_BYTES} are allowed")]
+#[error("namespace too long: {size_bytes} bytes (limit {NAMESPACE_MAX_BYTES})")]
 pub struct NamespaceTooLong {
     /// Its length.
     pub size_bytes: usize,

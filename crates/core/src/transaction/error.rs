@@ -47,13 +47,13 @@ pub enum VerifyError {
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// A link control frame where a payload was expected.
-    #[error("a link control frame is no payload")]
+    #[error("expected a payload, found a link control frame")]
     NotPayload,
     /// Not the one form of a payload.
     #[error("malformed payload: {0}")]
     Malformed(#[from] CborError),
     /// A reference to a delegation this node does not know.
-    #[error("the {role}'s delegation {digest} is not known here; it must come inline first")]
+    #[error("unknown delegation {digest} of the {role}: it must be sent inline first")]
     UnknownDelegation {
         /// Whose.
         role: Role,
@@ -79,7 +79,7 @@ pub enum VerifyError {
         error: LifeError,
     },
     /// A proof that its delegatee did not sign.
-    #[error("the signature of the {role} {did} does not verify")]
+    #[error("invalid signature of the {role} {did}")]
     BadSignature {
         /// Whose.
         role: Role,
@@ -119,18 +119,18 @@ impl Coded for VerifyError {
 pub enum SignError {
     /// The message is larger than one payload carries, or than its chunks may.
     #[error(
-        "a message of {size_bytes} bytes; at most {DATA_MAX_BYTES} are carried in one frame and \
-         {MESSAGE_MAX_BYTES} in chunks, heads included"
+        "message too large: {size_bytes} bytes (limit {DATA_MAX_BYTES} in one frame and \
+         {MESSAGE_MAX_BYTES} in chunks, including headers)"
     )]
     Oversized {
         /// Its size, heads included.
         size_bytes: usize,
     },
     /// The data is no message.
-    #[error("the data is no message: {0}")]
+    #[error("the data is not an encoded message: {0}")]
     NotMessage(CborError),
     /// The life asked for is longer than a proof's may be.
-    #[error("a proof of {ttl_ms} ms; at most {ttl_max_ms} ms are allowed")]
+    #[error("signature lifetime too long: {ttl_ms} ms (limit {ttl_max_ms} ms)")]
     LifeTooLong {
         /// The life asked for.
         ttl_ms: u64,
@@ -138,7 +138,7 @@ pub enum SignError {
         ttl_max_ms: u64,
     },
     /// More hops than a route may have.
-    #[error("a hop budget of {hops}; at most {bound} are allowed")]
+    #[error("hop limit too high: {hops} (maximum {bound})")]
     TooManyHops {
         /// The budget asked for.
         hops: u8,
@@ -146,7 +146,7 @@ pub enum SignError {
         bound: u8,
     },
     /// The transaction names its delegation by digest, so its origin is not known.
-    #[error("the transaction's delegation {0} must be resolved before it is carried")]
+    #[error("cannot forward the transaction until its delegation {0} is resolved")]
     Unresolved(DelegationDigest),
 }
 

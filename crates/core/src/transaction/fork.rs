@@ -178,7 +178,7 @@ pub enum ForkError {
     #[error(transparent)]
     Unverified(#[from] VerifyError),
     /// Its reporter is not the stream's destination, so it saw no window of it.
-    #[error("{reporter} reports a fork of {stream}, whose destination it is not")]
+    #[error("{reporter} reported a fork of stream {stream} but is not its destination")]
     NotTheDestination {
         /// The stream.
         stream: StreamKey,
@@ -186,7 +186,7 @@ pub enum ForkError {
         reporter: Did,
     },
     /// The headers are of different streams or sequences, which is no fork.
-    #[error("the accepted header is not of sequence {sequence} of {stream}")]
+    #[error("the accepted header does not belong to sequence {sequence} of stream {stream}")]
     ApartStreams {
         /// The offered header's stream.
         stream: StreamKey,
@@ -194,7 +194,9 @@ pub enum ForkError {
         sequence: u64,
     },
     /// The two are one transaction: a replay.
-    #[error("sequence {sequence} of {stream} was signed once; this is a replay")]
+    #[error(
+        "sequence {sequence} of stream {stream} was signed only once: this is a replay, not a fork"
+    )]
     SameTransaction {
         /// The stream.
         stream: StreamKey,

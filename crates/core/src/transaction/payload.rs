@@ -256,7 +256,7 @@ impl<'a> Decode<'a> for RelayFields {
         let at = reader.at();
         let hop_budget = reader.u8()?;
         if hop_budget > HOP_BUDGET_MAX {
-            return Err(Reader::invalid(at, "hop budget: over its bound"));
+            return Err(Reader::invalid(at, "hop limit: too high"));
         }
         Ok(Self {
             next_hop,

@@ -56,7 +56,7 @@ impl<'a> Frame<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// Larger than the bound on its kind.
-    #[error("a frame of {size_bytes} bytes; at most {bound_bytes} are taken")]
+    #[error("frame too large: {size_bytes} bytes (limit {bound_bytes})")]
     Oversized {
         /// The frame's size, its marker included.
         size_bytes: usize,
@@ -64,7 +64,7 @@ pub enum FrameError {
         bound_bytes: usize,
     },
     /// No frame of this protocol.
-    #[error("the frame begins with no known marker")]
+    #[error("unknown frame type marker")]
     UnknownMarker,
 }
 

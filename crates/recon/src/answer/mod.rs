@@ -43,7 +43,7 @@ pub enum StepError<E: core::error::Error + 'static> {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// Reading the own set failed: nothing was answered, and nothing is settled.
-    #[error("the set could not be read: {0}")]
+    #[error("cannot read the set: {0}")]
     Storage(E),
 }
 

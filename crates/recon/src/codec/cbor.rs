@@ -9,10 +9,10 @@ use alloc::vec::Vec;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CborFault {
     /// The input ends inside an item.
-    #[error("the input ends inside an item")]
+    #[error("unexpected end of input")]
     Truncated,
     /// A head that has a shorter form.
-    #[error("a head is not in its shortest form")]
+    #[error("integer or length is not in its shortest encoding")]
     NotShortest,
     /// Additional information 28 to 31: reserved, indefinite length, or a break.
     #[error("additional information {0} is reserved or indefinite")]
@@ -26,7 +26,7 @@ pub enum CborFault {
         found: u8,
     },
     /// A byte string or array longer than the bytes that are left.
-    #[error("a length of {claimed} is more than the {left} bytes that are left")]
+    #[error("declared length {claimed} exceeds the {left} remaining bytes")]
     TooLong {
         /// The claimed length.
         claimed: u64,
@@ -34,7 +34,7 @@ pub enum CborFault {
         left: usize,
     },
     /// An array that must have a fixed number of members has another.
-    #[error("an array of {found} members where {expected} are due")]
+    #[error("expected an array of {expected} elements, found {found}")]
     WrongCount {
         /// Members due.
         expected: u64,
@@ -42,7 +42,7 @@ pub enum CborFault {
         found: u64,
     },
     /// A byte string that must have a fixed length has another.
-    #[error("a byte string of {found} bytes where {expected} are due")]
+    #[error("expected a byte string of {expected} bytes, found {found}")]
     WrongLength {
         /// Bytes due.
         expected: usize,
@@ -50,7 +50,7 @@ pub enum CborFault {
         found: u64,
     },
     /// Bytes after the end of the message.
-    #[error("{0} bytes follow the message")]
+    #[error("{0} trailing bytes after the message")]
     Trailing(usize),
 }
 
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn bytes32(&mut self) -> Result<&'a [u8; 32], CborFault> {
-        let claimed = self.head(BYTES, "a byte string of 32")?;
+        let claimed = self.head(BYTES, "a 32-byte string")?;
         if claimed != 32 {
             return Err(CborFault::WrongLength {
                 expected: 32,

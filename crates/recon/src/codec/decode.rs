@@ -47,7 +47,7 @@ pub enum Refusal {
     #[error("the payload is not canonical CBOR: {0}")]
     NoncanonicalCbor(#[from] CborFault),
     /// The bytes are canonical and break a rule of the message.
-    #[error("the payload breaks a rule of RECON: {0}")]
+    #[error("invalid RECON payload: {0}")]
     MalformedHeader(#[from] HeaderFault),
 }
 
@@ -55,19 +55,19 @@ pub enum Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderFault {
     /// Another version than [`VERSION`].
-    #[error("version {0} is not spoken here; this side speaks version 1")]
+    #[error("unsupported version {0}: only version 1 is supported")]
     Version(u64),
     /// A message without ranges covers nothing.
     #[error("a message must have at least one range")]
     NoRanges,
     /// More than [`RANGES_MAX`] ranges.
-    #[error("{0} ranges are more than 1024")]
+    #[error("too many ranges: {0} (limit 1024)")]
     TooManyRanges(usize),
     /// A mode other than skip, fingerprint and id list.
-    #[error("mode {0} is unknown")]
+    #[error("unknown mode {0}")]
     Mode(u64),
     /// Upper bounds must strictly ascend.
-    #[error("bound {upper} does not ascend from {previous}")]
+    #[error("bound {upper} is not greater than the previous bound {previous}")]
     BoundOrder {
         /// The bound before.
         previous: u64,
@@ -75,16 +75,16 @@ pub enum HeaderFault {
         upper: u64,
     },
     /// More than [`IDS_PER_RANGE_MAX`] ids in one range.
-    #[error("{0} ids in one range are more than 4096")]
+    #[error("too many ids in one range: {0} (limit 4096)")]
     TooManyIds(usize),
     /// Ids must strictly ascend.
-    #[error("the ids of the range below {upper} do not ascend")]
+    #[error("the ids in the range below {upper} are not in ascending order")]
     IdOrder {
         /// The range's upper bound.
         upper: u64,
     },
     /// The last upper bound is not [`TOP`].
-    #[error("the cover stops at {0} and must reach 2^64-1")]
+    #[error("the ranges end at {0} but must reach 2^64-1")]
     ShortCover(u64),
 }
 

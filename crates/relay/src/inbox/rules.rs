@@ -15,13 +15,13 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InboxRefusal {
     /// This node is not in the chain of that inbox, by its view of the ring.
-    #[error("this node does not hold the inbox of {owner}")]
+    #[error("this node is not a mail holder for {owner}")]
     NotAHolder {
         /// The inbox's owner.
         owner: Did,
     },
     /// The sender's proof does not live by this node's clock.
-    #[error("the sender's proof ended at {last_ms}, and it is {now_ms} here: sign it again")]
+    #[error("the sender's signature expired at {last_ms}; the holder's time is {now_ms}")]
     NotFresh {
         /// The proof's last instant.
         last_ms: u64,
@@ -29,13 +29,13 @@ pub enum InboxRefusal {
         now_ms: u64,
     },
     /// The mail was taken and removed before.
-    #[error("{digest} was taken by its destination, which removed it")]
+    #[error("mail {digest} was already collected by its destination")]
     Removed {
         /// The transaction.
         digest: TransactionDigest,
     },
     /// Too many inboxes.
-    #[error("{INBOXES_MAX} inboxes are held here, and this would be another")]
+    #[error("this node holds too many inboxes (limit {INBOXES_MAX})")]
     InboxesFull,
     /// What mail is not.
     #[error(transparent)]

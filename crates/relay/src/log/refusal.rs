@@ -9,10 +9,10 @@ use overlane_core::{Coded, Did, Fault};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Not a frame.
-    #[error("not a frame of a log: {0}")]
+    #[error("malformed log frame: {0}")]
     Malformed(#[from] CborError),
     /// This node does not keep the log, or not for this peer. It does not say which.
-    #[error("log {log} is not kept here for {peer}")]
+    #[error("log {log} does not exist here or is not accessible to {peer}")]
     NotHere {
         /// The log.
         log: LogId,
@@ -30,7 +30,7 @@ pub enum Refusal {
         fault: Fault,
     },
     /// A member brought what another wrote.
-    #[error("envelope {id} is by {author}, who brings it itself; a member sends what it wrote")]
+    #[error("envelope {id} was written by {author}; members may send only their own")]
     NotItsAuthor {
         /// The envelope.
         id: EnvelopeId,
@@ -38,13 +38,13 @@ pub enum Refusal {
         author: Did,
     },
     /// The envelope is over already, or as old as what was let go of.
-    #[error("the envelope is older than what log {log} keeps")]
+    #[error("the envelope is outside the retention period of log {log}")]
     TooOld {
         /// The log.
         log: LogId,
     },
     /// The log is full, and the author has its share of it.
-    #[error("log {log} is full and {author} has its share of it; ask its host for a larger one")]
+    #[error("log {log} is full and {author} has used its share")]
     ShareFull {
         /// The log.
         log: LogId,
@@ -52,7 +52,7 @@ pub enum Refusal {
         author: Did,
     },
     /// The author's or the slot's share of what this node keeps is used up.
-    #[error("slot {slot} has brought its {bound_bytes} bytes; it waits until some of it is gone")]
+    #[error("storage quota of slot {slot} exceeded (limit {bound_bytes} bytes)")]
     SlotFull {
         /// The slot.
         slot: u32,
@@ -60,7 +60,9 @@ pub enum Refusal {
         bound_bytes: u64,
     },
     /// A number that another envelope has here.
-    #[error("number {seq} of log {log} is another envelope's here; the host numbers anew")]
+    #[error(
+        "number {seq} of log {log} already belongs to another envelope; the host has renumbered the log"
+    )]
     NumberTaken {
         /// The log.
         log: LogId,
@@ -68,7 +70,7 @@ pub enum Refusal {
         seq: u64,
     },
     /// A number that no honest host comes to.
-    #[error("number {seq} of log {log} is above {NUMBER_MAX}, which no host comes to")]
+    #[error("number {seq} of log {log} is too high (limit {NUMBER_MAX})")]
     NumberTooHigh {
         /// The log.
         log: LogId,
@@ -76,21 +78,19 @@ pub enum Refusal {
         seq: u64,
     },
     /// As many authors as may be have no share of their own in the log.
-    #[error(
-        "log {log} has envelopes of {SHARELESS_MAX} authors who are in it no more, and takes those of no other"
-    )]
+    #[error("log {log} has too many authors who are no longer members (limit {SHARELESS_MAX})")]
     AuthorsFull {
         /// The log.
         log: LogId,
     },
     /// An envelope that was not asked for.
-    #[error("nothing was asked about log {log}")]
+    #[error("unsolicited envelopes for log {log}")]
     NotAsked {
         /// The log.
         log: LogId,
     },
     /// The peer's allowance is used up.
-    #[error("the allowance of {of} is used up; it may ask again in {retry_ms} ms")]
+    #[error("rate limit for {of} exceeded: retry in {retry_ms} ms")]
     Exhausted {
         /// Which allowance.
         of: &'static str,
@@ -98,22 +98,24 @@ pub enum Refusal {
         retry_ms: u64,
     },
     /// The peer did not take yet what it asked for before.
-    #[error("{owed} frames wait for the peer; it takes them before it asks again")]
+    #[error("the peer must read {owed} queued frames before its next request")]
     Unread {
         /// How many.
         owed: usize,
     },
     /// More waits for the next transaction than it takes.
-    #[error("the next transaction is full; try again when it is durable")]
+    #[error("the log's write batch is full: retry shortly")]
     Busy,
     /// Too many peers at once.
-    #[error("{PEERS_MAX} peers are served at a time")]
+    #[error("too many peers are using this node's logs (limit {PEERS_MAX})")]
     PeersFull,
     /// Too many reconciliations at once.
-    #[error("as many reconciliations as are driven at a time run already")]
+    #[error("too many concurrent log syncs")]
     ExchangesFull,
     /// A log too large to be taken into memory.
-    #[error("log {log} has {items} items; {EXCHANGE_ITEMS_MAX} can be reconciled from this side")]
+    #[error(
+        "log {log} is too large to sync from this node: {items} items (limit {EXCHANGE_ITEMS_MAX})"
+    )]
     TooLarge {
         /// The log.
         log: LogId,

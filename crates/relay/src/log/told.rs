@@ -124,16 +124,16 @@ pub enum LogsError<E> {
     #[error(transparent)]
     Peer(Refusal),
     /// The store failed.
-    #[error("the store of logs failed: {0}")]
+    #[error("log store failed: {0}")]
     Store(E),
     /// A row of the store's is not what this node wrote.
-    #[error("the store of logs cannot be trusted: the account of log {log} does not read")]
+    #[error("log store is corrupt: cannot decode metadata for log {log}")]
     Corrupt {
         /// The log.
         log: LogId,
     },
     /// The store failed before.
-    #[error("the store of logs failed before; open it again")]
+    #[error("log store is closed after an earlier failure: reopen it")]
     Closed,
 }
 

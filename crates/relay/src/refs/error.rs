@@ -9,10 +9,10 @@ use overlane_core::{Coded, Fault};
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum LinkError {
     /// Bytes that are no frame.
-    #[error("the frame does not decode: {0}")]
+    #[error("malformed frame: {0}")]
     Malformed(Malformed),
     /// An acknowledgement of what was never sent.
-    #[error("frame {acked} is acknowledged, and {sent} were sent")]
+    #[error("the peer acknowledged frame {acked}, but only {sent} were sent")]
     AckBeyondSent {
         /// What was acknowledged.
         acked: Seq,
@@ -20,40 +20,40 @@ pub enum LinkError {
         sent: Seq,
     },
     /// A reference that was known once and is not any more.
-    #[error("the {0} is known no longer")]
+    #[error("the {0} is no longer known")]
     UnknownRef(WireId),
     /// A reference that was never given.
     #[error("the {0} was never given to the peer")]
     ForgedRef(WireId),
     /// An id introduced again after it was dropped or retired.
-    #[error("the {0} was used before")]
+    #[error("the id of the {0} was reused")]
     IdReuse(WireId),
     /// An id introduced before the one that is next.
-    #[error("the {0} is introduced, and {1} would be next")]
+    #[error("the peer introduced the {0}, but the next id is {1}")]
     IdJump(WireId, /** The number that would be next. */ u64),
     /// A drop of what was dropped.
-    #[error("the {0} was dropped already")]
+    #[error("the {0} was already dropped")]
     DoubleDrop(WireId),
     /// A drop of what the peer does not hold.
-    #[error("the {0} is not the peer's to drop")]
+    #[error("the peer dropped the {0} without holding it")]
     NotHeld(WireId),
     /// A message to what the peer itself owns.
-    #[error("a message for the {0}, which is the peer's own")]
+    #[error("the peer sent a message to its own {0}")]
     Misdirected(WireId),
     /// A resolution of, or a claim to resolve, what the peer does not decide.
-    #[error("the {0} is not the peer's to decide")]
+    #[error("the peer may not resolve the {0}")]
     NotDecider(WireId),
     /// A revocation of what the peer does not own.
-    #[error("the {0} is not the peer's to revoke")]
+    #[error("the peer may not revoke the {0}")]
     NotExported(WireId),
     /// A revocation that adds nothing to the one before.
-    #[error("the {0} was revoked already")]
+    #[error("the {0} was already revoked")]
     RepeatedRevoke(WireId),
     /// An object where a promise belongs, or the other way round.
-    #[error("the {0} is of the wrong kind here")]
+    #[error("the {0} has the wrong type for this operation")]
     KindMismatch(WireId),
     /// More than was agreed on.
-    #[error("more than {limit} {what}, which was the limit agreed on")]
+    #[error("too many {what} (negotiated limit {limit})")]
     LimitExceeded {
         /// What there is too much of.
         what: &'static str,
@@ -61,10 +61,10 @@ pub enum LinkError {
         limit: u32,
     },
     /// Too many messages to what the peer knew takes none.
-    #[error("{0} messages to what the peer knew takes none")]
+    #[error("the peer sent {0} messages to references that it knew were unusable")]
     SoftViolations(u32),
     /// The peer is connected and does not acknowledge.
-    #[error("frame {seq} was not acknowledged for {waited_ms} ms")]
+    #[error("frame {seq} was not acknowledged within {waited_ms} ms")]
     AckDeadline {
         /// The oldest frame that waits.
         seq: Seq,
@@ -72,7 +72,9 @@ pub enum LinkError {
         waited_ms: u64,
     },
     /// The peer has lost what it acknowledged: its store was put back to an earlier state.
-    #[error("the peer knows our frames up to {recv}, after it acknowledged {acked}")]
+    #[error(
+        "the peer's store was rolled back: it has frames up to {recv}, but had acknowledged {acked}"
+    )]
     PeerRolledBack {
         /// What the peer says it processed, or sent.
         recv: Seq,
@@ -80,7 +82,9 @@ pub enum LinkError {
         acked: Seq,
     },
     /// This node has lost what it sent or acknowledged: its store was put back to an earlier state.
-    #[error("the peer knows frame {peer}, and this node knows none after {ours}")]
+    #[error(
+        "this node's store was rolled back: the peer has frame {peer}, but this node's last is {ours}"
+    )]
     WeRolledBack {
         /// What the peer knows.
         peer: Seq,
@@ -88,7 +92,7 @@ pub enum LinkError {
         ours: Seq,
     },
     /// The peer began another epoch.
-    #[error("the peer is in epoch {theirs}, this node in {ours}")]
+    #[error("reference session mismatch: the peer is in epoch {theirs}, this node in {ours}")]
     OtherEpoch {
         /// The peer's.
         theirs: Epoch,
@@ -96,7 +100,7 @@ pub enum LinkError {
         ours: Epoch,
     },
     /// The peer ended the epoch.
-    #[error("the peer ended the epoch with {code}: {text}")]
+    #[error("the peer ended the reference session with {code}: {text}")]
     PeerClosed {
         /// The stable code it gave.
         code: String,
@@ -104,7 +108,7 @@ pub enum LinkError {
         text: String,
     },
     /// This node's operator or policy ended the epoch.
-    #[error("the epoch was ended here")]
+    #[error("this node ended the reference session")]
     Ended,
 }
 
@@ -174,41 +178,41 @@ impl Coded for LinkError {
 pub enum SendError {
     /// The other end of the link holds as much of ours as it may.
     #[error(
-        "link {0} holds as many references as it may; revoke some, or wait for it to drop them"
+        "the peer on link {0} holds too many references: revoke some, or wait for it to drop them"
     )]
     TableFull(LinkId),
     /// Too much is unacknowledged.
-    #[error("link {0} has not acknowledged what was sent; wait for it")]
+    #[error("too many unacknowledged frames on link {0}: retry later")]
     WindowFull(LinkId),
     /// Too much waits for one promise.
-    #[error("too many messages wait for the promise; wait for it to be resolved")]
+    #[error("too many messages are queued on the promise: wait until it resolves")]
     QueueFull,
     /// The message does not fit a frame.
-    #[error("the message does not fit a frame; send it in parts, or less of it")]
+    #[error("the message does not fit in one frame: split it")]
     TooLarge,
     /// The message speaks of promises whose outcomes together are too many for a frame.
-    #[error("the message speaks of too many resolved promises; send their outcomes in parts")]
+    #[error("the message contains too many resolved promises: split it")]
     TooManyResolutions,
     /// The message mentions an object that was revoked for good.
-    #[error("the message mentions an object that was revoked for good")]
+    #[error("the message contains a hard-revoked reference")]
     Taboo,
     /// The application does not hold the reference.
-    #[error("the reference is not held; it was released, or never given")]
+    #[error("the reference was released or never received")]
     NotHeld,
     /// The promise is not this application's to resolve, or is resolved.
-    #[error("the promise is not open for this application to resolve")]
+    #[error("the promise is already resolved or belongs to another node")]
     NotDecider,
     /// The object is not this application's.
-    #[error("the object belongs to another node; only its owner revokes it")]
+    #[error("only the node that owns the object can revoke it")]
     NotOwner,
     /// The object was revoked as much as this before.
-    #[error("the object was revoked before")]
+    #[error("the object is already revoked")]
     AlreadyRevoked,
     /// There is no such link, or its epoch has ended.
-    #[error("link {0} has no epoch; open one")]
+    #[error("link {0} has no open reference session")]
     NoLink(LinkId),
     /// The link is open already.
-    #[error("link {0} is open; end its epoch first")]
+    #[error("link {0} already has an open reference session")]
     LinkOpen(LinkId),
 }
 

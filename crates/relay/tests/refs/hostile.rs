@@ -576,7 +576,7 @@ fn law_a_slow_drip_of_frames_stops_at_its_limit() {
         }
         mesh.now_ms += wait_ms;
         mesh.forge(1, 0, 0, vec![deliver(ours(0), None, &[])]);
-        let (what, limit) = ("frames a second", LIMITS.frames_per_s);
+        let (what, limit) = ("frames per second", LIMITS.frames_per_s);
         let expected = ended.then_some(LinkError::LimitExceeded { what, limit });
         assert_eq!(mesh.ended(0), expected, "{wait_ms}");
     }

@@ -29,10 +29,10 @@ impl<'a> Decode<'a> for Record {
             1 => SENDER_FIELDS,
             2 => FLOOR_FIELDS,
             3 => FORK_FIELDS,
-            _ => return Err(Reader::invalid(at, "a record's table is 0 to 3")),
+            _ => return Err(Reader::invalid(at, "record table: must be 0 to 3")),
         };
         if items != fields {
-            return Err(Reader::invalid(at, "the table's records have other fields"));
+            return Err(Reader::invalid(at, "record: wrong fields for its table"));
         }
         match table {
             0 => decode_receiver(reader, has_gaps)
@@ -79,7 +79,7 @@ fn decode_receiver(reader: &mut Reader<'_>, has_gaps: bool) -> Result<ReceiverRe
         .zip(custody.iter().skip(1))
         .all(|(one, next)| one.sequence < next.sequence);
     if !ascending {
-        return Err(Reader::invalid(at, "custody ascends by sequence"));
+        return Err(Reader::invalid(at, "custody list: not sorted by sequence"));
     }
     let mut record = ReceiverRecord {
         stream,
@@ -106,7 +106,10 @@ fn decode_gaps(reader: &mut Reader<'_>, of: &ReceiverRecord) -> Result<Gaps, Cbo
         && !admitted.any(|sequence| gaps.contains(sequence));
     match fits {
         true => Ok(gaps),
-        false => Err(Reader::invalid(at, "the gaps are not this stream's")),
+        false => Err(Reader::invalid(
+            at,
+            "gap list: inconsistent with its stream",
+        )),
     }
 }
 
@@ -165,7 +168,7 @@ fn decode_fork(reader: &mut Reader<'_>) -> Result<ForkRecord, CborError> {
     let at = reader.at();
     let evidence = reader.bytes()?;
     if evidence.len() > EVIDENCE_MAX_BYTES {
-        return Err(Reader::invalid(at, "the evidence is over its bound"));
+        return Err(Reader::invalid(at, "evidence: too large"));
     }
     Ok(ForkRecord {
         stream,
@@ -203,11 +206,11 @@ impl<'a> Decode<'a> for Window {
         let occupied = reader.u32()?;
         let (digests, rest) = reader.bytes()?.as_chunks::<32>();
         if !rest.is_empty() {
-            return Err(Reader::invalid(at, "a window's digests are 32 bytes each"));
+            return Err(Reader::invalid(at, "window: digests must be 32 bytes each"));
         }
         let digests: Vec<_> = digests.iter().copied().map(TransactionDigest).collect();
         Self::from_parts(high, occupied, &digests)
-            .map_err(|_| Reader::invalid(at, "no admissions lead to such a window"))
+            .map_err(|_| Reader::invalid(at, "window: inconsistent state"))
     }
 }
 
@@ -250,7 +253,7 @@ impl<'a> Decode<'a> for Introducer {
             (2, 0) => Ok(Self::Slot(Slot::restored(reader.u16()?))),
             (1, 1) => Ok(Self::Inbox),
             (1, 2) => Ok(Self::Own),
-            _ => Err(Reader::invalid(at, "no introducer of this form")),
+            _ => Err(Reader::invalid(at, "introducer")),
         }
     }
 }

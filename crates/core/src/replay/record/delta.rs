@@ -56,13 +56,13 @@ pub enum Op {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DeltaError {
     /// The bytes are no delta.
-    #[error("not a delta: {0}")]
+    #[error("malformed delta: {0}")]
     Cbor(#[from] CborError),
     /// The bytes it should apply to are no record.
     #[error(transparent)]
     Record(#[from] super::RecordError),
     /// It applies to another version of the record.
-    #[error("the delta applies to version {from}, the record is version {found}")]
+    #[error("the delta applies to version {from}, but the record is at version {found}")]
     Version {
         /// The version it applies to.
         from: u64,
@@ -70,7 +70,7 @@ pub enum DeltaError {
         found: u64,
     },
     /// It is a change that this record cannot undergo.
-    #[error("the record cannot undergo {op}")]
+    #[error("cannot apply {op} to this record")]
     Misfit {
         /// The change.
         op: &'static str,
@@ -276,9 +276,9 @@ impl Op {
     const fn name(&self) -> &'static str {
         match self {
             Self::Admit { .. } => "an admission",
-            Self::LeaveCustody { .. } => "a leave of custody",
+            Self::LeaveCustody { .. } => "a custody release",
             Self::Lease { .. } => "a lease",
-            Self::RaiseFloor { .. } => "a rise of the floors",
+            Self::RaiseFloor { .. } => "a floor increase",
         }
     }
 
@@ -350,7 +350,7 @@ impl<'a> Decode<'a> for Op {
                 mail_ms: reader.uint()?,
                 sender_end: reader.uint()?,
             }),
-            _ => Err(Reader::invalid(at, "no change of this form")),
+            _ => Err(Reader::invalid(at, "delta operation")),
         }
     }
 }

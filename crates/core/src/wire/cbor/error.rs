@@ -5,7 +5,7 @@ use crate::fault::{Coded, Fault};
 
 /// A refusal, and the offset in the input of the item it is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("CBOR at byte {at}: {reason}")]
+#[error("invalid CBOR at byte {at}: {reason}")]
 pub struct CborError {
     /// Offset of the item in the input, in bytes.
     pub at: usize,
@@ -17,19 +17,19 @@ pub struct CborError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CborReason {
     /// The input ends inside an item.
-    #[error("the input ends inside an item")]
+    #[error("unexpected end of input")]
     Truncated,
     /// A reserved additional-information value, or a break outside an indefinite item.
-    #[error("no item begins like this")]
+    #[error("invalid initial byte")]
     Malformed,
     /// A number or a length in more bytes than it needs.
-    #[error("the head is not in its shortest form")]
+    #[error("integer or length is not in its shortest encoding")]
     NotShortest,
     /// A string or a container of indefinite length.
-    #[error("lengths must be definite")]
+    #[error("indefinite lengths are not allowed")]
     Indefinite,
     /// A length that the rest of the input cannot hold.
-    #[error("a length of {declared} with {remaining} bytes left")]
+    #[error("declared length {declared} exceeds the {remaining} remaining bytes")]
     TooLong {
         /// Bytes of a string, or items of a container.
         declared: usize,
@@ -37,16 +37,16 @@ pub enum CborReason {
         remaining: usize,
     },
     /// Containers nested deeper than [`DEPTH_MAX`].
-    #[error("containers nest deeper than {DEPTH_MAX}")]
+    #[error("nesting too deep (limit {DEPTH_MAX})")]
     TooDeep,
     /// Text that is not UTF-8.
-    #[error("text is not UTF-8")]
+    #[error("text is not valid UTF-8")]
     NotUtf8,
     /// Map keys that do not ascend in the order of their encodings, or repeat.
-    #[error("map keys must ascend and never repeat")]
+    #[error("map keys are unsorted or duplicated")]
     KeyOrder,
     /// A tag, `undefined`, or a simple value other than a boolean or null.
-    #[error("tags, undefined and unassigned simple values are not used")]
+    #[error("tags, undefined and unassigned simple values are not supported")]
     NotUsed,
     /// An item of another kind.
     #[error("expected {wanted}, found {found}")]
@@ -65,7 +65,7 @@ pub enum CborReason {
         found: usize,
     },
     /// A list longer than its bound.
-    #[error("a list of {found} where at most {bound} are allowed")]
+    #[error("too many elements: {found} (limit {bound})")]
     OverBound {
         /// The most that is allowed.
         bound: usize,
@@ -76,7 +76,7 @@ pub enum CborReason {
     #[error("not a valid {0}")]
     Invalid(&'static str),
     /// Bytes after the value, or a container not read to its end.
-    #[error("something follows the value")]
+    #[error("trailing data after the value")]
     Trailing,
 }
 

@@ -22,7 +22,7 @@ pub struct Change {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// A row that does not decode.
-    #[error("the row {key:02x?} does not decode: {error}")]
+    #[error("cannot decode row {key:02x?}: {error}")]
     Row {
         /// The row's name.
         key: Vec<u8>,
@@ -30,7 +30,7 @@ pub enum LoadError {
         error: CborError,
     },
     /// A row of a link that has none of its own.
-    #[error("the row {key:02x?} is of link {link}, which has no epoch")]
+    #[error("row {key:02x?} refers to link {link}, which has no session")]
     NoLink {
         /// The row's name.
         key: Vec<u8>,

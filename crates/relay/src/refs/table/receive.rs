@@ -122,7 +122,7 @@ impl Tx<'_> {
             let head = table.head.change();
             let (since_ms, count) = (&mut head.frames_since_ms, &mut head.frames);
             if Head::is_over(since_ms, count, now_ms, limit) {
-                let what = "frames a second";
+                let what = "frames per second";
                 return Err(LinkError::LimitExceeded { what, limit });
             }
             head.acked_by_frames = Seq(acked);
@@ -452,7 +452,7 @@ impl Tx<'_> {
         }
         let (since_ms, count) = (&mut head.introductions_since_ms, &mut head.introductions);
         if Head::is_over(since_ms, count, now_ms, limits.introductions_per_s) {
-            let (what, limit) = ("introductions a second", limits.introductions_per_s);
+            let (what, limit) = ("introductions per second", limits.introductions_per_s);
             return Err(LinkError::LimitExceeded { what, limit });
         }
         Ok(())
