@@ -75,7 +75,7 @@ pub(in crate::cli) enum Outbox {
         /// Continue after this message
         #[arg(long, value_name = "ID")]
         after: Option<String>,
-        /// The most to list
+        /// List at most this many
         #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u64).range(1..=BATCH_MAX as u64))]
         limit: u64,
     },
@@ -106,7 +106,7 @@ pub(in crate::cli) enum Queue {
         parked: bool,
         #[command(flatten)]
         selection: Selection,
-        /// The most to list
+        /// List at most this many
         #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u64).range(1..=BATCH_MAX as u64))]
         limit: u64,
     },

@@ -1,4 +1,4 @@
-//! What can be typed about groups.
+//! Arguments of `group`.
 
 use std::path::PathBuf;
 
@@ -6,115 +6,114 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Groups {
-    /// Make a group that this node owns, and hosts
+    /// Create a group that this node owns and hosts
     #[command(after_help = "Example: overlane group create team")]
     Create {
-        /// What it is called
+        /// The group's name
         name: String,
-        /// Another node that may host it too, once it has joined; may be given several times
+        /// Another node that may host the group once it has joined; can be repeated
         #[arg(long = "host", value_name = "DID")]
         hosts: Vec<String>,
     },
-    /// List the groups of this node: who hosts them, what is here of them, what failed last
+    /// List groups with their hosts, post counts and latest errors
     #[command(after_help = "Example: overlane group list --json")]
     List,
-    /// Put an account on the roster of a group of this node's own, and print a ticket for it
+    /// Add a member to a group that you own, and print a ticket for it
     ///
-    /// A ticket is no secret, and gives no right: the roster does. A member reads what is posted from
-    /// the current epoch on.
+    /// The ticket is not a secret: only accounts that you added can join. A new member can read the
+    /// posts made since the group's key last changed.
     #[command(
         after_help = "Example: overlane group invite team did:key:z6MkpTHR8VNsBxYAAWHut2Geadd9jSwuBV8xRoAnwWsdvktH"
     )]
     Invite {
-        /// The group, by its name here or on the network
+        /// The group's local name or ID
         group: String,
-        /// Who: did:key:z…, as `overlane id` shows it there
+        /// The account: its did:key:z… from `overlane id`
         account: String,
-        /// Let it host the group, too
+        /// Also let it host the group
         #[arg(long)]
         host: bool,
-        /// Let it host the group and be no member: it keeps what it cannot read
+        /// Let it host the group without being a member; it stores posts but cannot read them
         #[arg(long, conflicts_with = "host")]
         host_only: bool,
     },
-    /// Take an account off the roster of a group of this node's own, and change the group's key
+    /// Remove a member from a group that you own, and change the group's key
     ///
-    /// What was posted before can still be read by who is removed; what is posted from then on cannot.
+    /// The removed member can still read earlier posts, but no new ones.
     #[command(
         after_help = "Example: overlane group remove team 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
     )]
     Remove {
-        /// The group, by its name here or on the network
+        /// The group's local name or ID
         group: String,
-        /// Who: 40 hexadecimal digits, or did:key:z…
+        /// The account: a DID (40 hexadecimal digits) or did:key:z…
         account: String,
     },
-    /// Join the group that a ticket is of, as a member or as a host
+    /// Join a group with a ticket, as a member or host
     #[command(after_help = "Example: overlane group join TICKET")]
     Join {
-        /// What `overlane group invite` printed
+        /// The ticket from `overlane group invite`
         ticket: String,
-        /// What it is called here, if not as its owner calls it
+        /// A local name for the group [default: the owner's name for it]
         #[arg(long)]
         name: Option<String>,
     },
-    /// Write to a group
+    /// Post to a group
     ///
-    /// A post is durable here when this returns; without a link to the group's host it waits, and is
-    /// sent by itself.
+    /// The post is on disk when the command returns. If the host is offline, the node sends it later.
     #[command(
         after_help = "Example: overlane group post team \"hello\"\n         seq 1000 | overlane group post team --lines"
     )]
     Post(Post),
-    /// Show the posts of a group that are here, in the order of their numbers
+    /// Print a group's posts in order
     #[command(after_help = "Example: overlane group log team --follow")]
     Log {
-        /// The group, by its name here or on the network
+        /// The group's local name or ID
         group: String,
-        /// From this number on
+        /// Start at this post number
         #[arg(long, value_name = "NUMBER", default_value_t = 0)]
         from: u64,
-        /// End after this many posts
+        /// Stop after this many posts
         #[arg(long, value_name = "NUMBER")]
         count: Option<u64>,
-        /// Go on with those that come, without a gap
+        /// Keep printing new posts; exit code 5 if the node stops
         #[arg(long)]
         follow: bool,
     },
-    /// Reconcile with a host now; exit code 1 if they did not come to have the same
+    /// Synchronise with a host now; exit code 1 if that fails
     ///
-    /// The node does so by itself whenever a host can be reached; and with another, once the one that it
-    /// asks has given no answer for as long as `groups.host_gone_ms` says: half a minute, if nobody changed it.
+    /// The node also does this automatically. It switches to another host when the current one has been
+    /// silent for `groups.host_gone_ms` (30 seconds by default).
     #[command(
-        after_help = "Example: overlane group sync team\n         overlane group sync team --host DID    go over to that host, for good"
+        after_help = "Example: overlane group sync team\n         overlane group sync team --host DID    switch to that host"
     )]
     Sync {
-        /// The group, by its name here or on the network
+        /// The group's local name or ID
         group: String,
-        /// Ask this host from now on, after restarts too, if it is not asked already; the node then numbers posts by itself
+        /// Switch to this host permanently; the node then assigns its own post numbers
         #[arg(long, value_name = "DID")]
         host: Option<String>,
     },
-    /// Say what a sync would fetch and send, and what it would take, without moving a post
+    /// Show what a sync would transfer, without transferring posts
     ///
-    /// The two compare as in a sync, with names in place of posts: 44 bytes for each that would come.
+    /// The comparison itself downloads 44 bytes for each missing post.
     #[command(after_help = "Example: overlane group plan team")]
     Plan {
-        /// The group, by its name here or on the network
+        /// The group's local name or ID
         group: String,
-        /// The host, if not the one that is followed
+        /// The host to compare with [default: the current host]
         #[arg(long, value_name = "DID")]
         host: Option<String>,
     },
-    /// Be part of a group no more, and delete what is here of it
+    /// Leave a group and delete its local data
     ///
-    /// Where that loses something for good (a group of this node's own, or posts that no host has yet) it says what, and asks;
-    /// without a terminal it does nothing without --yes, and the exit code is 1.
+    /// Asks for confirmation if you own the group or have posts that no host has stored. Without a
+    /// terminal that needs --yes; otherwise nothing is deleted and the exit code is 1.
     #[command(after_help = "Example: overlane group leave team")]
     Leave {
-        /// The group, by its name here or on the network
+        /// The group's local name or ID
         group: String,
-        /// Do it, whatever is lost
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
@@ -122,15 +121,15 @@ pub(in crate::cli) enum Groups {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Post {
-    /// The group, by its name here or on the network
+    /// The group's local name or ID
     pub(in crate::cli) group: String,
-    /// What the post says; read from standard input if it is not given
+    /// The text of the post [default: standard input]
     #[arg(conflicts_with_all = ["file", "lines"])]
     pub(in crate::cli) text: Option<String>,
-    /// Take it from this file
+    /// Read the post from this file
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) file: Option<PathBuf>,
-    /// Make each line a post of its own
+    /// Post each line separately
     #[arg(long)]
     pub(in crate::cli) lines: bool,
 }

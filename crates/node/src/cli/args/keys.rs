@@ -1,4 +1,4 @@
-//! What can be typed about accounts and their keys.
+//! Arguments of `init` and `key`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,41 +11,39 @@ use overlane_storage_native::StoreKind;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Init {
-    /// The number of the network to belong to [default: 1]
+    /// The network number; only nodes with the same number can link [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) network: Option<u32>,
-    /// Where other nodes post their offers [default: 127.0.0.1:7420]
+    /// The address on which other nodes connect; use 0.0.0.0:7420 for other machines [default: 127.0.0.1:7420]
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(in crate::cli) listen: Option<SocketAddr>,
-    /// How the replay records are kept [default: journal]
+    /// The format of the replay store [default: journal]
     #[arg(long, value_name = "KIND", value_parser = store_kind())]
     pub(in crate::cli) store: Option<StoreKind>,
-    /// Leave an account that is there already as it is, and end well
+    /// Succeed without changes if the home already has an account
     #[arg(long)]
     pub(in crate::cli) if_missing: bool,
-    /// The kind of the new account's key: ed25519, or secp256k1, which can be kept away from its node
-    /// (`overlane key delegate`) but is in no group [default: ed25519]
+    /// The key type; a secp256k1 account can delegate to a node but cannot join groups [default: ed25519]
     #[arg(long, value_name = "KIND", value_parser = ["ed25519", "secp256k1"], conflicts_with = "delegated_by")]
     pub(in crate::cli) kind: Option<String>,
-    /// Make no account: sign for this one, which is kept elsewhere and lets this home sign
-    /// (`overlane key request`)
+    /// Create no account key; sign for this account, whose key is kept elsewhere (see `overlane key request`)
     #[arg(long, value_name = "DID-KEY")]
     pub(in crate::cli) delegated_by: Option<String>,
     #[command(flatten)]
     pub(in crate::cli) lock: Lock,
-    /// What the defaults are made for: home or server [default: home]
+    /// The set of default limits: home or server [default: home]
     #[arg(long, value_name = "PROFILE")]
     pub(in crate::cli) profile: Option<Profile>,
 }
 
-/// What a key at rest is sealed under.
+/// The secret that encrypts a key on disk.
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(in crate::cli) struct Lock {
-    /// Seal the key under the passphrase in this file (its first line)
+    /// The key is encrypted with the passphrase on the first line of this file (mode 600)
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) passphrase_file: Option<PathBuf>,
-    /// Seal the key under what this file holds: 32 random bytes or more
+    /// The key is encrypted with the contents of this file: at least 32 random bytes (mode 600)
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) key_file: Option<PathBuf>,
 }
@@ -61,78 +59,77 @@ fn days() -> clap::builder::RangedU64ValueParser {
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Key {
-    /// Show who this is, and what the key at rest is sealed under
+    /// Show the account and whether its key is encrypted
     #[command(after_help = "Example: overlane key show")]
     Show,
-    /// Seal the key at rest under a passphrase or a key file, or open it for good with neither
+    /// Encrypt the key on disk with a passphrase or key file; with neither, decrypt it
     ///
-    /// A node that runs goes on; its next start needs what the key is sealed under then, as
-    /// key.passphrase_file or key.file says, or as it is typed.
+    /// A running node is not affected. To start the node afterwards, type the passphrase, or set
+    /// key.passphrase_file or key.file in the configuration.
     #[command(after_help = "Example: overlane key seal --passphrase-file secret.txt")]
     Seal(Lock),
-    /// Write the key to a file, sealed
+    /// Export the account key to an encrypted file
     ///
-    /// Without a passphrase file or a key file it is written open, which --open has to say. Two nodes
-    /// must never run with one key: they would sign the same sequences.
+    /// Give --passphrase-file or --key-file, or --open for an unencrypted copy. Never run two nodes with
+    /// one key: they would sign different messages with the same sequence number.
     #[command(
         after_help = "Example: overlane key export account.sealed --passphrase-file secret.txt"
     )]
     Export {
-        /// The file; one that is there is never written over
+        /// The file to create; it must not exist
         file: PathBuf,
         #[command(flatten)]
         lock: Lock,
-        /// Write it open
+        /// Write the key unencrypted
         #[arg(long)]
         open: bool,
     },
-    /// Make a home of a key that was exported
+    /// Create a home from an exported key
     ///
-    /// The home must hold no account. Its replay store is empty: what the account's last store knew is
-    /// not known here, so the node it is of must have stopped for good.
+    /// The home must have no account. Its replay store starts empty, so the node that used this key
+    /// before must never run again.
     #[command(
         after_help = "Example: overlane key import account.sealed --passphrase-file secret.txt"
     )]
     Import {
-        /// The file
+        /// The file from `overlane key export`
         file: PathBuf,
         #[command(flatten)]
         lock: Lock,
     },
-    /// Have the running node sign with a new delegatee key from now on
+    /// Switch the running node to a new signing key (delegatee)
     ///
-    /// Its account, links, streams and windows stay as they are; nothing is sent twice or lost.
+    /// The account and its links are unchanged, and no message is lost or duplicated.
     #[command(after_help = "Example: overlane key rotate")]
     Rotate,
-    /// Ask an account that is kept elsewhere to let this home sign for it
+    /// Request a delegation from an account whose key is kept elsewhere
     ///
-    /// Prints a request, which holds no secret: carry it to where the account's key is, and what
-    /// `overlane key delegate` prints there back to here. A running node signs with what it has until it is
-    /// started again.
+    /// The request is not a secret. Pass it to `overlane key delegate` on the machine with the account
+    /// key, then pass the result to `overlane key accept` here.
     #[command(after_help = "Example: overlane --home node key request --days 30 > request.txt")]
     Request {
-        /// How long it may sign: the account sees it, and grants this or nothing
+        /// How long the delegation should be valid; the account grants this period or refuses
         #[arg(long, default_value_t = DELEGATION_DAYS_DEFAULT, value_parser = days())]
         days: u64,
     },
-    /// Let the home that a request is of sign for this account, for a while
+    /// Sign a delegation that lets another home act for this account
     ///
-    /// The account's key stays where it is. Whoever has that home signs for the account until the end that is
-    /// shown; nothing takes it back before.
+    /// The account key stays here. The delegation cannot be revoked: anyone who has that home can sign
+    /// for the account until it expires.
     #[command(
-        after_help = "Example: overlane --home account key delegate \"$(cat request.txt)\" > word.txt"
+        after_help = "Example: overlane --home account key delegate \"$(cat request.txt)\" > delegation.txt"
     )]
     Delegate {
-        /// What `overlane key request` printed
+        /// The request from `overlane key request`
         request: String,
-        /// Grant no longer life than this
+        /// Refuse a request for a longer period than this
         #[arg(long, default_value_t = DELEGATION_DAYS_DEFAULT, value_parser = days())]
         days: u64,
     },
-    /// Take the account's word on what this home asked for
-    #[command(after_help = "Example: overlane --home node key accept \"$(cat word.txt)\"")]
+    /// Install a delegation signed by the account
+    #[command(after_help = "Example: overlane --home node key accept \"$(cat delegation.txt)\"")]
     Accept {
-        /// What `overlane key delegate` printed
+        /// The delegation from `overlane key delegate`
         delegation: String,
     },
 }

@@ -1,4 +1,4 @@
-//! What can be typed about the replay store.
+//! Arguments of `replay`.
 
 use std::path::PathBuf;
 
@@ -7,45 +7,45 @@ use overlane_core::store::RecordName;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Replay {
-    /// List every record: what it is of, and whether it restores
+    /// List all records and whether each is intact
     #[command(after_help = "Example: overlane replay list --json")]
     List,
-    /// Show one record in full
+    /// Show the details of a record
     #[command(
         after_help = "Example: overlane replay show 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
     )]
     Show {
-        /// The record's name: 40 hexadecimal digits, as `overlane replay list` shows it
+        /// The record name from `overlane replay list` (40 hexadecimal digits)
         name: RecordName,
     },
-    /// Read and judge every record; exit code 1 if one does not restore
+    /// Check every record; exit code 1 if one is damaged
     #[command(after_help = "Example: overlane replay verify")]
     Verify,
-    /// Move one record aside, so that its stream starts again
+    /// Quarantine a record, which resets its stream
     ///
-    /// Says first what may be replayed or lost, and does nothing without --yes. What is moved
-    /// aside is kept in the store's folder.
+    /// Prints what could then be replayed or lost, and changes nothing without --yes. The record is
+    /// kept in the store's directory.
     #[command(
         after_help = "Example: overlane replay clear 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c --yes"
     )]
     Clear {
-        /// The record's name: 40 hexadecimal digits, as `overlane replay list` shows it
+        /// The record name from `overlane replay list` (40 hexadecimal digits)
         name: RecordName,
-        /// Do it
+        /// Confirm the change
         #[arg(long)]
         yes: bool,
     },
-    /// Show the mail floor; exit code 1 if it lies in the future
+    /// Show the cutoff time for old mail; exit code 1 if it is in the future
     ///
-    /// Mail that was spent before the floor is refused. A clock that once ran ahead may have left
-    /// the floor in the future; this says so, and what lowering it costs.
+    /// Mail that expired before the cutoff (the floor) is refused. A clock that ran ahead can leave the
+    /// floor in the future; the command then explains the risk of lowering it.
     #[command(after_help = "Example: overlane replay floor --json")]
     Floor {
-        /// Lower a floor that lies in the future to this instant
+        /// Lower a floor that is in the future to the current time
         #[arg(long)]
         reset: bool,
     },
-    /// List the evidence of forks that the store keeps
+    /// List evidence of forks: two different messages signed with one sequence number
     #[command(after_help = FORKS_HELP)]
     Forks(Forks),
 }
@@ -57,7 +57,7 @@ Example: overlane replay forks --export evidence
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(in crate::cli) struct Forks {
-    /// Write each evidence to a file in this folder
+    /// Write each piece of evidence to a file in this directory
     #[arg(long, value_name = "DIR")]
     pub(in crate::cli) export: Option<PathBuf>,
     #[command(subcommand)]
@@ -66,10 +66,10 @@ pub(in crate::cli) struct Forks {
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum CheckForks {
-    /// Check an exported evidence by its signatures; needs no node, no store and no network
+    /// Verify the signatures in an evidence file; works offline and without a node
     #[command(after_help = "Example: overlane replay forks verify evidence.fork")]
     Verify {
-        /// The file
+        /// A file from `overlane replay forks --export`
         file: PathBuf,
     },
 }

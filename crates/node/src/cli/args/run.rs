@@ -1,4 +1,4 @@
-//! What can be typed of the configuration, and to run with it.
+//! Arguments of `run` and `config`.
 
 use std::net::SocketAddr;
 
@@ -7,23 +7,23 @@ use overlane_node::home::LogFilter;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Run {
-    /// Listen here instead of where the configuration says
+    /// Override the configured listen address
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(in crate::cli) listen: Option<SocketAddr>,
-    /// Answer GET /metrics here too, an address of the loopback
+    /// Serve GET /metrics on this loopback address
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(in crate::cli) metrics: Option<SocketAddr>,
-    /// Log this instead of what the configuration says: a level, or levels by target
+    /// Override the log filter: a level, or TARGET=LEVEL pairs separated by commas
     #[arg(long, value_name = "FILTER")]
     pub(in crate::cli) log: Option<LogFilter>,
     #[command(flatten)]
     pub(in crate::cli) set: Set,
 }
 
-/// Keys of the configuration as they are typed.
+/// Configuration overrides.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Set {
-    /// Let a key of the configuration have this value; can be given more than once
+    /// Override a configuration key; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(in crate::cli) set: Vec<(String, String)>,
 }
@@ -35,27 +35,26 @@ fn key_and_value(text: &str) -> Result<(String, String), &'static str> {
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Config {
-    /// Find everything that is wrong with the configuration; exit code 2 if anything is
+    /// Validate the configuration; exit code 2 if it has errors
     ///
-    /// Of the file with its line, of the environment and of flags with their names, and what was
-    /// probably meant.
+    /// Checks the file, environment variables and flags, and reports each error with its location.
     #[command(after_help = "Example: overlane config check")]
     Check(Set),
     /// Show every key and its value
     #[command(after_help = "Example: overlane config show --origin")]
     Show {
-        /// Show who said so: a flag, the environment, a line of the file, the profile, nobody
+        /// Also show the source of each value: flag, environment, file, profile or default
         #[arg(long)]
         origin: bool,
         #[command(flatten)]
         set: Set,
     },
-    /// Say what a key does, what it may be and what it is by default; without one, all of them
+    /// Describe a key, its allowed values and its default; without a key, describe all
     #[command(after_help = "Example: overlane config explain links.max")]
     Explain {
-        /// The key
+        /// The configuration key
         key: Option<String>,
-        /// Print the page of the documentation
+        /// Print the reference page in Markdown
         #[arg(long, conflicts_with = "key")]
         page: bool,
     },

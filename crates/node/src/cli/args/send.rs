@@ -1,4 +1,4 @@
-//! What can be typed to send a message, and of its receipt.
+//! Arguments of `send` and `receipt`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,29 +10,31 @@ use overlane_node::api::ClassName;
 use overlane_node::api::delivery::parse_duration;
 
 pub(super) const SEND_HELP: &str = "\
-Without TEXT and --file the body is read from standard input.
---plain, --class, --no-hold, --keep and --signed bypass the outbox: they send one transaction, once.
+Without TEXT or --file, the body is read from standard input.
+Messages are end-to-end encrypted, except with --plain or --class e2e, control or storage.
+--plain, --class, --no-hold, --keep and --signed bypass the outbox: the message is sent once and
+not retransmitted.
 
 Example: overlane send 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c \"hello\"
-         overlane send DID \"pay 100\" --id order-7    safe to repeat: it arrives once
-         overlane send DID --lines <events.log       one message per line
-         overlane send DID --file photo.jpg          up to 60 MB, in chunks, with a bar
-         overlane send DID \"hello\" --receipt=hello.receipt   wait until it is admitted, and keep the proof
-         overlane send DID \"hello\" --keep signed.bin    keep the signed bytes,
-         overlane send --signed signed.bin              and offer them again: a replay";
+         overlane send DID \"pay 100\" --id order-7       safe to repeat: it arrives once
+         overlane send DID --lines <events.log          one message per line
+         overlane send DID --file photo.jpg             up to 60 MB
+         overlane send DID \"hello\" --receipt-file r     save a signed proof of delivery
+         overlane send DID \"hello\" --keep signed.bin    save the signed message,
+         overlane send --signed signed.bin              then resend it; it is accepted only once";
 
 /// The options that bypass the outbox.
 const SINGLE: [&str; 5] = ["plain", "class", "no_hold", "keep", "signed"];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Send {
-    /// The destination: 40 hexadecimal digits, or did:key:z…
+    /// The recipient: a DID (40 hexadecimal digits) or did:key:z…
     #[arg(required_unless_present = "signed")]
     pub(in crate::cli) did: Option<String>,
-    /// The message's body, or - for standard input
+    /// The message body, or - for standard input
     #[arg(conflicts_with = "file")]
     pub(in crate::cli) text: Option<String>,
-    /// Take the body from this file, or - for standard input
+    /// Read the body from this file, or - for standard input
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) file: Option<PathBuf>,
     /// Send each line of standard input as a message; exit code 0 once all are accepted
@@ -46,16 +48,19 @@ pub(in crate::cli) struct Send {
     /// Give up after this long, such as 90s or 12h; at most 30d [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with_all = SINGLE)]
     pub(in crate::cli) ttl: Option<Duration>,
-    /// What the message is about, for the application at the other end (at most 64 bytes)
+    /// A label that the recipient can filter by (at most 64 bytes)
     #[arg(long, value_name = "NAME", default_value = "text")]
     pub(in crate::cli) namespace: String,
-    /// The traffic class to sign the message into; only application, the default, is sealed
+    /// The traffic class. WARNING: e2e, control and storage are sent as plaintext
+    ///
+    /// Only application, the default, is end-to-end encrypted. The other classes carry the node's own
+    /// protocols; despite its name, e2e does not encrypt a body given here.
     #[arg(long, value_name = "CLASS", value_parser = class_name())]
     pub(in crate::cli) class: Option<ClassName>,
-    /// Do not have it held where the destination does not answer, and do not wait for its answer
+    /// Do not wait for delivery, and do not leave the message with mail holders if the recipient is offline
     #[arg(long)]
     pub(in crate::cli) no_hold: bool,
-    /// Send it unsealed: every node on its way can read it
+    /// Send as plaintext: every node that forwards the message can read it
     #[arg(long)]
     pub(in crate::cli) plain: bool,
     /// Wait this long for the first delivery attempt; a bare number is seconds
@@ -64,9 +69,9 @@ pub(in crate::cli) struct Send {
     /// wait for a link.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
     pub(in crate::cli) wait: Duration,
-    /// Wait for the destination's signed word that it admitted the message, durably; keep it in FILE
+    /// Wait for a signed receipt that proves delivery; --receipt=FILE also saves it
     ///
-    /// Waits as long as --wait says; exit code 1 if none came. Anybody can check it, anywhere:
+    /// Waits up to --wait; exit code 1 if none arrives. Anyone can check a saved receipt with
     /// `overlane receipt verify FILE`.
     #[arg(
         long,
@@ -76,13 +81,13 @@ pub(in crate::cli) struct Send {
         default_missing_value = "-"
     )]
     pub(in crate::cli) receipt: Option<PathBuf>,
-    /// The same as --receipt=FILE
+    /// Wait for a signed receipt and save it in this file
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) receipt_file: Option<PathBuf>,
-    /// Write the signed bytes to this file before sending them
+    /// Save the signed message in this file before sending it
     #[arg(long, value_name = "FILE", conflicts_with = "signed")]
     pub(in crate::cli) keep: Option<PathBuf>,
-    /// Offer the signed bytes that --keep wrote to this file again, signing nothing
+    /// Resend a message saved with --keep; the recipient accepts it at most once
     #[arg(
         long,
         value_name = "FILE",
@@ -112,10 +117,10 @@ impl Send {
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Receipt {
-    /// Check a receipt by its signatures; needs no node and no network
+    /// Verify the signatures in a receipt; works offline and without a node
     #[command(after_help = "Example: overlane receipt verify hello.receipt")]
     Verify {
-        /// The file
+        /// A file from `overlane send --receipt-file`
         file: PathBuf,
     },
 }
