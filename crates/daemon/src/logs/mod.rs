@@ -1,5 +1,6 @@
 //! The log of a daemon: to standard error and, its latest lines, in memory; its level is changed while it runs.
 
+mod escape;
 mod redact;
 
 use std::collections::VecDeque;
@@ -15,6 +16,8 @@ use tracing_subscriber::{Layer, reload};
 
 use crate::home::{LogFilter, LogsConfig};
 
+use escape::EscapedFields;
+pub use escape::{escape_json, escape_line};
 pub use redact::Redactor;
 
 /// Lines that are kept in memory.
@@ -71,11 +74,13 @@ impl Logs {
             kept: Arc::clone(&kept),
             redactor: Arc::clone(&redactor),
             shows_all: config.shows_all,
+            json: config.json,
         };
         let lines = tracing_subscriber::fmt::layer().with_writer(writer);
         let lines = if config.json {
             lines.json().with_ansi(false).boxed()
         } else {
+            let lines = lines.fmt_fields(EscapedFields);
             lines.with_ansi(io::stderr().is_terminal()).boxed()
         };
         let log = tracing_subscriber::registry().with(lines.with_filter(level));
@@ -121,6 +126,7 @@ struct Writer {
     kept: Arc<Mutex<Kept>>,
     redactor: Arc<Redactor>,
     shows_all: bool,
+    json: bool,
 }
 
 impl<'a> MakeWriter<'a> for Writer {
@@ -154,9 +160,12 @@ impl Write for Line<'_> {
 
 impl Drop for Line<'_> {
     fn drop(&mut self) {
-        let text = String::from_utf8_lossy(&self.bytes);
+        let mut text = String::from_utf8_lossy(&self.bytes);
         if text.is_empty() {
             return;
+        }
+        if self.of.json {
+            text = format!("{}\n", escape_json(text.trim_end())).into();
         }
         let redacted = self.of.redactor.redact(&text);
         let shown = match self.of.shows_all {
@@ -172,6 +181,19 @@ impl Drop for Line<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_logged_value_cannot_forge_a_line_or_control_the_terminal() {
+        let logs = Logs::start(&"warn".parse().unwrap(), LogsConfig::default());
+        let forged = "\x1b]0;title\x07\r\nFAKE\u{202e}";
+        tracing::warn_span!("link", peer = %forged).in_scope(|| {
+            tracing::warn!(reason = %forged, "closed: {forged}");
+        });
+        let kept = logs.kept();
+        let line = kept.iter().find(|line| line.contains("FAKE")).unwrap();
+        assert_eq!(line.matches(r"\r\nFAKE\u{202e}").count(), 3, "{line}");
+        assert!(!line.contains("\x1b]") && !line.contains('\x07'), "{line}");
+    }
 
     #[test]
     fn kept_lines_are_bounded_in_number_and_bytes() {

@@ -1,12 +1,10 @@
 //! The advertised address that `invite --url` implies.
 
-use std::io::Write;
-
 use axum::http::Method;
 use overlane_node::api::{AdvertisedReport, Client, PeerRequest};
 
 use super::ask;
-use super::output::Failure;
+use super::output::{Failure, notice};
 
 /// Has the daemon advertise the URL's host. A failure is only a warning, because the ticket is valid
 /// either way.
@@ -23,6 +21,6 @@ pub(super) fn advertise(client: &Client, url: &str) {
         Err(failure) => vec![format!("cannot advertise {url}: {}", failure.message())],
     };
     for warning in warnings {
-        let _ = writeln!(std::io::stderr(), "warning: {warning}");
+        notice(format_args!("warning: {warning}"));
     }
 }

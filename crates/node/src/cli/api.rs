@@ -18,7 +18,7 @@ pub(super) fn document(output: &Output) -> Result<Done, Failure> {
     };
     let unwritten =
         |cause: serde_json::Error| Failure::new("cli/openapi", Fault::Usage, cause.to_string());
-    output.line(&text.map_err(unwritten)?)?;
+    output.page(&text.map_err(unwritten)?)?;
     Ok(Done::Yes)
 }
 

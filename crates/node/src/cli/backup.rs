@@ -8,7 +8,7 @@ use overlane_node::api::{BackupReport, BackupRequest, Client};
 use overlane_node::home::{self, Home, Stillness};
 use serde_json::json;
 
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 use super::{ask, only_if_running};
 
 /// Copies the home: the running node does, or this program where none runs.
@@ -32,10 +32,10 @@ pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Fa
         }
     };
     output.answer(&report, |report| {
-        format!(
+        Text::page(&format!(
             "{} replay records of {} are in {}\n{}\nto put it back: overlane --home DIR restore {}",
             report.records, report.did, report.path, report.cost, report.path
-        )
+        ))
     })?;
     Ok(Done::Yes)
 }
@@ -47,7 +47,7 @@ pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done,
     let dir = home.dir().display().to_string();
     let answer = json!({"did": backup.did, "taken_ms": backup.taken_ms, "home": dir, "cost": cost});
     output.answer(&answer, |_| {
-        format!("{} is in {dir} again\n{cost}", backup.did)
+        Text::page(&format!("{} is in {dir} again\n{cost}", backup.did))
     })?;
     Ok(Done::Yes)
 }

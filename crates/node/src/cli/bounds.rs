@@ -24,9 +24,9 @@ pub(super) fn bounds(home: &Home, output: &Output) -> Result<Done, Failure> {
     if output.json {
         return show_all(&bounds, output);
     }
-    output.line(&table(&bounds))?;
+    output.page(&table(&bounds))?;
     if let Some(queues) = queues {
-        output.line(&format!("\n{}", depths::summary(&queues)))?;
+        output.page(&format!("\n{}", depths::summary(&queues)))?;
     }
     Ok(Done::Yes)
 }

@@ -120,7 +120,7 @@ struct Explained {
 /// Explains one key, or all of them; needs no home.
 pub(super) fn explain(name: Option<&str>, page: bool, output: &Output) -> Result<Done, Failure> {
     if page {
-        output.line(config_page().trim_end())?;
+        output.page(config_page().trim_end())?;
         return Ok(Done::Yes);
     }
     let asked: Vec<&KeySpec> = match name {

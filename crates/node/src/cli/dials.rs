@@ -7,7 +7,7 @@ use overlane_node::home::Home;
 
 use super::ask;
 use super::explain::to_do;
-use super::output::{Failure, Output};
+use super::output::{Failure, Output, notice};
 
 /// How often the daemon is asked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,7 +32,10 @@ pub(super) fn await_peers(
                 return Ok(peers);
             }
             if started.elapsed() >= ANNOUNCE_AFTER && std::mem::take(&mut announce) {
-                eprintln!("dialling; waiting up to {} s for a link", wait.as_secs());
+                notice(format_args!(
+                    "connecting; waiting up to {} s for a link",
+                    wait.as_secs()
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

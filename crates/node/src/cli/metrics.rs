@@ -7,11 +7,11 @@ use serde_json::json;
 
 use super::args::Metrics;
 use super::ask;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 
 /// Prints the page of the documentation, which needs no node.
 pub(super) fn page(output: &Output) -> Result<Done, Failure> {
-    output.line(metrics_page().trim_end())?;
+    output.page(metrics_page().trim_end())?;
     Ok(Done::Yes)
 }
 
@@ -31,7 +31,7 @@ pub(super) fn metrics(home: &Home, asked: &Metrics, output: &Output) -> Result<D
         .metrics_text(bounds.bounds)
         .map_err(|cause| Failure::new("cli/metrics", Fault::Usage, cause.to_string()))?;
     output.answer(&json!({ "openmetrics": text }), |_| {
-        text.trim_end().to_owned()
+        Text::page(text.trim_end())
     })?;
     Ok(Done::Yes)
 }

@@ -49,9 +49,10 @@ use clap::error::ErrorKind;
 use overlane_core::Fault;
 use overlane_node::api::ClientError;
 use overlane_node::home::{Home, HomeError};
+use overlane_node::logs::escape_line;
 
 use args::{CheckForks, Cli, Command, Config as Asked, Forks, Global, Receipt, Replay};
-use output::{Failure, Output};
+use output::{Failure, Output, escape_around, notice};
 
 /// Does what was typed.
 pub(crate) fn main() -> ExitCode {
@@ -65,6 +66,7 @@ pub(crate) fn main() -> ExitCode {
 fn run(Cli { global, command }: Cli) -> ExitCode {
     let mut output = Output {
         json: global.json,
+        verbose: global.verbose,
         overlane: "overlane".to_owned(),
     };
     // What needs no home does without one.
@@ -170,7 +172,7 @@ fn only_if_running<T>(answer: Result<T, ClientError>) -> Result<Option<T>, Failu
 }
 
 fn no_runtime(cause: std::io::Error) -> Failure {
-    let message = format!("the platform gives no event queue: {cause}");
+    let message = format!("cannot start the async runtime: {cause}");
     Failure::new("cli/no_runtime", Fault::Usage, message)
 }
 
@@ -181,8 +183,17 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     );
     let output = Output {
         json: typed.iter().any(|word| word == "--json"),
+        verbose: false,
         overlane: "overlane".to_owned(),
     };
+    // The parser quotes the argument that it refused, which may be a ticket or name from a peer.
+    let words: Vec<_> = typed.iter().map(|word| word.to_string_lossy()).collect();
+    if !asked_for_text && !output.json && words.iter().any(|word| escape_line(word) != *word) {
+        let parts = words.iter().flat_map(|word| word.split('='));
+        let escaped = escape_around(&error.to_string(), &parts.collect::<Vec<_>>());
+        escaped.lines().for_each(notice);
+        return ExitCode::from(2);
+    }
     if asked_for_text || !output.json {
         // With its own exit code: 0 for help that was asked for, 2 for what was not understood.
         error.exit();

@@ -1,4 +1,10 @@
-//! How answers and failures are shown: words for people, or JSON for programs.
+//! The output boundary: results, errors and notices, as text or JSON.
+//!
+//! Everything written here is escaped, so commands pass text from peers as it is. The only other
+//! writer of such text is `recv`, whose output into a pipe is the message itself.
+
+mod text;
+mod units;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -8,18 +14,37 @@ use std::process::ExitCode;
 use overlane_core::{Coded, Fault};
 use overlane_node::api::{ClientError, Refusal};
 use overlane_node::home::Home;
+use overlane_node::logs::{escape_json, escape_line};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::explain::to_do;
+use text::Render;
+pub(super) use text::{Text, escape_around};
+#[allow(unused_imports, reason = "commands are moving to it")]
+pub(super) use units::{size, span};
 
-/// Where the answers go, and how.
+/// How results are printed.
 #[derive(Debug, Clone)]
 pub(super) struct Output {
-    /// JSON instead of words.
+    /// JSON instead of text.
     pub(super) json: bool,
-    /// What to type to mean this home: `overlane`, or `overlane --home DIR`.
+    /// Also print protocol details.
+    pub(super) verbose: bool,
+    /// The command that selects this home: `overlane`, or `overlane --home DIR`.
     pub(super) overlane: String,
+}
+
+/// Prints one escaped line on standard error, if that is open.
+pub(super) fn notice(text: impl Display) {
+    drop(writeln!(io::stderr(), "{}", escape_line(&text.to_string())));
+}
+
+fn write_line(text: &str) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    writeln!(out, "{text}")
+        .and_then(|()| out.flush())
+        .map_err(|cause| Failure::of_output(&cause))
 }
 
 /// How a command ended that ended well.
@@ -31,26 +56,33 @@ pub(super) enum Done {
 }
 
 impl Output {
-    /// Shows one answer.
-    pub(super) fn answer<T: Serialize>(
+    /// Prints one result: `value` as JSON, or the [`Text`] or `String` that `words` makes of it.
+    pub(super) fn answer<T: Serialize, W: Render>(
         &self,
         value: &T,
-        words: impl FnOnce(&T) -> String,
+        words: impl FnOnce(&T) -> W,
     ) -> Result<(), Failure> {
-        let text = if self.json {
-            serde_json::to_string(value).map_err(|cause| Failure::of_output(&cause.into()))?
-        } else {
-            words(value)
-        };
-        self.line(&text)
+        if !self.json {
+            return write_line(&words(value).render(value, self.verbose));
+        }
+        let json = serde_json::to_string(value);
+        let json = json.map_err(|cause| Failure::of_output(&cause.into()))?;
+        write_line(&escape_json(&json))
     }
 
-    /// Writes one line, and flushes it: whoever waits for it gets it now.
+    /// Prints exactly one line; a line break in `text` is escaped.
     pub(super) fn line(&self, text: &str) -> Result<(), Failure> {
-        let mut out = io::stdout().lock();
-        writeln!(out, "{text}")
-            .and_then(|()| out.flush())
-            .map_err(|cause| Failure::of_output(&cause))
+        write_line(&escape_line(text))
+    }
+
+    /// Prints several lines.
+    pub(super) fn text(&self, text: Text) -> Result<(), Failure> {
+        write_line(&text.render(&(), self.verbose))
+    }
+
+    /// Prints multi-line text that contains nothing from a peer, such as a reference page.
+    pub(super) fn page(&self, page: &str) -> Result<(), Failure> {
+        self.text(Text::page(page))
     }
 
     /// Shows how the command ended, and gives its exit code.
@@ -87,14 +119,14 @@ impl Output {
         if let Value::Object(object) = &mut object {
             object.extend(fields.iter().cloned());
         }
-        writeln!(io::stdout().lock(), "{object}")
+        writeln!(io::stdout().lock(), "{}", escape_json(&object.to_string()))
     }
 
     fn failure_in_words(&self, failure: &Failure, next: Option<&str>) -> io::Result<()> {
         let mut err = io::stderr().lock();
-        writeln!(err, "error: {}", failure.message)?;
-        writeln!(err, "code:  {}", failure.code)?;
-        next.map_or(Ok(()), |next| writeln!(err, "to do: {next}"))
+        writeln!(err, "error: {}", escape_line(&failure.message))?;
+        writeln!(err, "code:  {}", escape_line(&failure.code))?;
+        next.map_or(Ok(()), |next| writeln!(err, "to do: {}", escape_line(next)))
     }
 }
 

@@ -1,5 +1,6 @@
 //! `completions` and `man`: what a shell and a reader of manuals know of this program.
 
+use std::io::Write;
 use std::path::Path;
 use std::{fs, io};
 
@@ -15,9 +16,12 @@ pub(super) fn completions(asked: &Completions, output: &Output) -> Result<Done, 
     let mut script = Vec::new();
     clap_complete::generate(asked.shell, &mut Cli::command(), "overlane", &mut script);
     let script = String::from_utf8_lossy(&script);
-    output.answer(&json!({ "script": script }), |_| {
-        script.trim_end().to_owned()
-    })?;
+    match output.json {
+        true => output.answer(&json!({ "script": script }), |_| String::new())?,
+        // A script is for the shell, which needs its tabs unescaped.
+        false => (io::stdout().write_all(script.as_bytes()))
+            .map_err(|cause| Failure::of_output(&cause))?,
+    }
     Ok(Done::Yes)
 }
 
@@ -28,15 +32,12 @@ pub(super) fn manual(asked: &Manual, output: &Output) -> Result<Done, Failure> {
     program.build();
     let written = fs::create_dir_all(dir).and_then(|()| write_pages(program, dir));
     written.map_err(|cause| {
-        let message = format!(
-            "the pages cannot be written into {}: {cause}",
-            dir.display()
-        );
+        let message = format!("cannot write man pages to {}: {cause}", dir.display());
         Failure::new("cli/man", Fault::Usage, message)
     })?;
     output.answer(&json!({ "dir": dir }), |_| {
         format!(
-            "pages in {}; for one: man {}/overlane.1",
+            "wrote man pages to {}; to read one: man {}/overlane.1",
             dir.display(),
             dir.display()
         )

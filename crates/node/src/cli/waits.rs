@@ -2,13 +2,13 @@
 
 use std::convert::Infallible;
 use std::future::Future;
-use std::io::{self, Write};
 use std::time::Duration;
 
 use overlane_node::api::{Client, LinksReport};
 use tokio::time::sleep;
 
 use super::args::Send;
+use super::output::notice;
 
 /// How long a command says nothing, and how often it looks again.
 const SAID_AFTER: Duration = Duration::from_secs(1);
@@ -36,8 +36,7 @@ impl Waits {
                 .ok()
                 .map(|links| links.links.iter().any(|link| link.up))
         };
-        // Whoever closed it does not want to know.
-        let say = |words: &str| drop(writeln!(io::stderr(), "{words}"));
+        let say = |words: &str| notice(words);
         let pause = async || sleep(SAID_AFTER).await;
         tokio::select! {
             answer = question => answer,

@@ -10,13 +10,11 @@ mod save;
 mod send;
 mod stdin;
 
-use std::fmt::Display;
-use std::io::{self, Write};
-
 use overlane_node::api::{Call, ClientError};
 
 use super::args::Selection;
 use super::output::Failure;
+pub(super) use super::output::notice;
 pub(super) use consumer::Consumer;
 pub(super) use lines::send_lines;
 pub(super) use outbox::outbox;
@@ -27,11 +25,6 @@ pub(super) use send::send_durably;
 
 fn failed(error: ClientError) -> Failure {
     Failure::of_daemon(&error)
-}
-
-/// Prints a line on standard error, if that is open.
-pub(super) fn notice(text: impl Display) {
-    drop(writeln!(io::stderr(), "{text}"));
 }
 
 impl Selection {

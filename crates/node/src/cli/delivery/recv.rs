@@ -9,6 +9,7 @@ use overlane_node::api::Client;
 use overlane_node::api::delivery::ReceivedMessage;
 use overlane_node::delivery::BATCH_MAX;
 use overlane_node::home::Home;
+use overlane_node::logs::{escape_json, escape_line};
 use serde::Serialize;
 
 use super::{Consumer, SaveDir, exec};
@@ -125,14 +126,16 @@ impl Printer {
             };
             encoded.map_err(|cause| Failure::of_output(&cause.into()))?;
             if self.terminal {
-                *line = escape_json(&String::from_utf8_lossy(line)).into_bytes();
+                *line = escape_json(&String::from_utf8_lossy(line))
+                    .into_owned()
+                    .into_bytes();
             }
         } else {
             if self.with_id {
                 line.extend(message.id.bytes().chain(*b" "));
             }
             match (saved, &message.text) {
-                (Some(path), _) => line.extend(path.bytes()),
+                (Some(path), _) => line.extend(escape_line(&path).bytes()),
                 _ if !self.terminal && !self.with_id => line.extend_from_slice(&body(message)?),
                 (None, Some(text)) => line.extend(escape(text, self.with_id).bytes()),
                 (None, None) => {
@@ -182,36 +185,17 @@ pub(in crate::cli) fn require_printable(id: &str, bytes: u64) -> Result<(), Fail
     Err(Failure::new("cli/binary_body", Fault::Usage, message))
 }
 
-/// Escapes what could control a terminal. With `one_line` the escaping is reversible and covers
-/// newlines, so that a body cannot forge a line with an id.
+/// Escapes a body for a terminal, keeping its line breaks and tabs. With `one_line` the escaping is
+/// reversible and covers those too, so that a body cannot forge a line with an id.
 fn escape(text: &str, one_line: bool) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for letter in text.chars() {
-        let special = match letter {
-            '\n' | '\t' | '\\' => one_line,
-            _ => affects_terminal(letter),
-        };
-        match special {
-            true => escaped.extend(letter.escape_default()),
-            false => escaped.push(letter),
-        }
+    if one_line {
+        return escape_line(&text.replace('\\', r"\\")).into_owned();
     }
-    escaped
-}
-
-/// Control characters, line separators and changes of text direction.
-fn affects_terminal(letter: char) -> bool {
-    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// Escapes what JSON allows in a string but a terminal would interpret.
-fn escape_json(json: &str) -> String {
-    let mut escaped = String::with_capacity(json.len());
-    for letter in json.chars() {
-        match affects_terminal(letter) {
-            true => escaped += &format!("\\u{:04x}", u32::from(letter)),
-            false => escaped.push(letter),
-        }
+    let mut escaped = String::with_capacity(text.len());
+    for part in text.split_inclusive(['\n', '\t']) {
+        let inner = part.trim_end_matches(['\n', '\t']);
+        escaped += &escape_line(inner);
+        escaped += part.get(inner.len()..).unwrap_or_default();
     }
     escaped
 }
@@ -221,10 +205,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_on_a_terminal_has_no_control_characters_and_the_same_value() {
-        let text = "a\u{9b}31m\u{202e}\u{7f}";
-        let json = escape_json(&serde_json::to_string(text).unwrap());
-        assert_eq!(json, r#""a\u009b31m\u202e\u007f""#);
-        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
+    fn a_terminal_gets_line_breaks_and_tabs_but_no_other_controls() {
+        let body = "a\tb\r\n\x1b[2J\\\u{202e}";
+        assert_eq!(escape(body, false), "a\tb\\r\n\\u{1b}[2J\\\\u{202e}");
+        assert_eq!(escape(body, true), r"a\tb\r\n\u{1b}[2J\\\u{202e}");
     }
 }

@@ -178,7 +178,7 @@ impl<'a> Teller<'a> {
         if self.output.json {
             return Ok(());
         }
-        self.output.line(words)
+        self.output.page(words)
     }
 
     pub(super) fn tell(&mut self, mut line: Line, expected: Expected) -> Result<(), Failure> {

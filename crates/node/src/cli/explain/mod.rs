@@ -87,7 +87,7 @@ pub(super) fn explain(
     output: &Output,
 ) -> Result<Done, Failure> {
     if asked.page {
-        output.line(page().trim_end())?;
+        output.page(page().trim_end())?;
         return Ok(Done::Yes);
     }
     if let (Some(of), Some(home)) = (story::asked(asked), home) {

@@ -33,7 +33,7 @@ pub(super) fn clear(
         kept: None,
     };
     if !output.json {
-        output.line(&format!("{}\n{}", clearing.line.in_words(), clearing.cost))?;
+        output.page(&format!("{}\n{}", clearing.line.in_words(), clearing.cost))?;
     }
     if yes {
         let cleared = opened.store.clear(name)?;

@@ -46,7 +46,7 @@ pub(super) fn floor(opened: &mut Opened, reset: bool, output: &Output) -> Result
         reset: false,
     };
     if !output.json {
-        output.line(&in_words(&floor))?;
+        output.page(&in_words(&floor))?;
     }
     if reset && ahead_ms > 0 {
         lower(opened, found, now_ms)?;
@@ -56,7 +56,7 @@ pub(super) fn floor(opened: &mut Opened, reset: bool, output: &Output) -> Result
     let ended = ended(&floor, reset, output);
     match (output.json, ended) {
         (true, _) => output.answer(&floor, |_| String::new())?,
-        (false, Some(words)) => output.line(&words)?,
+        (false, Some(words)) => output.page(&words)?,
         (false, None) => {}
     }
     Ok(if ahead_ms == 0 || floor.reset {
