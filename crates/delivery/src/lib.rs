@@ -28,8 +28,8 @@ pub use id::MessageId;
 pub use limits::*;
 pub use machine::{Output, Queues, mark_restored};
 pub use message::{
-    Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, SendState, SendStatus,
-    Source,
+    Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, REFUSED, SendState,
+    SendStatus, Source,
 };
 pub use overlane_core::store::queue::{Changes, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};

@@ -131,6 +131,15 @@ impl fmt::Debug for Queues {
     }
 }
 
+/// `None` if the arrival did not come from an outbox, and `Some(None)` if its frame is malformed.
+fn frame_of(arrival: &Arrival) -> Option<Option<Frame>> {
+    if arrival.namespace == DELIVERY_NAMESPACE {
+        return Some(Frame::decode(&arrival.body).ok());
+    }
+    let position = Position::of(arrival.tx_id).filter(|_| arrival.source.sealed)?;
+    Some(Some(Frame::Bundle(Bundle::of_single(position, arrival))))
+}
+
 /// Marks a store that was restored from a backup. New messages then start a new epoch, so that no
 /// offset names two bodies, and queued messages count as possibly consumed already.
 ///
@@ -229,6 +238,15 @@ impl Queues {
         self.round_bytes += INPUT_BYTES;
         let handled = match input {
             Input::Arrival(arrival) => self.handle_arrival(*arrival),
+            Input::Refused(arrival) => {
+                self.retransmittable.push(arrival.ticket);
+                if let (Some(Some(Frame::Bundle(bundle))), None) =
+                    (frame_of(&arrival), &self.failure)
+                {
+                    self.queue.refuse_bundle(&mut self.cx, &arrival, &bundle);
+                }
+                Ok(())
+            }
             _ if self.failure.is_some() => Ok(()),
             Input::Result(_, token, outcome) if self.queue.awaits(token) => {
                 self.queue.handle_result(&self.cx, token, &outcome);
@@ -244,11 +262,8 @@ impl Queues {
     fn handle_arrival(&mut self, arrival: Arrival) -> Stored {
         self.round_bytes += arrival.body.len();
         let (cx, from) = (&mut self.cx, arrival.source.from);
-        let frame = if arrival.namespace == DELIVERY_NAMESPACE {
-            Frame::decode(&arrival.body).ok()
-        } else if let Some(position) = Position::of(arrival.tx_id).filter(|_| arrival.source.sealed)
-        {
-            Some(Frame::Bundle(Bundle::of_single(position, &arrival)))
+        let frame = if let Some(frame) = frame_of(&arrival) {
+            frame
         } else if self.failure.is_some() {
             // Nobody retransmits it, so it is never released: its sender is held back.
             return Ok(());

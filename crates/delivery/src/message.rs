@@ -12,6 +12,9 @@ use overlane_core::{Class, Did, TransactionDigest};
 use crate::codec::{numbered, record};
 use crate::{MessageId, TTL_DEFAULT_MS};
 
+/// The error code of a message whose destination does not accept its sender.
+pub const REFUSED: &str = "delivery/refused";
+
 /// A message for the outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -55,12 +58,15 @@ numbered! {
         Cancelled = 3,
         /// Expired before it was transmitted. It never arrives.
         Expired = 4,
-        /// Too large for the destination. It never arrives.
+        /// Too large for the destination, or refused by it if [`SendStatus::problem`] is [`REFUSED`].
         Rejected = 5,
         /// Cancelled after it was transmitted. It may have arrived, or still arrive as mail.
         CancelledUnconfirmed = 6,
         /// Expired after it was transmitted. It may have arrived, or still arrive as mail.
         ExpiredUnconfirmed = 7,
+        /// The stored form of a refusal, which is reported as `Rejected`.
+        #[doc(hidden)]
+        Refused = 8,
     }
 }
 
@@ -78,7 +84,7 @@ impl SendState {
             Self::Delivered => "delivered",
             Self::Cancelled => "cancelled",
             Self::Expired => "expired",
-            Self::Rejected => "rejected",
+            Self::Rejected | Self::Refused => "rejected",
             Self::CancelledUnconfirmed => "cancelled_unconfirmed",
             Self::ExpiredUnconfirmed => "expired_unconfirmed",
         }
@@ -125,7 +131,7 @@ pub struct SendStatus {
     pub state: SendState,
     /// Whether this send repeated an earlier one with the same idempotency key.
     pub duplicate: bool,
-    /// Why a pending message is waiting, as an error code.
+    /// Why a pending message is waiting, or [`REFUSED`], as an error code.
     pub problem: Option<&'static str>,
     /// The holders of a held message.
     pub held_by: Vec<Hold>,

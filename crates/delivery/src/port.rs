@@ -29,6 +29,9 @@ pub struct Arrival {
 pub enum Input {
     /// A transaction arrived.
     Arrival(Box<Arrival>),
+    /// Messages arrived from a sender that this node does not accept. None is stored, and the
+    /// sender's outbox is told.
+    Refused(Box<Arrival>),
     /// A link to this node came up.
     Linked(Did),
     /// The last link to this node went down.

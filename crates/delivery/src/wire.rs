@@ -134,6 +134,8 @@ numbered! {
         TooManyConversations = 3,
         /// Its queue store failed.
         Failed = 4,
+        /// It does not accept this sender's messages: see [`Ack::rejected`].
+        Refused = 5,
     }
 }
 
@@ -148,6 +150,7 @@ record! {
         /// Whether the receiver accepts more.
         pub flow: Flow,
         /// The offset of a message that exceeds the receiver's whole budget and is never accepted.
+        /// With [`Flow::Refused`], the last offset that is refused.
         pub rejected: Option<u64>,
         /// The nonce of the probe that this answers.
         pub echo: Option<u64>,

@@ -46,6 +46,7 @@ mod refusal;
 mod ring;
 mod seal;
 mod send;
+mod senders;
 mod sending;
 mod session;
 mod share;
@@ -301,6 +302,7 @@ impl Peer {
     #[doc(hidden)]
     pub fn ask_policy(&mut self, policies: Policies) {
         self.policies = policies;
+        self.share_policy_with_references();
     }
 
     /// Whether the policy lets a verified payload that `from` brought be admitted. What the node says to itself is not

@@ -80,6 +80,13 @@ pub trait Policy: Send + Sync + 'static {
         Decision::Allow
     }
 
+    /// Before a message, a mail or a reference call reaches the application. It is already admitted
+    /// and decrypted. Refused as `policy/refused_sender`; the sender is notified, and its outbox
+    /// rejects the message. Acknowledgements and answers to this node's own requests always pass.
+    fn before_accept(&self, _sender: Did) -> Decision {
+        Decision::Allow
+    }
+
     /// Before mail is held for somebody else, whether its sender brings it or another holder of the same inbox hands
     /// it on. Refused as `policy/refused_mail`; what is handed on stays with those who hold it then, and is
     /// asked about again when they offer it again.
@@ -110,6 +117,12 @@ pub enum PolicyRefusal {
         /// Whom it is for.
         owner: Did,
     },
+    /// The sender is not accepted.
+    #[error("this node does not accept messages from {sender}")]
+    Sender {
+        /// The account that signed the message.
+        sender: Did,
+    },
     /// The hook panicked.
     #[error("a policy hook of this node panicked, and so refuses")]
     Broken,
@@ -121,6 +134,7 @@ impl Coded for PolicyRefusal {
             Self::Link { .. } => "policy/refused_link",
             Self::Message { .. } => "policy/refused_message",
             Self::Mail { .. } => "policy/refused_mail",
+            Self::Sender { .. } => "policy/refused_sender",
             Self::Broken => "policy/broken",
         }
     }
@@ -133,12 +147,33 @@ impl Coded for PolicyRefusal {
 /// The policy of a node, or none.
 #[derive(Clone, Default)]
 #[doc(hidden)]
-pub struct Policies(Option<Arc<dyn Policy>>);
+pub struct Policies {
+    hooks: Option<Arc<dyn Policy>>,
+    contacts: Option<Arc<dyn Policy>>,
+}
 
 impl Policies {
     #[doc(hidden)]
     pub fn of(policy: impl Policy) -> Self {
-        Self(Some(Arc::new(policy)))
+        Self {
+            hooks: Some(Arc::new(policy)),
+            ..Self::default()
+        }
+    }
+
+    /// Also asks `contacts` whether a sender is accepted.
+    #[doc(hidden)]
+    pub fn set_contacts(&mut self, contacts: impl Policy) {
+        self.contacts = Some(Arc::new(contacts));
+    }
+
+    #[doc(hidden)]
+    pub fn accept(&self, sender: Did) -> Result<(), PolicyRefusal> {
+        let refused = PolicyRefusal::Sender { sender };
+        match self.contacts.as_ref().map(|it| it.before_accept(sender)) {
+            Some(Decision::Refuse) => Err(refused),
+            _ => self.ask(refused, |policy| policy.before_accept(sender)),
+        }
     }
 
     #[doc(hidden)]
@@ -165,7 +200,7 @@ impl Policies {
         refused: PolicyRefusal,
         hook: impl FnOnce(&dyn Policy) -> Decision,
     ) -> Result<(), PolicyRefusal> {
-        let Some(policy) = &self.0 else {
+        let Some(policy) = &self.hooks else {
             return Ok(());
         };
         // Whatever a hook leaves half done is its own.
@@ -182,7 +217,9 @@ impl Policies {
 
 impl fmt::Debug for Policies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Policies").field(&self.0.is_some()).finish()
+        f.debug_tuple("Policies")
+            .field(&self.hooks.is_some())
+            .finish()
     }
 }
 

@@ -164,7 +164,8 @@ impl Peer {
         // While something is on its way to the store, a window may hold what is not durable yet.
         let record = self.engine.receiver(&of.stream);
         let held = record.and_then(|record| record.window.at(of.sequence));
-        if held == Some(of.digest) && self.engine.pending() == 0 && self.has_body_of(&of.digest) {
+        let kept = self.has_body_of(&of.digest) && self.accepts(of.stream.origin).is_ok();
+        if held == Some(of.digest) && self.engine.pending() == 0 && kept {
             return self.answer_receipt(of, Entered::Before, now.wall_ms, now);
         }
         let forgotten = self.receipts.owed.note(of);

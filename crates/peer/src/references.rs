@@ -65,6 +65,13 @@ impl Peer {
         self.carried.references = Some(references);
         self.carried.seeds = SealSeeds(Zeroizing::new(seed));
         self.name_own_messages(seed);
+        self.share_policy_with_references();
+    }
+
+    pub(crate) fn share_policy_with_references(&mut self) {
+        if let Some(references) = &mut self.carried.references {
+            references.policies = self.policies.clone();
+        }
     }
 
     /// The references, if there is a store of them.

@@ -130,6 +130,10 @@ impl Peer {
         while let Some(action) = self.next_of_session() {
             match (action, place) {
                 (SessionAction::Received { from, body }, Some(held)) => {
+                    if let Err(refusal) = self.accepts(from) {
+                        self.refuse(link, lane, refusal.into());
+                        continue;
+                    }
                     place = None;
                     let free = PlaceId(self.next_place);
                     self.next_place += 1;

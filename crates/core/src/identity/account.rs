@@ -176,6 +176,15 @@ impl AccountKey {
         }
     }
 
+    /// The key in a libp2p peer ID, if `text` is the peer ID of an account.
+    pub fn from_peer_id(text: &str) -> Option<Self> {
+        // Short keys are inlined as an identity multihash: code zero, a length, and the key.
+        match text.parse::<PeerId>().ok()?.to_bytes().as_slice() {
+            [0, _, key @ ..] => Self::from_protobuf(key).ok(),
+            _ => None,
+        }
+    }
+
     pub(super) fn from_raw(kind: KeyKind, bytes: &[u8]) -> Result<Self, KeyError> {
         let public = match kind {
             KeyKind::Ed25519 => ed25519::PublicKey::try_from_bytes(bytes).map(PublicKey::from),

@@ -381,12 +381,16 @@ impl Conversation {
     }
 
     pub(super) fn status(&self, offset: u64, state: SendState) -> SendStatus {
+        let (state, problem) = match state {
+            SendState::Refused => (SendState::Rejected, Some(crate::REFUSED)),
+            state => (state, self.problem().filter(|_| !state.is_final())),
+        };
         SendStatus {
             id: MessageId::new(self.id, offset),
             to: self.head.to,
             state,
             duplicate: false,
-            problem: self.problem().filter(|_| !state.is_final()),
+            problem,
             held_by: Vec::new(),
             carrier: None,
             info: None,

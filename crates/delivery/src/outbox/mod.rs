@@ -283,7 +283,7 @@ impl Outbox {
             | Input::Result(to, ..)
             | Input::Confirmed(to, _)
             | Input::MailEnded { to, .. } => to,
-            Input::Arrival(_) => return Ok(()),
+            Input::Arrival(_) | Input::Refused(_) => return Ok(()),
         };
         let active = self.active(to).and_then(|id| self.touch(id));
         active.map_or(Ok(()), |conversation| conversation.handle(cx, input))

@@ -221,6 +221,9 @@ impl Conversation {
                 self.tx.delayed_to = self.progress().next;
                 self.note_deposit(span, *carrier, holds);
             }
+            &Outcome::Failed(crate::REFUSED) => {
+                self.finish_one(cx, span.first, SendState::Refused)?;
+            }
             // Only a receipt can confirm it now. Later messages do not wait for that.
             Outcome::Failed("inbox/removed") => {
                 self.tx.fetched = self.tx.fetched.split_off(&self.head.progress.low);

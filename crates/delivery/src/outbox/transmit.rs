@@ -309,7 +309,9 @@ impl Conversation {
             }
         };
         let (messages, advanced) = (self.progress().messages, ack.next > self.tx.expected);
-        if let Some(offset) = ack.rejected.filter(|&offset| offset >= self.progress().low) {
+        let rejected = ack.rejected.filter(|&offset| offset >= self.progress().low);
+        let refused = ack.flow == Flow::Refused;
+        if let Some(offset) = rejected.filter(|_| !refused) {
             self.finish_one(cx, offset, SendState::Rejected)?;
         }
         if ack.next > self.progress().low {
@@ -317,9 +319,17 @@ impl Conversation {
                 record.end() <= ack.next
             })?;
         }
+        // A mailed refusal can be old. If a live copy is in flight, the answer to that decides.
+        let outdated = by_mail && self.tx.mode != Mode::Offline && !self.tx.in_flight.is_empty();
+        if let Some(last) = rejected.filter(|_| refused && !outdated) {
+            let end = self.progress().sent.min(last.saturating_add(1));
+            self.finish(cx, 0, SendState::Refused, |record| record.start() < end)?;
+            let low = self.progress().low;
+            self.tx.in_flight.retain(|&end| end > low);
+        }
         let deposits = &mut self.head.progress.deposits;
         deposits.retain(|deposit| deposit.end > ack.next);
-        if by_mail && ack.flow != Flow::Open {
+        if by_mail && ack.flow != Flow::Open && !refused {
             self.drop_deposit(|_| true);
         }
         let tx = &mut self.tx;
@@ -337,7 +347,7 @@ impl Conversation {
             }
         }
         let refusal = match ack.flow {
-            Flow::Open | Flow::Gap => None,
+            Flow::Open | Flow::Gap | Flow::Refused => None,
             // The message that did not fit has ended, and the next one may be smaller.
             Flow::Full if ack.next < self.head.progress.low => None,
             Flow::Full => Some("delivery/receiver_full"),

@@ -314,6 +314,22 @@ impl ReceiveQueue {
         self.pages.append(cx, id, source, taken.messages)
     }
 
+    /// Answers a bundle without storing anything. `next` still confirms what was stored earlier.
+    pub(crate) fn refuse_bundle(&mut self, cx: &mut Context, arrival: &Arrival, bundle: &Bundle) {
+        let from = arrival.source.from;
+        let refusal = Frame::Ack(Ack {
+            flow: Flow::Refused,
+            rejected: bundle.records.last().map(|record| record.offset),
+            ..self.intake.ack((from, bundle.epoch), arrival.via, None)
+        });
+        // A lost refusal is not retried: the sender retransmits, and is refused again.
+        let route = arrival
+            .source
+            .mail
+            .map_or(Route::Control, |_| Route::LiveOrMail);
+        cx.send(from, UNTRACKED, &refusal, route);
+    }
+
     pub(crate) fn awaits(&self, token: u64) -> bool {
         self.intake.mailing.contains_key(&token)
     }

@@ -13,4 +13,5 @@ mod hostile;
 mod isolation;
 mod node;
 mod pair;
+mod refusals;
 mod sending;

@@ -73,6 +73,8 @@ pub(crate) fn arrival(from: Did, body: Bytes) -> Arrival {
 }
 
 pub(crate) struct Node {
+    /// Whether it refuses every sender.
+    pub(crate) refuses: bool,
     pub(crate) did: Did,
     pub(crate) store: Memory,
     pub(crate) limits: QueueLimits,
@@ -103,6 +105,7 @@ impl Node {
             actions: Vec::new(),
             responses: BTreeMap::new(),
             count: 0,
+            refuses: false,
         }
     }
 
@@ -173,7 +176,15 @@ impl Node {
     }
 
     pub(crate) fn arrive(&mut self, arrival: Arrival) {
-        self.input(Input::Arrival(Box::new(arrival)));
+        let is_message = arrival.namespace != DELIVERY_NAMESPACE
+            || matches!(
+                wire::Frame::decode(&arrival.body),
+                Ok(wire::Frame::Bundle(_))
+            );
+        match self.refuses && is_message {
+            true => self.input(Input::Refused(Box::new(arrival))),
+            false => self.input(Input::Arrival(Box::new(arrival))),
+        }
     }
 
     pub(crate) fn submit(&mut self, request: Request) -> RequestId {

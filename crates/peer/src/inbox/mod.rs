@@ -19,6 +19,7 @@ mod heirs;
 mod keeper;
 mod out;
 mod owner;
+mod refused;
 mod sender;
 mod subsystem;
 mod types;
@@ -294,6 +295,7 @@ impl Peer {
                 self.handle_announced_own(by, now);
             }
             Told::Announced { owner, by } => self.handle_announced(owner, by, now),
+            Told::Fetched(mail) if self.refuses_mail(&mail, now) => {}
             Told::Fetched(mail) => self.handle_fetched(mail, now),
             Told::Drained {
                 from,
@@ -408,7 +410,9 @@ impl Peer {
                 }
             }
             Said::Refused(digest, code) => {
-                self.handle_not_held(from, digest, code, now);
+                if !self.take_refusal(from, digest, &code, now) {
+                    self.handle_not_held(from, digest, code, now);
+                }
                 self.free_place(lane, 0, now);
             }
             Said::Ask(digest) => {

@@ -17,6 +17,7 @@ use overlane_core::mail::{HoldProof, MAIL_DATA_MAX_BYTES, check_holdable};
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Coded, Did, TransactionDigest};
+use overlane_delivery::REFUSED;
 use overlane_relay::inbox::{Outcome, OutcomeKind};
 
 use super::super::story::Step;
@@ -193,6 +194,26 @@ impl Peer {
             }
             self.arrived(sending.id, Ok(Arrived::Delivered));
         }
+    }
+
+    /// Ends a send that its destination refuses. Returns whether the notice was such a refusal.
+    pub(super) fn take_refusal(
+        &mut self,
+        from: Did,
+        digest: TransactionDigest,
+        code: &str,
+        now: Now,
+    ) -> bool {
+        let sending = &mut self.mail.sender.sending;
+        let its = |it: &Sending| code == REFUSED && it.receipt.stream.destination == from;
+        if sending.get(&digest).is_some_and(its)
+            && let Some(refused) = sending.remove(&digest)
+        {
+            self.note_later(digest, Step::Refused { code: REFUSED }, now);
+            self.arrived(refused.id, Err(InboxError::Refused { destination: from }));
+            return true;
+        }
+        false
     }
 
     pub(crate) fn note_delivered(&mut self, digest: TransactionDigest, now: Now) {

@@ -78,6 +78,12 @@ pub enum MailEvent {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InboxError {
+    /// The destination does not accept messages from this account.
+    #[error("{destination} does not accept messages from this account")]
+    Refused {
+        /// The destination.
+        destination: Did,
+    },
     /// The node was given no store of mail.
     #[error("this node keeps no mail: give its builder a store of mail")]
     NoStore,
@@ -151,6 +157,7 @@ fn said(refused: &BTreeMap<Did, String>) -> String {
 impl Coded for InboxError {
     fn code(&self) -> &'static str {
         match self {
+            Self::Refused { .. } => "delivery/refused",
             Self::NoStore => "inbox/no_store",
             Self::StoreFailed { .. } => "inbox/store_failed",
             Self::CustodyFull => "inbox/custody_full",
@@ -169,7 +176,7 @@ impl Coded for InboxError {
         match self {
             Self::NoStore | Self::StoreFailed { .. } => Fault::StoreFailedClosed,
             Self::NotHoldable { error, .. } => error.fault(),
-            Self::TooManySends | Self::CustodyFull => Fault::RefusedByBound,
+            Self::TooManySends | Self::CustodyFull | Self::Refused { .. } => Fault::RefusedByBound,
             Self::NoHolder { .. } | Self::NotHeld { .. } => Fault::Unreachable,
             Self::Empty | Self::NotWaiting { .. } | Self::Closed => Fault::Usage,
             Self::Replay(refusal) => refusal.fault(),

@@ -24,6 +24,9 @@ pub(super) struct Ticket {
     holds: Holds,
 }
 
+/// [`Input::Arrival`] or [`Input::Refused`].
+type AsInput = fn(Box<Arrival>) -> Input;
+
 enum Holds {
     /// A dispatch slot, and this many bytes.
     Slot(InboundLane, u64),
@@ -73,11 +76,33 @@ impl Peer {
         bytes: u64,
         now: Now,
     ) {
+        self.enqueue_as(Input::Arrival, delivery, (lane, bytes), now);
+    }
+
+    /// Lets the receive queue answer the outbox of a refused sender.
+    pub(crate) fn enqueue_refused(
+        &mut self,
+        delivery: &Delivery,
+        lane: InboundLane,
+        bytes: u64,
+        now: Now,
+    ) {
+        self.enqueue_as(Input::Refused, delivery, (lane, bytes), now);
+    }
+
+    fn enqueue_as(
+        &mut self,
+        input: AsInput,
+        delivery: &Delivery,
+        (lane, bytes): (InboundLane, u64),
+        now: Now,
+    ) {
         let (payload, verdict) = (delivery.item(), delivery.verdict());
         let opened = payload.is_open().then(|| payload.message());
         let arrival = self.arrival(payload, verdict, opened, lane.0, now);
         let (of, link_local) = (Admission::of(payload), is_link_local(payload));
         self.enqueue(
+            input,
             arrival,
             Ticket {
                 of,
@@ -104,6 +129,14 @@ impl Peer {
             self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
             return self.end_custody(mail, now);
         }
+        let mut input: AsInput = Input::Arrival;
+        if let Some(refusal) = self.screen(
+            payload.origin(),
+            &opened.unwrap_or_else(|| payload.message()),
+        ) {
+            self.note_refused_mail(payload, refusal, now);
+            input = Input::Refused;
+        }
         let mut arrival = self.arrival(payload, verdict, opened, holder, now);
         arrival.source.mail = Some(MailInfo {
             holder,
@@ -111,6 +144,7 @@ impl Peer {
         });
         let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
         self.enqueue(
+            input,
             arrival,
             Ticket {
                 of,
@@ -153,11 +187,11 @@ impl Peer {
         }
     }
 
-    fn enqueue(&mut self, arrival: Arrival, ticket: Ticket) {
+    fn enqueue(&mut self, input: AsInput, arrival: Arrival, ticket: Ticket) {
         let port = &mut self.queue_port;
         port.next_ticket += 1;
         port.tickets.insert(arrival.ticket, ticket);
-        port.report(Input::Arrival(Box::new(arrival)));
+        port.report(input(Box::new(arrival)));
     }
 
     pub(super) fn confirm_stored(&mut self, ticket: u64, mail: bool, now: Now) {

@@ -24,6 +24,9 @@ pub(super) struct Delivered {
     pub(super) result: Option<LocalPromise>,
 }
 
+/// The answer to a caller that the policy refuses.
+const NOT_ACCEPTED: &str = "the owner does not accept this account; ask it to add you as a contact";
+
 /// Stands for the link of calls that no frame brought.
 const NO_LINK: LinkId = LinkId(u32::MAX);
 
@@ -41,6 +44,15 @@ impl References {
             body,
             result,
         } = delivered;
+        if let Source::Link(link) = from
+            && let Some(far) = self.book.far(link)
+            && self.policies.accept(far.did).is_err()
+        {
+            self.counters.calls_refused += 1;
+            self.give_back(&body, now_ms);
+            let refusal = Outcome::Rejected(Body::data(NOT_ACCEPTED.as_bytes()));
+            return self.answer_at_once(result, refusal, now_ms);
+        }
         if self.numbers.door == Some(target) {
             return self.knocked(&body, result, now_ms);
         }

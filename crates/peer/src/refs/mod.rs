@@ -114,6 +114,8 @@ pub fn limits() -> Limits {
 /// All that a node knows of references.
 #[derive(Debug)]
 pub struct References {
+    /// Decides whose calls are accepted.
+    pub(crate) policies: crate::policy::Policies,
     did: Did,
     limits: Limits,
     tables: Tables,

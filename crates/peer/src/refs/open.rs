@@ -60,6 +60,7 @@ impl References {
             }
         }
         let mut references = Self {
+            policies: crate::policy::Policies::default(),
             did,
             limits,
             tables: Tables::load(limits, of_tables)?,

@@ -93,6 +93,10 @@ impl Keys {
         (Some(known.account.to_protobuf().to_vec()), card)
     }
 
+    pub(super) fn account(&self, did: Did) -> Option<&AccountKey> {
+        Some(&self.known.get(&did)?.account)
+    }
+
     /// How many are known.
     pub(super) fn len(&self) -> usize {
         self.known.len()

@@ -88,6 +88,11 @@ impl Peer {
         }
     }
 
+    /// An account's public key, if it is known.
+    pub fn account_key(&self, did: Did) -> Option<AccountKey> {
+        self.sealing.keys.account(did).cloned()
+    }
+
     /// How many accounts' keys are known.
     pub fn keys_known(&self) -> usize {
         self.sealing.keys.len()

@@ -1,0 +1,49 @@
+//! A destination that does not accept the sender.
+
+use overlane_delivery::*;
+
+use crate::node::texts;
+use crate::pair::{A, B, Pair};
+
+#[test]
+fn law_a_refused_sender_stores_nothing_and_every_message_is_rejected_despite_loss() {
+    for mut pair in [Pair::strangers(), Pair::acquainted()] {
+        let stored = pair.b.stored_bytes();
+        (pair.b.refuses, pair.faults) = (true, 20);
+        let ids = pair.send((0..300).map(|number| vec![7; 1 + number * 300]));
+        pair.run(600);
+        for id in ids {
+            let status = pair.a.status(id);
+            assert_eq!(
+                (status.state, status.problem),
+                (SendState::Rejected, Some(REFUSED))
+            );
+        }
+        assert_eq!(pair.b.stored_bytes(), stored);
+        assert_eq!(pair.a.stats().outbox.bytes, 0);
+        pair.b.refuses = false;
+        pair.send(["later"]);
+        pair.run(120);
+        assert_eq!(texts(&pair.b.drain()), ["later"]);
+    }
+}
+
+#[test]
+fn a_message_that_was_stored_before_the_block_counts_as_delivered() {
+    let mut pair = Pair::acquainted();
+    pair.linked = false;
+    let stored = pair.send(["stored"]);
+    pair.run(10);
+    pair.fetch(B);
+    pair.b.actions.clear();
+    pair.b.restart();
+    pair.b.refuses = true;
+    let refused = pair.send(["refused"]);
+    pair.run(10);
+    pair.fetch(B);
+    pair.run(1);
+    pair.fetch(A);
+    assert_eq!(pair.a.status(stored[0]).state, SendState::Delivered);
+    assert_eq!(pair.a.status(refused[0]).state, SendState::Rejected);
+    assert_eq!(texts(&pair.b.drain()), ["stored"]);
+}

@@ -1,0 +1,37 @@
+//! Mail and notices of senders that this node does not accept.
+
+use overlane_core::mail::Mail;
+use overlane_core::transaction::Data;
+use overlane_core::{Did, TransactionDigest};
+use overlane_delivery::REFUSED;
+
+use super::{Job, Said};
+use crate::{Now, Peer};
+
+impl Peer {
+    /// Tells a sender that waits for a confirmation that none will come. Older releases ignore it.
+    pub(crate) fn notify_refused(&mut self, sender: Did, digest: TransactionDigest, now: Now) {
+        self.say_of_mail(sender, &Said::Refused(digest, REFUSED.to_owned()), now);
+    }
+
+    /// Drops a fetched mail of a refused sender, unless the receive queue must answer it.
+    ///
+    /// Its holders keep it until it expires: if they released it, they would report it as taken.
+    pub(super) fn refuses_mail(&mut self, mail: &Mail, now: Now) -> bool {
+        let payload = mail.payload();
+        let Err(refusal) = self.accepts(payload.origin()) else {
+            return false;
+        };
+        let opened = self.open_now(payload);
+        let message = opened
+            .as_ref()
+            .map_or_else(|| payload.message(), Data::message);
+        if self.is_from_outbox(payload, &message) {
+            return false;
+        }
+        self.note_refused_mail(payload, refusal, now);
+        self.notify_refused(payload.origin(), payload.digest(), now);
+        self.keep(Job::Lost(payload.digest()), false, now);
+        true
+    }
+}
