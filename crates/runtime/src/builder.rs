@@ -54,6 +54,8 @@ pub struct NodeBuilder {
     pub(crate) web: Option<overlane_link::WebConfig>,
     pub(crate) connector: Option<(Arc<dyn Connector>, Held)>,
     pub(crate) policies: Policies,
+    pub(crate) contacts: crate::contacts::Contacts,
+    pub(crate) accept: crate::contacts::Accept,
 }
 
 impl NodeBuilder {
@@ -85,6 +87,8 @@ impl NodeBuilder {
             web: None,
             connector: None,
             policies: Policies::default(),
+            contacts: Default::default(),
+            accept: Default::default(),
         }
     }
 

@@ -28,6 +28,9 @@ pub enum NodeError {
     /// The home is a backup, or was restored too recently to start.
     #[error(transparent)]
     Backup(#[from] BackupError),
+    /// The home's contacts cannot be loaded.
+    #[error(transparent)]
+    Contacts(#[from] crate::contacts::ContactError),
     /// The configured STUN and TURN servers cannot be used.
     #[error(transparent)]
     IceServers(#[from] IceServerError),
@@ -127,6 +130,7 @@ impl Coded for NodeError {
             Self::NoAccount => "node/no_account",
             Self::Home(error) => error.code(),
             Self::Backup(error) => error.code(),
+            Self::Contacts(error) => error.code(),
             Self::IceServers(_) => "cli/ice_servers",
             Self::ListenInUse { .. } => "node/listen_in_use",
             Self::Listen { .. } => "node/listen",
@@ -154,6 +158,7 @@ impl Coded for NodeError {
         match self {
             Self::Home(error) => error.fault(),
             Self::Backup(error) => error.fault(),
+            Self::Contacts(error) => error.fault(),
             Self::IceServers(_) => Fault::Usage,
             Self::Store(error) => error.fault(),
             Self::Link(error) => error.fault(),

@@ -269,7 +269,14 @@ impl Group {
             complete,
         };
         match self.asked(ask).await? {
-            Reply::Page(page) => Ok(page),
+            Reply::Page(mut page) => {
+                // A hidden post keeps its number, and is readable once its author is accepted.
+                let contacts = self.node.contacts().list();
+                for post in &mut page.posts {
+                    post.body.take_if(|_| !contacts.accepts(post.author));
+                }
+                Ok(page)
+            }
             _ => Err(GroupsError::Closed),
         }
     }

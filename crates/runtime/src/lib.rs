@@ -4,6 +4,7 @@
 
 mod addresses;
 mod builder;
+pub mod contacts;
 pub mod delivery;
 mod diagnosis;
 mod error;

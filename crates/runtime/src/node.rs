@@ -78,6 +78,7 @@ pub(crate) struct Parts {
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) refs: Arc<SharedRefs>,
     pub(crate) groups: Arc<GroupDoor>,
+    pub(crate) contacts: crate::contacts::Contacts,
     pub(crate) up: watch::Receiver<LinksUp>,
     pub(crate) watches: Watches,
     pub(crate) supervisor: Supervisor,

@@ -136,6 +136,17 @@ pub enum ApiError {
         /// The group's.
         found: NetworkId,
     },
+    /// A ticket for another network.
+    #[error("the ticket is for network {found}, and this node is on network {wanted}")]
+    TicketOfOtherNetwork {
+        /// This node's network.
+        wanted: NetworkId,
+        /// The ticket's network.
+        found: NetworkId,
+    },
+    /// Contacts, or a peer identifier.
+    #[error(transparent)]
+    Contact(#[from] overlane_runtime::contacts::ContactError),
     /// Mail.
     #[error(transparent)]
     Inbox(#[from] InboxError),
@@ -191,6 +202,8 @@ impl Coded for ApiError {
             Self::NoKey { .. } => "api/no_key",
             Self::GroupOfOtherNetwork { .. } => "api/group_of_other_network",
             Self::Inbox(error) => error.code(),
+            Self::TicketOfOtherNetwork { .. } => "ticket/other_network",
+            Self::Contact(error) => error.code(),
             Self::Ticket(_) => "refs/bad_ticket",
             Self::Delivery(error) => error.code(),
             Self::TooLarge { .. } => "api/too_large",
@@ -227,6 +240,8 @@ impl Coded for ApiError {
             Self::Share(error) => error.fault(),
             Self::Groups(error) => error.fault(),
             Self::Inbox(error) => error.fault(),
+            Self::TicketOfOtherNetwork { .. } => Fault::Usage,
+            Self::Contact(error) => error.fault(),
             Self::Delivery(error) => error.fault(),
             Self::TooLarge { .. } => Fault::RefusedByBound,
             Self::NoSuchConsumer => Fault::Usage,

@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::stream::unfold;
-use overlane_core::identity::AccountKey;
 use overlane_runtime::Node;
+use overlane_runtime::contacts::ContactError;
 use overlane_runtime::groups::{
     Follow, Group, GroupCounters, GroupNumbers, GroupTicket, GroupView, GroupsError, PostView,
 };
@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use super::error::ApiError;
 use super::object::Object;
 use super::openapi::Refused;
-use super::server::{Answer, Asked, Shared, bytes, destination};
+use super::server::{Answer, Asked, Shared, bytes};
 use super::streams::{line, lines};
 use super::types::Refusal;
 
@@ -308,7 +308,7 @@ pub(super) async fn create(
     asked: Asked<CreateGroupRequest>,
 ) -> Answer<GroupReport> {
     let Json(Object(CreateGroupRequest { name, hosts })) = asked?;
-    let hosts: Result<Vec<_>, _> = hosts.iter().map(|host| destination(host)).collect();
+    let hosts: Result<Vec<_>, _> = hosts.iter().map(|host| daemon.resolve(host)).collect();
     let group = daemon.node.create_group(&name, &hosts?).await?;
     Ok(Json(report(&group.view().await?)))
 }
@@ -322,10 +322,22 @@ pub(super) async fn invite(
 ) -> Answer<InvitedReport> {
     let Json(Object(asked)) = asked?;
     let (group, _) = named(&daemon.node, &asked.group).await?;
-    let account = destination(&asked.account)?;
+    let (node, account) = (&daemon.node, daemon.destination(&asked.account).await?);
+    if node
+        .contacts()
+        .list()
+        .get(account)
+        .is_some_and(|it| it.blocked)
+    {
+        return Err(ContactError::Blocked { did: account }.into());
+    }
     let ticket = if asked.member {
-        let key: Result<AccountKey, _> = asked.account.parse();
-        let key = key.map_err(|_| ApiError::NoKey { account })?;
+        if node.account_key(account).await?.is_none() {
+            // An account that is online shows its key in its answer.
+            let _ = node.ping(account).await;
+        }
+        let key = node.account_key(account).await?;
+        let key = key.ok_or(ApiError::NoKey { account })?;
         group.invite(&key, asked.host).await?
     } else {
         group.invite_host(account).await?
@@ -346,7 +358,7 @@ pub(super) async fn remove(
 ) -> Answer<GroupReport> {
     let Json(Object(asked)) = asked?;
     let (group, _) = named(&daemon.node, &asked.group).await?;
-    let view = group.remove(destination(&asked.account)?).await?;
+    let view = group.remove(daemon.resolve(&asked.account)?).await?;
     Ok(Json(report(&view)))
 }
 
@@ -428,7 +440,7 @@ pub(super) async fn sync(
 ) -> Answer<SyncedReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
-    let host = host.as_deref().map(destination).transpose()?;
+    let host = host.as_deref().map(|it| daemon.resolve(it)).transpose()?;
     let (with, report) = group.sync(host).await?;
     let why = |refused: &[overlane_recon::Refused]| {
         let mut codes: BTreeMap<String, usize> = BTreeMap::new();
@@ -460,7 +472,7 @@ pub(super) async fn sync(
 pub(super) async fn plan(State(daemon): Shared, asked: Asked<GroupRequest>) -> Answer<PlanReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
-    let host = host.as_deref().map(destination).transpose()?;
+    let host = host.as_deref().map(|it| daemon.resolve(it)).transpose()?;
     let plan = group.plan(host).await?;
     Ok(Json(PlanReport {
         with: plan.with.to_string(),

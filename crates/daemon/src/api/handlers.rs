@@ -17,7 +17,7 @@ use super::metrics::METRICS_CONTENT_TYPE;
 use super::object::Object;
 use super::openapi::{Refused, openapi};
 use super::queue_status::FullStatusReport;
-use super::server::{Answer, Asked, Daemon, Edit, Shared, bytes, destination, sealing};
+use super::server::{Answer, Asked, Daemon, Edit, Shared, bytes, sealing};
 use super::types::{
     BackupReport, BackupRequest, BoundsReport, DelegateeReport, DestinationRequest, HealthReport,
     LinksReport, LogReport, LogRequest, Nothing, OfferAgainRequest, PeerChanged, PeerRequest,
@@ -294,7 +294,7 @@ pub(super) async fn ping(
     asked: Asked<DestinationRequest>,
 ) -> Answer<PingReport> {
     let Json(Object(asked)) = asked?;
-    let to = destination(&asked.destination)?;
+    let to = daemon.resolve(&asked.destination)?;
     let pong = daemon.node.ping(to).await?;
     Ok(Json(PingReport {
         did: to.to_string(),
@@ -311,7 +311,7 @@ pub(super) async fn route(
     asked: Asked<DestinationRequest>,
 ) -> Answer<RouteReport> {
     let Json(Object(asked)) = asked?;
-    let to = destination(&asked.destination)?;
+    let to = daemon.resolve(&asked.destination)?;
     let path = daemon.node.way(to).await?;
     Ok(Json(report::route(to, &path)))
 }

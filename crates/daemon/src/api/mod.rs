@@ -9,6 +9,8 @@
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `GET /v1/urls` | [`UrlsReport`] |
+//! | `GET /v1/contacts` | [`ContactsReport`] |
+//! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock` | [`ContactChanged`] |
 //! | `GET /v1/peers` | [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |
@@ -56,6 +58,8 @@
 mod admissions;
 mod advertised;
 mod client;
+mod contact_names;
+mod contacts;
 mod dashboard;
 pub mod delivery;
 mod diagnosis;
@@ -84,6 +88,9 @@ pub use crate::words::{counted, instant};
 pub use admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
 pub use advertised::AdvertisedReport;
 pub use client::{Call, Client, ClientError, Connection, Lines};
+#[doc(hidden)]
+pub use contact_names::{annotate, annotates};
+pub use contacts::{ContactChanged, ContactEdit, ContactReport, ContactsReport};
 pub use dashboard::DASHBOARD_PATH;
 pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};
 pub use error::ApiError;

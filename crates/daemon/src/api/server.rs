@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use overlane_core::Did;
-use overlane_core::identity::{AccountKey, Signer};
+use overlane_core::identity::Signer;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_core::wire::cbor::to_vec;
 use overlane_link::server::{ServerLimits, serve};
@@ -36,7 +36,9 @@ use super::object::Object;
 use super::openapi::ApiDoc;
 use super::socket::LocalListener;
 use super::types::{BackupReport, BoundReport, SendReceipt, StatusReport, StoreReport};
-use super::{groups, handlers, inbox, references, report, story, streams, upload};
+use super::{
+    contact_names, contacts, groups, handlers, inbox, references, report, story, streams, upload,
+};
 use crate::home::{Home, Stillness, backup};
 use crate::logs::Logs;
 
@@ -246,6 +248,9 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
             handlers::add_peer,
             handlers::drop_peer
         ))
+        .routes(routes!(contacts::list, contacts::add, contacts::remove))
+        .routes(routes!(contacts::block))
+        .routes(routes!(contacts::unblock))
         .routes(routes!(references::list, references::drop))
         .routes(routes!(references::revoke))
         .routes(routes!(references::share))
@@ -288,6 +293,10 @@ fn router(daemon: Arc<Daemon>) -> Router {
     router
         .fallback(|| async { ApiError::NoSuchRequest })
         .method_not_allowed_fallback(|| async { ApiError::NoSuchRequest })
+        .layer(middleware::from_fn_with_state(
+            Arc::clone(&daemon),
+            contact_names::add_names,
+        ))
         .with_state(daemon)
 }
 
@@ -364,10 +373,11 @@ impl Daemon {
 
     /// The destination that a request names. Who names an account by its key says the key, too.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
-        if let Ok(account) = text.parse::<AccountKey>() {
+        let peer = self.node.resolve(text)?;
+        if let Some(account) = peer.key {
             self.node.learn(account).await?;
         }
-        destination(text)
+        Ok(peer.did)
     }
 
     /// What is known of a send: also what became of it, and whether its link had gone quiet.
@@ -451,17 +461,6 @@ pub(super) fn sealing(plain: bool) -> Sealing {
         true => Sealing::Plain,
         false => Sealing::Sealed,
     }
-}
-
-pub(super) fn destination(text: &str) -> Result<Did, ApiError> {
-    if let Ok(did) = text.parse() {
-        return Ok(did);
-    }
-    let key: Result<AccountKey, _> = text.parse();
-    key.map(|key| key.did())
-        .map_err(|_| ApiError::BadDestination {
-            text: text.chars().take(100).collect(),
-        })
 }
 
 pub(super) fn bytes(field: &'static str, text: &str) -> Result<Vec<u8>, ApiError> {

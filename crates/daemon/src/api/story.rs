@@ -13,7 +13,7 @@ use super::names::ClassName;
 use super::object::Object;
 use super::openapi::Refused;
 use super::report::verdict_word;
-use super::server::{Answer, Asked, Shared, destination};
+use super::server::{Answer, Asked, Shared};
 use crate::words::instant;
 
 /// Facts that are answered at most; a sequence may be one of many streams.
@@ -112,7 +112,7 @@ pub(super) async fn explain(
         class,
     })) = asked?;
     let of = match sequence {
-        Some(sequence) => StoryOf::Sequence(destination(&of)?, sequence, class.map(Class::from)),
+        Some(sequence) => StoryOf::Sequence(daemon.resolve(&of)?, sequence, class.map(Class::from)),
         None => StoryOf::Digest(of.parse().map_err(|_| ApiError::BadDigest {
             text: of.chars().take(100).collect(),
         })?),

@@ -69,6 +69,13 @@ fn folder_of(path: &Path) -> &Path {
     }
 }
 
+impl super::Home {
+    /// Atomically and durably replaces a file that only its owner can read.
+    pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
+        replace(path, bytes, PRIVATE)
+    }
+}
+
 /// Puts `bytes` at `path` in one step: a temporary file with its final mode from its first
 /// byte on, flushed, renamed, and the folder flushed.
 pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), HomeError> {

@@ -91,6 +91,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         (None, None) => Err(NodeError::NoAccount),
     };
     let identity = Arc::new(identity?);
+    let contacts = builder.contacts.clone();
+    contacts.configure(identity.did(), builder.accept);
+    builder.policies.set_contacts(contacts.clone());
     // What may be refused comes first, so that a refused start leaves nothing running.
     let listener = match builder.listen {
         Some(address) => Some(listen(address).await?),
@@ -125,6 +128,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     peer.require_sealed(builder.require_sealed);
     peer.ask_policy(builder.policies.clone());
     peer.name_own_messages(identity.nonce());
+    for key in contacts.list().iter().filter_map(|it| it.key.as_ref()) {
+        peer.learn(key, clock.now());
+    }
     peer.join_ring(identity.nonce(), clock.now());
     for (record, bad) in peer.engine().unrestorable() {
         tracing::warn!(
@@ -246,6 +252,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         events,
         refs,
         groups: Arc::new(GroupDoor::new(groups, group_events)),
+        contacts,
         up,
         watches,
         supervisor,

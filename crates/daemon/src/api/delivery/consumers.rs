@@ -81,7 +81,7 @@ pub(super) async fn open_consumer(
     params: Params<ConsumerParams>,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
-    let mut filter = filter(params.from.as_deref(), params.namespace)?;
+    let mut filter = filter(&daemon, params.from.as_deref(), params.namespace)?;
     filter.mail = params.mail == Some(true);
     filter.digest = params.digest.as_deref().map(parse_digest).transpose()?;
     filter.at_most_once = params.at_most_once == Some(true);

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use crate::api::ApiError;
 use crate::api::object::Object;
-use crate::api::server::destination;
+use crate::api::server::Daemon;
 
 /// The largest message, and a line ending.
 pub(super) const REQUEST_MAX_BYTES: usize = BODY_MAX_BYTES + 2;
@@ -164,9 +164,13 @@ pub(super) fn count(name: &str, value: usize) -> Result<usize, ApiError> {
     }
 }
 
-pub(super) fn filter(from: Option<&str>, namespace: Option<String>) -> Result<Filter, ApiError> {
+pub(super) fn filter(
+    daemon: &Daemon,
+    from: Option<&str>,
+    namespace: Option<String>,
+) -> Result<Filter, ApiError> {
     let mut filter = Filter::default();
-    filter.from = from.map(destination).transpose()?;
+    filter.from = from.map(|it| daemon.resolve(it)).transpose()?;
     filter.namespace = namespace.map(checked_namespace).transpose()?;
     Ok(filter)
 }

@@ -15,7 +15,7 @@ use super::input::{
 use super::{MessageStatus, OutboxList};
 use crate::api::ApiError;
 use crate::api::openapi::Refused;
-use crate::api::server::{Answer, Daemon, Shared, destination};
+use crate::api::server::{Answer, Daemon, Shared};
 
 type IdInPath = Result<Path<String>, PathRejection>;
 
@@ -103,7 +103,11 @@ pub(super) async fn list_outbox(
     params: Params<ListParams>,
 ) -> Answer<OutboxList> {
     let Query(params) = params?;
-    let to = params.to.as_deref().map(destination).transpose()?;
+    let to = params
+        .to
+        .as_deref()
+        .map(|it| daemon.resolve(it))
+        .transpose()?;
     let after = params.after.as_deref().map(str::parse).transpose()?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let listed = match params.failed {

@@ -94,17 +94,18 @@ pub(super) async fn receive(
             if lease.as_millis() == 0 {
                 return Err(bad_request("the lease must be at least 1ms"));
             }
-            let receiver = daemon
-                .node
-                .receiver()
-                .filter(filter(from.as_deref(), namespace)?);
+            let receiver =
+                daemon
+                    .node
+                    .receiver()
+                    .filter(filter(&daemon, from.as_deref(), namespace)?);
             poll(&daemon, &mut receiver.lease(lease), max, wait).await?
         }
     };
     if raw {
         return Ok(raw_response(leased.first()));
     }
-    let mut messages = describe(&leased);
+    let mut messages = describe(&daemon, &leased);
     for (message, queued) in messages.iter_mut().zip(leased) {
         let delivery = (params.transaction == Some(true)).then(|| queued.to_delivery());
         match (delivery, queued.text()) {
@@ -159,13 +160,15 @@ fn raw_response(message: Option<&QueuedMessage>) -> Response {
 }
 
 /// The messages without their bodies.
-fn describe(messages: &[QueuedMessage]) -> Vec<ReceivedMessage> {
+fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage> {
     let mut described = Vec::with_capacity(messages.len());
     for run in messages.chunk_by(|a, b| a.from == b.from) {
         let mut from = None;
+        let from_name = run.first().and_then(|it| daemon.name_of(it.from));
         described.extend(run.iter().map(|message| ReceivedMessage {
             id: message.id.to_string(),
             from: from.get_or_insert_with(|| message.from.to_string()).clone(),
+            from_name: from_name.clone(),
             namespace: message.namespace().to_owned(),
             attempt: message.attempt,
             bytes: message.bytes,
@@ -287,13 +290,13 @@ pub(super) async fn list_queue(
     params: Params<ListParams>,
 ) -> Answer<MessageList> {
     let Query(params) = params?;
-    let filter = filter(params.from.as_deref(), params.namespace)?;
+    let filter = filter(&daemon, params.from.as_deref(), params.namespace)?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let listed = match params.parked {
         Some(true) => daemon.node.queue().parked(filter, limit).await?,
         _ => daemon.node.queue().waiting(filter, limit).await?,
     };
     Ok(Json(MessageList {
-        messages: describe(&listed),
+        messages: describe(&daemon, &listed),
     }))
 }

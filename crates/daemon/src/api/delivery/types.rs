@@ -16,12 +16,16 @@ pub struct MessageStatus {
     pub id: String,
     /// The destination.
     pub to: String,
+    /// The destination's name, if it is a contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_name: Option<String>,
     /// `queued`, `held`, `delivered`, `cancelled`, `expired`, `rejected`, `cancelled_unconfirmed`
     /// or `expired_unconfirmed`.
     pub state: String,
     /// Whether this send repeated an earlier one with the same idempotency key.
     pub duplicate: bool,
-    /// Why a pending message is waiting, as an error code.
+    /// Why a pending message is waiting, as an error code; `delivery/refused` for a message that
+    /// was rejected because the destination does not accept this sender.
     pub problem: Option<String>,
     /// The mail holders that have a copy.
     pub held_by: Vec<HoldReport>,
@@ -99,6 +103,9 @@ pub struct ReceivedMessage {
     pub id: String,
     /// The sender.
     pub from: String,
+    /// The sender's name, if it is a contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_name: Option<String>,
     /// The namespace. Empty outside the application class.
     pub namespace: String,
     /// How often it was handed to a consumer.

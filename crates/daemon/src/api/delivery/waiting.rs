@@ -158,6 +158,7 @@ impl Daemon {
         MessageStatus {
             id: status.id.to_string(),
             to: status.to.to_string(),
+            to_name: self.name_of(status.to),
             state: status.state.name().to_owned(),
             duplicate: status.duplicate,
             problem: status.problem.map(str::to_owned),

@@ -6,6 +6,7 @@ use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_link::network::Host;
 
 use super::HttpConfig;
+use crate::contacts::Accept;
 use crate::delivery::QueueLimits;
 use crate::{NodeBuilder, Quotas};
 
@@ -23,6 +24,8 @@ pub struct ExtendedConfig {
     pub queues: QueueLimits,
     /// How long mail is held for an offline peer, in milliseconds.
     pub inbox_lifetime_ms: u64,
+    /// Whose messages the node accepts.
+    pub accept: Accept,
 }
 
 impl Default for ExtendedConfig {
@@ -33,6 +36,7 @@ impl Default for ExtendedConfig {
             quotas: Quotas::default(),
             queues: QueueLimits::default(),
             inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+            accept: Accept::default(),
         }
     }
 }
@@ -44,6 +48,7 @@ impl ExtendedConfig {
         let builder = advertised.fold(builder, NodeBuilder::advertise);
         builder
             .web(self.http.web())
+            .accept(self.accept)
             .quotas(self.quotas.clone())
             .queue_limits(self.queues)
             .inbox_lifetime(Duration::from_millis(self.inbox_lifetime_ms))

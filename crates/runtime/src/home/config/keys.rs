@@ -45,6 +45,7 @@ pub(super) enum Key {
     ApiOrigins,
     Store,
     Peers,
+    Accept,
     Log,
     LogsFormat,
     LogsIdentities,
@@ -194,6 +195,15 @@ pub const KEYS: &[KeySpec] = &[
         kind: Kind::List("http://HOST:PORT or https://HOST/PATH", PEERS_MAX),
         unit: "",
         what: "The nodes to stay linked to. `overlane peer add` and `overlane peer drop` edit this line.",
+    },
+    KeySpec {
+        key: Key::Accept,
+        name: "accept",
+        kind: Kind::Word(&["anyone", "contacts"]),
+        unit: "",
+        what: "Whose messages this node accepts. With \"contacts\", it refuses the messages, mail and file fetches \
+               of accounts that were not added with `overlane contact add`, and hides their group posts. It \
+               still links to them and forwards their traffic.",
     },
     KeySpec {
         key: Key::Log,

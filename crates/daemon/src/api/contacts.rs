@@ -1,0 +1,240 @@
+//! The contact routes.
+
+use axum::Json;
+use axum::extract::State;
+use overlane_core::ring::Ticket;
+use overlane_core::{Did, NetworkId};
+use overlane_runtime::contacts::{ContactList, Contacts, Identifier};
+use overlane_runtime::groups::GroupTicket;
+use overlane_runtime::refs;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::object::Object;
+use super::openapi::Refused;
+use super::server::{Answer, Asked, Daemon, Shared};
+use super::{ApiError, PeerRequest, handlers};
+use crate::home::peer_url;
+
+/// The contact list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ContactsReport {
+    /// Whose messages the node accepts: `anyone` or `contacts`.
+    pub accept: String,
+    /// Named and blocked accounts, ordered by name.
+    pub contacts: Vec<ContactReport>,
+}
+
+/// One account in the contact list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ContactReport {
+    /// The account.
+    pub did: String,
+    /// Its local name, if it has one.
+    pub name: Option<String>,
+    /// Its public key, if that was known when it was added.
+    pub did_key: Option<String>,
+    /// Whether it is blocked.
+    pub blocked: bool,
+    /// Whether this node accepts its messages.
+    pub accepted: bool,
+}
+
+/// The result of a change, which is durable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ContactChanged {
+    /// The account after the change.
+    pub contact: ContactReport,
+    /// Whether the list changed.
+    pub changed: bool,
+    /// The address from an invitation ticket, which is now a configured peer.
+    pub peer_url: Option<String>,
+}
+
+/// Adds or renames a contact.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AddContactRequest {
+    /// 1 to 32 letters, digits or the characters `-_.@`.
+    name: String,
+    /// Any peer identifier, or a ticket from `invite`, `share` or `group invite`.
+    peer: String,
+    /// Whether to stay linked to the address in an invitation ticket. The default is true.
+    join: Option<bool>,
+}
+
+/// Selects an account.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ContactRequest {
+    /// A contact name, a DID or a unique prefix of one, `did:key:z…` or a peer ID.
+    peer: String,
+}
+
+/// A change that the daemon and the command line of a stopped node make in the same way.
+#[derive(Debug, Clone, Copy)]
+#[doc(hidden)]
+pub enum ContactEdit<'a> {
+    Add { name: &'a str, join: bool },
+    Remove,
+    Block,
+    Unblock,
+}
+
+impl ContactEdit<'_> {
+    /// Applies it to the account that `peer` identifies. The caller configures `peer_url`.
+    pub async fn apply(
+        self,
+        peer: &str,
+        contacts: &Contacts,
+        known: Vec<Did>,
+        network: NetworkId,
+    ) -> Result<ContactChanged, ApiError> {
+        let adds = matches!(self, Self::Add { .. });
+        let (peer, urls) = match ticket_owner(peer, network).filter(|_| adds).transpose()? {
+            Some((did, urls)) => (Identifier::from(did), urls),
+            None => (contacts.list().resolve(peer, known)?, Vec::new()),
+        };
+        let joins = matches!(self, Self::Add { join: true, .. }) && !urls.is_empty();
+        // The addresses lead to one node, so they are one peer.
+        let url = joins.then(|| peer_url(&urls.join(","))).transpose();
+        let peer_url = url.map_err(|cause| ApiError::BadPeerUrl { cause })?;
+        let did = peer.did;
+        let changed = match self {
+            Self::Add { name, .. } => contacts.add(name, peer).await?,
+            Self::Remove => contacts.remove(did).await?,
+            Self::Block => contacts.block(did).await?,
+            Self::Unblock => contacts.unblock(did).await?,
+        };
+        Ok(ContactChanged {
+            contact: report(&contacts.list(), did),
+            changed,
+            peer_url,
+        })
+    }
+}
+
+/// The account that issued a ticket, and its addresses if the ticket is an invitation.
+fn ticket_owner(text: &str, wanted: NetworkId) -> Option<Result<(Did, Vec<String>), ApiError>> {
+    let text = text.trim();
+    let (did, found, urls) = if let Ok(ticket) = text.parse::<Ticket>() {
+        (ticket.did, ticket.network, ticket.urls)
+    } else if let Ok(ticket) = text.parse::<GroupTicket>() {
+        (ticket.owner, ticket.network, Vec::new())
+    } else {
+        (text.parse::<refs::Ticket>().ok()?.peer, wanted, Vec::new())
+    };
+    Some(match found == wanted {
+        true => Ok((did, urls)),
+        false => Err(ApiError::TicketOfOtherNetwork { wanted, found }),
+    })
+}
+
+fn report(list: &ContactList, did: Did) -> ContactReport {
+    let contact = list.get(did);
+    ContactReport {
+        did: did.to_string(),
+        name: list.name(did).map(str::to_owned),
+        did_key: contact.and_then(|it| Some(it.key.as_ref()?.to_string())),
+        blocked: contact.is_some_and(|it| it.blocked),
+        accepted: list.accepts(did),
+    }
+}
+
+impl From<&ContactList> for ContactsReport {
+    fn from(list: &ContactList) -> Self {
+        let mut contacts: Vec<_> = list.iter().map(|it| report(list, it.did)).collect();
+        contacts.sort_by_cached_key(|it| {
+            (it.name.is_none(), it.name.as_deref().map(str::to_lowercase))
+        });
+        Self {
+            accept: list.accept().name().to_owned(),
+            contacts,
+        }
+    }
+}
+
+impl Daemon {
+    /// The account that a request identifies.
+    pub(super) fn resolve(&self, text: &str) -> Result<Did, ApiError> {
+        Ok(self.node.resolve(text)?.did)
+    }
+
+    /// An account's name, if it is a contact.
+    pub(super) fn name_of(&self, did: Did) -> Option<String> {
+        self.node.contacts().list().name(did).map(str::to_owned)
+    }
+
+    async fn edit_contact(&self, edit: ContactEdit<'_>, peer: &str) -> Answer<ContactChanged> {
+        let node = &self.node;
+        let changed = edit.apply(peer, node.contacts(), node.known_peers(), node.network());
+        Ok(Json(changed.await?))
+    }
+}
+
+/// Lists the contacts and the blocked accounts.
+///
+/// Every route accepts a contact's name in place of a DID. In responses, a field that holds a
+/// contact's DID gets a sibling with the suffix `_name`, and a list of DIDs gets a map with the
+/// suffix `_names`.
+#[utoipa::path(get, path = "/v1/contacts", operation_id = "list_contacts",
+    responses((status = 200, description = "the contact list", body = ContactsReport), Refused))]
+pub(super) async fn list(State(daemon): Shared) -> Answer<ContactsReport> {
+    Ok(Json(ContactsReport::from(&*daemon.node.contacts().list())))
+}
+
+/// Adds or renames a contact.
+#[utoipa::path(post, path = "/v1/contacts", operation_id = "add_contact", request_body = AddContactRequest,
+    responses((status = 200, description = "the contact", body = ContactChanged), Refused))]
+pub(super) async fn add(daemon: Shared, asked: Asked<AddContactRequest>) -> Answer<ContactChanged> {
+    let Json(Object(AddContactRequest {
+        name,
+        mut peer,
+        join,
+    })) = asked?;
+    // With its key saved, a contact can be messaged and invited while it is offline.
+    if let Ok(did) = daemon.resolve(&peer)
+        && let Some(key) = daemon.node.account_key(did).await?
+    {
+        peer = key.to_string();
+    }
+    let (name, join) = (name.as_str(), join.unwrap_or(true));
+    let changed = daemon
+        .edit_contact(ContactEdit::Add { name, join }, &peer)
+        .await?;
+    if let Some(url) = changed.peer_url.clone() {
+        let request = Ok(Json(Object(PeerRequest { url })));
+        let Json(_) = handlers::add_peer(daemon, request).await?;
+    }
+    Ok(changed)
+}
+
+/// Removes a contact's name. A blocked account stays blocked.
+#[utoipa::path(delete, path = "/v1/contacts", operation_id = "remove_contact", request_body = ContactRequest,
+    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
+pub(super) async fn remove(daemon: Shared, asked: Asked<ContactRequest>) -> Answer<ContactChanged> {
+    let Json(Object(ContactRequest { peer })) = asked?;
+    daemon.edit_contact(ContactEdit::Remove, &peer).await
+}
+
+/// Refuses an account's messages, mail and reference calls, and hides its group posts.
+#[utoipa::path(post, path = "/v1/contacts/block", request_body = ContactRequest,
+    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
+pub(super) async fn block(daemon: Shared, asked: Asked<ContactRequest>) -> Answer<ContactChanged> {
+    let Json(Object(ContactRequest { peer })) = asked?;
+    daemon.edit_contact(ContactEdit::Block, &peer).await
+}
+
+/// Unblocks an account.
+#[utoipa::path(post, path = "/v1/contacts/unblock", request_body = ContactRequest,
+    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
+pub(super) async fn unblock(
+    daemon: Shared,
+    asked: Asked<ContactRequest>,
+) -> Answer<ContactChanged> {
+    let Json(Object(ContactRequest { peer })) = asked?;
+    daemon.edit_contact(ContactEdit::Unblock, &peer).await
+}

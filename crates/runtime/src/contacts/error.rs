@@ -1,0 +1,103 @@
+//! Errors of contacts and peer identifiers.
+
+use std::path::PathBuf;
+
+use overlane_core::{Coded, Did, Fault};
+
+use super::{CONTACTS_MAX, NAME_MAX_CHARS};
+use crate::home::HomeError;
+
+/// Why an identifier did not resolve, or the contacts did not change.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum ContactError {
+    /// The text identifies no account.
+    #[error("{text:?} does not identify a node: {hint}")]
+    Unknown {
+        /// The start of the text.
+        text: String,
+        /// What was expected instead.
+        hint: String,
+    },
+    /// The prefix matches several accounts.
+    #[error("{prefix:?} matches several nodes: {}", candidates.join(", "))]
+    Ambiguous {
+        /// The prefix.
+        prefix: String,
+        /// Each match, with its name if it has one.
+        candidates: Vec<String>,
+    },
+    /// The name is not allowed.
+    #[error(
+        "{name:?} is not a valid contact name: use 1 to {NAME_MAX_CHARS} letters, digits or the characters - _ . @, starting with a letter or digit"
+    )]
+    BadName {
+        /// The start of the name.
+        name: String,
+    },
+    /// Another account has the name.
+    #[error("the name {name:?} already belongs to {did}")]
+    NameTaken {
+        /// The name.
+        name: String,
+        /// The account that has it.
+        did: Did,
+    },
+    /// The account is this node's own.
+    #[error("this identifier is the node's own, so it cannot be added or blocked")]
+    Own,
+    /// The account is blocked.
+    #[error("{did} is blocked")]
+    Blocked {
+        /// The account.
+        did: Did,
+    },
+    /// The list is full.
+    #[error("the contact list is full (limit {CONTACTS_MAX}, blocked accounts included)")]
+    Full,
+    /// The file is damaged, or of a later version.
+    #[error("cannot load the contacts from {}: {cause}", path.display())]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        cause: String,
+    },
+    /// The home cannot be read or written.
+    #[error(transparent)]
+    Home(#[from] HomeError),
+    /// The runtime is shutting down.
+    #[error("the node has shut down")]
+    Closed,
+}
+
+/// Enough of some input to recognise it in an error.
+pub(super) fn excerpt(text: &str) -> String {
+    text.chars().take(100).collect()
+}
+
+impl Coded for ContactError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Unknown { .. } => "api/bad_destination",
+            Self::Ambiguous { .. } => "contact/ambiguous",
+            Self::BadName { .. } => "contact/bad_name",
+            Self::NameTaken { .. } => "contact/name_taken",
+            Self::Own => "contact/own",
+            Self::Blocked { .. } => "contact/blocked",
+            Self::Full => "contact/full",
+            Self::Unreadable { .. } => "contact/unreadable",
+            Self::Home(error) => error.code(),
+            Self::Closed => "node/closed",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Full => Fault::RefusedByBound,
+            Self::Unreadable { .. } => Fault::StoreFailedClosed,
+            Self::Home(error) => error.fault(),
+            _ => Fault::Usage,
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! `contacts.json`, which is replaced atomically on every change.
+//!
+//! A file that cannot be loaded is an error and never an empty list, which would lift every block.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use overlane_core::Did;
+use overlane_core::identity::AccountKey;
+use serde::{Deserialize, Serialize};
+
+use super::{ContactError, ContactList, Identifier};
+use crate::home::{Home, HomeError};
+
+const VERSION: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct Stored<T> {
+    version: u32,
+    contacts: T,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    did: String,
+    name: Option<String>,
+    did_key: Option<String>,
+    blocked: bool,
+}
+
+pub(super) fn read(path: &Path) -> Result<ContactList, ContactError> {
+    match std::fs::read(path) {
+        Ok(bytes) => decode(&bytes).map_err(|cause| ContactError::Unreadable {
+            path: path.to_owned(),
+            cause: cause.to_string(),
+        }),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(ContactList::default()),
+        Err(error) => Err(HomeError::io("read", path)(error).into()),
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
+    let Stored { version, contacts } = serde_json::from_slice(bytes)?;
+    if version != VERSION {
+        return Err(
+            format!("it has format version {version}; use the release that wrote it").into(),
+        );
+    }
+    let mut list = ContactList::default();
+    for entry in serde_json::from_value::<Vec<Entry>>(contacts)? {
+        let did: Did = entry.did.parse()?;
+        let key: Option<AccountKey> = entry.did_key.map(|key| key.parse()).transpose()?;
+        if key.as_ref().is_some_and(|key| key.did() != did) || list.get(did).is_some() {
+            return Err(format!("{did} is listed twice, or with another account's key").into());
+        }
+        list.update(did, |it| {
+            (it.blocked, it.key) = (entry.blocked, key.clone())
+        })?;
+        if let Some(name) = &entry.name {
+            list.add(name, Identifier { did, key })?;
+        }
+    }
+    Ok(list)
+}
+
+pub(super) fn write(path: &Path, list: &ContactList) -> Result<(), HomeError> {
+    let entries = list.iter().map(|contact| Entry {
+        did: contact.did.to_string(),
+        name: contact.name.clone(),
+        did_key: contact.key.as_ref().map(ToString::to_string),
+        blocked: contact.blocked,
+    });
+    let stored = Stored {
+        version: VERSION,
+        contacts: entries.collect::<Vec<_>>(),
+    };
+    let text = serde_json::to_string_pretty(&stored);
+    let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;
+    Home::replace_file(path, format!("{text}\n").as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VERSION_1: &str = r#"{"version": 1, "contacts": [
+        {"did": "0101010101010101010101010101010101010101", "name": "ann", "did_key": null, "blocked": false},
+        {"did": "0202020202020202020202020202020202020202", "name": null, "did_key": null, "blocked": true}]}"#;
+
+    #[test]
+    fn golden_version_1_loads_and_survives_a_rewrite() {
+        let mut list = decode(VERSION_1.as_bytes()).unwrap();
+        assert_eq!(list.name(Did([1; 20])), Some("ann"));
+        assert!(!list.accepts(Did([2; 20])));
+        let account = overlane_core::identity::Account::ed25519([3; 32].into()).unwrap();
+        list.add("cy", account.key().clone().into()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("contacts.json");
+        assert!(read(&path).unwrap().is_empty());
+        write(&path, &list).unwrap();
+        assert_eq!(read(&path).unwrap(), list);
+    }
+
+    #[test]
+    fn a_damaged_or_later_file_is_an_error() {
+        for end in 0..VERSION_1.len() {
+            assert!(decode(&VERSION_1.as_bytes()[..end]).is_err(), "{end}");
+        }
+        for (from, to) in [
+            ("\": 1,", "\": 2,"),
+            ("02", "01"),
+            ("ann", "a n"),
+            ("blocked", "blocke"),
+        ] {
+            assert!(
+                decode(VERSION_1.replace(from, to).as_bytes()).is_err(),
+                "{to}"
+            );
+        }
+    }
+}

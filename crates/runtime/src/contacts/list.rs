@@ -1,0 +1,238 @@
+//! The contact list as a value, and its rules.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use overlane_core::Did;
+use overlane_core::identity::AccountKey;
+
+use super::error::excerpt;
+use super::{ContactError, Identifier};
+
+/// The most entries, blocked accounts included.
+pub const CONTACTS_MAX: usize = 10_000;
+
+/// The longest name. Every full identifier is longer, so a name never hides one.
+pub const NAME_MAX_CHARS: usize = 32;
+
+/// Whose messages a node accepts. Blocked accounts are refused in either case.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Accept {
+    /// Every account's.
+    #[default]
+    Anyone,
+    /// Only those of accounts that have a name in the contact list.
+    Contacts,
+}
+
+impl Accept {
+    /// Its value in the configuration.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Anyone => "anyone",
+            Self::Contacts => "contacts",
+        }
+    }
+}
+
+impl FromStr for Accept {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let mut all = [Self::Anyone, Self::Contacts].into_iter();
+        all.find(|accept| accept.name() == text.trim())
+            .ok_or("expected \"anyone\" or \"contacts\"")
+    }
+}
+
+/// An account that has a name, is blocked, or both.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Contact {
+    /// The account.
+    pub did: Did,
+    /// Its local name.
+    pub name: Option<String>,
+    /// Its public key, if that was known when it was added.
+    pub key: Option<AccountKey>,
+    /// Whether it is blocked.
+    pub blocked: bool,
+}
+
+/// The contacts at one instant.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ContactList {
+    entries: BTreeMap<Did, Contact>,
+    /// By name in lower case.
+    names: BTreeMap<String, Did>,
+    pub(super) own: Option<Did>,
+    pub(super) accept: Accept,
+}
+
+impl ContactList {
+    /// The entries, ordered by DID.
+    pub fn iter(&self) -> impl Iterator<Item = &Contact> {
+        self.entries.values()
+    }
+
+    /// Whether there are no entries.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// An account's entry.
+    pub fn get(&self, did: Did) -> Option<&Contact> {
+        self.entries.get(&did)
+    }
+
+    /// An account's name.
+    pub fn name(&self, did: Did) -> Option<&str> {
+        self.get(did)?.name.as_deref()
+    }
+
+    /// The node's setting.
+    pub fn accept(&self) -> Accept {
+        self.accept
+    }
+
+    /// Whether the node accepts this account's messages.
+    pub fn accepts(&self, did: Did) -> bool {
+        match self.get(did) {
+            _ if self.own == Some(did) => true,
+            Some(contact) => !contact.blocked,
+            None => self.accept == Accept::Anyone,
+        }
+    }
+
+    /// The account that has this name, in any case.
+    pub(super) fn named(&self, name: &str) -> Option<Did> {
+        self.names.get(&name.to_lowercase()).copied()
+    }
+
+    pub(super) fn add(&mut self, name: &str, peer: Identifier) -> Result<(), ContactError> {
+        let name = name.trim();
+        if !is_name(name) {
+            let name = excerpt(name);
+            return Err(ContactError::BadName { name });
+        }
+        if let Some(did) = self.named(name).filter(|did| *did != peer.did) {
+            let name = name.to_owned();
+            return Err(ContactError::NameTaken { name, did });
+        }
+        self.update(peer.did, |contact| {
+            contact.name = Some(name.to_owned());
+            contact.key = peer.key.or(contact.key.take());
+        })
+    }
+
+    /// Changes an account's entry. An entry that has no name and no block is dropped.
+    pub(super) fn update(
+        &mut self,
+        did: Did,
+        change: impl FnOnce(&mut Contact),
+    ) -> Result<(), ContactError> {
+        let mut contact = self.get(did).cloned().unwrap_or(Contact {
+            did,
+            name: None,
+            key: None,
+            blocked: false,
+        });
+        change(&mut contact);
+        let stays = contact.name.is_some() || contact.blocked;
+        if stays && self.own == Some(did) {
+            return Err(ContactError::Own);
+        }
+        if stays && self.get(did).is_none() && self.entries.len() >= CONTACTS_MAX {
+            return Err(ContactError::Full);
+        }
+        if let Some(name) = self.entries.remove(&did).and_then(|old| old.name) {
+            self.names.remove(&name.to_lowercase());
+        }
+        if stays {
+            let name = contact.name.as_ref();
+            self.names.extend(name.map(|it| (it.to_lowercase(), did)));
+            self.entries.insert(did, contact);
+        }
+        Ok(())
+    }
+}
+
+/// A name is one shell word and contains nothing that a terminal or a page interprets.
+fn is_name(name: &str) -> bool {
+    name.chars().count() <= NAME_MAX_CHARS
+        && name.starts_with(char::is_alphanumeric)
+        && name
+            .chars()
+            .all(|it| it.is_alphanumeric() || "-_.@".contains(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::Coded;
+
+    use super::*;
+
+    const ANN: Did = Did([1; 20]);
+    const BOB: Did = Did([2; 20]);
+
+    #[test]
+    fn names_are_validated_and_unique_in_any_case() {
+        let mut list = ContactList::default();
+        let long = "n".repeat(NAME_MAX_CHARS + 1);
+        for name in [
+            "",
+            " ",
+            "-x",
+            "a b",
+            "a\u{1b}",
+            "<b>",
+            "a:b",
+            "a\u{202e}",
+            &long,
+        ] {
+            let refused = list.add(name, ANN.into()).unwrap_err();
+            assert_eq!(refused.code(), "contact/bad_name", "{name:?}");
+        }
+        for name in ["Zoë", "太郎", "ann@work", " Ann\r\n"] {
+            list.add(name, ANN.into()).unwrap();
+            assert_eq!(list.name(ANN), Some(name.trim()));
+        }
+        let taken = list.add("aNN", BOB.into()).unwrap_err();
+        assert_eq!(taken.code(), "contact/name_taken");
+        assert_eq!(list.named("zoë"), None, "a rename frees the old name");
+    }
+
+    #[test]
+    fn a_block_outlasts_the_name_and_overrides_the_setting() {
+        let mut list = ContactList::default();
+        assert!(list.accepts(ANN));
+        list.update(ANN, |it| it.blocked = true).unwrap();
+        list.add("ann", ANN.into()).unwrap();
+        assert!(!list.accepts(ANN));
+        list.update(ANN, |it| it.name = None).unwrap();
+        assert!(!list.accepts(ANN));
+        list.update(ANN, |it| it.blocked = false).unwrap();
+        assert!(list.is_empty());
+        (list.accept, list.own) = (Accept::Contacts, Some(BOB));
+        assert!(!list.accepts(ANN) && list.accepts(BOB));
+        assert_eq!(
+            list.add("me", BOB.into()).unwrap_err().code(),
+            "contact/own"
+        );
+    }
+
+    #[test]
+    fn a_full_list_refuses_new_entries_only() {
+        let mut list = ContactList::default();
+        for number in 0..CONTACTS_MAX {
+            let did = format!("{number:040x}").parse().unwrap();
+            list.update(did, |it| it.blocked = true).unwrap();
+        }
+        assert_eq!(
+            list.add("ann", ANN.into()).unwrap_err().code(),
+            "contact/full"
+        );
+        list.add("zero", Did([0; 20]).into()).unwrap();
+    }
+}

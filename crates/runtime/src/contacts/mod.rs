@@ -1,0 +1,200 @@
+//! Contacts: local names for accounts, and the decision whose messages a node accepts.
+//!
+//! A node refuses the messages, mail and reference calls of blocked accounts, and hides their group
+//! posts. With [`Accept::Contacts`] it treats every account without a name the same way. It still
+//! links to them, forwards their traffic and holds their mail, because the ring depends on that.
+//!
+//! ```no_run
+//! # async fn example(node: overlane_runtime::Node, did: overlane_core::Did)
+//! # -> Result<(), Box<dyn std::error::Error>> {
+//! node.contacts().add("bob", did).await?;
+//! node.message(node.resolve("bob")?.did, "hello").await?;
+//! # Ok(()) }
+//! ```
+
+mod error;
+mod file;
+mod identifier;
+mod list;
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use overlane_core::Did;
+use overlane_core::identity::AccountKey;
+use overlane_peer::policy::{Decision, Policy};
+
+use crate::home::Home;
+use crate::{Node, NodeBuilder, NodeError};
+
+pub use error::ContactError;
+pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
+pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS};
+
+/// A node's contacts. Clones share one list.
+///
+/// A change is durable when its method returns, and applies to the next message. Each method
+/// returns whether it changed anything. A node that was not opened from a home keeps the list in memory.
+#[derive(Debug, Clone, Default)]
+pub struct Contacts(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    list: RwLock<Arc<ContactList>>,
+    path: Option<PathBuf>,
+    /// Serializes edits, so that readers never wait for the disk.
+    editing: Mutex<()>,
+}
+
+impl Contacts {
+    /// A snapshot of the list.
+    pub fn list(&self) -> Arc<ContactList> {
+        Arc::clone(&self.0.list.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Names an account, or renames it. A blocked account stays blocked.
+    ///
+    /// # Errors
+    /// The name is invalid or taken, the account is this node's own, the list is full, or it cannot be saved.
+    pub async fn add(&self, name: &str, peer: impl Into<Identifier>) -> Result<bool, ContactError> {
+        let (name, peer) = (name.to_owned(), peer.into());
+        self.edit(move |list| list.add(&name, peer)).await
+    }
+
+    /// Removes an account's name. A blocked account stays blocked.
+    ///
+    /// # Errors
+    /// The list cannot be saved.
+    pub async fn remove(&self, did: Did) -> Result<bool, ContactError> {
+        self.edit(move |list| list.update(did, |contact| contact.name = None))
+            .await
+    }
+
+    /// Blocks an account, whether or not it has a name.
+    ///
+    /// # Errors
+    /// The account is this node's own, the list is full, or it cannot be saved.
+    pub async fn block(&self, did: Did) -> Result<bool, ContactError> {
+        self.edit(move |list| list.update(did, |contact| contact.blocked = true))
+            .await
+    }
+
+    /// Unblocks an account.
+    ///
+    /// # Errors
+    /// The list cannot be saved.
+    pub async fn unblock(&self, did: Did) -> Result<bool, ContactError> {
+        self.edit(move |list| list.update(did, |contact| contact.blocked = false))
+            .await
+    }
+
+    async fn edit(
+        &self,
+        edit: impl FnOnce(&mut ContactList) -> Result<(), ContactError> + Send + 'static,
+    ) -> Result<bool, ContactError> {
+        let contacts = self.clone();
+        let edited = tokio::task::spawn_blocking(move || {
+            let editing = contacts.0.editing.lock();
+            let _editing = editing.unwrap_or_else(PoisonError::into_inner);
+            let before = contacts.list();
+            let mut list = ContactList::clone(&before);
+            edit(&mut list)?;
+            if list == *before {
+                return Ok(false);
+            }
+            if let Some(path) = &contacts.0.path {
+                file::write(path, &list)?;
+            }
+            contacts.replace(list);
+            Ok(true)
+        });
+        edited.await.map_err(|_| ContactError::Closed)?
+    }
+
+    fn replace(&self, list: ContactList) {
+        *self.0.list.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(list);
+    }
+
+    /// Sets what the file does not hold. Called before the list is shared.
+    pub(crate) fn configure(&self, own: Did, accept: Accept) {
+        let mut list = ContactList::clone(&self.list());
+        (list.own, list.accept) = (Some(own), accept);
+        self.replace(list);
+    }
+}
+
+impl Policy for Contacts {
+    fn before_accept(&self, sender: Did) -> Decision {
+        match self.list().accepts(sender) {
+            true => Decision::Allow,
+            false => Decision::Refuse,
+        }
+    }
+}
+
+impl Home {
+    /// Where the contacts are.
+    pub fn contacts_path(&self) -> PathBuf {
+        self.dir().join("contacts.json")
+    }
+
+    /// Reads the contacts; a home without the file has none. Change them only while holding the
+    /// home's [`lock`](Self::lock), because a running node does not read the file again.
+    ///
+    /// # Errors
+    /// The home has no account, or the file is unreadable, damaged or of a later version.
+    pub fn contacts(&self, accept: Accept) -> Result<Contacts, ContactError> {
+        let (own, path) = (self.account_key()?.0.did(), self.contacts_path());
+        let contacts = Contacts(Arc::new(Shared {
+            list: RwLock::new(Arc::new(file::read(&path)?)),
+            path: Some(path),
+            editing: Mutex::default(),
+        }));
+        contacts.configure(own, accept);
+        Ok(contacts)
+    }
+}
+
+impl NodeBuilder {
+    /// Whose messages the node accepts; [`Accept::Anyone`] by default.
+    pub fn accept(mut self, accept: Accept) -> Self {
+        self.accept = accept;
+        self
+    }
+}
+
+impl Node {
+    /// This node's contacts.
+    pub fn contacts(&self) -> &Contacts {
+        &self.parts().contacts
+    }
+
+    /// Resolves text as [`ContactList::resolve`] does. A prefix can also match a linked or
+    /// configured peer.
+    ///
+    /// # Errors
+    /// The text identifies no account, or several.
+    pub fn resolve(&self, text: &str) -> Result<Identifier, ContactError> {
+        // Lazy, because only a prefix needs the peers.
+        let known = std::iter::once(self).flat_map(Self::known_peers);
+        self.contacts().list().resolve(text, known)
+    }
+
+    /// The accounts of the linked and configured peers.
+    pub fn known_peers(&self) -> Vec<Did> {
+        let linked = self.links().into_iter().map(|link| link.peer);
+        let configured = self.peers().into_iter().filter_map(|peer| peer.did);
+        linked.chain(configured).collect()
+    }
+
+    /// An account's public key, if this node has it: from a contact, or from recent traffic.
+    ///
+    /// # Errors
+    /// [`NodeError::Closed`].
+    pub async fn account_key(&self, did: Did) -> Result<Option<AccountKey>, NodeError> {
+        match self.contacts().list().identify(did).key {
+            Some(key) => Ok(Some(key)),
+            None => self.seen(move |peer| peer.account_key(did)).await,
+        }
+    }
+}
