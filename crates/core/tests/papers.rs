@@ -127,13 +127,22 @@ fn part<'a>(text: &'a str, heading: &str) -> &'a str {
     part.split(format!("\n{level} ").as_str()).next().unwrap()
 }
 
-/// The page without the part that `lane` checks itself.
-fn page() -> String {
-    let page = fs::read_to_string(root().join("docs/protocol.md")).unwrap();
-    page.split("\n## Links and lanes\n")
-        .next()
-        .unwrap()
-        .to_owned()
+/// One protocol page, by its topic.
+fn topic(name: &str) -> String {
+    fs::read_to_string(root().join(format!("docs/protocol-{name}.md"))).unwrap()
+}
+
+/// All protocol pages as one text, except those on these topics.
+fn pages_without(topics: &[&str]) -> String {
+    let wanted = |path: &PathBuf| {
+        let name = path.file_stem().unwrap().to_string_lossy();
+        let topic = name.strip_prefix("protocol");
+        topic.is_some_and(|it| !topics.contains(&it.trim_start_matches('-')))
+    };
+    let pages = files(&root().join("docs"), ".md")
+        .into_iter()
+        .filter(wanted);
+    pages.map(|it| fs::read_to_string(it).unwrap()).collect()
 }
 
 macro_rules! named {
@@ -144,14 +153,13 @@ macro_rules! named {
 
 #[test]
 fn the_page_tells_every_bound_as_it_is() {
-    let page = page();
     let sections: [(&str, Vec<(&str, u64)>); 9] = [
         (
-            "## Bytes",
+            "encoding",
             named![FRAME_MAX_BYTES, CONTROL_FRAME_MAX_BYTES, DEPTH_MAX],
         ),
         (
-            "## Identity",
+            "identity",
             named![
                 CLOCK_SKEW_MS,
                 DELEGATION_TTL_DEFAULT_MS,
@@ -159,7 +167,7 @@ fn the_page_tells_every_bound_as_it_is() {
             ],
         ),
         (
-            "## Transactions and payloads",
+            "transactions",
             named![
                 DATA_MAX_BYTES,
                 MESSAGE_MAX_BYTES,
@@ -180,7 +188,7 @@ fn the_page_tells_every_bound_as_it_is() {
             ],
         ),
         (
-            "## Replay",
+            "replay",
             named![
                 WINDOW_SLOTS,
                 LEASE_SEQUENCES,
@@ -213,7 +221,7 @@ fn the_page_tells_every_bound_as_it_is() {
             ],
         ),
         (
-            "## Durable records",
+            "records",
             named![
                 STREAM_RECORD_MAX_BYTES,
                 FORK_RECORD_MAX_BYTES,
@@ -221,7 +229,7 @@ fn the_page_tells_every_bound_as_it_is() {
             ],
         ),
         (
-            "## Offers and answers",
+            "signalling",
             named![
                 SDP_MAX_BYTES,
                 SIGNAL_MAX_BYTES,
@@ -231,7 +239,7 @@ fn the_page_tells_every_bound_as_it_is() {
             ],
         ),
         (
-            "## Sealing, mail and groups",
+            "sealing",
             named![
                 SEALED_OVERHEAD_BYTES,
                 CARD_TTL_MAX_MS,
@@ -247,12 +255,9 @@ fn the_page_tells_every_bound_as_it_is() {
                 POST_MAX_BYTES,
             ],
         ),
+        ("receipts", named![RECEIPT_TTL_MAX_MS, RECEIPT_MAX_BYTES]),
         (
-            "## Admission receipts",
-            named![RECEIPT_TTL_MAX_MS, RECEIPT_MAX_BYTES],
-        ),
-        (
-            "## The ring",
+            "ring",
             named![
                 SUCCESSORS_KEPT,
                 FINGER_SLOTS,
@@ -281,7 +286,8 @@ fn the_page_tells_every_bound_as_it_is() {
         ),
     ];
     for (heading, bounds) in sections {
-        let table = part(part(&page, heading), "### Bounds");
+        let page = topic(heading);
+        let table = part(&page, "## Limits");
         for (name, value) in &bounds {
             let row = format!("| `{name}` | {value} |");
             assert!(table.contains(&row), "{heading}: no row {row}");
@@ -293,7 +299,7 @@ fn the_page_tells_every_bound_as_it_is() {
 
 #[test]
 fn the_page_tells_every_bound_of_sessions_as_it_is() {
-    let page = page();
+    let page = topic("sessions");
     let bounds = named![
         BODY_MAX_BYTES,
         SESSION_PEERS_MAX,
@@ -308,7 +314,7 @@ fn the_page_tells_every_bound_of_sessions_as_it_is() {
         SESSION_OPENS,
         SESSION_LOSTS,
     ];
-    let table = part(part(&page, "## E2E sessions"), "### Bounds");
+    let table = part(&page, "## Limits");
     for (name, value) in &bounds {
         let row = format!("| `{name}` | {value} |");
         assert!(table.contains(&row), "no row {row}");
@@ -325,7 +331,8 @@ fn quoted(source: &str, is_one: impl Fn(&str) -> bool) -> BTreeSet<&str> {
 
 #[test]
 fn the_page_names_every_context_and_every_code() {
-    let page = page();
+    // The codes on those two pages come from other crates.
+    let page = pages_without(&["links", "references"]);
     let mut sources = files(&root().join("crates/core/src"), ".rs");
     sources.extend(files(&root().join("crates/peer/src/groups"), ".rs"));
     sources.push(root().join("crates/peer/src/receipts.rs"));
@@ -352,7 +359,7 @@ fn the_page_names_every_context_and_every_code() {
     for name in codes.iter().chain(&contexts) {
         assert!(
             named.contains(name),
-            "{name} is not in docs/protocol.md: tell there what it is"
+            "{name} is on none of the pages docs/protocol-*.md: describe it there"
         );
     }
     let areas: BTreeSet<_> = codes
@@ -373,17 +380,15 @@ fn the_page_names_every_context_and_every_code() {
 }
 
 #[test]
-fn every_test_that_the_page_names_exists() {
-    let (page, tests) = (page(), tests());
-    let mut named = 0;
-    for laws in page.split("\n### Laws\n").skip(1) {
-        let laws = laws.split("\n#").next().unwrap();
-        for name in laws.split('`').skip(1).step_by(2) {
-            assert!(tests.contains(name), "no test {name}");
-            named += 1;
-        }
+fn every_test_that_the_list_of_invariants_names_exists() {
+    let list = fs::read_to_string(root().join("papers/invariants.md")).unwrap();
+    let tests = tests();
+    let named = list.split('`').skip(1).step_by(2);
+    let named: Vec<_> = named.filter(|it| !it.starts_with("Broken::")).collect();
+    assert!(named.len() > 300);
+    for name in named {
+        assert!(tests.contains(name), "no test {name}");
     }
-    assert!(named > 40);
 }
 
 #[test]
@@ -405,7 +410,7 @@ fn every_test_that_the_page_of_security_names_exists() {
 
 #[test]
 fn the_page_shows_the_golden_bytes() {
-    let page = page();
+    let page = topic("identity") + &topic("transactions");
     let golden = |bytes: &'static str, name: &str| -> &'static str {
         let mut lines = bytes.lines().filter_map(|it| it.rsplit_once(' '));
         lines.find(|(of, _)| *of == name).expect("it is there").1
@@ -440,7 +445,7 @@ fn every_marker_in_the_prose_has_the_encoders_bytes() {
     use overlane_core::wire::frame::{BATCH_MARKER, CONTROL_MARKER, PAYLOAD_MARKER};
     use overlane_core::{e2e::E2E_MARKER, ring::RING_MARKER};
 
-    let page = fs::read_to_string(root().join("docs/protocol.md")).unwrap();
+    let page = pages_without(&[]);
     let parts: Vec<_> = page.split('`').map(str::trim).collect();
     let mut shown = BTreeSet::new();
     for parts in parts.windows(3) {

@@ -248,6 +248,6 @@ fn every_link_of_the_documents_leads_somewhere() {
 #[test]
 fn a_link_that_leads_nowhere_is_noticed() {
     let path = workspace().join("docs/tour.md");
-    let page = "[a](operating.md) [b](nowhere.md) [c](protocol.md#bytes) [d](protocol.md#no) `[e](f.md)` [g](https://h)";
+    let page = "[a](operating.md) [b](nowhere.md) [c](protocol.md#pages) [d](protocol.md#no) `[e](f.md)` [g](https://h)";
     assert_eq!(dead_links(&path, page), ["nowhere.md", "protocol.md#no"]);
 }

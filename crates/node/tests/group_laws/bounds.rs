@@ -182,13 +182,12 @@ fn law_group_what_waits_to_be_said_is_bounded() {
     assert!(said.count() <= IN_HAND_MAX);
 }
 
-/// What docs/protocol.md says of bounds is so.
+/// docs/protocol-groups.md states the limits of the code.
 #[test]
 fn group_the_page_tells_every_bound_as_it_is() {
-    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/protocol.md");
-    let page = std::fs::read_to_string(page).unwrap();
-    let (_, part) = page.split_once("\n### Groups between nodes\n").unwrap();
-    let part = part.split("\n## ").next().unwrap();
+    let page =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/protocol-groups.md");
+    let part = std::fs::read_to_string(page).unwrap();
     use overlane_node::peer::groups as bounds;
     macro_rules! told {
         ($($name:ident),* $(,)?) => {

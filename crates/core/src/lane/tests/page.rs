@@ -3,14 +3,13 @@
 use super::frames::golden_vectors;
 use crate::lane::bounds::*;
 
-const PAGE: &str = include_str!("../../../../../docs/protocol.md");
+const PAGE: &str = include_str!("../../../../../docs/protocol-links.md");
+const INVARIANTS: &str = include_str!("../../../../../papers/invariants.md");
 
-/// The page's part about links and lanes, from this heading to the next of its level.
-fn part(heading: &str) -> &'static str {
-    let (_, part) = PAGE.split_once(heading).expect("the heading is there");
-    let level = heading.split(' ').next().unwrap_or_default();
-    let next = format!("\n{level} ");
-    part.split(next.as_str()).next().unwrap_or_default()
+/// The section of `text` under this second-level heading.
+fn part(text: &'static str, heading: &str) -> &'static str {
+    let (_, part) = text.split_once(heading).expect("the heading is there");
+    part.split("\n## ").next().unwrap_or_default()
 }
 
 macro_rules! named {
@@ -70,11 +69,7 @@ fn the_page_tells_every_bound() {
         MISSING_MAX,
         MISSED_WAITS_MS,
     ];
-    let table = part("## Links and lanes");
-    let (_, table) = table
-        .split_once("### Bounds")
-        .expect("the heading is there");
-    let (table, _) = table.split_once("### Laws").expect("the heading is there");
+    let table = part(PAGE, "\n## Limits\n");
     for (name, value) in bounds {
         let row = format!("| `{name}` | {value} |");
         assert!(table.contains(&row), "no row {row}");
@@ -103,8 +98,7 @@ fn the_page_names_every_law() {
         include_str!("../queue.rs"),
         include_str!("../batch.rs"),
     ];
-    let laws = part("## Links and lanes");
-    let (_, laws) = laws.split_once("### Laws").expect("the heading is there");
+    let laws = part(INVARIANTS, "\n## Links and lanes\n");
     let named: Vec<_> = laws.split('`').skip(1).step_by(2).collect();
     for name in &named {
         let function = format!("fn {name}(");
@@ -116,6 +110,9 @@ fn the_page_names_every_law() {
         .flat_map(|source| source.split("fn law_").skip(1));
     for test in tests {
         let name = format!("law_{}", test.split('(').next().unwrap_or_default());
-        assert!(named.contains(&name.as_str()), "{name} is not on the page");
+        assert!(
+            named.contains(&name.as_str()),
+            "{name} is not in papers/invariants.md"
+        );
     }
 }
