@@ -371,9 +371,13 @@ fn the_page_names_every_context_and_every_code() {
         it.split_once('/')
             .is_some_and(|(area, _)| areas.contains(area))
     };
+    // The peer adds codes to some of the same areas.
+    let peer = files(&root().join("crates/peer/src"), ".rs").into_iter();
+    let peer: String = peer.map(|it| fs::read_to_string(it).unwrap()).collect();
+    let of_peer = quoted(&peer, is_code);
     for code in named.into_iter().filter(|it| is_code(it) && is_ours(it)) {
         assert!(
-            codes.contains(code),
+            codes.contains(code) || of_peer.contains(code),
             "the page names {code}, which is no code"
         );
     }
