@@ -11,6 +11,7 @@ mod error;
 pub mod groups;
 mod handlers;
 pub mod home;
+pub mod input;
 mod mail;
 mod messages;
 mod node;

@@ -133,7 +133,8 @@ impl Node {
     /// # Errors
     /// [`NodeError::Link`]: nobody answers there, it refused, or it is not who it says it is.
     pub async fn connect(&self, url: &str) -> Result<Did, NodeError> {
-        let dialed = self.parts().links.dial(url).await?;
+        let url = crate::input::complete_url(url);
+        let dialed = self.parts().links.dial(&url).await?;
         let (link, peer) = (dialed.link, dialed.peer);
         let mut up = self.parts().up.clone();
         // The link may also have been replaced by a newer one to the same peer.

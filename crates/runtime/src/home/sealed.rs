@@ -6,6 +6,8 @@
 //! (RFC 9106) of the passphrase, of kind 2 BLAKE3 in derive-key mode over the salt and the key file. Who
 //! this is stays readable.
 
+mod passphrase;
+
 use argon2::{Algorithm, Argon2, Params, Version};
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{ChaCha20Poly1305, Nonce};
@@ -220,7 +222,12 @@ pub(super) fn seal_bytes(
         nonce,
         public: public.to_protobuf().to_vec(),
     };
-    let key = derive(&head, lock)?;
+    let key = match lock {
+        KeyLock::Passphrase(text) => {
+            derive(&head, &KeyLock::Passphrase(passphrase::canonical(text)))?
+        }
+        _ => derive(&head, lock)?,
+    };
     let head_bytes = to_vec(&head);
     let payload = Payload {
         msg: &open,
@@ -255,15 +262,25 @@ pub(super) fn open_bytes(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Op
     let Some((head, parts)) = sealed(file)? else {
         return Ok((file.clone(), None));
     };
-    let key = derive(&head, lock)?;
-    let payload = Payload {
-        msg: parts.sealed,
-        aad: parts.head,
+    let candidates = match lock {
+        KeyLock::Passphrase(text) => {
+            let spellings = passphrase::spellings(text).into_iter();
+            spellings.map(KeyLock::Passphrase).collect()
+        }
+        _ => vec![lock.clone()],
     };
-    let opened = ChaCha20Poly1305::new((&*key).into())
-        .decrypt(&Nonce::from(head.nonce), payload)
-        .map_err(|_| LockError::Wrong(lock.name()))?;
-    Ok((Zeroizing::new(opened), Some(head.public)))
+    for candidate in candidates {
+        let key = derive(&head, &candidate)?;
+        let payload = Payload {
+            msg: parts.sealed,
+            aad: parts.head,
+        };
+        let cipher = ChaCha20Poly1305::new((&*key).into());
+        if let Ok(opened) = cipher.decrypt(&Nonce::from(head.nonce), payload) {
+            return Ok((Zeroizing::new(opened), Some(head.public)));
+        }
+    }
+    Err(LockError::Wrong(lock.name()))
 }
 
 /// It says another public key than that of what is in it.
@@ -397,6 +414,37 @@ mod tests {
             open(&plain, &passphrase).expect("opened").did(),
             account().did()
         );
+    }
+
+    #[test]
+    fn a_key_sealed_under_a_decomposed_passphrase_by_the_first_release_opens() {
+        let lock = |text: &str| KeyLock::passphrase(Zeroizing::new(text.into())).expect("long");
+        let (nfc, nfd) = (lock("caf\u{e9} au lait"), lock("cafe\u{301} au lait"));
+        let head = Head {
+            kind: 1,
+            memory_kib: 64,
+            passes: 1,
+            lanes: 1,
+            salt: [1; 16],
+            nonce: [2; 12],
+            public: account().key().to_protobuf().to_vec(),
+        };
+        let (key, head_bytes) = (derive(&head, &nfd).expect("a key"), to_vec(&head));
+        let payload = Payload {
+            msg: &account().to_protobuf().expect("a key pair"),
+            aad: &head_bytes,
+        };
+        let sealed =
+            ChaCha20Poly1305::new((&*key).into()).encrypt(&Nonce::from(head.nonce), payload);
+        let parts = Parts {
+            head: &head_bytes,
+            sealed: &sealed.expect("sealed"),
+        };
+        let file = Zeroizing::new([MAGIC, &to_vec(&parts)].concat());
+        for typed in [nfc, nfd] {
+            assert_eq!(open(&file, &typed).expect("opened").did(), account().did());
+        }
+        assert!(open(&file, &lock("cafe au lait")).is_err());
     }
 
     #[test]

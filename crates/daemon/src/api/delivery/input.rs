@@ -11,6 +11,7 @@ use overlane_core::transaction::Namespace;
 use overlane_runtime::delivery::{
     BATCH_MAX, BODY_MAX_BYTES, DeliveryError, Filter, KEY_MAX_BYTES, NewMessage,
 };
+pub use overlane_runtime::input::parse_duration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
@@ -25,26 +26,9 @@ pub(super) const REQUEST_MAX_BYTES: usize = BODY_MAX_BYTES + 2;
 /// Messages in a listing, unless the request says otherwise.
 pub(super) const LISTED_DEFAULT: usize = 100;
 
-/// Keeps deadlines from overflowing.
-const DURATION_MAX: Duration = Duration::from_secs(365 * 86_400);
-
 pub(in crate::api) type Params<T> = Result<Query<T>, QueryRejection>;
 
 pub(super) type RawBody = Result<Bytes, BytesRejection>;
-
-/// Parses a duration such as `500ms`, `5s` or `7d`. A bare number is seconds.
-///
-/// # Errors
-/// A message for the user, if the text is not a duration of at most a year.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration = match text.trim().parse() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => humantime::parse_duration(text).ok(),
-    };
-    duration.filter(|it| *it <= DURATION_MAX).ok_or_else(|| {
-        "expected a duration of at most a year, such as 500ms, 5s, 2m, 1h or 7d".to_owned()
-    })
-}
 
 /// A duration in a query parameter.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]

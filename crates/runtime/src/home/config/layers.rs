@@ -177,7 +177,7 @@ pub(super) fn resolve(
     let profiles = reader.said.iter().rev();
     let profile = profiles
         .filter(|said| said.spec.key == Key::Profile)
-        .find_map(|said| said.value.as_str()?.parse().ok());
+        .find_map(|said| said.value.as_str()?.trim().parse().ok());
     let mut config = Config::of(profile.unwrap_or_default());
     let mut extended = ExtendedConfig::default();
     let mut origins = BTreeMap::new();

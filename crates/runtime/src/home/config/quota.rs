@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use overlane_core::Did;
 use toml_edit::{Array, InlineTable, Value};
 
-use super::values::{Wrong, first_value, items, parsed, wrong};
+use super::values::{Wrong, first_value, items, parsed, quantity, wrong};
 use crate::Quota;
 
 /// The most entries in `quota.peers`.
@@ -20,8 +20,8 @@ pub(super) const PEER_EXAMPLE: &str = "# [[quota.peers]]\n\
     # did = \"0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c\"\n\
     # messages_per_s = 1000\n# bytes_per_s = 0\n";
 
-pub(super) fn read_rate(value: &Value) -> Result<Option<NonZeroU32>, Wrong> {
-    let rate = value.as_integer().and_then(|it| u32::try_from(it).ok());
+pub(super) fn read_rate(value: &Value, unit: &str) -> Result<Option<NonZeroU32>, Wrong> {
+    let rate = u32::try_from(quantity(value, unit)?).ok();
     let cause = || {
         format!(
             "expected a whole number from 1 to {}, or 0 for no limit",
@@ -48,8 +48,8 @@ pub(super) fn read_peers(value: &Value) -> Result<BTreeMap<Did, Quota>, Wrong> {
         for (name, value) in table {
             match name {
                 "did" => did = Some(parsed(value)?),
-                "messages_per_s" => quota.messages_per_s = read_rate(value)?,
-                "bytes_per_s" => quota.bytes_per_s = read_rate(value)?,
+                "messages_per_s" => quota.messages_per_s = read_rate(value, "messages/s")?,
+                "bytes_per_s" => quota.bytes_per_s = read_rate(value, "bytes/s")?,
                 _ => {
                     return Err(wrong(
                         value,
@@ -124,7 +124,7 @@ mod tests {
         let entry = |number: usize| format!("[[quota.peers]]\ndid = \"{number:040x}\"\n");
         for (text, line, cause) in [
             (entry(1) + "messages_per_s = -1", 3, "0 for no limit"),
-            (entry(1) + "bytes_per_s = \"1\"", 3, "whole number"),
+            (entry(1) + "messages_per_s = \"1KiB\"", 3, "whole number"),
             (entry(1) + "mesages = 1", 3, "messages_per_s"),
             (entry(1).repeat(2), 4, "twice"),
             (

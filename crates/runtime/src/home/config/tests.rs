@@ -168,10 +168,56 @@ fn libraries_tell_errors_only_unless_they_are_named() {
 }
 
 #[test]
+fn values_are_read_as_people_write_them() {
+    let text = "\u{feff}listen = ' localhost:7000 '\r\nmetrics = ':9464'\r\npeers = ['a:1']\r\n\
+        groups.keep_ms = '30d'\r\nqueue.max_bytes = '64MiB'\r\nlinks.max = '12'\r\n\
+        quota.direct_bytes_per_s = '1 MiB'\r\ninbox.mails = 20.0\r\n";
+    let mut sources = Sources::of_environment([("OVERLANE_STORE".into(), "files\r".into())]);
+    sources.flag("--set", "inbox.lifetime_ms", "2h");
+    sources.flag("--set", "groups.host_gone_ms", "45000");
+    let read = |text| layers::resolve(text, Path::new("config.toml"), &sources);
+    let Settings {
+        config, extended, ..
+    } = read(text).unwrap();
+    assert_eq!(config.listen.to_string(), "127.0.0.1:7000");
+    assert_eq!(config.metrics.unwrap().to_string(), "127.0.0.1:9464");
+    assert_eq!(config.peers, ["http://a:1"]);
+    assert_eq!(config.store.name(), "files");
+    assert_eq!(config.groups.keep_ms, 30 * 86_400_000);
+    assert_eq!(config.groups.host_gone_ms, 45_000);
+    assert_eq!((config.limits.links_max, config.inbox_mails), (12, 20));
+    assert_eq!(extended.inbox_lifetime_ms, 7_200_000);
+    assert_eq!(extended.queues.queue_bytes, 64 << 20);
+    assert_eq!(extended.quotas.direct.bytes_per_s.unwrap().get(), 1 << 20);
+
+    for (text, cause) in [
+        ("groups.keep_ms = '64MiB'", "not a duration"),
+        ("queue.max_bytes = '30d'", "not a size"),
+        ("links.max = '5s'", "whole number"),
+        ("links.max = 1.5", "whole number"),
+        ("groups.keep_ms = '5s'", "out of range"),
+    ] {
+        let error = read(text).unwrap_err()[0].to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn a_peer_url_has_one_form() {
     let one = Ok("http://127.0.0.1:7420".to_owned());
     assert_eq!(peer_url("http://127.0.0.1:7420"), one);
-    assert_eq!(peer_url("http://127.0.0.1:7420/"), one);
+    for typed in [
+        "http://127.0.0.1:7420/",
+        "127.0.0.1:7420",
+        ":7420",
+        " http://127.0.0.1:7420\r\n",
+    ] {
+        assert_eq!(peer_url(typed), one, "{typed:?}");
+    }
+    assert_eq!(
+        peer_url("localhost:1, [::1]:2/a").as_deref(),
+        Ok("http://localhost:1,http://[::1]:2/a")
+    );
     assert_eq!(
         peer_url("https://a:443/b/,http://c/d").as_deref(),
         Ok("https://a/b,http://c:80/d")
@@ -180,7 +226,7 @@ fn a_peer_url_has_one_form() {
     for wrong in [
         "",
         "7420",
-        "127.0.0.1:7420",
+        "127.0.0.1",
         "http://:7420",
         "http://a",
         "http://a:1/?b",

@@ -2,12 +2,16 @@
 
 use overlane_link::http::{HttpError, NodeUrl, URL_SEPARATOR};
 
+use crate::input::complete_url;
+
 /// The canonical form of a peer's address: `http[s]://HOST[:PORT][/PATH]`, or up to four such URLs
-/// of one node separated by commas.
+/// of one node separated by commas. `HOST:PORT` means HTTP, and `:PORT` this machine.
 ///
 /// # Errors
 /// A message that says what is wrong.
 pub fn peer_url(text: &str) -> Result<String, String> {
+    let completed: Vec<String> = text.split(URL_SEPARATOR).map(complete_url).collect();
+    let text = &completed.join(URL_SEPARATOR);
     let invalid = |url: &str, cause: &str| format!("{url:?} is not a peer URL: {cause}");
     let urls = NodeUrl::parse_list(text).map_err(|error| match error {
         HttpError::Url { url, cause } => invalid(&url, &cause),

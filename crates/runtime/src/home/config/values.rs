@@ -2,8 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
+use std::time::Duration;
 
 use crate::PEERS_MAX;
+use crate::input::{parse_duration_in, parse_listen_address, parse_local_address, parse_size};
 use overlane_core::NetworkId;
 use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
 use overlane_storage_native::StoreKind;
@@ -47,17 +49,15 @@ pub(super) fn set(
             let number = number(spec, value)?;
             config.network = NetworkId(u32::try_from(number).unwrap_or(u32::MAX));
         }
-        Key::Listen => config.listen = parsed(value)?,
-        Key::Metrics => {
-            config.metrics = optional(value)?.map(|it| loopback(value, it)).transpose()?
+        Key::Listen => {
+            config.listen = parse_listen_address(text(value)?).map_err(|it| wrong(value, it))?
         }
+        Key::Metrics => config.metrics = loopback(value)?,
         Key::LogsFormat => config.logs.json = word(value, "text", "json")?,
         Key::LogsIdentities => config.logs.shows_all = word(value, "hidden", "shown")?,
         Key::PassphraseFile => config.key.passphrase_file = optional(value)?,
         Key::UnlockFile => config.key.file = optional(value)?,
-        Key::ApiListen => {
-            config.api.listen = optional(value)?.map(|it| loopback(value, it)).transpose()?
-        }
+        Key::ApiListen => config.api.listen = loopback(value)?,
         Key::ApiHosts => config.api.hosts = texts(spec, value)?,
         Key::ApiOrigins => config.api.origins = texts(spec, value)?,
         Key::Store => config.store = store(value)?,
@@ -87,13 +87,17 @@ pub(super) fn set(
         Key::InboxMails => config.inbox_mails = number(spec, value)?,
         Key::InboxLifetime => extended.inbox_lifetime_ms = number(spec, value)?,
         Key::QuotaDirectMessages => {
-            extended.quotas.direct.messages_per_s = quota::read_rate(value)?
+            extended.quotas.direct.messages_per_s = quota::read_rate(value, spec.unit)?
         }
-        Key::QuotaDirectBytes => extended.quotas.direct.bytes_per_s = quota::read_rate(value)?,
+        Key::QuotaDirectBytes => {
+            extended.quotas.direct.bytes_per_s = quota::read_rate(value, spec.unit)?
+        }
         Key::QuotaRelayedMessages => {
-            extended.quotas.relayed.messages_per_s = quota::read_rate(value)?
+            extended.quotas.relayed.messages_per_s = quota::read_rate(value, spec.unit)?
         }
-        Key::QuotaRelayedBytes => extended.quotas.relayed.bytes_per_s = quota::read_rate(value)?,
+        Key::QuotaRelayedBytes => {
+            extended.quotas.relayed.bytes_per_s = quota::read_rate(value, spec.unit)?
+        }
         Key::QuotaPeers => extended.quotas.peers = quota::read_peers(value)?,
         Key::GroupsHostGone => config.groups.host_gone_ms = number(spec, value)?,
         Key::GroupsKeep => config.groups.keep_ms = number(spec, value)?,
@@ -200,13 +204,7 @@ pub(super) fn shown(config: &Config, extended: &ExtendedConfig, key: Key) -> Opt
 pub(super) fn from_text(spec: &KeySpec, text: &str) -> Result<Value, Wrong> {
     let none = |cause: String| Wrong { at: None, cause };
     match spec.kind {
-        Kind::Text(..) | Kind::Word(_) => Ok(text.into()),
-        Kind::Number(..) => {
-            let number: Result<i64, _> = text.trim().parse();
-            number
-                .map(Value::from)
-                .map_err(|_| none(format!("invalid type: \"{text}\" is no number")))
-        }
+        Kind::Text(..) | Kind::Word(_) | Kind::Number(..) => Ok(text.trim().into()),
         Kind::List(..) if !text.trim_start().starts_with('[') => {
             let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
             Ok(items.collect::<Array>().into())
@@ -225,7 +223,7 @@ fn text(value: &Value) -> Result<&str, Wrong> {
             format!("invalid type: expected text, found {}", kind_of(value)),
         )
     };
-    value.as_str().ok_or_else(found)
+    value.as_str().map(str::trim).ok_or_else(found)
 }
 
 fn kind_of(value: &Value) -> &'static str {
@@ -233,7 +231,7 @@ fn kind_of(value: &Value) -> &'static str {
         Value::String(_) => "text",
         Value::Integer(_) => "a number",
         Value::Float(_) => "a number with a fraction",
-        Value::Boolean(_) => "a truth value",
+        Value::Boolean(_) => "a boolean",
         Value::Datetime(_) => "a date",
         Value::Array(_) => "a list",
         Value::InlineTable(_) => "a table",
@@ -253,26 +251,38 @@ fn optional<T: FromStr<Err: ToString>>(value: &Value) -> Result<Option<T>, Wrong
     }
 }
 
-fn number(spec: &KeySpec, value: &Value) -> Result<u64, Wrong> {
-    let Some(number) = value.as_integer() else {
-        let found = kind_of(value);
-        return Err(wrong(
-            value,
-            format!("invalid type: expected a number, found {found}"),
-        ));
+/// Reads a whole number, which may be quoted. Sizes and durations may have a unit, as in "64MiB".
+pub(super) fn quantity(value: &Value, unit: &str) -> Result<i64, Wrong> {
+    let not_whole = |found: &str| format!("invalid type: expected a whole number, found {found}");
+    let from_text = |text: &str| match (text.trim().parse(), unit) {
+        (Ok(number), _) => Ok(number),
+        (_, "bytes" | "bytes/s") => parse_size(text).map(|it| it.try_into().unwrap_or(i64::MAX)),
+        (_, "milliseconds") => parse_duration_in(text, Duration::from_millis(1))
+            .map(|it| it.as_millis().try_into().unwrap_or(i64::MAX)),
+        _ => Err(not_whole(&format!("{text:?}"))),
     };
+    let number = match value {
+        Value::Integer(number) => Ok(*number.value()),
+        Value::Float(number) if number.value().fract() == 0.0 => Ok(*number.value() as i64),
+        Value::String(text) => from_text(text.value()),
+        other => Err(not_whole(kind_of(other))),
+    };
+    number.map_err(|cause| wrong(value, cause))
+}
+
+fn number(spec: &KeySpec, value: &Value) -> Result<u64, Wrong> {
+    let number = quantity(value, spec.unit)?;
     let Kind::Number(least, most) = spec.kind else {
-        return Err(wrong(value, "takes no number"));
+        return Err(wrong(value, "this key does not take a number"));
     };
     let fits = u64::try_from(number).ok();
     fits.filter(|it| (least..=most).contains(it))
         .ok_or_else(|| {
-            let unit = if spec.unit.is_empty() { "" } else { " " };
             let cause = format!(
-                "{number} is not within {least} to {most}{unit}{}",
+                "{number} is out of range; use {least} to {most} {}",
                 spec.unit
             );
-            wrong(value, cause)
+            wrong(value, cause.trim_end())
         })
 }
 
@@ -280,15 +290,26 @@ fn size(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-fn loopback(value: &Value, address: SocketAddr) -> Result<SocketAddr, Wrong> {
-    let local = address.ip().is_loopback().then_some(address);
-    local.ok_or_else(|| wrong(value, format!("{address} is no address of the loopback")))
+/// An optional address that only this machine can reach.
+fn loopback(value: &Value) -> Result<Option<SocketAddr>, Wrong> {
+    let address = match text(value)? {
+        "" => return Ok(None),
+        text => parse_local_address(text).map_err(|cause| wrong(value, cause))?,
+    };
+    if !address.ip().is_loopback() {
+        let cause = format!(
+            "{address} is not a loopback address; use localhost:{}",
+            address.port()
+        );
+        return Err(wrong(value, cause));
+    }
+    Ok(Some(address))
 }
 
 fn store(value: &Value) -> Result<StoreKind, Wrong> {
     let name = text(value)?;
     StoreKind::from_name(name).ok_or_else(|| {
-        let cause = format!("\"{name}\" is no store; there is \"journal\" and \"files\"");
+        let cause = format!("unknown store \"{name}\"; use \"journal\" or \"files\"");
         wrong(value, cause)
     })
 }
@@ -311,7 +332,7 @@ fn direct(value: &Value) -> Result<bool, Wrong> {
         "direct" => Ok(true),
         word => Err(wrong(
             value,
-            format!("links require \"{word}\"; there is \"any\" and \"direct\""),
+            format!("unknown value \"{word}\"; use \"any\" or \"direct\""),
         )),
     }
 }
@@ -334,11 +355,11 @@ fn texts(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
     {
         return Err(wrong(
             beyond,
-            format!("{} texts; there may be {most}", list.len()),
+            format!("too many entries: {} (limit {most})", list.len()),
         ));
     }
     let one = |it: &Value| match text(it)? {
-        "" | "*" | "null" => Err(wrong(it, "expected a name: nothing stands for all")),
+        "" | "*" | "null" => Err(wrong(it, "expected a name; wildcards are not supported")),
         text => Ok(text.to_owned()),
     };
     list.iter().map(one).collect()
@@ -349,7 +370,7 @@ fn peers(value: &Value) -> Result<Vec<String>, Wrong> {
     let list = items(value)?;
     if let Some(beyond) = list.get(PEERS_MAX) {
         let count = list.len();
-        let cause = format!("{count} peers; a node stays linked to at most {PEERS_MAX}");
+        let cause = format!("too many peers: {count} (at most {PEERS_MAX})");
         return Err(wrong(beyond, cause));
     }
     let form = |it: &Value| peer_url(text(it)?).map_err(|cause| wrong(it, cause));
@@ -381,7 +402,7 @@ fn ice_server(spec: &KeySpec, value: &Value) -> Result<IceServer, Wrong> {
         ));
     };
     let Kind::Tables(keys, _) = spec.kind else {
-        return Err(wrong(value, "takes no tables"));
+        return Err(wrong(value, "this key does not take tables"));
     };
     for (name, written) in table {
         if !keys.contains(&name) {
@@ -390,7 +411,7 @@ fn ice_server(spec: &KeySpec, value: &Value) -> Result<IceServer, Wrong> {
             let at = table.key(name).and_then(toml_edit::Key::span);
             let at = at.map(|span| span.start).or_else(|| start(written));
             let expected = keys.join(", ");
-            let cause = format!("\"{name}\" is no key of a server: expected {expected}{meant}");
+            let cause = format!("unknown server key \"{name}\": expected {expected}{meant}");
             return Err(Wrong { at, cause });
         }
     }
