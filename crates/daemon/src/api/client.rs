@@ -41,6 +41,16 @@ impl Client {
         }
     }
 
+    /// The daemon's process ID, or `None` if it runs in another PID namespace.
+    ///
+    /// # Errors
+    /// [`ClientError`]
+    pub async fn process_id(&self) -> Result<Option<i32>, ClientError> {
+        let credentials = self.connect().await?.peer_cred();
+        let pid = credentials.map_err(|cause| self.broken(&cause))?.pid();
+        Ok(pid.filter(|pid| *pid > 0))
+    }
+
     /// Asks for `path`.
     ///
     /// # Errors
@@ -159,7 +169,7 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<UnixStream, ClientError> {
-        UnixStream::connect(&self.socket)
+        super::socket::connect(&self.socket)
             .await
             .map_err(|cause| match cause.kind() {
                 // No socket, or one that was left by a daemon that was killed.

@@ -1,10 +1,11 @@
 //! The socket's own rules: private from its first moment, replaced when stale, for one user.
 
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use tokio::net::{UnixListener, UnixStream, unix};
 use tracing::warn;
@@ -25,7 +26,7 @@ const SOCKET_PATH_MAX_BYTES: usize = if cfg!(target_os = "linux") { 107 } else {
 pub fn bind(home: &Home, _held: &HomeLock) -> Result<LocalListener, HomeError> {
     let path = home.socket_path();
     let length = path.as_os_str().as_bytes().len();
-    if length > SOCKET_PATH_MAX_BYTES {
+    if length > SOCKET_PATH_MAX_BYTES && !cfg!(target_os = "linux") {
         return Err(HomeError::SocketPathTooLong {
             path,
             length,
@@ -39,9 +40,9 @@ pub fn bind(home: &Home, _held: &HomeLock) -> Result<LocalListener, HomeError> {
 fn bind_through(private: &Path, path: &Path) -> io::Result<LocalListener> {
     remove(fs::remove_dir_all(private))?;
     DirBuilder::new().mode(0o700).create(private)?;
-    // Shorter than the socket's own path, so within the limit where that is.
     let first = private.join("s");
-    let listener = UnixListener::bind(&first)?;
+    let short = ShortPath::to(&first)?;
+    let listener = UnixListener::bind(&short.path)?;
     fs::set_permissions(&first, Permissions::from_mode(0o600))?;
     fs::rename(&first, path)?;
     fs::remove_dir(private)?;
@@ -49,6 +50,35 @@ fn bind_through(private: &Path, path: &Path) -> io::Result<LocalListener> {
         listener,
         user: rustix::process::geteuid().as_raw(),
     })
+}
+
+/// Connects to the socket at `path`, however long the path is.
+pub(super) async fn connect(path: &Path) -> io::Result<UnixStream> {
+    let short = ShortPath::to(path)?;
+    UnixStream::connect(&short.path).await
+}
+
+/// A path that fits a socket address. Linux reaches a deep directory through its descriptor.
+struct ShortPath {
+    path: PathBuf,
+    _directory: Option<File>,
+}
+
+impl ShortPath {
+    fn to(path: &Path) -> io::Result<Self> {
+        let too_long = cfg!(target_os = "linux") && path.as_os_str().len() > SOCKET_PATH_MAX_BYTES;
+        let Some((parent, name)) = path.parent().zip(path.file_name()).filter(|_| too_long) else {
+            return Ok(Self {
+                path: path.to_owned(),
+                _directory: None,
+            });
+        };
+        let directory = File::open(parent)?;
+        Ok(Self {
+            path: Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name),
+            _directory: Some(directory),
+        })
+    }
 }
 
 fn remove(removed: io::Result<()>) -> io::Result<()> {
