@@ -1,6 +1,5 @@
 //! Advertising the host of a URL at which the node is reachable.
 
-use axum::Json;
 use axum::extract::State;
 use overlane_link::network::{ADVERTISED_MAX, Host};
 use serde::{Deserialize, Serialize};
@@ -8,6 +7,7 @@ use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
 use super::error::ApiError;
+use super::json::Json;
 use super::object::Object;
 use super::openapi::Refused;
 use super::server::{Answer, Asked, Shared};

@@ -1,6 +1,5 @@
 //! The contact routes.
 
-use axum::Json;
 use axum::extract::State;
 use overlane_core::ring::Ticket;
 use overlane_core::{Did, NetworkId};
@@ -10,6 +9,7 @@ use overlane_runtime::refs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::json::Json;
 use super::object::Object;
 use super::openapi::Refused;
 use super::server::{Answer, Asked, Daemon, Shared};

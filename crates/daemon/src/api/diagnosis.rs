@@ -1,10 +1,10 @@
 //! `GET /v1/diagnosis`: clock offsets and duplicate identities.
 
-use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::json::Json;
 use super::openapi::Refused;
 use super::server::{Answer, Shared};
 

@@ -1,6 +1,5 @@
 //! Why the local API refused, and how a refusal is answered.
 
-use axum::Json;
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -13,6 +12,7 @@ use overlane_runtime::refs::{BadTicket, ReferenceError};
 use overlane_runtime::share::ShareError;
 use overlane_runtime::{NodeError, SendError};
 
+use super::json::Json;
 use super::types::{Cause, Refusal};
 use crate::home::{BackupError, HomeError};
 

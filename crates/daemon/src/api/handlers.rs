@@ -1,6 +1,5 @@
 //! What is answered at each path, but for references and streams.
 
-use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
@@ -13,6 +12,7 @@ use utoipa::IntoParams;
 
 use super::delivery::{Params, idempotency_key, keyed};
 use super::error::ApiError;
+use super::json::Json;
 use super::metrics::METRICS_CONTENT_TYPE;
 use super::object::Object;
 use super::openapi::{Refused, openapi};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_core::transaction::{Data, Message};
@@ -17,6 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use utoipa::ToSchema;
 
 use super::error::ApiError;
+use super::json::Json;
 use super::object::Object;
 use super::openapi::Refused;
 use super::report;

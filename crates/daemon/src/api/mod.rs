@@ -68,6 +68,7 @@ mod gate;
 mod groups;
 mod handlers;
 mod inbox;
+mod json;
 mod metrics;
 mod names;
 mod object;
@@ -105,6 +106,7 @@ pub use inbox::{
     ArrivedReport, EndedReport, HeldInboxReport, HeldReport, HoldReport, HolderReport, InboxReport,
     ProbeReport, ProbedReport, TakeMailRequest, WaitingReport,
 };
+pub use json::to_json;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use names::{ClassName, FaultName};
 pub use openapi::openapi;

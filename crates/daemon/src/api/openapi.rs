@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use utoipa::openapi::schema::{ObjectBuilder, Schema, SchemaType, Type};
 use utoipa::openapi::{ContentBuilder, OpenApi as Document, Ref, RefOr, Response, ResponseBuilder};
 use utoipa::{IntoResponses, OpenApi};
 
 use super::error::REFUSED_WITH;
+use super::json::{SUFFIX, WIDE_FIELDS};
 use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
 
 /// The head of the document; paths and what they take come with the routes.
@@ -40,7 +42,44 @@ impl utoipa::Modify for Bearer {
 pub fn openapi() -> Document {
     let mut document = super::server::routes().into_openapi();
     document.merge(super::server::pages().into_openapi());
+    let components = document.components.iter_mut();
+    components
+        .flat_map(|it| it.schemas.values_mut())
+        .for_each(add_string_fields);
     document
+}
+
+/// Declares the `NAME_str` fields that [`to_json`](super::to_json) adds.
+fn add_string_fields(schema: &mut RefOr<Schema>) {
+    match schema {
+        RefOr::T(Schema::Object(object)) if object.additional_properties.is_none() => {
+            for name in WIDE_FIELDS {
+                if object.properties.get(*name).is_some_and(is_integer) {
+                    let text = format!("`{name}` as a string, because the number can exceed 2^53.");
+                    let string = ObjectBuilder::new()
+                        .schema_type(Type::String)
+                        .description(Some(text));
+                    object
+                        .properties
+                        .insert(format!("{name}{SUFFIX}"), string.into());
+                }
+            }
+        }
+        RefOr::T(Schema::OneOf(one_of)) => one_of.items.iter_mut().for_each(add_string_fields),
+        RefOr::T(Schema::AllOf(all_of)) => all_of.items.iter_mut().for_each(add_string_fields),
+        _ => {}
+    }
+}
+
+fn is_integer(schema: &RefOr<Schema>) -> bool {
+    let RefOr::T(Schema::Object(object)) = schema else {
+        return false;
+    };
+    match &object.schema_type {
+        SchemaType::Type(kind) => *kind == Type::Integer,
+        SchemaType::Array(kinds) => kinds.contains(&Type::Integer),
+        SchemaType::AnyValue => false,
+    }
 }
 
 /// What every path may answer instead.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::stream::{StreamExt, once};
@@ -15,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::ApiError;
+use super::json::Json;
 use super::object::Object;
 use super::openapi::Refused;
 use super::server::{Answer, Asked, Shared};

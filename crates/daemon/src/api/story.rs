@@ -1,6 +1,5 @@
 //! One transaction's story, from what the node remembers and what its stores hold, in the API's words.
 
-use axum::Json;
 use axum::extract::State;
 use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
 use overlane_peer::{Peer, STORIES_MAX, Step, Story, StoryOf};
@@ -9,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::ApiError;
+use super::json::Json;
 use super::names::ClassName;
 use super::object::Object;
 use super::openapi::Refused;

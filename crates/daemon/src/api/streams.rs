@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -19,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
 use tokio::time::timeout;
 
 use super::error::ApiError;
+use super::json::{Json, to_json};
 use super::object::Object;
 use super::openapi::Refused;
 use super::report;
@@ -168,7 +168,7 @@ impl Watching {
 pub(super) type Line = Result<Bytes, serde_json::Error>;
 
 pub(super) fn line(value: &impl Serialize) -> Line {
-    let mut line = serde_json::to_vec(value)?;
+    let mut line = to_json(value)?;
     line.push(b'\n');
     Ok(line.into())
 }

@@ -1,10 +1,10 @@
 //! The URLs at which other nodes can dial this one.
 
-use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::json::Json;
 use super::openapi::Refused;
 use super::server::Shared;
 

@@ -2,7 +2,6 @@
 
 use std::io::BufRead;
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
@@ -16,6 +15,7 @@ use super::input::{
     new_message,
 };
 use crate::api::ApiError;
+use crate::api::json::Json;
 use crate::api::object::Object;
 use crate::api::openapi::Refused;
 use crate::api::server::{Answer, Shared, bytes};

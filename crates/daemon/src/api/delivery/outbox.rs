@@ -1,6 +1,5 @@
 //! Sends one message through the outbox, and lists, shows and cancels sent messages.
 
-use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -14,6 +13,7 @@ use super::input::{
 };
 use super::{MessageStatus, OutboxList};
 use crate::api::ApiError;
+use crate::api::json::Json;
 use crate::api::openapi::Refused;
 use crate::api::server::{Answer, Daemon, Shared};
 

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::{Query, State};
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
 use overlane_runtime::delivery::{Disposition, MessageId, QueuedMessage, Receiver};
 use percent_encoding::utf8_percent_encode;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::{
@@ -18,6 +16,7 @@ use super::input::{
 };
 use super::{MessageList, ReceivedMessage, Settled};
 use crate::api::client::ESCAPED;
+use crate::api::json::Json;
 use crate::api::openapi::Refused;
 use crate::api::server::{Answer, Daemon, Shared};
 use crate::api::{ApiError, report};
@@ -116,7 +115,7 @@ pub(super) async fn receive(
             (_, None) => message.hex = Some(HEXLOWER.encode(&queued.body)),
         }
     }
-    Ok(json_response(&MessageList { messages }))
+    Ok(Json(MessageList { messages }).into_response())
 }
 
 async fn poll(
@@ -135,12 +134,6 @@ async fn poll(
     }
     // This ends the waiting request, and keeps a slow disk from looking like an empty queue.
     Ok(receiver.batch(max, false).await?)
-}
-
-/// Serializes into a `Vec`, which takes many small writes faster than the buffer of [`Json`].
-fn json_response(value: &impl Serialize) -> Response {
-    let body = serde_json::to_vec(value).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR);
-    ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 fn raw_response(message: Option<&QueuedMessage>) -> Response {
