@@ -1,287 +1,296 @@
-//! What goes wrong with groups, and with the logs they are kept in.
+//! Errors of groups, their logs and log reconciliation.
 
+use super::remedies::{DISK, PEER_CODE, RETRIED, START};
 use super::{Entry, NOTHING, THEIRS, entry};
 
-const FULL: &str = "ask the group's host for a larger log (`groups.keep_posts`, `groups.keep_max_bytes`), or wait until some of it is gone";
-const LATER: &str = "nothing: it is tried again by itself";
+const LOGS_CORRUPT: &str = "restore a backup with `overlane --home DIR restore BACKUP`, or stop the node, move the \
+     home's `groups` directory aside and join the groups again";
 
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "api/group_of_other_network",
-        "The ticket is of a group on another network than this node's.",
-        "make a node of that network: `{overlane} init --network NUMBER`",
+        "The ticket belongs to a group on a different network.",
+        "use a node on that network, or create one with `overlane --home DIR init --network \
+         NUMBER`",
     ),
     entry(
         "api/no_key",
-        "A member is invited by its key, and 40 hexadecimal digits do not hold it.",
-        "ask for its did:key, which `{overlane} id` shows there",
+        "Inviting a member requires its public key, which a 40-digit DID does not contain.",
+        "use the member's did:key, which `overlane id` prints on that node",
     ),
     entry(
         "api/no_such_group",
-        "No group of this name is here.",
-        "`{overlane} group list` shows those that are",
+        "This node has no group with that name.",
+        "list the groups with `{overlane} group list`",
     ),
     entry(
         "group/alone",
-        "This node hosts the group and nobody else does, so there is nobody to reconcile with.",
+        "This node is the group's only host, so there is no other host to sync with.",
         NOTHING,
     ),
     entry(
         "group/asks_full",
-        "As many requests as may wait for other nodes already.",
-        "wait until one of them is answered",
+        "Too many group requests are waiting for replies from other nodes.",
+        "retry when some have finished",
     ),
     entry(
         "group/bad_name",
-        "A name that no group can have.",
-        "give 1 to 64 bytes of text in one line",
+        "The group name is empty, too long or contains control characters.",
+        "use 1 to 64 bytes of text on one line",
     ),
     entry(
         "group/bad_ticket",
-        "Text that is no ticket of a group.",
-        "copy all of what `{overlane} group invite` printed",
+        "The text is not a complete group ticket.",
+        "copy the whole output of `overlane group invite`, starting with \"group:\"",
     ),
     entry(
         "group/closed",
-        "The node has shut down, or the thread of its groups has.",
-        "start the node again: `{overlane} run`",
+        "The node or its group worker has stopped.",
+        START,
     ),
     entry(
         "group/full",
-        "This node has as many groups as it may.",
-        "leave one: `{overlane} group leave GROUP`",
+        "The node has reached its limit of 1,024 groups.",
+        "leave a group with `{overlane} group leave GROUP`",
     ),
     entry(
         "group/in_already",
-        "The account is on the group's roster already.",
+        "The account is already in the group.",
         NOTHING,
     ),
     entry(
         "group/known_already",
-        "This node has the group already.",
-        "`{overlane} group list` shows it",
+        "This node has already joined the group.",
+        "find its local name with `{overlane} group list`",
     ),
     entry(
         "group/member_key_unknown",
-        "This owner was put back from a copy, and does not know the key of a member that it took in since.",
-        "invite that member again by its did:key, or remove it: `{overlane} group list --json` shows all",
+        "The owner was restored from a backup and lacks the public key of a member who was added \
+         after it.",
+        "invite that member again by its did:key, or remove it; `{overlane} group list --json` \
+         lists the members",
     ),
     entry(
         "group/name_taken",
-        "Another group has this name here.",
-        "join it under another: --name NAME",
+        "Another group on this node already has that name.",
+        "choose another name; when joining, use `{overlane} group join TICKET --name NAME`",
     ),
     entry(
         "group/no_answer",
-        "The host did not answer in time.",
-        "see that the node runs there, and has joined the group; it is asked again by itself",
+        "The group's host did not reply in time.",
+        "check that the host is running and has joined the group; the node retries automatically",
     ),
     entry(
         "group/no_roster",
-        "The group was joined, and no host has given its roster yet.",
-        "wait until a host can be reached; `{overlane} group list` shows what each came to",
+        "The node has joined the group but has not received the member list from a host yet.",
+        "wait until a host is reachable; `{overlane} group list` shows the last error",
     ),
     entry(
         "group/no_sealing_key",
-        "An account of this kind has no key that the group's key could be sealed to.",
-        "use an Ed25519 account, which `{overlane} init` makes",
+        "The group key cannot be encrypted to this type of account.",
+        "use an Ed25519 account, the default of `overlane init`",
     ),
     entry(
         "group/no_store",
-        "The node was started without a store of logs.",
-        "give its builder one",
+        "The node was built without a log store, so groups are disabled.",
+        "start it with `Node::open`, or call `NodeBuilder::logs_store`",
     ),
     entry(
         "group/not_a_host",
-        "The node is no host of the group, by the roster that is here.",
-        "`{overlane} group list` shows the hosts, and which of them is followed; one that was just named may be in a roster that has \
-         not come yet: `{overlane} group sync` first",
+        "This node's copy of the roster does not list that node as a host.",
+        "list the hosts with `{overlane} group list`; if the host was just added, run `{overlane} \
+         group sync GROUP` first",
     ),
     entry(
         "group/not_here",
-        "The host does not keep the group for this node: it is not on the roster that the host has.",
-        "ask the group's owner whether this node is on the roster still",
+        "The host refused the request because its roster does not list this node.",
+        "ask the group's owner whether this node is still a member",
     ),
     entry(
         "group/not_in",
-        "The account is not on the group's roster.",
-        "`{overlane} group list --json` shows who is",
+        "The account is not in the group.",
+        "list the members with `{overlane} group list --json`",
     ),
     entry(
         "group/not_known",
-        "This node knows no such group, or has left it.",
-        "join it with a ticket: `{overlane} group join TICKET`",
+        "This node has not joined the group, or has left it.",
+        "join it with `{overlane} group join TICKET`",
     ),
     entry(
         "group/not_owner",
-        "Only the group's owner changes who is in it.",
-        "ask its owner",
+        "Only the group's owner can add or remove members.",
+        "ask the owner to make the change",
     ),
     entry(
         "group/owner_stays",
-        "The owner of a group leaves it last: nobody else could change its roster.",
-        "remove the others first: `{overlane} group remove GROUP DID`",
+        "The owner cannot leave while the group has other members, because nobody else can change \
+         the roster.",
+        "remove them first with `{overlane} group remove GROUP DID`",
     ),
     entry(
         "group/posts_waiting",
-        "As many posts as may wait for the number of the group's host.",
-        "wait until a host can be reached: they are sent by themselves; or go over to one that can: `{overlane} group sync GROUP --host DID`",
+        "Too many posts are waiting for the group's host to confirm them. The new post was not \
+         accepted.",
+        "retry when the host is reachable, or switch to another host with `{overlane} group sync \
+         GROUP --host DID`",
     ),
     entry(
         "group/store_corrupt",
-        "A row of a group in the store of logs is not what this node wrote.",
-        "restore the home's folder `groups` from a backup, or move it away and join the groups again",
+        "A group record in the log store is corrupt.",
+        LOGS_CORRUPT,
     ),
     entry(
         "group/store_failed",
-        "The store of logs failed: nothing about groups is done until the node is started again. \
-         Nothing was acknowledged that is not durable.",
-        "make room on the disk if it is full, then start the node again: `{overlane} run`",
+        "A write to the log store failed, so groups are unavailable until the node restarts. All \
+         acknowledged posts are on disk.",
+        DISK,
     ),
     entry(
         "group/store_unreadable",
-        "The store of logs cannot be read.",
-        "the message says why",
+        "The log store cannot be read.",
+        "check the permissions of the home's `groups` directory and the state of its disk",
     ),
     entry(
         "group/too_many_posts",
-        "More posts in one request than it may have.",
-        "write them in several",
+        "The request contains more than 1,024 posts.",
+        "split it into smaller requests",
     ),
     entry(
         "group/unreachable",
-        "Nothing comes through to the host.",
-        "`{overlane} doctor peer DID` shows the way to it",
+        "The group's host is unreachable.",
+        "diagnose the route with `{overlane} doctor peer DID`",
     ),
     entry(
         "log/authors_full",
-        "A host brought what somebody wrote who is in the group no more, and there are as many such as may be.",
-        "nothing here: what members write is taken; what others wrote goes with its age",
+        "A host sent a post by a former member, and the log has reached its limit of former \
+         authors. Posts by current members are still accepted.",
+        "no action needed; posts by former members expire over time",
     ),
     entry(
         "log/busy",
-        "More waits for the next transaction of a log than it takes; or the log has far more than is kept of it by now (`groups.keep_posts`, `groups.keep_max_bytes`), and lets go of it a part at a time.",
-        "nothing: it is tried again by itself; a post of this node's own user is to be posted again in a minute",
+        "The log's write batch is full, or the log is being trimmed in steps to fit \
+         `groups.keep_posts` and `groups.keep_max_bytes`.",
+        "syncs are retried automatically; if your own post was refused, post it again in a minute",
     ),
     entry(
         "log/exchanges_full",
-        "As many reconciliations as are driven at a time run already.",
-        LATER,
+        "The node is running the maximum number of concurrent log syncs.",
+        RETRIED,
     ),
     entry(
         "log/exhausted",
-        "What one node may cost another in a minute is used up.",
-        LATER,
+        "A peer exceeded its per-minute rate limit for log requests.",
+        RETRIED,
     ),
-    entry("log/malformed", "Bytes that are no frame of a log.", THEIRS),
+    entry(
+        "log/malformed",
+        "A log protocol frame could not be decoded.",
+        THEIRS,
+    ),
     entry(
         "log/not_asked",
-        "A node sent envelopes that nobody asked for.",
+        "A peer sent log entries that were not requested.",
         THEIRS,
     ),
     entry(
         "log/not_here",
-        "The log is not kept there for this node; whether it is kept at all is not said.",
-        "ask the group's owner whether this node is on the roster",
+        "The other node does not have the log, or does not let this node access it.",
+        "ask the group's owner whether this node is a member",
     ),
     entry(
         "log/not_its_author",
-        "A member sent what another wrote; only hosts hand on.",
+        "A member sent another member's post. Only hosts may forward posts.",
         THEIRS,
     ),
     entry(
         "log/number_taken",
-        "A host gave two envelopes the same number: it lost its store, or lies.",
-        "nothing: this node numbers by itself from then on, and has all that the hosts have",
+        "A host assigned the same number to two posts. It has lost its store or is faulty.",
+        "no action needed; this node keeps all posts and numbers them locally from now on",
     ),
     entry(
         "log/number_too_high",
-        "A host gave an envelope a number that no host comes to: it lies.",
-        "nothing: this node numbers by itself from then on, and has all that the hosts have; the group's owner may take the host off the roster",
+        "A host assigned an impossibly high post number.",
+        "this node keeps all posts and numbers them locally from now on; the owner can remove the \
+         host with `overlane group remove GROUP DID`",
     ),
     entry(
         "log/peers_full",
-        "As many nodes as may be are served at a time.",
-        LATER,
+        "The node is serving logs to the maximum number of peers.",
+        RETRIED,
     ),
     entry(
         "log/share_full",
-        "The log is full, and the author has its share of it.",
-        FULL,
+        "An offline recipient's inbox or a group's log is full, and this sender has used its \
+         share of it.",
+        "for mail, raise `inbox.mails` on the holders, or wait: the outbox keeps the message and \
+         retries; for a group, raise `groups.keep_posts` or `groups.keep_max_bytes` on its host",
     ),
     entry(
         "log/slot_full",
-        "One connection has brought as much as it may.",
-        "wait until some of it is gone",
+        "The data stored for one connection has reached its quota.",
+        "wait until recipients collect their mail or it expires",
     ),
     entry(
         "log/store_closed",
-        "The store of logs failed before.",
-        "start the node again: `{overlane} run`",
+        "The log store is closed after an earlier failure.",
+        DISK,
     ),
     entry(
         "log/store_corrupt",
-        "A row of the store of logs is not what this node wrote.",
-        "restore the home's folder `groups` from a backup, or move it away and join the groups again",
+        "A record in the log store is corrupt.",
+        LOGS_CORRUPT,
     ),
-    entry(
-        "log/store_failed",
-        "The store of logs failed.",
-        "make room on the disk if it is full, then start the node again: `{overlane} run`",
-    ),
+    entry("log/store_failed", "A write to the log store failed.", DISK),
     entry(
         "log/too_large",
-        "The log has more envelopes than this side can take into memory to reconcile them.",
-        "have its host keep less of it",
+        "The log has too many entries for this node to sync in memory.",
+        "lower `groups.keep_posts` on the group's host",
     ),
     entry(
         "log/too_old",
-        "An envelope is older than what the log keeps, or dated in the future.",
-        "compare the clocks of the two nodes",
+        "A log entry is older than the retention period or is dated in the future.",
+        "check the clocks of both nodes with `date -u`; for groups, `groups.keep_ms` sets the \
+         retention period",
     ),
     entry(
         "log/unread",
-        "A node asked again before it took what it had asked for.",
-        LATER,
+        "A peer sent a new request before reading the earlier replies.",
+        RETRIED,
     ),
     entry(
         "recon/broke_rules",
-        "A node answered a reconciliation with what is no answer.",
+        "A peer sent an invalid reply during a sync.",
         THEIRS,
     ),
     entry(
         "recon/gave_up_bytes",
-        "A reconciliation took more bytes than one may.",
-        LATER,
+        "A sync was aborted because it exceeded its byte limit.",
+        RETRIED,
     ),
     entry(
         "recon/gave_up_idle",
-        "A node said nothing new in a reconciliation for too long.",
-        LATER,
+        "A sync timed out because the peer made no progress.",
+        RETRIED,
     ),
     entry(
         "recon/gave_up_link",
-        "The link to a node closed in the middle of a reconciliation.",
-        LATER,
+        "The link closed during a sync.",
+        RETRIED,
     ),
     entry(
         "recon/gave_up_pushes",
-        "A node gave envelopes without end in a reconciliation.",
+        "A sync was aborted because the peer pushed too many entries.",
         THEIRS,
     ),
     entry(
         "recon/gave_up_rounds",
-        "A reconciliation took more rounds than one may.",
-        LATER,
+        "A sync was aborted because it exceeded its round limit.",
+        RETRIED,
     ),
     entry(
         "recon/gave_up_stalled",
-        "A node says the same again and again in a reconciliation: it names what it does not give.",
+        "A sync was aborted because the peer kept announcing entries without sending them.",
         THEIRS,
     ),
-    entry(
-        "recon/refused",
-        "A node refused to reconcile; the code that it gave says why.",
-        NOTHING,
-    ),
+    entry("recon/refused", "The peer refused to sync.", PEER_CODE),
 ];

@@ -1,80 +1,85 @@
-//! What goes wrong with mail: sending it, holding it, taking it.
+//! Errors of depositing, holding and collecting mail.
 
+use super::remedies::DISK;
 use super::{Entry, NOTHING, entry};
 
 /// The transaction may have left before its holders refused it.
-const MAY_ARRIVE: &str = "the message may still arrive: the outbox retries by itself, and a single transaction is \
-                          safely repeated only with `{overlane} send --signed FILE`";
+const MAY_ARRIVE: &str = "do not resend, because the message may still arrive: the outbox retries automatically, and a \
+     message that bypassed it can be repeated safely only with `{overlane} send --signed FILE`";
 
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "inbox/busy",
-        "A node was asked to hold more mail at once than it looks up holders for.",
+        "A holder has too many mail requests waiting for ring lookups.",
         MAY_ARRIVE,
     ),
     entry(
         "inbox/custody_full",
-        "As many mails are here and were not taken as may be: no other comes, and none can be probed with.",
-        "take some: `{overlane} inbox take --all`; what more there is waits at its holders until then",
+        "This node has reached its limit of unread mail. Further mail stays with its holders, and \
+         probes cannot run.",
+        "read the waiting mail with `{overlane} recv` or `{overlane} inbox take --all`",
     ),
     entry(
         "inbox/empty",
-        "No mail waits to be taken here.",
-        "`{overlane} inbox list --fetch` asks those who hold some for this node",
+        "There is no unread mail on this node.",
+        "check the holders for new mail with `{overlane} inbox list --fetch`",
     ),
     entry(
         "inbox/inboxes_full",
-        "A node holds as many inboxes as it may, and holds no other.",
+        "A holder has reached its limit of inboxes and cannot create another.",
         MAY_ARRIVE,
     ),
     entry(
         "inbox/no_holder",
-        "The destination does not answer, and the ring names nobody who would hold mail for it.",
-        "see that this node is in a ring: `{overlane} status`; the message may still arrive, so a new send could duplicate it",
+        "The destination is offline, and no node was found to hold its mail.",
+        "check with `{overlane} status` that this node has joined a ring; do not resend, because \
+         the message may still arrive",
     ),
     entry(
         "inbox/no_store",
-        "A node was started without a store of mail: it holds none, and sends none to be held.",
-        "run it with a home, or give its builder a store of mail",
+        "The node was built without a mail store, so it cannot hold or deposit mail.",
+        "start it with `Node::open`, or call `NodeBuilder::inbox_store`",
     ),
     entry(
         "inbox/not_a_holder",
-        "A node was asked to hold mail for an account that it does not lie behind on the ring.",
+        "A node was asked to hold mail for an account, but is not one of that account's \
+         successors on the ring.",
         MAY_ARRIVE,
     ),
     entry(
         "inbox/not_fresh",
-        "The proof of a message had ended by the clock of the node that was to hold it.",
-        "compare the clocks; the outbox retries by itself",
+        "The message's signature had already expired according to the holder's clock.",
+        "check the clocks of both nodes with `date -u`; the outbox retries automatically",
     ),
     entry(
         "inbox/not_held",
-        "The destination does not answer, and none of the nodes that would hold mail for it does.",
+        "The destination is offline, and none of its mail holders confirmed storing the message.",
         MAY_ARRIVE,
     ),
     entry(
         "inbox/not_waiting",
-        "No mail with this digest waits to be taken here: it was taken, or is still with its holders.",
-        "`{overlane} inbox list --fetch` shows what waits",
+        "No unread mail has this digest. It was already read, or has not been fetched from its \
+         holders.",
+        "fetch and list the mail with `{overlane} inbox list --fetch`",
     ),
     entry(
         "inbox/removed",
-        "A mail was taken by its destination before; it is not held again.",
+        "The destination has already collected this mail, so it is not stored again.",
         NOTHING,
     ),
     entry(
         "inbox/store_failed",
-        "The store of mail failed: nothing is held, fetched or taken until the node is started again.",
-        "see the log for the cause, mend the disk, and start the node again",
+        "A write to the mail store failed, so mail is unavailable until the node restarts.",
+        DISK,
     ),
     entry(
         "inbox/store_unreadable",
-        "The store of mail in the home cannot be read.",
-        "the message says why; what others hold for this node is not in it",
+        "The mail store cannot be read. Mail that other nodes hold for this node is not affected.",
+        "check the permissions of the home directory and the state of its disk",
     ),
     entry(
         "inbox/too_many_sends",
-        "As many messages as may be wait to be delivered or held.",
-        "wait for one of them",
+        "Too many messages are waiting to be delivered or held. This one was not sent.",
+        "retry when some have finished",
     ),
 ];

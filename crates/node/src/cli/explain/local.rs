@@ -1,485 +1,509 @@
-//! What goes wrong on this machine: the command, the home, the local API, the node as a whole.
+//! Errors of the command line, the home directory, the local API and node startup.
 
-use super::{Entry, NOTHING, entry};
+use super::remedies::START;
+use super::{Entry, entry};
+
+const BUG: &str = "this is a bug in Overlane; report it with the full error text";
+
+const DELEGATE: &str = "run `{overlane} key request`, then `overlane key delegate REQUEST` where the account key is, \
+     then `{overlane} key accept DELEGATION`";
+
+const RANDOM: &str =
+    "retry; if this persists, check that the system or container allows the getrandom system call";
 
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "api/bad_digest",
-        "The text is no digest of a transaction.",
-        "give the digest that `{overlane} send` printed, or a Did and a sequence: `{overlane} explain DID SEQUENCE`",
+        "The text is not a transaction digest.",
+        "use the digest from the JSON output of `send`, or run `{overlane} explain DID SEQUENCE`",
     ),
     entry(
         "api/bad_destination",
-        "Text that names no node was given as a destination.",
-        "the other node shows its Did: overlane id",
+        "The destination is not a valid node address.",
+        "use the DID that `overlane id` prints on the other node",
     ),
     entry(
         "api/bad_log_filter",
-        "The text says no levels that can be logged.",
-        "give a level, or levels by target: `{overlane} log warn,overlane_node::link=debug`",
+        "The log filter is invalid.",
+        "use a level, or levels per target, as in `{overlane} log warn,overlane_node::link=debug`",
     ),
     entry(
         "api/bad_peer_url",
-        "Text that is no address of a node was given as a peer.",
-        "the other node's overlane run shows its URL, as http://HOST:PORT",
+        "The peer address is not a valid node URL.",
+        "use the URL that `overlane run` prints on the other node, such as http://HOST:PORT",
     ),
     entry(
         "api/bad_request",
-        "The local API was sent a body that its path does not take.",
-        "see what it takes: overlane api --openapi",
+        "The request body or query is invalid for this route.",
+        "compare it with the schema from `overlane api --openapi`",
     ),
     entry(
         "api/broken",
-        "The running node's answer broke off, or was none.",
-        "see whether the node still runs: `{overlane} status`; its log says why it ended",
+        "The node's response was incomplete or invalid. The request may or may not have taken \
+         effect.",
+        "check that the node is running with `{overlane} status`; if it stopped, its log has the \
+         reason",
     ),
     entry(
         "api/key_not_opened",
-        "The process that runs cannot open the key in its home: its passphrase was typed, or the file is gone.",
-        "start the node again; with the file named in config.toml (key.passphrase_file or key.file) the next time needs no start",
+        "The running node cannot decrypt its key file, because the passphrase was typed at \
+         startup or the file is missing.",
+        "restart the node; set `key.passphrase_file` or `key.file` to avoid the restart next time",
     ),
     entry(
         "api/namespace_too_long",
-        "The name of an application protocol has at most 64 bytes.",
-        "give a shorter one",
+        "The namespace is longer than 64 bytes.",
+        "choose a shorter namespace",
     ),
     entry(
         "api/not_ours",
-        "The home's node runs for another user of this machine. Its socket answers that user's processes alone, and root's.",
-        "ask as that user: for the service, `sudo -u overlane overlane --home /var/lib/overlane status`",
+        "The node runs as another user. Its socket accepts only that user and root.",
+        "run the command as that user; for the system service, use `sudo -u overlane overlane \
+         --home /var/lib/overlane status`",
     ),
     entry(
         "api/host_not_allowed",
-        "A request on TCP named the host otherwise than the local API is known by: so does a page of a stranger whose name \
-         was made to lead here.",
-        "ask by the address itself, or name the host under api.hosts",
+        "The request's Host header is not allowed. This check prevents DNS rebinding attacks.",
+        "connect by IP address or localhost, or add the host to `api.hosts`",
     ),
     entry(
         "api/no_randomness",
-        "The platform gave no random bytes for the token of the local API.",
-        "try again; if it stays so, the platform's random source is broken",
+        "The system's random number generator failed while creating the API token.",
+        RANDOM,
     ),
     entry(
         "api/no_token",
-        "A request on TCP brought no token, or another one.",
-        "send `Authorization: Bearer TOKEN`, with what is in api.token in the home",
+        "The request has no API token, or the wrong one.",
+        "send `Authorization: Bearer TOKEN` with the contents of the file api.token in the home \
+         directory",
     ),
     entry(
         "api/no_such_request",
-        "The local API answers no such path, or not with this method.",
-        "see what there is: overlane api --openapi",
+        "The API has no route with this path and method.",
+        "list the routes with `overlane api --openapi`",
     ),
     entry(
         "api/not_hex",
-        "A field of the request is not hexadecimal.",
-        NOTHING,
+        "A request field is not valid hexadecimal.",
+        "encode the field with two hexadecimal digits per byte",
     ),
     entry(
         "api/not_running",
-        "No node runs on this home.",
-        "start it in another terminal: `{overlane} run`",
+        "No node is running in this home directory.",
+        "start it in another terminal with `{overlane} run`",
     ),
     entry(
         "api/not_watching",
-        "Messages are taken by the one who watches.",
-        "watch first: `{overlane} watch`",
+        "Only the current watcher can take messages.",
+        "open `GET /v1/watch` first and keep it open, or use `{overlane} recv`",
     ),
     entry(
         "api/origin_not_allowed",
-        "A page of another origin asked the local API from a browser.",
-        "if the page is yours, name its origin under api.origins",
+        "A browser sent the request from an origin that is not allowed.",
+        "if you trust the page, add its origin to `api.origins`",
     ),
     entry(
         "api/relative_path",
-        "A path was given to the local API that does not begin at the root.",
-        "give it from the root: the node has a working folder of its own",
+        "The API requires an absolute path, because the node has its own working directory.",
+        "use an absolute path",
     ),
     entry(
         "api/stopping",
-        "The node is shutting down and takes no more requests.",
-        "start it again: `{overlane} run`",
+        "The node is shutting down and accepts no new requests.",
+        START,
     ),
     entry(
         "api/token_form",
-        "The file of the local API's token holds none.",
-        "remove the file; the next start makes another",
+        "The API token file is malformed.",
+        "delete the file and restart the node, which creates a new token",
     ),
     entry(
         "api/token_open",
-        "Others on this machine can read the local API's token, or have put it there.",
-        "remove the file, and start the node again: it makes another",
+        "The API token file is readable by other users or belongs to another user.",
+        "delete the file and restart the node, which creates a new token",
     ),
     entry(
         "api/watched",
-        "Somebody else takes this node's messages; one watcher at a time does.",
-        "end the other `{overlane} watch` first",
+        "Another watcher is already connected. Only one can run at a time.",
+        "stop the other `{overlane} watch`, or use `{overlane} recv`, which allows several \
+         consumers",
     ),
     entry(
         "backup/is_copy",
-        "The folder is a copy of a home that `backup` made, and no node is started in it.",
-        "put it back into another folder: `{overlane} restore COPY` with --home NEW-FOLDER",
+        "The directory is a backup. A node cannot run in it directly.",
+        "restore it into a new directory with `overlane --home DIR restore BACKUP`",
     ),
     entry(
         "backup/no_place",
-        "No folder can be made where the copy is to go.",
-        "name a folder that is not there yet, in one that you may write to",
+        "The backup directory cannot be created.",
+        "choose a new path inside a writable directory",
     ),
     entry(
         "backup/not_ripe",
-        "This home was put back from a copy, and proofs of messages that were admitted since the copy may still live.",
-        "start it after the instant that is named; to start now would admit them twice",
+        "This home was restored recently. Starting now could admit messages from after the backup \
+         a second time.",
+        "start the node after the time given in the error",
     ),
     entry(
         "backup/not_whole",
-        "The folder holds no whole copy of a home, or a file of it was changed.",
-        "take another copy; one that was interrupted has no backup.json",
+        "The backup is incomplete or has been modified. An interrupted backup has no backup.json.",
+        "use another backup",
     ),
     entry(
         "backup/there",
-        "There is something where the copy, or what is put back, is to go.",
-        "name a folder that is not there yet",
+        "The target of the backup or restore already exists.",
+        "choose a directory that does not exist yet",
     ),
     entry(
         "cli/api_listen",
-        "The local API cannot listen at the address of api.listen.",
-        "end what listens there, or name another port: `{overlane} run --set api.listen=127.0.0.1:7491`",
+        "The local API cannot listen on the address in `api.listen`.",
+        "stop the program that uses the port, or choose another: `{overlane} run --set \
+         api.listen=127.0.0.1:7491`",
     ),
     entry(
         "cli/export_lock",
-        "A key was to be exported, and it was not said under what.",
-        "name --passphrase-file or --key-file; --open writes it for its owner's eyes alone",
+        "No protection was chosen for the exported key.",
+        "pass --passphrase-file or --key-file to encrypt it, or --open to write it unencrypted",
     ),
     entry(
         "cli/ice_servers",
-        "A server under ice.servers in config.toml cannot be used.",
-        "name STUN servers as stun:HOST:PORT and TURN servers as turn:HOST:PORT with a username and a credential, three at most",
+        "An entry in `ice.servers` is invalid.",
+        "list at most three servers, as stun:HOST:PORT or turn:HOST:PORT; TURN servers need a \
+         username and a credential",
     ),
     entry(
         "cli/keep_too_large",
-        "The signed bytes of a message that travels in chunks are not kept.",
-        "send it without --keep; while its proof lives it can be sent anew",
+        "The message needs several chunks, and --keep supports only single-frame messages. \
+         Nothing was sent.",
+        "use `{overlane} send DID --file FILE --id KEY`, which is safe to repeat",
     ),
-    entry(
-        "cli/metrics",
-        "The numbers could not be written as text.",
-        NOTHING,
-    ),
+    entry("cli/metrics", "The metrics could not be encoded.", BUG),
     entry(
         "cli/man",
-        "The manual pages cannot be written.",
-        "name a folder that may be written to: `{overlane} man ~/.local/share/man/man1`",
+        "The manual pages could not be written.",
+        "choose a writable directory, as in `overlane man ~/.local/share/man/man1`",
     ),
     entry(
         "cli/metrics_listen",
-        "`run --metrics` cannot listen at its address.",
-        "end what listens there, or name another port: `{overlane} run --metrics 127.0.0.1:9465`",
+        "The metrics endpoint cannot listen on its address.",
+        "stop the program that uses the port, or choose another: `{overlane} run --metrics \
+         127.0.0.1:9465`",
     ),
     entry(
         "cli/metrics_not_loopback",
-        "`run --metrics` answers this machine only: whoever reads metrics sees how busy a node is.",
-        "name an address such as 127.0.0.1:9464, and let what collects them for others ask there",
+        "The metrics endpoint has no authentication, so it listens only on loopback addresses.",
+        "use an address such as 127.0.0.1:9464, and run the collector or a proxy on this machine",
     ),
     entry(
         "cli/no_body",
-        "Neither TEXT nor --file was given, and standard input is empty.",
-        "name the body; for an empty message, TEXT is \"\"",
+        "The message has no body: there is no TEXT or --file, and standard input is empty.",
+        "provide a body; to send an empty message, pass \"\" as TEXT",
     ),
     entry(
         "cli/no_browser",
-        "No program opened the page of the dashboard.",
-        "open what `{overlane} dashboard` prints in a browser on this machine",
+        "No browser could be started.",
+        "run `{overlane} dashboard` and open the printed URL in a browser on this machine",
     ),
     entry(
         "cli/no_dashboard",
-        "The dashboard is on a port of the loopback, and the running node answers on its Unix socket alone.",
-        "start the node as `{overlane} run --set api.listen=127.0.0.1:7490`, or put `listen = \"127.0.0.1:7490\"` under [api] in \
-         config.toml",
+        "The dashboard needs a TCP port, but the node's API listens only on its Unix socket.",
+        "set `api.listen` in config.toml, or start the node with `{overlane} run --set \
+         api.listen=127.0.0.1:7490`",
     ),
     entry(
         "cli/no_randomness",
-        "The platform gave no random bytes for a key.",
-        "try again; if it stays so, the platform's random source is broken",
+        "The system's random number generator failed while creating a key.",
+        RANDOM,
     ),
     entry(
         "cli/no_runtime",
-        "The platform gave the process no event queue.",
-        "see the limits of open files and processes: ulimit -a",
+        "The async runtime could not be started.",
+        "check the limits on open files and processes with `ulimit -a`",
     ),
     entry(
         "cli/no_signals",
-        "The platform let the process listen to no signals.",
-        "see the limits of the service or container it runs in",
+        "Signal handlers could not be installed.",
+        "check the restrictions of the service or container that runs the node",
     ),
     entry(
         "cli/openapi",
-        "The document of the local API could not be written as text.",
-        NOTHING,
+        "The OpenAPI document could not be encoded.",
+        BUG,
     ),
     entry(
         "cli/output",
-        "Standard output could not be written.",
-        "see where it is redirected to, and the room left there",
+        "Writing to standard output failed.",
+        "check the target of the redirection and its free space",
     ),
     entry(
         "cli/read",
-        "A file that was named cannot be read.",
-        "see its path and its permissions",
+        "An input file cannot be read.",
+        "check its path and permissions",
     ),
     entry(
         "cli/too_large",
-        "The body, or the file, is larger than one message may be.",
-        "send less, or several messages",
+        "The input exceeds the size limit of one message.",
+        "run `{overlane} share FILE` and send the ticket instead",
     ),
     entry(
         "cli/unknown_code",
-        "There is no such code.",
-        "see them all: overlane explain",
+        "The argument is not a known error code or a transaction.",
+        "list all codes with `overlane explain`",
     ),
     entry(
         "cli/unknown_key",
-        "The configuration has no such key.",
-        "see them all: overlane config explain",
+        "The configuration key does not exist.",
+        "list all keys with `overlane config explain`",
     ),
     entry(
         "cli/usage",
-        "What was typed is not understood.",
-        "see the command's --help",
+        "The command line is invalid.",
+        "run the command with --help",
     ),
     entry(
         "cli/upload_ended",
-        "The node stopped while it was sending a large single transaction.",
-        "start it, and check whether the message arrived before sending another",
+        "The node stopped while sending a large message that bypassed the outbox. The message may \
+         have arrived.",
+        "restart the node, and ask the receiver before sending the message again",
     ),
     entry(
         "cli/write",
-        "A file that was named cannot be written.",
-        "see its path, its permissions and the room left there",
+        "An output file cannot be written.",
+        "check its path, its permissions and the free disk space",
     ),
     entry(
         "demo/daemon",
-        "The demo could not start a daemon in its temporary folder.",
-        "the message names the cause; if a path is too long, set TMPDIR to a shorter one",
+        "The demo could not start a daemon in its temporary directory.",
+        "if the error reports a path that is too long, set TMPDIR to a shorter one",
     ),
     entry(
         "demo/delegatee",
-        "The demo could not make a second delegatee.",
-        NOTHING,
+        "The demo could not create a second signing key.",
+        BUG,
     ),
     entry(
         "demo/folder",
-        "The demo could not make its temporary folder.",
-        "see the room in the folder for temporary files, or set TMPDIR",
+        "The demo could not create its temporary directory.",
+        "free some space, or set TMPDIR to a writable directory",
     ),
     entry(
         "demo/no_evidence",
-        "A node of the demo kept no evidence of a fork that it saw.",
-        NOTHING,
+        "A demo node detected a fork but stored no evidence of it.",
+        BUG,
     ),
     entry(
         "demo/no_verdict",
-        "A node of the demo gave no verdict in time.",
-        "try again on a machine that is less busy; loopback must not be filtered",
+        "The demo timed out waiting for a node.",
+        "retry when the machine is less busy, and check that no firewall blocks loopback traffic",
     ),
     entry(
         "demo/stopped",
-        "A node of the demo is not running.",
-        NOTHING,
+        "A demo node stopped unexpectedly.",
+        "run `overlane demo` again",
     ),
     entry(
         "home/account_kind",
-        "An Ed25519 account cannot be kept away from its node: others seal to that account's own key, whatever card they are \
-         shown.",
-        "make an account that can be: `overlane --home DIR init --kind secp256k1`",
+        "An Ed25519 account key cannot be kept off its node, because the node needs it to decrypt \
+         messages.",
+        "create an account that can be delegated with `overlane --home DIR init --kind secp256k1`",
     ),
     entry(
         "home/already_initialised",
-        "There is an account in this home, and a key is never written over.",
-        "see who it is: `{overlane} id`; for another node, name another folder with --home",
+        "This home directory already has an account. Its key is never overwritten.",
+        "show the account with `{overlane} id`; for a second node, choose another directory with \
+         --home",
     ),
     entry(
         "home/config",
-        "The configuration has a mistake in the line that is named.",
-        "mend that line, or take it away to get the default; `{overlane} config check` shows every mistake",
+        "config.toml is invalid at the reported line.",
+        "correct the line, or remove it to use the default; `{overlane} config check` lists all \
+         errors",
     ),
     entry(
         "home/config_mode",
-        "config.toml holds the credential of a TURN server, and others on this machine can read or write it.",
-        "chmod 600 on that file; if somebody else can have read it, a new credential too",
+        "config.toml contains a TURN credential and is accessible to other users.",
+        "run `chmod 600` on the file, and change the credential if someone may have read it",
     ),
     entry(
         "home/delegated",
-        "The account's key is asked for, and this home has a delegatee's alone.",
-        "do this where the account's key is",
+        "The command needs the account key, but this home has only a delegated key.",
+        "run the command in the home that has the account key",
     ),
     entry(
         "home/folder_open",
-        "The home's folder is another user's, or everybody may write into it: they could put another store or socket there.",
-        "if nobody else has been there: chmod 700 on that folder, as the user that owns it; else name another with --home",
+        "The home directory belongs to another user or is world-writable, so others could replace \
+         its files.",
+        "if nobody has tampered with it, run `chmod 700` on it as its owner; otherwise choose \
+         another directory with --home",
     ),
     entry(
         "home/in_use",
-        "Another process has this home: one daemon at a time does.",
-        "stop that process first, or name another folder with --home",
+        "Another process is using this home directory.",
+        "stop that process, or choose another directory with --home",
     ),
     entry(
         "home/io",
-        "A file of the home could not be read or written.",
-        "see that the folder is there, is yours, and its disk is well",
+        "A file in the home directory could not be read or written.",
+        "check that the directory exists and belongs to you, and that its disk has free space",
     ),
     entry(
         "home/key_invalid",
-        "The key file holds no key pair.",
-        "put the file back from a backup; without it the account is lost",
+        "The key file does not contain a valid key pair.",
+        "restore a backup with `overlane --home DIR restore BACKUP`; the account cannot be \
+         recovered without a copy of its key",
     ),
     entry(
         "home/key_locked",
-        "The account's key is sealed, and what opens it was not given.",
-        "name the file that opens it: `{overlane} run --set key.passphrase_file=FILE`, or key.file; or start it at a terminal, \
-         which asks",
+        "The account key is encrypted, and no passphrase or key file was given.",
+        "set `key.passphrase_file` or `key.file` in config.toml, or OVERLANE_KEY_PASSPHRASE_FILE \
+         in the environment; in a terminal, the command prompts for the passphrase",
     ),
     entry(
         "home/key_mode",
-        "Others on this machine can read or write the key file.",
-        "if nobody else can have read it: chmod 600 on that file",
+        "The key file is accessible to other users.",
+        "run `chmod 600` on the file; if someone may have read the key, create a new account",
     ),
     entry(
         "home/key_owner",
         "The key file belongs to another user.",
-        "run as the user that owns it, or give the file back to yourself with chown",
+        "run the command as that user, or change the owner with `chown`",
     ),
     entry(
         "home/key_there",
-        "There is a file where the key is to be written, and no key is written over it.",
-        "name a file that is not there yet",
+        "The output file already exists and is never overwritten with a key.",
+        "choose a path that does not exist yet",
     ),
     entry(
         "home/key_weak_lock",
-        "A passphrase or a key file is too short to protect anything, or too long.",
-        "a passphrase has 8 bytes or more, a key file 32 or more: head -c 32 /dev/urandom > FILE",
+        "The passphrase or key file is too short or too long.",
+        "use a passphrase of at least 8 bytes, or a key file of at least 32: `head -c 32 \
+         /dev/urandom > FILE`",
     ),
     entry(
         "home/key_wrong_lock",
-        "The passphrase or the key file does not open the account's key.",
-        "give the one it was sealed under; without it the account is lost",
+        "The passphrase or key file does not decrypt the account key.",
+        "check for typos and stray spaces, and use the secret that the key was sealed with; it \
+         cannot be reset",
     ),
     entry(
         "home/not_asked_for",
-        "The delegation is to another key than the one this home asked for last, or of another account.",
-        "have the account grant the last request: `{overlane} key request`, then key delegate and key accept",
+        "The delegation does not match this home's latest request, or comes from another account.",
+        DELEGATE,
     ),
     entry(
         "home/not_delegated",
-        "The account of this home is kept elsewhere, and has not let this home sign yet.",
-        "ask it: `{overlane} key request`, then key delegate where the account is, then key accept here",
+        "The account key is kept elsewhere and has not delegated to this home yet.",
+        DELEGATE,
     ),
     entry(
         "home/not_initialised",
-        "There is no node in this home.",
-        "make one: `{overlane} init`",
+        "This home directory has no node yet.",
+        "create one with `{overlane} init`",
     ),
     entry(
         "home/nowhere",
-        "The environment names no place for a home.",
-        "name a folder: --home DIR, or OVERLANE_HOME",
+        "There is no default home directory, because neither XDG_DATA_HOME nor HOME is set.",
+        "pass --home DIR, or set OVERLANE_HOME",
     ),
     entry(
         "home/own_account",
-        "The account's own key is in this home: nobody has to be asked.",
-        "a home for an account that is kept elsewhere: `overlane --home DIR init --delegated-by DID-KEY`",
+        "This home has the account key itself and needs no delegation.",
+        "to run a node without the account key, create its home with `overlane --home DIR init \
+         --delegated-by DID-KEY`",
     ),
     entry(
         "home/random",
-        "The platform gave no random bytes for a key.",
-        "try again; if it stays so, the platform's random source is broken",
+        "The system's random number generator failed while creating a key.",
+        RANDOM,
     ),
     entry(
         "home/setting",
-        "A variable of the environment, or a flag, says what the configuration does not take.",
-        "mend it or leave it out; `{overlane} config explain KEY` says what a key takes",
+        "An environment variable or flag has an invalid configuration key or value.",
+        "correct or remove it; `overlane config explain KEY` shows the allowed values",
     ),
     entry(
         "home/socket_path_too_long",
-        "The path of the local API's socket is longer than the platform can bind.",
-        "name a folder with a shorter path: --home DIR",
+        "The path of the API socket exceeds the system's limit.",
+        "choose a shorter home directory with --home",
     ),
     entry(
         "receipt/form",
-        "The file, or what a node answered, is no admission receipt.",
-        "name the file that `send --receipt=FILE` wrote",
+        "The data is not a valid receipt.",
+        "use the unmodified file written by `overlane send DID TEXT --receipt-file FILE`",
     ),
     entry(
         "receipt/not_the_destination",
-        "A receipt is signed by somebody else than the destination of the message's stream.",
-        "do not count on it: it proves nothing",
+        "The receipt was not signed by the message's destination.",
+        "do not accept it as proof of delivery",
     ),
     entry(
         "key/secret_mode",
-        "A file with a passphrase, or one that a key is sealed under, can be read by others on this machine.",
-        "chmod 600 on that file; if somebody else can have read it, seal the key anew: `{overlane} key seal`",
+        "The passphrase file or key file is readable by other users.",
+        "run `chmod 600` on the file; if someone may have read it, change the secret with \
+         `{overlane} key seal --passphrase-file FILE`",
     ),
     entry(
         "key/too_long",
-        "The delegation that is asked for would live longer than is allowed here.",
-        "ask for fewer days, or allow more with --days",
+        "The requested delegation lasts longer than --days allows.",
+        "request fewer days, or allow more with `{overlane} key delegate REQUEST --days N`",
     ),
     entry(
         "node/broken",
-        "The node broke off without being asked to; what was durable is kept.",
-        "its log says why; start it again: `{overlane} run`",
+        "The node stopped unexpectedly. Committed data is intact.",
+        "check its log for the cause, then restart it with `{overlane} run`",
     ),
-    entry(
-        "node/closed",
-        "The node has shut down.",
-        "start it again: `{overlane} run`",
-    ),
+    entry("node/closed", "The node has shut down.", START),
     entry(
         "node/delegated",
-        "The node signs for an account that is kept elsewhere, so it cannot have another delegatee signed for.",
-        "ask the account: `{overlane} key request`, then key delegate where it is, and key accept here: a running node signs with that at once",
+        "The node cannot rotate its signing key, because the account key is kept elsewhere.",
+        DELEGATE,
     ),
     entry(
         "node/delegating_full",
-        "As many namespaces delegate their replay as may.",
-        "let one namespace carry several kinds of message",
+        "Too many namespaces use their own replay protection.",
+        "combine several message types in one namespace",
     ),
     entry(
         "node/delegation",
-        "No delegation can be made with this life.",
-        "give a life of at most 30 days",
+        "The delegation's lifetime is invalid.",
+        "choose a lifetime of at most 30 days",
     ),
     entry(
         "node/listen",
-        "The node cannot listen at the address.",
-        "give an address of this machine: `{overlane} run --listen 127.0.0.1:0`",
+        "The node cannot listen on the address.",
+        "set `listen` in config.toml to an address of this machine, or use `{overlane} run \
+         --listen 127.0.0.1:0`",
     ),
     entry(
         "node/listen_in_use",
-        "Another program listens at the address.",
-        "listen on another port: `{overlane} run --listen 127.0.0.1:0`",
+        "Another program is already listening on the address.",
+        "stop it, or choose another port; `{overlane} run --listen 127.0.0.1:0` picks a free one",
     ),
     entry(
         "node/no_account",
-        "A node was built without an account.",
-        "give the builder one",
+        "The node was built without an account.",
+        "start it with `Node::open`, or call `NodeBuilder::account`",
     ),
     entry(
         "node/other_account",
-        "What is to be signed with is of another account or network, or the account's own key is here and signs for itself.",
-        "accept the word of this node's account: `{overlane} key request` shows which it is; with the account's key here, key rotate",
+        "The delegation belongs to another account or network, or this node has its own account \
+         key.",
+        "request a delegation from this node's account with `{overlane} key request`; if the \
+         account key is here, use `{overlane} key rotate`",
     ),
     entry(
         "node/peers_full",
-        "The node stays linked to as many peers as it may.",
-        "drop one: `{overlane} peer drop URL`",
+        "The node already has the maximum of 64 configured peers.",
+        "remove one with `{overlane} peer drop URL`",
     ),
     entry(
         "node/random",
-        "The platform gave no random bytes.",
-        "try again; if it stays so, the platform's random source is broken",
+        "The system's random number generator failed.",
+        RANDOM,
     ),
     entry(
         "node/thread",
-        "The platform started no thread.",
-        "see the limits of the service or container it runs in",
+        "A thread could not be started.",
+        "check the process and memory limits of the service or container that runs the node",
     ),
 ];

@@ -1,202 +1,210 @@
-//! What goes wrong with sealed messages, mail and groups.
+//! Errors of sealed messages, encrypted sessions, held mail and signed statements.
 
+use super::remedies::CLOCKS;
 use super::{Entry, NOTHING, THEIRS, entry};
 
 pub(super) const ENTRIES: &[Entry] = &[
-    entry(
-        "e2e/again",
-        "A message of an E2E session was taken before.",
-        THEIRS,
-    ),
+    entry("e2e/again", "A session message was received twice.", THEIRS),
     entry(
         "e2e/does_not_open",
-        "A message of an E2E session does not open under its keys.",
+        "A session message could not be decrypted.",
         THEIRS,
     ),
     entry(
         "e2e/ended",
-        "The E2E session was ended before this was sent in it.",
-        "send it again: another session is asked for",
+        "The encrypted session ended before the message was sent.",
+        "send it again, which opens a new session",
     ),
     entry(
         "e2e/handshake",
-        "The handshake of an E2E session does not hold for who signed it.",
+        "A session handshake does not match the identity of its signer.",
         THEIRS,
     ),
     entry(
         "e2e/malformed",
-        "Bytes that are no message of an E2E session.",
+        "A session message could not be decoded.",
         THEIRS,
     ),
     entry(
         "e2e/no_answer",
-        "The other node did not answer the handshake of an E2E session.",
-        "see whether it is there: {overlane} peer ping DID",
+        "The other node did not answer the session handshake.",
+        "check that it is online with `{overlane} peer ping DID`",
     ),
     entry(
         "e2e/no_key",
-        "A node speaks in an E2E session whose key is not known here: its account is not Ed25519, and no contact card of it was seen.",
-        "send it something sealed, which asks for its card",
+        "A peer opened a session, but its encryption key is unknown. Its account is not Ed25519, \
+         and its contact card has not been received.",
+        "send it an ordinary sealed message first, which fetches its contact card",
     ),
     entry(
         "e2e/paced",
-        "A node began more handshakes of E2E sessions than it may in a minute.",
+        "A peer exceeded the per-minute rate limit for session handshakes.",
         NOTHING,
     ),
     entry(
         "e2e/too_large",
-        "A body is larger than an E2E session carries at once.",
-        "the message names the bound; send less at once, or send it sealed",
+        "The body exceeds the size limit of a session message.",
+        "split it, or send it as an ordinary sealed message",
     ),
     entry(
         "e2e/unasked",
-        "An answer to no handshake of an E2E session that is open here.",
+        "A handshake response matches no pending handshake.",
         THEIRS,
     ),
     entry(
         "e2e/unknown_session",
-        "A message of an E2E session that this node does not know: it was restarted, or let go of it. The other side is told, and begins another.",
+        "A message belongs to a session that was evicted or lost in a restart. The sender is \
+         notified and opens a new session.",
         NOTHING,
     ),
     entry(
         "e2e/waiting_full",
-        "As many bodies as may be wait for an E2E session with this node.",
-        "wait until some are sent, or see whether it is there: {overlane} peer ping DID",
+        "Too many messages are waiting for a session with this peer.",
+        "retry later, and check that the peer is online with `{overlane} peer ping DID`",
     ),
     entry(
         "e2e/weak_key",
-        "The other node's key gives every secret the same answer: no E2E session can be had with it.",
+        "The peer's public key is a low-order point and cannot secure a session.",
         THEIRS,
     ),
     entry(
         "group/does_not_open",
-        "A post of a group does not open under the key of its epoch.",
+        "A group post could not be decrypted with the key of its epoch.",
         THEIRS,
     ),
     entry(
         "group/malformed",
-        "Neither a post nor a roster of a group.",
+        "A group post or roster could not be decoded.",
         THEIRS,
     ),
     entry(
         "group/no_key",
-        "A post is sealed under a key that this member was not given: it was written before it joined, or after it left.",
+        "A post was written before this member joined or after it left, so the member has no key \
+         for it.",
         NOTHING,
     ),
     entry(
         "group/not_a_member",
-        "An account that the group's roster does not list wrote to it, or asked for its key.",
+        "An account that is not a member tried to post to the group or requested its key.",
         "ask the group's owner for an invitation",
     ),
     entry(
         "group/old_revision",
-        "A roster that is not newer than the one in force.",
+        "A roster was ignored because it is not newer than the current one.",
         NOTHING,
     ),
     entry(
         "group/other_group",
-        "A post or a roster of another group than the one asked about.",
+        "A post or roster belongs to a different group.",
         THEIRS,
     ),
     entry(
         "group/over_bound",
-        "A group has too many members or hosts, or a post is too long.",
-        "the message names the bound; split the group or the post",
+        "The group has too many members or hosts, or a post is too long.",
+        "split the group or the post; the error states the limit",
     ),
-    entry("mail/malformed", "Bytes that are no held mail.", THEIRS),
+    entry("mail/malformed", "Held mail could not be decoded.", THEIRS),
     entry(
         "mail/not_application",
-        "Only application messages are held for those who are away.",
-        "send it again when the other one is there",
+        "Only messages of the application class can be held for an offline node.",
+        "send without --class, or wait until the destination is online",
     ),
     entry(
         "mail/not_sealed",
-        "A message that its holders could read is not held.",
-        "seal it: messages to one destination are, unless asked otherwise",
+        "Unencrypted messages are not held for an offline node, because the holders could read \
+         them.",
+        "send without --plain, or wait until the destination is online",
     ),
     entry(
         "mail/other_transaction",
-        "A holder's proof stands beside another mail than the one it is of.",
+        "A hold proof does not match the mail that it came with.",
         THEIRS,
     ),
     entry(
         "mail/too_large",
-        "A message is larger than what is held for one who is away.",
-        "the message names the bound; send less at once",
+        "The message exceeds 32 KiB, the limit for mail that other nodes hold for an offline \
+         destination.",
+        "use the outbox (`{overlane} send DID --file FILE --id KEY`), which keeps up to 60 MB \
+         until the destination is online; for larger files, use `{overlane} share FILE`",
     ),
     entry(
         "mail/wrong_destination",
-        "Mail was put into the inbox of another than its destination.",
+        "Mail was deposited in the inbox of the wrong account.",
         THEIRS,
     ),
     entry(
         "seal/does_not_open",
-        "A sealed message does not open: it was sealed to another key, or for another origin or network, or changed on the way.",
-        "if the other one's account or card is new, have it sent again",
+        "A sealed message could not be decrypted. It was encrypted for another key, sender or \
+         network, or was modified in transit.",
+        "if this node's key or contact card changed recently, ask the sender to send the message \
+         again",
     ),
     entry(
         "seal/keys_asked",
-        "As many destinations as may be are being asked for the keys that messages to them are sealed to.",
-        "send it again when some of them answered",
+        "Too many lookups of encryption keys are in progress. Nothing was sent.",
+        "retry when some have finished, or address the destination by its did:key",
     ),
     entry(
         "seal/malformed",
-        "Bytes that are no sealed message.",
+        "A sealed message could not be decoded.",
         THEIRS,
     ),
     entry(
         "seal/no_key",
-        "The key that messages to a destination are sealed to is not known here, and could not be had: neither it nor those behind its place, who hold its mail, answered or told one. Nothing was signed, and nothing left unsealed.",
-        "see whether it is there ({overlane} peer ping DID); name it by its did:key, which says the key; or send unsealed, with --plain",
+        "The destination's encryption key is unknown, and neither the destination nor its mail \
+         holders supplied it. Nothing was sent.",
+        "check the DID for typos and try `{overlane} peer ping DID`; to reach an offline node, \
+         use its did:key, which contains the key",
     ),
     entry(
         "seal/not_a_message",
-        "What is sealed is no application message, or one that is sealed itself.",
+        "The decrypted content is not an application message, or is sealed twice.",
         THEIRS,
     ),
     entry(
         "seal/not_told",
-        "A node that was asked for its sealing key told none that counts.",
-        "see that both run the same version",
+        "A node did not return a valid encryption key when asked.",
+        "check that both nodes run compatible versions, or address the destination by its did:key",
     ),
     entry(
         "seal/required",
-        "A message came unsealed, and this node takes sealed messages only. It was admitted, and is consumed.",
-        "have it sent sealed, or let this node take others too",
+        "An unencrypted message was admitted and discarded, because this node accepts only sealed \
+         messages.",
+        "ask the sender to send it without --plain",
     ),
     entry(
         "seal/stopped",
-        "Sealing a message stopped without an answer. Nothing was signed.",
-        "send it again",
+        "The encryption task stopped unexpectedly. Nothing was sent.",
+        "send the message again",
     ),
     entry(
         "seal/too_large",
-        "A message is larger than what is sent once it is sealed.",
-        "the message names the bound; send less at once",
+        "The message exceeds the size limit once it is encrypted.",
+        "split it, or run `{overlane} share FILE` and send the ticket",
     ),
     entry(
         "seal/weak_key",
-        "A sealing key under which everyone could read.",
-        "ask its owner for another contact card",
+        "The destination's encryption key is a low-order point and would protect nothing.",
+        "ask its owner to publish a new contact card",
     ),
     entry(
         "statement/bad_signature",
-        "A signed statement is not by the account it names.",
+        "A signed statement has an invalid signature.",
         THEIRS,
     ),
     entry(
         "statement/expired",
-        "A contact card, a hold proof, a removal or a roster is over.",
-        "ask for a newer one",
+        "A contact card, hold proof, removal or roster has expired.",
+        "check the clocks of both nodes with `date -u`; otherwise its issuer must renew it",
     ),
     entry(
         "statement/from_the_future",
-        "A signed statement was issued later than this node's clock says it is.",
-        "compare the two clocks",
+        "A signed statement is dated in the future.",
+        CLOCKS,
     ),
     entry(
         "statement/life_too_long",
-        "A signed statement asks for a longer life than its kind may have.",
+        "A signed statement has a longer lifetime than the protocol allows.",
         THEIRS,
     ),
 ];

@@ -1,498 +1,536 @@
-//! What goes wrong with messages: their bytes, their proofs, their place in a stream, its record.
+//! Errors of encoding, signing, replay protection and the replay store.
 
+use super::remedies::{CLOCKS, DISK, NETWORK, RESEND};
 use super::{Entry, NOTHING, THEIRS, entry};
+
+const STALLED: &str = "no action needed; stalled messages are dropped after 30 seconds";
 
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "cbor/indefinite",
-        "A length was left open; every length is definite here.",
+        "The CBOR data uses an indefinite length, which is not allowed.",
         THEIRS,
     ),
     entry(
         "cbor/invalid",
-        "A value is outside of what its field may hold.",
+        "A CBOR value is out of range for its field.",
         THEIRS,
     ),
     entry(
         "cbor/key_order",
-        "Keys of a map do not ascend, or one comes twice.",
+        "CBOR map keys are unsorted or duplicated.",
         THEIRS,
     ),
     entry(
         "cbor/length",
-        "A structure has another number of fields than it should.",
+        "A CBOR structure has the wrong number of fields.",
         THEIRS,
     ),
-    entry("cbor/malformed", "No item begins with such a byte.", THEIRS),
+    entry(
+        "cbor/malformed",
+        "A CBOR item has an invalid initial byte.",
+        THEIRS,
+    ),
     entry(
         "cbor/not_shortest",
-        "A number or a length is not in its shortest form.",
+        "A CBOR integer or length is not in its shortest encoding.",
         THEIRS,
     ),
     entry(
         "cbor/not_used",
-        "Tags and unassigned simple values are not used here.",
+        "The CBOR data contains an unsupported tag or simple value.",
         THEIRS,
     ),
-    entry("cbor/not_utf8", "Text is not UTF-8.", THEIRS),
+    entry(
+        "cbor/not_utf8",
+        "A CBOR text string is not valid UTF-8.",
+        THEIRS,
+    ),
     entry(
         "cbor/over_bound",
-        "A list or a text is longer than its bound.",
+        "A CBOR array or string exceeds its length limit.",
         THEIRS,
     ),
     entry(
         "cbor/too_deep",
-        "Containers nest deeper than the bound.",
+        "The CBOR data is nested too deeply.",
         THEIRS,
     ),
     entry(
         "cbor/too_long",
-        "A length is longer than what is left of the input.",
+        "A CBOR length exceeds the remaining input.",
         THEIRS,
     ),
-    entry("cbor/trailing", "Something follows the value.", THEIRS),
-    entry("cbor/truncated", "The input ends inside an item.", THEIRS),
+    entry(
+        "cbor/trailing",
+        "There is trailing data after the CBOR value.",
+        THEIRS,
+    ),
+    entry(
+        "cbor/truncated",
+        "The CBOR data ends in the middle of an item.",
+        THEIRS,
+    ),
     entry(
         "cbor/unexpected",
-        "Another kind of value was expected.",
+        "A CBOR value has the wrong type.",
         THEIRS,
     ),
     entry(
         "chunk/disagrees",
-        "A chunk says another total, expiry or content than the chunks of its message before it.",
+        "A chunk's total, expiry or content conflicts with earlier chunks of the same message.",
         THEIRS,
     ),
     entry(
         "chunk/expired",
-        "A chunk of a message whose proof is over.",
-        "compare both clocks; the outbox retries by itself",
+        "A chunk belongs to a message that has expired.",
+        "check the clocks of both nodes with `date -u`; the outbox retries automatically",
     ),
     entry(
         "chunk/finished",
-        "A chunk of a message that was whole already: it was sent again, as after a lost link.",
+        "A duplicate chunk arrived after its message was complete, which is normal after a \
+         reconnect.",
         NOTHING,
     ),
     entry(
         "chunk/link_bytes",
-        "The link brought as many bytes of messages in part as it may.",
-        "nothing: messages that stand still for 30 s are given up",
+        "Incomplete messages from this link have reached their byte limit.",
+        STALLED,
     ),
     entry(
         "chunk/link_sets",
-        "The link brought as many messages in part as it may.",
-        "nothing: messages that stand still for 30 s are given up",
+        "This link has too many incomplete messages.",
+        STALLED,
     ),
     entry(
         "chunk/node_bytes",
-        "All links together brought as many bytes of messages in part as they may.",
-        "nothing: messages that stand still for 30 s are given up",
+        "Incomplete messages from all links have reached their byte limit.",
+        "wait, because stalled messages are dropped after 30 seconds, or raise \
+         `limits.chunks_max_bytes`",
     ),
     entry(
         "chunk/node_sets",
-        "All links together brought as many messages in part as they may.",
-        "nothing: messages that stand still for 30 s are given up",
+        "The node has too many incomplete messages.",
+        STALLED,
     ),
     entry(
         "chunk/not_whole",
-        "What the chunks of a message gave together is no payload of its origin's.",
+        "The reassembled chunks are not a valid message from their sender.",
         THEIRS,
     ),
     entry(
         "chunk/too_large",
-        "The chunks of one message are more than 60 MB.",
+        "The chunks of one message exceed 60 MB.",
         THEIRS,
     ),
     entry(
         "delegation/bad_signature",
-        "The account, or the delegatee itself, did not sign the delegation.",
+        "The delegation has an invalid signature.",
         THEIRS,
     ),
     entry(
         "delegation/expired",
-        "The delegation's life is over.",
-        "the other node makes a new one by itself; if it does not, see both clocks. A node whose account is kept elsewhere \
-         asks it for another: `{overlane} key request`, then key delegate where the account is, then key accept",
+        "The delegation has expired.",
+        "a node with its own account key renews it automatically, so check the clocks; otherwise \
+         run `{overlane} key request`, then `overlane key delegate REQUEST` where the account key \
+         is, then `{overlane} key accept DELEGATION`",
     ),
     entry(
         "delegation/from_the_future",
-        "The delegation was issued later than this clock says it is.",
-        "compare the clocks of both machines: date -u; they may differ by five minutes",
+        "The delegation is dated in the future.",
+        CLOCKS,
     ),
     entry(
         "delegation/life_too_long",
-        "The delegation lives longer than any may.",
+        "The delegation has a longer lifetime than the protocol allows.",
         THEIRS,
     ),
     entry(
         "delegation/malformed",
-        "The text is no request for a delegation, no delegation, or not all of one.",
-        NOTHING,
+        "The text is not a complete delegation or delegation request.",
+        "copy the whole output of `overlane key request` or `overlane key delegate`",
     ),
     entry(
         "delegation/other_account",
-        "Another account is asked for the delegation.",
-        "grant it in the home of the account that it names",
+        "The delegation request is addressed to a different account.",
+        "run `overlane key delegate REQUEST` in the home of that account",
     ),
     entry(
         "delegation/wrong_network",
-        "The delegation is for another network.",
-        "give both nodes the same network in config.toml",
+        "The delegation belongs to a different network.",
+        NETWORK,
     ),
     entry(
         "delegation/wrong_possession",
-        "The delegatee did not prove that it holds its key.",
+        "The delegatee's proof of key possession is invalid.",
         THEIRS,
     ),
     entry(
         "fork/apart_streams",
-        "The two headers are of two streams, or of two sequences: no fork.",
+        "The evidence shows no fork: its two headers differ in stream or sequence number.",
         NOTHING,
     ),
     entry(
         "fork/not_the_destination",
-        "The evidence is reported by another node than the stream's destination.",
+        "The fork evidence was not reported by the stream's destination.",
         NOTHING,
     ),
     entry(
         "fork/same_transaction",
-        "Both headers are of one transaction: no fork.",
+        "The evidence shows no fork: both headers describe the same transaction.",
         NOTHING,
     ),
-    entry("frame/oversized", "A frame is larger than 64 KiB.", THEIRS),
+    entry("frame/oversized", "A frame exceeds 64 KiB.", THEIRS),
     entry(
         "frame/unknown_marker",
-        "A frame begins with no marker of this protocol.",
+        "A frame starts with an unknown type marker.",
         THEIRS,
     ),
     entry(
         "identity/malformed_key",
-        "Bytes are no Ed25519 or secp256k1 key in its one form.",
-        NOTHING,
+        "The data is not a canonical Ed25519 or secp256k1 public key.",
+        "copy the did:key that `overlane id` prints on the other node",
     ),
     entry(
         "identity/not_did_key",
-        "Text is no did:key of a kind in use.",
-        "the other node shows its did:key: overlane id",
+        "The text is not a supported did:key.",
+        "copy the did:key that `overlane id` prints on the other node",
     ),
     entry(
         "identity/weak_key",
-        "A signature under this key would prove nothing.",
+        "The public key is weak, so its signatures could be forged.",
         THEIRS,
     ),
     entry(
         "payload/bad_origins",
-        "A link was cut: its peer passed on more transactions with a bad proof than one that checks \
-         before it carries ever does.",
+        "The peer forwarded too many transactions with invalid signatures, so its link was \
+         closed.",
         THEIRS,
     ),
     entry(
         "payload/bad_signature",
-        "The origin, the hop or the reporter did not sign what came.",
+        "The signature of the sender, the previous hop or the reporter is invalid.",
         THEIRS,
     ),
     entry(
         "payload/expired",
-        "The proof's life is over.",
-        "compare both clocks; send a new message only if no earlier copy arrived",
+        "The message's signature has expired.",
+        "check the clocks of both nodes with `date -u`; send a new message only if the receiver \
+         confirms that no copy arrived",
     ),
     entry(
         "payload/from_the_future",
-        "The proof was issued later than this clock says it is.",
-        "compare the clocks of both machines: date -u; they may differ by five minutes",
+        "The message's signature is dated in the future.",
+        CLOCKS,
     ),
     entry(
         "payload/life_too_long",
-        "The proof lives longer than any may.",
+        "The message's signature has a longer lifetime than the protocol allows.",
         THEIRS,
     ),
     entry(
         "payload/link_cut",
-        "The frame came after the one for which its link was cut.",
+        "The frame was dropped because its link had been closed for a protocol violation.",
         THEIRS,
     ),
     entry(
         "payload/malformed",
-        "The frame is no payload in its one form.",
+        "A payload frame could not be decoded.",
         THEIRS,
     ),
     entry(
         "payload/not_payload",
-        "A link control frame came where a payload was expected.",
+        "A link control frame arrived where a payload was expected.",
         THEIRS,
     ),
     entry(
         "policy/broken",
-        "A policy hook of the program that embeds the node panicked, and so refused what it was asked about. Nothing was \
-         admitted, linked or held.",
-        "mend the hook: the log names what it was asked about",
+        "A policy hook of the embedding program panicked, which counts as a rejection.",
+        "fix the hook; the node's log shows the link, message or mail that caused the panic",
     ),
     entry(
         "policy/refused_link",
-        "The policy of the program that embeds the node allows no link with that account.",
+        "The node's policy does not allow a link with this account.",
         NOTHING,
     ),
     entry(
         "policy/refused_mail",
-        "The policy of the program that embeds the node does not hold mail for that account.",
+        "The node's policy does not allow holding this mail.",
         NOTHING,
     ),
     entry(
         "policy/refused_message",
-        "The policy of the program that embeds the node did not admit the message. No window changed: it may come again.",
+        "The node's policy rejected the message. The replay window is unchanged, so the message \
+         can be admitted later.",
         NOTHING,
     ),
     entry(
         "payload/orphaned",
-        "The link went down before what it brought was admitted, and too much waits already.",
-        "offer it again",
+        "A frame was dropped because its link closed while the admission queue was full.",
+        RESEND,
     ),
     entry(
         "payload/unknown_delegation",
-        "The frame refers to a delegation that this node does not know.",
-        "offer it again: the delegation then comes with it",
+        "The frame refers to a delegation that this node has not received.",
+        RESEND,
     ),
     entry(
         "payload/verifier_stopped",
-        "Verification of the frame ended without an answer.",
-        "offer it again; if it stays so, restart the node",
+        "The signature verification task stopped unexpectedly, and the frame was dropped.",
+        "the sender's outbox retries automatically; if this persists, restart the node",
     ),
     entry(
         "payload/wrong_destination",
-        "The transaction is for another node, which this one cannot reach.",
-        "link to the destination itself",
+        "The transaction is addressed to another node, and this node cannot forward it.",
+        "link the sender directly to the destination with `overlane peer add URL`",
     ),
     entry(
         "payload/wrong_hop",
-        "The link's peer passed on what another hop signed.",
+        "The peer forwarded a frame with another node's hop signature.",
         THEIRS,
     ),
     entry(
         "payload/wrong_lane",
-        "The message's class is another than its lane's.",
+        "The message arrived on a lane of a different traffic class.",
         THEIRS,
     ),
     entry(
         "payload/wrong_next_hop",
-        "The frame names another node as the one it is passed to.",
+        "The frame names a different node as its next hop.",
         THEIRS,
     ),
     entry(
         "replay/clock_suspect",
-        "This clock is behind an instant at which streams were retired, and no peer confirms it.",
-        "set the clock right, or dial a peer whose clock is; `{overlane} replay floor` says how far the instant is",
+        "The clock appears to have moved backwards, and no peer confirms it. New streams are \
+         refused.",
+        "correct the clock, or link to a peer if the clock is right; `{overlane} replay floor` \
+         shows the difference while the node is stopped",
     ),
     entry(
         "replay/evidence_too_large",
-        "The evidence of a fork is larger than any may be.",
+        "The fork evidence exceeds the size limit and was not stored.",
         NOTHING,
     ),
     entry(
         "replay/expired",
-        "The proof was over when it came to be admitted.",
-        "send a new message only if no earlier copy arrived; the outbox retries by itself",
+        "The message's signature expired while it waited for admission.",
+        "the outbox retries automatically; otherwise send a new message only if the receiver \
+         confirms that no copy arrived",
     ),
     entry(
         "replay/floor_unavailable",
-        "The record of the floors does not restore, so they cannot be shown.",
-        "`{overlane} replay clear NAME` says what starting them again costs",
+        "The record of the replay floors is corrupt.",
+        "stop the node; `{overlane} replay verify` names the record, and `{overlane} replay clear \
+         NAME` explains the risk of resetting it",
     ),
     entry(
         "replay/fork",
-        "Another transaction was admitted under this sequence: the origin signed two.",
-        "if the account is yours: it signs in two places, or an old backup of its store is in use; `{overlane} replay forks` has the evidence",
+        "The sender signed two different transactions with the same sequence number. The second \
+         was refused.",
+        "if the account is yours, make sure that only one node uses its key and that its home was \
+         not rolled back; stop the node and run `{overlane} replay forks` to see the evidence",
     ),
     entry(
         "replay/fork_log_full",
-        "The store keeps as much evidence of forks as it may.",
-        "export it, then clear what was exported: `{overlane} replay forks --export DIR`",
+        "The log of fork evidence is full.",
+        "stop the node, save the evidence with `{overlane} replay forks --export DIR`, then \
+         remove its records with `{overlane} replay clear NAME`",
     ),
     entry(
         "replay/link_local_streams_full",
-        "A connection has as many link-local streams as it may.",
+        "The connection has reached its limit of link-local streams.",
         NOTHING,
     ),
     entry(
         "replay/no_store",
-        "There is no replay store in this home yet.",
-        "the first `{overlane} run` makes one",
+        "This home has no replay store yet.",
+        "start the node once with `{overlane} run` to create it",
     ),
     entry(
         "replay/not_in_custody",
-        "The mail was taken already, or was spent before.",
+        "The mail was already read or has expired.",
         NOTHING,
     ),
     entry(
         "replay/pending_full",
-        "As many admissions and sends wait for the store as may.",
-        "wait; if it stays so, the disk is too slow",
+        "Too many admissions and sends are waiting for the replay store.",
+        "retry later; if this persists, move the home to a faster disk",
     ),
     entry(
         "replay/quota_bytes",
-        "The stream brought more bytes a second than it may.",
-        "send slower; an honest node paces itself",
+        "The sender exceeded its rate limit in bytes per second.",
+        "send more slowly, or raise `quota.relayed_bytes_per_s` or `quota.direct_bytes_per_s` on \
+         the receiver; `quota.peers` sets limits per peer",
     ),
     entry(
         "replay/quota_messages",
-        "The stream brought more messages a second than it may.",
-        "send slower; an honest node paces itself",
+        "The sender exceeded its rate limit in messages per second.",
+        "send more slowly, or raise `quota.relayed_messages_per_s` or \
+         `quota.direct_messages_per_s` on the receiver; `quota.peers` sets limits per peer",
     ),
     entry(
         "replay/quota_over_burst",
-        "One message is larger than the quota ever allows.",
-        "send less in one message",
+        "The message is larger than the burst size of the receiver's rate limit.",
+        "send smaller messages",
     ),
     entry(
         "replay/quota_records",
-        "As many streams are active as quota is kept for.",
-        "try again later",
+        "The rate limiter is tracking the maximum number of streams.",
+        "retry later",
     ),
     entry(
         "replay/relay_custody_full",
-        "As many mails wait for their application as may.",
-        "take them: `{overlane} inbox take`",
+        "This node has reached its limit of unread mail. Further mail stays with its holders.",
+        "read the waiting mail with `{overlane} recv` or `{overlane} inbox take --all`",
     ),
     entry(
         "replay/replay",
-        "The very same transaction was admitted before.",
-        "nothing: this is the protection at work",
+        "The transaction is a duplicate of one that was already admitted.",
+        "no action needed; the duplicate was discarded",
     ),
     entry(
         "replay/reservation_size",
-        "More sequences were asked for at once than may be.",
+        "The number of sequence numbers requested at once is out of range.",
         NOTHING,
     ),
     entry(
         "replay/sender_streams_full",
-        "This node sends on as many streams as it may.",
-        "wait until some are spent: about ten minutes after their last message, seven days for applications",
+        "This node has reached its limit of outgoing streams.",
+        "wait for idle streams to expire: about ten minutes after their last message, or seven \
+         days for application streams",
     ),
     entry(
         "replay/sequences_exhausted",
-        "The stream has no sequence left.",
-        NOTHING,
+        "The stream has run out of sequence numbers.",
+        "check that the system clock is not far in the future",
     ),
     entry(
         "replay/spent_mail",
-        "The mail's stream may be one that was retired.",
-        NOTHING,
+        "The mail was refused because it is too old to be checked for replays.",
+        "if recent mail is refused, stop the node and run `{overlane} replay floor`",
     ),
     entry(
         "replay/stale",
-        "The sequence is below the stream's window of 32.",
-        "nothing: it came too late, or came before; mail that never came is refused so only if its gap was forgotten",
+        "The sequence number is below the replay window of 32, so the transaction is a duplicate \
+         or arrived too late.",
+        "no action needed; the sender's outbox retransmits a message that is missing",
     ),
     entry(
         "replay/storage_unavailable",
-        "The node has no replay store, so it neither sends nor admits.",
-        "give it one; there is no such store in memory",
+        "The node was built without a replay store, so it cannot send or admit messages.",
+        "start it with `Node::open`, or call `NodeBuilder::store`",
     ),
     entry(
         "replay/store_failed",
-        "The store did not make something durable; nothing was admitted or reserved.",
-        "see the disk, then restart the node: it scans the store",
+        "A write to the replay store failed. The node refuses to send or admit messages until it \
+         restarts.",
+        DISK,
     ),
     entry(
         "replay/stream_share_full",
-        "Whoever brought this new stream has used up its share of the table.",
-        "wait until some of its streams are spent; `{overlane} bounds` shows the shares",
+        "The peer that introduced this new stream has used its share of the stream table.",
+        "wait for its idle streams to expire; `{overlane} bounds` shows the shares",
     ),
     entry(
         "replay/stream_unavailable",
-        "The stream's record does not restore, so nothing of it is admitted or signed.",
-        "stop the node; `{overlane} replay verify` says what is wrong, `{overlane} replay clear NAME` what starting again costs",
+        "The stream's replay record is corrupt, so this stream cannot send or receive. Other \
+         streams are not affected.",
+        "stop the node; `{overlane} replay verify` names the record, and `{overlane} replay clear \
+         NAME` explains the risk of resetting it",
     ),
     entry(
         "send/not_signed",
-        "The bytes to offer again are no signed message.",
-        "give a file that `{overlane} send --keep FILE` wrote",
+        "The data is not a signed message.",
+        "use a file written by `{overlane} send DID TEXT --keep FILE`",
     ),
     entry(
         "send/reserved_namespace",
-        "The namespace begins as those do that the node keeps for itself.",
-        "choose another: `--namespace NAME`",
+        "The namespace is reserved for the node's own protocols.",
+        "choose another with --namespace",
     ),
     entry(
         "send/to_itself",
-        "The destination is this node itself.",
-        "give another node's Did",
+        "The destination is this node.",
+        "use another node's DID",
     ),
     entry(
         "send/cancelled",
-        "Whoever sent the message took it back before a lane had it; its destination never admits it.",
-        "send it again if it is wanted after all",
+        "The message was cancelled before it was transmitted and will not arrive.",
+        "send it again if you still need it",
     ),
     entry(
         "send/too_many_pending",
-        "As many sends are on their way as may, in all or to this destination.",
-        "wait for one of them",
+        "Too many sends are in flight, in total or to this destination. This one was not sent.",
+        "retry when some have finished",
     ),
     entry(
         "send/unreachable",
-        "No link leads to the destination.",
-        "stay linked to it: `{overlane} peer add URL`; see the links: `{overlane} peer list`; to have mail held for one whose key is not known here, name it by its did:key",
+        "There is no link or route to the destination.",
+        "check the links with `{overlane} peer list`, and connect with `{overlane} join TICKET` \
+         or `{overlane} peer add URL`; to reach an offline node, use its did:key",
     ),
     entry(
         "sign/life_too_long",
-        "The proof's life is longer than any may be.",
-        NOTHING,
+        "The requested signature lifetime exceeds the protocol's limit.",
+        "choose a shorter lifetime; the error states the limit",
     ),
     entry(
         "sign/not_message",
-        "The data to sign is no message.",
+        "The data to sign is not an encoded message.",
         NOTHING,
     ),
     entry(
         "sign/oversized",
-        "The message is larger than one frame carries.",
-        "send less in one message",
+        "The message exceeds the size limit.",
+        "split it, or run `{overlane} share FILE` and send the ticket",
     ),
     entry(
         "sign/too_many_hops",
-        "The hop budget is larger than any may be.",
-        NOTHING,
+        "The requested hop limit exceeds the protocol's maximum.",
+        "choose a lower hop limit",
     ),
     entry(
         "sign/unresolved_delegation",
-        "A transaction is carried on only with its delegation.",
+        "The transaction cannot be forwarded until its delegation is known.",
         NOTHING,
     ),
     entry(
         "store/bad_record",
-        "The store was to change a record that it cannot trust.",
-        "stop the node and see: `{overlane} replay verify`",
+        "A corrupt record in the replay store cannot be updated.",
+        "stop the node and run `{overlane} replay verify`",
     ),
     entry(
         "store/blocked",
-        "A page that runs an older version has the browser's store open, and the new version \
-         cannot take it over until it is closed.",
-        "close every other page of this site, then load this one again",
+        "The browser's store cannot be upgraded while a page with an older version has it open.",
+        "close the site's other tabs, then reload this one",
     ),
     entry(
         "store/budget_exhausted",
-        "The store's budget is used up; nothing is evicted to make room.",
-        "`{overlane} replay verify` shows what it holds",
+        "The replay store has reached its size budget. Records are never evicted to make room.",
+        "stop the node and inspect the store with `{overlane} replay verify`",
     ),
     entry(
         "store/capacity_exhausted",
-        "A browser's store takes as many records as all bounds of replay protection allow, and no \
-         more; nothing is evicted. It was opened with a lower capacity than it holds, or something \
-         else wrote into it.",
-        "open it with the capacity it had; list what is in it on the inspect page",
+        "The browser's store has reached its record capacity. It was opened with too low a \
+         capacity, or other code wrote to it.",
+        "open it with its original capacity; the inspect page lists its records",
     ),
     entry(
         "store/damaged",
-        "The store is damaged so that it cannot be told which records are.",
-        "put it back from where it was whole, or start with a new one: that resets every stream",
+        "The replay store is too damaged to identify the affected records.",
+        "restore a backup with `overlane --home DIR restore BACKUP`; do not delete the store or \
+         copy an old one into place, because that allows replays",
     ),
     entry(
         "store/full",
-        "The disk, or a quota, is full.",
-        "free space, then restart the node",
+        "The disk or a disk quota is full.",
+        "free some space, then restart the node",
     ),
     entry(
         "store/io",
-        "The platform refused to read or write the store.",
-        "see that the folder is there, is yours, and its disk is well; then `{overlane} run`",
+        "Reading or writing the replay store failed.",
+        "check the directory's owner and permissions and the state of its disk, then restart the \
+         node with `{overlane} run`",
     ),
     entry(
         "store/locked",
@@ -501,34 +539,35 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "store/no_storage",
-        "The browser keeps nothing for this page: a private window, storage that is turned off, a \
-         frame without an origin, or a page that did not come over HTTPS or from this machine.",
-        "open the page in an ordinary window, over HTTPS; see docs/browser.md",
+        "The browser provides no persistent storage. The page is in a private window or a \
+         sandboxed frame, storage is disabled, or the page is not served over HTTPS or from \
+         localhost.",
+        "open the page in a normal window over HTTPS; see docs/browser.md",
     ),
     entry(
         "store/not_strict",
-        "The browser ignores what is asked of a commit, so nothing it says is durable can be \
-         believed.",
-        "use a browser that knows strict commits; see docs/browser.md",
+        "The browser does not support durable IndexedDB transactions.",
+        "use a browser that supports strict durability; see docs/browser.md",
     ),
     entry(
         "store/poisoned",
-        "Something did not become durable before; until the store is scanned again nothing does.",
-        "see the disk, then restart the node",
+        "An earlier write failed, so the store refuses all writes until it is reopened.",
+        DISK,
     ),
     entry(
         "store/record_too_large",
-        "A record is larger than any may be.",
+        "A record exceeds the store's size limit.",
         NOTHING,
     ),
     entry(
         "store/unknown_record",
-        "The store holds no record of this name.",
-        "see the names: `{overlane} replay list`",
+        "The store has no record with that name.",
+        "list the records with `{overlane} replay list`",
     ),
     entry(
         "store/wrong_kind",
-        "The folder holds a store of another kind, or none.",
-        "name that kind of store in config.toml; a store is never converted",
+        "The directory contains a different type of replay store, or no store.",
+        "set `store` in config.toml to the type that the home was created with; stores cannot be \
+         converted",
     ),
 ];

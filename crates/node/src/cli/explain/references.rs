@@ -1,346 +1,378 @@
-//! What goes wrong with references between nodes.
+//! Errors of remote references and file sharing.
 
+use super::remedies::DISK;
 use super::{Entry, NOTHING, THEIRS, entry};
+
+const DROP: &str = "find unused references with `{overlane} ref list`, and remove them with `{overlane} ref drop \
+     NUMBER`";
+
+const REFETCH: &str = "get the reference again with `{overlane} fetch TICKET`";
 
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "refs/ack_beyond_sent",
-        "The other node acknowledges what was never sent to it; what was shared with it is lost.",
+        "The peer acknowledged a frame that was never sent. All references shared with it are now \
+         invalid.",
         THEIRS,
     ),
     entry(
         "refs/ack_deadline",
-        "The other node was linked for a minute and did not acknowledge; what was shared with it is lost.",
-        "see why it stands still; then fetch what it shared again",
+        "The peer was linked for a minute without acknowledging a frame. All references shared \
+         with it are now invalid.",
+        "check whether the peer is stuck, then run `{overlane} fetch TICKET` again",
     ),
     entry(
         "refs/already_revoked",
-        "The reference was taken back before.",
-        "`{overlane} ref revoke --hard` takes its identity, too",
+        "The reference has already been revoked.",
+        "to erase its identity as well, run `{overlane} ref revoke NUMBER --hard --reason TEXT`",
     ),
     entry(
         "refs/bad_ticket",
-        "The text is no ticket.",
-        "copy the whole line that begins with \"ref:\"",
+        "The text is not a complete file or reference ticket.",
+        "copy the whole ticket, starting with \"ref:\"",
     ),
     entry(
         "refs/busy",
-        "The node that was called works on as many calls as it takes from one sender.",
-        "wait for answers, then call again",
+        "The called node has reached its limit of concurrent calls from this caller.",
+        "wait for pending calls to finish, then retry",
     ),
     entry(
         "refs/cannot_send_to_data",
-        "The promise that was called became data, which takes no calls.",
+        "The called promise resolved to plain data, which cannot receive calls.",
         NOTHING,
     ),
     entry(
         "refs/disconnected",
-        "What was shared with the node is lost: one of the two lost its store, or ended it.",
-        "get the reference again: `{overlane} fetch TICKET`",
+        "One of the two nodes lost its reference store or ended the session. All references \
+         shared with it are now invalid.",
+        REFETCH,
     ),
     entry(
         "refs/double_drop",
-        "The other node dropped what it had dropped; what was shared with it is lost.",
+        "The peer dropped the same reference twice. All references shared with it are now \
+         invalid.",
         THEIRS,
     ),
     entry(
         "refs/ended",
-        "What was shared with a node was ended here.",
+        "This node ended its reference session with the peer.",
         NOTHING,
     ),
     entry(
         "refs/exports_full",
-        "As many services are offered as may.",
-        "revoke and drop some: `{overlane} ref list`",
+        "The node has reached its limit of exported services.",
+        "find unused ones with `{overlane} ref list`, then revoke and drop them",
     ),
     entry(
         "refs/forged_ref",
-        "The other node names a reference that it was never given; what was shared with it is lost.",
+        "The peer used a reference that it was never given. All references shared with it are now \
+         invalid.",
         THEIRS,
     ),
     entry(
         "refs/held_elsewhere",
-        "Other nodes hold what was to be let go of.",
-        "take it back first: `{overlane} ref revoke NUMBER --reason TEXT`",
+        "The reference cannot be dropped while other nodes hold it.",
+        "revoke it first with `{overlane} ref revoke NUMBER --reason TEXT`",
     ),
     entry(
         "refs/id_jump",
-        "The other node skipped a number for a reference; what was shared with it is lost.",
+        "The peer skipped a reference id. All references shared with it are now invalid.",
         THEIRS,
     ),
     entry(
         "refs/id_reuse",
-        "The other node used a number for a reference again; what was shared with it is lost.",
+        "The peer reused a reference id. All references shared with it are now invalid.",
         THEIRS,
     ),
     entry(
         "refs/kept_full",
-        "As many references are kept as may.",
-        "drop some: `{overlane} ref list`",
+        "The node has reached its limit of stored references.",
+        DROP,
     ),
     entry(
         "refs/kind_mismatch",
-        "The other node took an object for a promise, or a promise for an object; what was shared with it is lost.",
+        "The peer confused an object with a promise. All references shared with it are now \
+         invalid.",
         THEIRS,
     ),
     entry(
         "refs/limit_exceeded",
-        "The other node went over a limit that was agreed on; what was shared with it is lost.",
+        "The peer exceeded a negotiated limit. All references shared with it are now invalid.",
         THEIRS,
     ),
     entry(
         "refs/link_open",
-        "An epoch with that node lasts already.",
+        "A reference session with this peer is already open.",
         NOTHING,
     ),
     entry(
         "refs/malformed",
-        "The other node sent bytes that are no frame of references; what was shared with it is lost.",
+        "A reference protocol frame from the peer could not be decoded. All references shared \
+         with it are now invalid.",
         THEIRS,
     ),
     entry(
         "refs/misdirected",
-        "The other node called an object of its own here; what was shared with it is lost.",
+        "The peer sent this node a call to one of the peer's own objects. All references shared \
+         with it are now invalid.",
         THEIRS,
     ),
     entry(
         "refs/no_answer",
-        "The node is linked, and does not answer about references.",
-        "see that it runs a version that shares references, and that its disk has room",
+        "The peer does not reply to reference requests.",
+        "check that it has a reference store and free disk space; release 0.1.0 also needs a \
+         direct link",
     ),
     entry(
         "refs/no_link",
-        "Nothing is shared with that node any more.",
-        "get the reference again: `{overlane} fetch TICKET`",
+        "There is no reference session with this peer.",
+        REFETCH,
     ),
     entry(
         "refs/no_store",
-        "The node was given no store of references, and refuses everything about them.",
-        "give its builder one: `refs_store`",
+        "The node was built without a reference store, so references and file sharing are \
+         disabled.",
+        "start it with `Node::open`, or call `NodeBuilder::refs_store`",
     ),
     entry(
         "refs/no_such_call",
-        "The call is answered already.",
+        "The call has already been answered, or its caller is gone.",
         NOTHING,
     ),
     entry(
         "refs/not_decider",
-        "The other node resolved a promise that it does not decide; what was shared with it is lost.",
+        "The peer resolved a promise that it does not own. All references shared with it are now \
+         invalid.",
         THEIRS,
     ),
     entry(
         "refs/not_exported",
-        "The other node took back what is not its own; what was shared with it is lost.",
+        "The peer revoked a reference that it does not own. All references shared with it are now \
+         invalid.",
         THEIRS,
     ),
     entry(
         "refs/not_held",
-        "The other node dropped what it does not hold; what was shared with it is lost.",
+        "The peer dropped a reference that it does not hold. All references shared with it are \
+         now invalid.",
         THEIRS,
     ),
     entry(
         "refs/not_kept",
-        "No reference is kept under that number.",
-        "see which are: `{overlane} ref list`",
+        "No stored reference has that number.",
+        "list the references with `{overlane} ref list`",
     ),
     entry(
         "refs/not_open",
-        "The promise is not this node's to resolve, or is resolved.",
+        "The promise is already resolved, or belongs to another node.",
         NOTHING,
     ),
     entry(
         "refs/not_owner",
-        "The reference is another node's, and only its owner can do that.",
-        "drop it instead: `{overlane} ref drop NUMBER`",
+        "Only the node that owns the reference can do that.",
+        "to release your copy, run `{overlane} ref drop NUMBER`",
     ),
     entry(
         "refs/note_too_long",
-        "The note beside a kept reference is over its bound.",
-        NOTHING,
+        "The note attached to a stored reference is too long.",
+        "shorten the note; the error states the limit",
     ),
     entry(
         "refs/other_epoch",
-        "The other node has begun anew, so what was shared with it is lost.",
-        "get the references again: `{overlane} fetch TICKET`",
+        "The peer started a new reference session. All references shared with it are now invalid.",
+        REFETCH,
     ),
     entry(
         "refs/other_node",
-        "Another node answers at the address in the ticket.",
-        "ask who shared it where the node is now; then `{overlane} peer add URL`, and fetch again",
+        "A different node answers at the ticket's address.",
+        "ask the ticket's owner for the current URL, run `{overlane} peer add URL`, and fetch \
+         again",
     ),
     entry(
         "refs/peer_closed",
-        "The other node ended what was shared with it; its reason is in the message.",
-        "get the references again: `{overlane} fetch TICKET`",
+        "The peer ended the reference session for the reason given in the error. All references \
+         shared with it are now invalid.",
+        REFETCH,
     ),
     entry(
         "refs/peer_rolled_back",
-        "The other node forgot what it had acknowledged: its store was put back to an earlier state. What was shared with it is lost.",
-        "tell its operator; then get the references again",
+        "The peer's reference store was rolled back to an earlier state. All references shared \
+         with it are now invalid.",
+        "notify its operator, then run `{overlane} fetch TICKET` again",
     ),
     entry(
         "refs/peers_full",
-        "References are shared with as many nodes as may, and all are in use.",
-        "drop some: `{overlane} ref list`",
+        "The node shares references with the maximum number of peers.",
+        DROP,
     ),
     entry(
         "refs/queue_full",
-        "Too many messages wait for one promise.",
-        "wait until it is resolved",
+        "Too many calls are queued on one unresolved promise.",
+        "wait until the promise resolves",
     ),
     entry(
         "refs/reference_not_held",
-        "The reference was let go of, or never given.",
+        "The reference was released or never received.",
         NOTHING,
     ),
     entry(
         "refs/refused",
-        "The service that was called refused; its words are in the message.",
+        "The called service rejected the call for the reason given in the error.",
         NOTHING,
     ),
     entry(
         "refs/repeated_revoke",
-        "The other node took back what it had taken back; what was shared with it is lost.",
+        "The peer revoked the same reference twice. All references shared with it are now \
+         invalid.",
         THEIRS,
     ),
     entry(
         "refs/resolved_to_promise",
-        "A promise was resolved to another one, which is not done.",
-        NOTHING,
+        "A promise cannot be resolved to another promise.",
+        "resolve it to an object or to data",
     ),
     entry(
         "refs/revoked",
-        "The reference was taken back by its owner; why is in the message.",
-        "ask its owner for another ticket",
+        "The owner revoked the reference for the reason given in the error.",
+        "ask the owner for a new ticket",
     ),
     entry(
         "refs/service_ended",
-        "The program behind the reference ended, and was not to be started again.",
-        "ask its owner for another reference",
+        "The service behind the reference stopped and will not restart.",
+        "ask the owner for a new reference",
     ),
     entry(
         "refs/soft_violations",
-        "The other node called what it knew to be taken back, again and again; what was shared with it is lost.",
+        "The peer kept calling references that it knew were revoked. All references shared with \
+         it are now invalid.",
         THEIRS,
     ),
     entry(
         "refs/store_closed",
-        "The store of references failed before.",
-        "start the node again",
+        "The reference store is closed after an earlier failure.",
+        DISK,
     ),
     entry(
         "refs/store_corrupt",
-        "What the store of references holds contradicts itself; none of it is used.",
-        "restore HOME/references from a backup, or move it aside: then every reference is lost, here and at those who hold them",
+        "The reference store is corrupt and was not loaded.",
+        "restore a backup with `overlane --home DIR restore BACKUP`, or stop the node and move \
+         the home's `references` directory aside, which invalidates all of its references and \
+         tickets",
     ),
     entry(
         "refs/store_failed",
-        "The store of references could not make something durable, so everything about references is refused.",
-        "see that the disk has room and can be written, then start the node again",
+        "A write to the reference store failed, so references are unavailable until the node \
+         restarts.",
+        DISK,
     ),
     entry(
         "refs/store_unreadable",
-        "The store of references cannot be read, so the node does not start without it.",
-        "see whether HOME/references can be read and written, and that no other process has it",
+        "The reference store cannot be read.",
+        "check the permissions of the home's `references` directory, and that no other process \
+         has it open",
     ),
     entry(
         "refs/table_full",
-        "The other node holds as many references as it may.",
-        "revoke some, or wait until it drops them",
+        "The peer holds the maximum number of references from this node.",
+        "revoke some with `{overlane} ref revoke NUMBER --reason TEXT`, or wait until the peer \
+         drops them",
     ),
     entry(
         "refs/taboo",
-        "The message speaks of an object that was taken back for good.",
-        NOTHING,
+        "The message contains a reference that was hard-revoked.",
+        "remove that reference from the message",
     ),
     entry(
         "refs/tickets_full",
-        "As many tickets lead to the reference as may.",
-        "share it anew",
+        "The reference has reached its limit of tickets.",
+        "reuse a ticket, or create a new reference with `{overlane} share FILE`",
     ),
     entry(
         "refs/to_itself",
-        "The reference is this node's own.",
-        NOTHING,
+        "The reference belongs to this node.",
+        "use the ticket on another node",
     ),
     entry(
         "refs/too_large",
-        "The message does not fit a frame of references.",
-        "send it in parts",
+        "The message does not fit in one reference protocol frame.",
+        "split it into smaller messages",
     ),
     entry(
         "refs/too_many_resolutions",
-        "The message speaks of too many promises that became something.",
-        "send it in parts",
+        "The message contains too many resolved promises.",
+        "split it into smaller messages",
     ),
     entry(
         "refs/too_many_waiting",
-        "Too many requests wait until something is shared with that node.",
-        "wait for one of them",
+        "Too many requests are waiting for a reference session with this peer.",
+        "retry when some have finished",
     ),
     entry(
         "refs/undeliverable",
-        "A bound on the way to the reference, or in it, was reached.",
-        "call again later; if it stays so, with less",
+        "The call hit a limit on the way to the reference or at its service.",
+        "retry later; if this persists, make fewer or smaller calls",
     ),
     entry(
         "refs/unknown_ref",
-        "The other node names a reference that it had let go of; what was shared with it is lost.",
+        "The peer used a reference that it had already dropped. All references shared with it are \
+         now invalid.",
         THEIRS,
     ),
     entry(
         "refs/unknown_ticket",
-        "The node does not know the ticket: it was dropped, or is another node's.",
-        "ask who shared it for another",
+        "The node does not recognise the ticket. Its reference was dropped, or another node \
+         issued it.",
+        "ask the owner for a new ticket",
     ),
     entry(
         "refs/unreachable",
-        "No link leads to the node.",
-        "see how the link is: `{overlane} peer list`",
+        "There is no link or route to the node.",
+        "check that it is online with `{overlane} doctor peer DID`",
     ),
     entry(
         "refs/we_rolled_back",
-        "This node forgot what it had sent or acknowledged: its store was put back to an earlier state. What was shared with that node is lost.",
-        "get the references again; look after HOME/references",
+        "This node's reference store was rolled back to an earlier state. References shared with \
+         the peer are no longer valid.",
+        REFETCH,
     ),
     entry(
         "refs/window_full",
-        "The other node has not acknowledged what was sent to it.",
-        "wait for answers, then call again",
+        "Too many frames are waiting for the peer's acknowledgement.",
+        "wait for pending calls to finish, then retry",
     ),
     entry(
         "share/cut_short",
-        "The node stopped, or lost what it was fetching.",
-        "start it again, and fetch again: it goes on from what is here",
+        "The download was interrupted.",
+        "make sure that the node is running, then repeat `{overlane} fetch TICKET` to resume",
     ),
     entry(
         "share/exists",
-        "Where the file is to go, something is.",
-        "`{overlane} fetch TICKET -o OTHER-NAME`",
+        "The output path already exists.",
+        "choose another with `{overlane} fetch TICKET -o PATH`",
     ),
     entry(
         "share/io",
         "A file could not be read or written.",
-        "see the platform's words in the message",
+        "check the path, its permissions and the free disk space",
     ),
     entry(
         "share/no_file",
-        "The path leads to nothing that can be shared.",
-        "share a file; a folder goes as an archive",
+        "The path is not a regular file.",
+        "share a regular file; pack a directory into an archive first",
     ),
     entry(
         "share/not_a_file",
-        "What the ticket leads to does not answer as a file does.",
-        THEIRS,
+        "The ticket refers to a service that is not a shared file.",
+        "ask the owner for a ticket from `overlane share FILE`",
     ),
     entry(
         "share/unreadable",
-        "The file to share cannot be read by the node.",
-        "see that it is there, and that the user of the node may read it",
+        "The node cannot read the file to share.",
+        "check that the file exists and that the node's user can read it",
     ),
     entry(
         "share/wrong_hash",
-        "What came is not the file that was shared; it is thrown away.",
-        "fetch again: what an earlier try left may have been damaged; if it stays so, tell who shared it",
+        "The downloaded data does not match the file's hash and was discarded.",
+        "fetch it again; if this persists, ask the owner to share the file again",
     ),
 ];

@@ -1,111 +1,116 @@
-//! What goes wrong on the way to nodes that are not linked here: the ring and its routes.
+//! Errors of the ring, routing and invitation tickets.
 
-use super::{Entry, NOTHING, THEIRS, entry};
+use super::remedies::{PEER_CODE, RESEND, RETRIED};
+use super::{Entry, THEIRS, entry};
 
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "ring/declined",
-        "The node takes no link from this one now, and says why.",
-        "messages go through other nodes meanwhile; see `{overlane} explain` on the code it gave",
+        "The other node declined a direct link. Messages are routed through other nodes instead.",
+        PEER_CODE,
     ),
     entry(
         "ring/disordered",
-        "A node named neighbours that are not in the order of the ring.",
+        "A peer listed its neighbours out of ring order.",
         THEIRS,
     ),
     entry(
         "ring/malformed",
-        "A control message of the ring is not in its one form.",
+        "A ring control message could not be decoded.",
         THEIRS,
     ),
     entry(
         "ring/no_answer",
-        "The node that was asked gave no answer in time.",
-        "see that it runs and is on this network; `{overlane} route DID` shows how far messages come",
+        "The other node did not reply in time.",
+        "check that it is running and on the same network; `{overlane} route DID` shows where the \
+         route ends",
     ),
     entry(
         "ring/no_progress",
-        "A node answered a lookup with one that is no nearer to the place.",
+        "A peer answered a lookup with a node that is no closer to the target.",
         THEIRS,
     ),
     entry(
         "ring/not_joined",
-        "This node is in no ring.",
-        "start it again: a node joins when it starts",
+        "This node has not joined a ring.",
+        "restart the node, which joins at startup",
     ),
     entry(
         "ring/offers_full",
-        "As many offers of links as may wait for this node's answer.",
-        "nothing: who offered tries again by itself",
+        "Too many link offers are waiting for this node's answer.",
+        RETRIED,
     ),
     entry(
         "ring/other_answer",
-        "A node answered with something else than it was asked.",
+        "A reply does not match the type of its request.",
         THEIRS,
     ),
     entry(
         "ring/slots_full",
-        "The node has no place for a link that its ring does not need.",
-        "messages go through other nodes meanwhile",
+        "The node has no free slot for a link that the ring does not require. Messages are routed \
+         through other nodes instead.",
+        "to allow more direct links, raise `links.max` on that node",
     ),
     entry(
         "ring/to_itself",
-        "The node that was to be asked is this one.",
-        "give another node's Did: `{overlane} id` shows it there",
+        "The DID is this node's own.",
+        "use the DID that `overlane id` prints on the other node",
     ),
     entry(
         "ring/too_many_requests",
-        "As many requests of this node wait for their answers as may.",
-        "wait for one of them",
+        "Too many ring requests are waiting for replies.",
+        "retry when some have finished",
     ),
     entry(
         "ring/unasked",
-        "A node answered what it was not asked, or twice.",
+        "A peer sent an unsolicited or duplicate reply.",
         THEIRS,
     ),
     entry(
         "route/congested",
-        "The next hop's lane is full of what others send.",
-        "the outbox retries by itself; repeat a single transaction later with `{overlane} send --signed FILE`",
+        "A node on the route dropped the message because its send queue is full.",
+        RESEND,
     ),
     entry(
         "route/destination_unreachable",
-        "The route ends: no linked peer is nearer to the destination.",
-        "the destination may be down, or not on this ring: `{overlane} route DID` shows how far messages come",
+        "There is no route to the destination. It is offline or not in this ring.",
+        "check the DID and that the destination is running; `{overlane} route DID` shows where \
+         the route ends",
     ),
     entry(
         "route/hop_budget",
-        "The message took as many hops as it may, and has not arrived.",
-        NOTHING,
+        "The message reached its hop limit before it arrived.",
+        "inspect the route with `{overlane} route DID`; the outbox retries automatically",
     ),
     entry(
         "route/no_progress",
-        "The peer sent a message back, away from its destination; its link was cut.",
+        "A peer forwarded a message away from its destination, so its link was closed.",
         THEIRS,
     ),
     entry(
         "ticket/malformed",
-        "The text is no ticket, or not all of one.",
-        "copy the whole word that `overlane invite` prints",
+        "The text is not a complete invitation ticket.",
+        "copy the whole output of `overlane invite`",
     ),
     entry(
         "ticket/no_url",
-        "This node takes no offers, so nobody can join by it.",
-        "give the URL where others reach it: `{overlane} invite --url URL`",
+        "This node has no URL that others could use to join.",
+        "provide one with `{overlane} invite --url URL`",
     ),
     entry(
         "ticket/other_network",
-        "The ticket is for another network than this node's.",
-        NOTHING,
+        "The ticket belongs to a different network.",
+        "use a node on that network, or create one with `overlane --home DIR init --network \
+         NUMBER`",
     ),
     entry(
         "ticket/own",
-        "The ticket leads to this node itself.",
-        "give it to another node",
+        "The ticket was issued by this node.",
+        "run `overlane join TICKET` on the other node",
     ),
     entry(
         "route/unknown_report",
-        "A node reports a message that this one did not send, or not lately.",
+        "A delivery failure was reported for a message that this node did not send recently.",
         THEIRS,
     ),
 ];

@@ -32,7 +32,7 @@ pub(super) fn asked(asked: &Explain) -> Option<ExplainRequest> {
     })
 }
 
-/// Tells it; exit code 1 if nothing is known of it here.
+/// Tells it; exit code 1 if this node has no record of the transaction.
 pub(super) fn explain(
     home: &Home,
     asked: &ExplainRequest,
@@ -54,7 +54,7 @@ fn in_words(report: &TransactionReport, overlane: &str) -> String {
         told(story, overlane, &mut lines);
     }
     if !report.stores.is_empty() {
-        lines.push("in the stores of this node:".to_owned());
+        lines.push("stored on this node:".to_owned());
     }
     for fact in &report.stores {
         let of = match &fact.stream {
@@ -64,10 +64,10 @@ fn in_words(report: &TransactionReport, overlane: &str) -> String {
         lines.push(format!("  {:<8} {}{of}", fact.store, fact.says));
     }
     if report.stories.is_empty() && report.stores.is_empty() {
-        lines.push("nothing is known of it here".to_owned());
+        lines.push("this node has no record of the transaction".to_owned());
     }
     if !report.not_known.is_empty() {
-        lines.push("not known here:".to_owned());
+        lines.push("unknown to this node:".to_owned());
     }
     for not_known in &report.not_known {
         lines.push(format!("  {not_known}"));
@@ -75,7 +75,7 @@ fn in_words(report: &TransactionReport, overlane: &str) -> String {
     if report.forgotten > 0 {
         let forgotten = report.forgotten;
         lines.push(format!(
-            "the stories of {forgotten} transactions were forgotten since the start"
+            "traces evicted from memory since the node started: {forgotten}"
         ));
     }
     lines.join("\n")
@@ -88,11 +88,11 @@ fn told(story: &StoryReport, overlane: &str, lines: &mut Vec<String>) {
         story.sequence, story.stream
     ));
     let began_ms = story.steps.first().map_or(0, |it| it.at_ms);
-    lines.push(format!("  from {} on", instant(began_ms)));
+    lines.push(format!("  first seen {}", instant(began_ms)));
     let last = story.steps.len().saturating_sub(1);
     for (at, step) in story.steps.iter().enumerate() {
         if at == last && story.left_out > 0 {
-            lines.push(format!("  … {} steps that were not kept", story.left_out));
+            lines.push(format!("  … {} steps omitted", story.left_out));
         }
         let StepReport {
             at_ms, says, code, ..

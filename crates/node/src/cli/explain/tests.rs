@@ -1,0 +1,131 @@
+//! Checks that the catalogue names only commands, flags, keys, codes and pages that exist.
+
+use std::path::Path;
+
+use clap::{Command, CommandFactory};
+use overlane_node::home::key;
+
+use super::super::args::Cli;
+use super::{COMMAND, entries};
+
+/// Endings of file names, which look like configuration keys.
+const FILE_ENDINGS: [&str; 5] = [".toml", ".json", ".token", ".key", ".redb"];
+
+fn program() -> Command {
+    let mut program = Cli::command();
+    program.build();
+    program
+}
+
+fn has_flag(command: &Command, flag: &str) -> bool {
+    let name = flag.split('=').next().unwrap_or(flag);
+    command.get_arguments().any(|arg| {
+        arg.get_long().is_some_and(|it| format!("--{it}") == name)
+            || arg.get_short().is_some_and(|it| format!("-{it}") == name)
+    })
+}
+
+fn has_flag_anywhere(command: &Command, flag: &str) -> bool {
+    let mut subcommands = command.get_subcommands();
+    has_flag(command, flag) || subcommands.any(|it| has_flag_anywhere(it, flag))
+}
+
+/// The first word of a command line that the program does not know.
+fn unknown_word<'a>(program: &Command, line: &'a str) -> Option<&'a str> {
+    let mut command = program;
+    let mut words = line.split_whitespace().skip_while(|it| *it == "overlane");
+    while let Some(word) = words.next() {
+        let is_value = word.starts_with(|it: char| !it.is_ascii_lowercase());
+        if word == "--home" {
+            words.next();
+        } else if word.starts_with('-') && word != "-" {
+            if !has_flag(command, word) {
+                return Some(word);
+            }
+        } else if let Some(subcommand) = command.find_subcommand(word) {
+            command = subcommand;
+        } else if command.has_subcommands() && !is_value {
+            return Some(word);
+        }
+    }
+    None
+}
+
+/// Everything that a text names and that does not exist.
+fn unknown_names(program: &Command, text: &str) -> Vec<String> {
+    let text = text.replace(COMMAND, "overlane");
+    let mut unknown = Vec::new();
+    let spans: Vec<&str> = text.split('`').collect();
+    for (at, span) in spans.iter().enumerate() {
+        let is_quoted = at % 2 == 1;
+        let after = spans.get(at + 1).copied().unwrap_or_default();
+        match span.split_once("overlane ") {
+            Some((_, line)) if is_quoted => unknown.extend(unknown_word(program, line)),
+            // Without backticks it is unclear where the command ends.
+            Some(_) => unknown.push(span),
+            None => {}
+        }
+        if is_quoted && after.starts_with(" in config.toml") && key(span).is_err() {
+            unknown.push(span);
+        }
+    }
+    let in_word = |it: char| it.is_ascii_alphanumeric() || "_-./~".contains(it);
+    for word in text.split(|it| !in_word(it)) {
+        let word = word.trim_end_matches('.');
+        let exists = if word.starts_with("--") {
+            has_flag_anywhere(program, word)
+        } else if word.starts_with("docs/") {
+            let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+            workspace.join(word).exists()
+        } else if let Some((area, _)) = word.split_once('/') {
+            let is_area = entries().any(|it| it.code.split('/').next() == Some(area));
+            !is_area || entries().any(|it| it.code == word)
+        } else if word.contains('.') && word.starts_with(|it: char| it.is_ascii_lowercase()) {
+            key(word).is_ok() || FILE_ENDINGS.iter().any(|it| word.ends_with(it))
+        } else {
+            true
+        };
+        if !exists {
+            unknown.push(word);
+        }
+    }
+    unknown.into_iter().map(str::to_owned).collect()
+}
+
+#[test]
+fn the_catalogue_names_only_what_exists() {
+    let program = program();
+    let mut mistakes = Vec::new();
+    for entry in entries() {
+        for text in [entry.meaning, entry.to_do] {
+            let unknown = unknown_names(&program, text);
+            mistakes.extend(unknown.iter().map(|it| format!("{}: {it}", entry.code)));
+        }
+    }
+    assert!(mistakes.is_empty(), "{mistakes:#?}");
+}
+
+#[test]
+fn a_wrong_name_in_a_remedy_is_found() {
+    let program = program();
+    for (text, wrong) in [
+        ("run `{overlane} pear list`", "pear"),
+        ("run `overlane --home DIR peer lsit`", "lsit"),
+        ("run `{overlane} status --parked`", "--parked"),
+        ("run {overlane} status", "run overlane status"),
+        ("pass --no-such-flag", "--no-such-flag"),
+        ("raise `inbox.mail`.", "inbox.mail"),
+        ("run `overlane run --set api.port=1`", "api.port"),
+        ("set `netwrok` in config.toml", "netwrok"),
+        ("fails with `home/no_such_code`", "home/no_such_code"),
+        ("see docs/no-such-page.md", "docs/no-such-page.md"),
+    ] {
+        assert_eq!(unknown_names(&program, text), [wrong], "{text}");
+    }
+}
+
+#[test]
+fn a_full_inbox_names_the_inbox_limit() {
+    let remedy = super::to_do("log/share_full", "overlane").unwrap_or_default();
+    assert!(remedy.contains("`inbox.mails`"), "{remedy}");
+}
