@@ -17,6 +17,7 @@ mod logs;
 mod mutant;
 mod queues;
 mod refs;
+pub mod repair;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
 pub mod vfs;

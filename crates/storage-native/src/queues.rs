@@ -1,7 +1,6 @@
 //! The store of the outbox and the receive queue: one table in an embedded database.
 //!
-//! A queue can hold gigabytes, so the file is checked in full only after a crash. Each value ends
-//! in a checksum instead, which is verified whenever the row is read.
+//! Each value ends in a checksum, which is verified whenever the row is read.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use crate::vfs::{RealVfs, Vfs};
 
 const ROWS: Bytes = TableDefinition::new("queues");
 
-const FORM: Form = Form {
+pub(crate) const FORM: Form = Form {
     kind: "queues",
     rows: 1,
     cache_bytes: QUEUES_CACHE_BYTES,
@@ -31,10 +30,9 @@ const CHECKSUM_BYTES: usize = 8;
 /// The native [`QueueStore`]. It locks its folder until it is dropped.
 #[derive(Debug)]
 pub struct QueuesStore {
-    /// The table as of the last commit, kept open between reads.
+    /// The table as of the last commit, kept open between reads. Dropped before the database.
     snapshot: Option<ReadOnlyBytes>,
-    /// `None` only while the store is dropped.
-    database: Option<Database>,
+    database: Database,
 }
 
 impl QueuesStore {
@@ -51,23 +49,29 @@ impl QueuesStore {
     /// # Errors
     /// As [`QueuesStore::open`].
     pub fn open_on(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Self, StoreError> {
-        let database = Some(Database::open(vfs, path, FORM)?);
-        Ok(Self {
-            snapshot: None,
-            database,
-        })
+        Database::open(vfs, path, FORM).map(Self::of)
     }
 
-    fn writable(&mut self) -> Result<&mut Database, StoreError> {
+    pub(crate) fn of(database: Database) -> Self {
+        let snapshot = None;
+        Self { snapshot, database }
+    }
+
+    /// Reads every row.
+    pub(crate) fn verify(&mut self) -> Result<(), StoreError> {
+        let mut from = Vec::new();
+        while let Some((key, _)) = self.first(&from, &[u8::MAX])? {
+            from = key;
+            from.push(0);
+        }
+        Ok(())
+    }
+
+    fn writable(&mut self) -> &mut Database {
         // An open snapshot would keep freed pages from being reused.
         self.snapshot = None;
-        self.database.as_mut().ok_or_else(closed)
+        &mut self.database
     }
-}
-
-fn closed() -> StoreError {
-    let cause = "the queue store is closed".to_owned();
-    StoreError::Poisoned { cause }
 }
 
 fn make(transaction: &WriteTransaction) -> Result<(), redb::Error> {
@@ -82,7 +86,7 @@ fn checksum(key: &[u8], value: &[u8]) -> [u8; CHECKSUM_BYTES] {
 
 impl QueueStore for QueuesStore {
     fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
-        let database = self.database.as_ref().ok_or_else(closed)?;
+        let database = &self.database;
         let table = match &mut self.snapshot {
             Some(table) => table,
             none => none.insert(database.begin(ROWS)?),
@@ -103,7 +107,7 @@ impl QueueStore for QueuesStore {
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
-        self.writable()?.write(|transaction| {
+        self.writable().write(|transaction| {
             let mut table = transaction.open_table(ROWS)?;
             for (key, value) in changes {
                 match value {
@@ -119,16 +123,10 @@ impl QueueStore for QueuesStore {
     }
 
     fn compact(&mut self) -> Result<(), StoreError> {
-        self.writable()?.compact()
+        self.writable().compact()
     }
-}
 
-impl Drop for QueuesStore {
-    fn drop(&mut self) {
-        self.snapshot = None;
-        if let Some(database) = self.database.take() {
-            // Without the marker the next open checks the whole file, which is always safe.
-            let _ = database.close_clean();
-        }
+    fn maintain(&mut self) -> Result<bool, StoreError> {
+        self.writable().maintain()
     }
 }

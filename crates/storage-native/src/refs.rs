@@ -18,7 +18,7 @@ use crate::vfs::{RealVfs, Vfs};
 
 const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("references");
 
-const FORM: Form = Form {
+pub(crate) const FORM: Form = Form {
     kind: "references",
     rows: 1,
     cache_bytes: REFS_CACHE_BYTES,
@@ -31,7 +31,7 @@ pub const REFS_CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The store of a node's references. One owner at a time; dropping it gives up its lock.
 #[derive(Debug)]
-pub struct RefsStore(Database);
+pub struct RefsStore(pub(crate) Database);
 
 impl RefsStore {
     /// Opens the store in this folder of the platform's file system, and makes it if the folder
@@ -76,15 +76,24 @@ impl Store for RefsStore {
         if changes.is_empty() {
             return self.0.check();
         }
+        let (mut deleted, mut written) = (0, 0);
         self.0.write(|transaction| {
             let mut table = transaction.open_table(ROWS)?;
             for Change { key, value } in &changes {
-                match value {
+                written += value.as_ref().map_or(0, Vec::len) as u64;
+                let old = match value {
                     Some(value) => table.insert(&key[..], &value[..])?,
                     None => table.remove(&key[..])?,
                 };
+                deleted += old.map_or(0, |old| old.value().len()) as u64;
             }
             Ok(())
-        })
+        })?;
+        self.0.account(deleted, written);
+        Ok(())
+    }
+
+    fn maintain(&mut self) -> Result<bool, StoreError> {
+        self.0.maintain()
     }
 }

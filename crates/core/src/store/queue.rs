@@ -33,4 +33,13 @@ pub trait QueueStore: Send {
     fn compact(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
+
+    /// Does one step of background work, such as verifying or compacting, and says whether more is
+    /// left. A node calls it about once a second after each use, until it returns `false`.
+    ///
+    /// # Errors
+    /// The store is damaged or cannot be written, and must be reopened.
+    fn maintain(&mut self) -> Result<bool, StoreError> {
+        Ok(false)
+    }
 }

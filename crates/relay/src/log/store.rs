@@ -120,6 +120,15 @@ pub trait LogStore {
     /// It is not known whether they are durable, and the store takes nothing more until it is opened
     /// again.
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), Self::Error>;
+
+    /// Does one step of background work, such as verifying or compacting, and says whether more is
+    /// left. A node calls it about once a second after each use, until it returns `false`.
+    ///
+    /// # Errors
+    /// The store is damaged or cannot be written, and must be reopened.
+    fn maintain(&mut self) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
 }
 
 /// All but the number, which is the entry's place: `[id, author, slot, stored_ms, expires_ms, bytes]`.

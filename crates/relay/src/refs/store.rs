@@ -29,6 +29,15 @@ pub trait Store {
     /// # Errors
     /// It is not known whether they are durable.
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), Self::Error>;
+
+    /// Does one step of background work, such as verifying or compacting, and says whether more is
+    /// left. A node calls it about once a second after each use, until it returns `false`.
+    ///
+    /// # Errors
+    /// The store is damaged or cannot be written, and must be reopened.
+    fn maintain(&mut self) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
 }
 
 /// Tables that a store follows.

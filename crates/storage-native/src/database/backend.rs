@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use overlane_core::store::StoreError;
 use redb::StorageBackend;
 
+use super::sums::{BLOCK_BYTES, Sums};
 use crate::mutant::broken;
 use crate::vfs::{VfsFile, failed, read_full_at, write_all_at};
 
@@ -16,7 +17,8 @@ const STEP_BYTES: usize = 256 * 1024;
 /// The file of a database. Clones share it.
 ///
 /// Law (fail-closed): after the first call that fails, every later one does. What the database
-/// tries then, closing the file among it, changes nothing more.
+/// tries then, closing the file among it, changes nothing more. A read that does not match its
+/// checksum fails too.
 #[derive(Debug, Clone)]
 pub(super) struct Backend {
     path: Arc<Path>,
@@ -27,14 +29,19 @@ pub(super) struct Backend {
 struct State {
     file: Box<dyn VfsFile>,
     failure: Option<StoreError>,
+    sums: Sums,
 }
 
 impl Backend {
     pub(super) fn new(file: Box<dyn VfsFile>, path: PathBuf) -> Self {
-        let failure = None;
+        let (failure, sums) = (None, Sums::default());
         Self {
             path: path.into(),
-            state: Arc::new(Mutex::new(State { file, failure })),
+            state: Arc::new(Mutex::new(State {
+                file,
+                failure,
+                sums,
+            })),
         }
     }
 
@@ -43,28 +50,74 @@ impl Backend {
         self.state().failure.clone()
     }
 
-    /// Writes the file in the place of itself and flushes it.
+    /// Reads the whole file and records its checksums. With `write_back`, rewrites and flushes it.
     ///
-    /// An earlier process may have ended after a flush that failed: what it read back then, and
-    /// what is read now, is perhaps only in the system's cache, where it counts as written. After
-    /// this it is on the device, and may be built on.
-    pub(super) fn settle(&self) -> Result<(), StoreError> {
-        if broken!(TrustCache) {
-            return Ok(());
-        }
-        let settled = self.call("write back", |file| {
-            let mut step = vec![0; STEP_BYTES];
-            let mut at = 0;
+    /// An earlier process may have ended after a failed flush. What is read now is then perhaps only
+    /// in the page cache, which no longer counts it as dirty. The write-back puts it on the device.
+    /// It skips holes: they hold no data, and filling them could fill the disk again.
+    pub(super) fn scan(&self, write_back: bool) -> Result<(), StoreError> {
+        let write_back = write_back && !broken!(TrustCache);
+        let scanned = self.call("write back", |file| {
+            let (mut step, mut sums, mut at) = (vec![0; STEP_BYTES], Sums::default(), 0);
+            let mut extent = Some(0..0).filter(|_| write_back);
             loop {
                 let read = read_full_at(file, &mut step, at)?;
-                write_all_at(file, step.get(..read).unwrap_or_default(), at)?;
-                at = at.saturating_add(read as u64);
+                let (bytes, end) = (step.get(..read).unwrap_or_default(), at + read as u64);
+                sums.record(at, bytes);
+                while let Some(data) = extent.clone().filter(|data| data.start < end) {
+                    let (from, to) = (data.start.max(at), data.end.min(end));
+                    let part = bytes.get((from - at) as usize..to.saturating_sub(at) as usize);
+                    write_all_at(file, part.unwrap_or_default(), from)?;
+                    if data.end > end {
+                        break;
+                    }
+                    extent = file.next_extent(data.end);
+                }
+                at = end;
                 if read < STEP_BYTES {
-                    return file.flush();
+                    break;
                 }
             }
+            if write_back {
+                file.flush()?;
+            }
+            Ok(sums)
         });
-        settled.map_err(|error| self.named(&error))
+        let sums = scanned.map_err(|error| self.named(&error))?;
+        self.state().sums = sums;
+        Ok(())
+    }
+
+    /// Takes the checksums of a clean close, unless the header shows that the file changed since.
+    pub(super) fn adopt(&self, sums: Sums) -> Result<bool, StoreError> {
+        let unchanged = sums.mismatch(0, &self.header()?).is_none();
+        if unchanged {
+            self.state().sums = sums;
+        }
+        Ok(unchanged)
+    }
+
+    /// The checksums of the closed file, its header included.
+    pub(super) fn take_sums(&self) -> Result<Sums, StoreError> {
+        let header = self.header()?;
+        let mut sums = std::mem::take(&mut self.state().sums);
+        sums.record(0, &header);
+        Ok(sums)
+    }
+
+    /// Verifies up to `bytes` at `offset`, and returns where to continue unless the file ends.
+    pub(super) fn scrub(&self, offset: u64, bytes: usize) -> Result<Option<u64>, StoreError> {
+        let left = self.length()?.saturating_sub(offset);
+        let mut step = vec![0; left.min(bytes as u64) as usize];
+        let read = self.read(offset, &mut step);
+        read.map_err(|error| self.named(&error))?;
+        Ok((left > bytes as u64).then_some(offset + bytes as u64))
+    }
+
+    fn header(&self) -> Result<Vec<u8>, StoreError> {
+        let mut block = vec![0; BLOCK_BYTES];
+        let read = self.call("read", |file| read_full_at(file, &mut block, 0));
+        read.map(|_| block).map_err(|error| self.named(&error))
     }
 
     pub(super) fn length(&self) -> Result<u64, StoreError> {
@@ -112,11 +165,22 @@ impl StorageBackend for Backend {
                 true => Ok(()),
                 false => Err(io::ErrorKind::UnexpectedEof.into()),
             }
-        })
+        })?;
+        let mut state = self.state();
+        let Some(at) = state.sums.mismatch(offset, out) else {
+            return Ok(());
+        };
+        state.failure = Some(StoreError::Damaged {
+            path: self.path.display().to_string(),
+            cause: format!("the block at byte {at} fails its checksum"),
+        });
+        Err(io::ErrorKind::InvalidData.into())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.call("resize", |file| file.resize(len))
+        self.call("resize", |file| file.resize(len))?;
+        self.state().sums.truncate(len);
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -127,6 +191,8 @@ impl StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.call("write", |file| write_all_at(file, data, offset))
+        self.call("write", |file| write_all_at(file, data, offset))?;
+        self.state().sums.record(offset, data);
+        Ok(())
     }
 }

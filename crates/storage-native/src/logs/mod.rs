@@ -51,12 +51,13 @@ pub use order::{LEAF_RECORDS, NAME_LEAF_RECORDS};
 use order::{Order, TOP_RECORD, floor};
 pub use recent::{LARGE_LOG_ENVELOPES, RECENT_NAMES_MAX};
 use recent::{RECENT, Recent, Unfiled};
+pub(crate) use upgrade::rebuild_indexes;
 
 const ENVELOPES: Bytes = TableDefinition::new("envelopes");
 const NAMES: Bytes = TableDefinition::new("names");
 const ROWS: Bytes = TableDefinition::new("rows");
 
-const FORM: Form = Form {
+pub(crate) const FORM: Form = Form {
     kind: "logs",
     rows: 3,
     cache_bytes: LOGS_CACHE_BYTES,
@@ -118,7 +119,7 @@ impl LogsStore {
         Self::of(Database::open(vfs, path, FORM)?)
     }
 
-    fn of(database: Database) -> Result<Self, StoreError> {
+    pub(crate) fn of(database: Database) -> Result<Self, StoreError> {
         let recent = database.read(Recent::read)?;
         database.read(|transaction| warm(transaction, LOGS_WARMED_BYTES))?;
         Ok(Self {
@@ -141,6 +142,26 @@ impl LogsStore {
     /// Comings and goings of names that are durable and not filed yet: [`RECENT_NAMES_MAX`] at most.
     pub fn recent_names(&self) -> usize {
         self.recent.len()
+    }
+
+    /// The logs that have envelopes.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn logs(&mut self) -> Result<Vec<LogId>, StoreError> {
+        self.database.read(|transaction| {
+            let table = transaction.open_table(ENVELOPES)?;
+            let (mut logs, mut from) = (Vec::new(), Vec::new());
+            loop {
+                let next = table.range(&from[..]..)?.next().transpose()?;
+                let log = next.and_then(|(key, _)| key.value().first_chunk().copied());
+                let Some(log) = log.map(LogId) else {
+                    return Ok(logs);
+                };
+                from = [&numbered(&log, u64::MAX)[..], &[0]].concat();
+                logs.push(log);
+            }
+        })
     }
 
     /// Holds the index of a log, in both orders, against its envelopes.
@@ -329,6 +350,17 @@ impl LogStore for LogsStore {
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), StoreError> {
         self.write(changes)
     }
+
+    fn maintain(&mut self) -> Result<bool, StoreError> {
+        self.reading = None;
+        self.database.maintain()
+    }
+}
+
+/// Whether a table holds data. All others are derived from the envelopes.
+pub(crate) fn is_data(table: &str) -> bool {
+    use redb::TableHandle as _;
+    table == ENVELOPES.name() || table == ROWS.name()
 }
 
 fn make(transaction: &WriteTransaction) -> Result<(), redb::Error> {

@@ -20,6 +20,23 @@ pub(super) fn index_anew(transaction: &WriteTransaction) -> Result<(), redb::Err
     index_the_names(transaction)
 }
 
+/// Builds every index of a new database that holds only envelopes and rows.
+pub(crate) fn rebuild_indexes(transaction: &WriteTransaction) -> Result<(), redb::Error> {
+    let mut names = transaction.open_table(NAMES)?;
+    for envelope in transaction.open_table(ENVELOPES)?.iter()? {
+        let (key, value) = envelope?;
+        let log = key.value().first_chunk().copied().map(LogId);
+        if let Some((log, entry)) = log.zip(entry_in(number_of(key.value()), value.value())) {
+            names.insert(
+                &super::named(&log, &entry.id)[..],
+                &entry.seq.to_be_bytes()[..],
+            )?;
+        }
+    }
+    drop(names);
+    index_anew(transaction)
+}
+
 fn index_the_numbers(transaction: &WriteTransaction) -> Result<(), redb::Error> {
     let mut made = Made::new(transaction, Order::Numbers)?;
     for envelope in transaction.open_table(ENVELOPES)?.iter()? {

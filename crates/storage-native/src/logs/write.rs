@@ -43,8 +43,8 @@ impl LogsStore {
         }
         let (directories, recent) = (&self.directories, &self.recent);
         let (mut changed, mut late) = (Vec::new(), Vec::new());
-        self.database.write(|transaction| {
-            write_envelopes(transaction, &changes)?;
+        let (deleted, written) = self.database.write(|transaction| {
+            let bytes = write_envelopes(transaction, &changes)?;
             for (log, namings) in &plan.late {
                 late.push((*log, recent.write(transaction, log, namings)?));
             }
@@ -59,8 +59,9 @@ impl LogsStore {
                 };
                 changed.push((*key, write_index(transaction, *key, directory, change)?));
             }
-            Ok(())
+            Ok(bytes)
         })?;
+        self.database.account(deleted, written);
         for (key, leaves) in changed {
             if let Some(directory) = self.directories.get_mut(&key) {
                 directory.take_over(&leaves);
@@ -139,34 +140,37 @@ pub(super) fn write_names(
     Ok(())
 }
 
+/// Returns how many bytes of values were deleted and written.
 pub(super) fn write_envelopes(
     transaction: &WriteTransaction,
     changes: &[Change],
-) -> Result<(), redb::Error> {
+) -> Result<(u64, u64), redb::Error> {
+    let (mut deleted, mut written) = (0, 0);
     let mut envelopes = transaction.open_table(ENVELOPES)?;
     let mut rows = transaction.open_table(ROWS)?;
     for change in changes {
-        match change {
+        let old = match change {
             Change::Append {
                 log,
                 entry,
                 envelope,
             } => {
                 let value = value_of(entry, envelope);
-                envelopes.insert(&numbered(log, entry.seq)[..], &value[..])?;
+                written += value.len() as u64;
+                envelopes.insert(&numbered(log, entry.seq)[..], &value[..])?
             }
-            Change::Remove { log, seq, .. } => {
-                envelopes.remove(&numbered(log, *seq)[..])?;
-            }
+            Change::Remove { log, seq, .. } => envelopes.remove(&numbered(log, *seq)[..])?,
             Change::Row { key, value } => {
+                written += value.as_ref().map_or(0, Vec::len) as u64;
                 match value {
                     Some(value) => rows.insert(&key[..], &value[..])?,
                     None => rows.remove(&key[..])?,
-                };
+                }
             }
-        }
+        };
+        deleted += old.map_or(0, |old| old.value().len()) as u64;
     }
-    Ok(())
+    Ok((deleted, written))
 }
 
 fn value_of(entry: &log::Entry, envelope: &[u8]) -> Vec<u8> {

@@ -5,14 +5,17 @@
 //! every effect, fail any call and crash at any point. Every call blocks: who calls a store
 //! keeps it off the asynchronous workers.
 
+mod metered;
 mod real;
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use overlane_core::store::StoreError;
 
+pub use metered::MeteredVfs;
 pub use real::RealVfs;
 
 /// How often a read or write that a signal interrupted is tried again before it counts as
@@ -140,6 +143,12 @@ pub trait VfsFile: fmt::Debug + Send {
     /// As the platform says; nothing is then known about what is durable, and a later flush
     /// that succeeds proves nothing about what this one lost.
     fn flush(&mut self) -> io::Result<()>;
+
+    /// The next non-empty range at or after `offset` that is not a hole; `None` if only holes follow.
+    /// A file system that cannot tell reports everything as data.
+    fn next_extent(&mut self, offset: u64) -> Option<Range<u64>> {
+        Some(offset..u64::MAX)
+    }
 }
 
 /// Writes all of `bytes` at `offset`, over short writes and interruptions.

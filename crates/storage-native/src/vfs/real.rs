@@ -99,6 +99,17 @@ impl VfsFile for RealFile {
     fn flush(&mut self) -> io::Result<()> {
         platform::flush(&self.0)
     }
+
+    #[cfg(target_os = "linux")]
+    fn next_extent(&mut self, offset: u64) -> Option<std::ops::Range<u64>> {
+        use rustix::fs::{SeekFrom, seek};
+        let start = match seek(&self.0, SeekFrom::Data(offset)) {
+            Err(rustix::io::Errno::NXIO) => return None,
+            start => start.unwrap_or(offset),
+        };
+        let end = seek(&self.0, SeekFrom::Hole(start)).ok();
+        Some(start..end.filter(|end| *end > start).unwrap_or(u64::MAX))
+    }
 }
 
 /// A file whose aligned writes go past the page cache.

@@ -10,3 +10,4 @@
 
 mod crash;
 mod index;
+mod recovery;
