@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. What each metric is: docs/metrics.md.
+# Alert rules for Prometheus. docs/metrics.md describes the metrics.
 groups:
   - name: overlane
     rules:
@@ -6,80 +6,80 @@ groups:
         expr: overlane_store_durable == 0
         labels: { severity: page }
         annotations:
-          summary: The replay store failed; every send and every admission is refused.
-          what_to_do: "`overlane status` shows why; mend the disk, then start the node again."
+          summary: The replay store failed; all sends and admissions are refused.
+          what_to_do: "`overlane status` shows the cause. Fix the disk, then restart the node."
       - alert: OverlaneReferencesFailed
         expr: overlane_references_durable == 0
         labels: { severity: page }
         annotations:
-          summary: The store of references failed; nothing about references is answered.
-          what_to_do: "`overlane status` shows why; mend the disk, then start the node again."
+          summary: The reference store failed; references and shared files are unavailable.
+          what_to_do: "`overlane status` shows the cause. Fix the disk, then restart the node."
       - alert: OverlaneGroupsFailed
         expr: overlane_groups_durable == 0
         labels: { severity: page }
         annotations:
-          summary: The store of logs failed; nothing is posted to groups, and nothing of them is served.
-          what_to_do: "`overlane status` shows why; mend the disk, then start the node again."
+          summary: The log store failed; groups are unavailable.
+          what_to_do: "`overlane status` shows the cause. Fix the disk, then restart the node."
       - alert: OverlaneMailFailed
         expr: overlane_mail_durable == 0
         labels: { severity: page }
         annotations:
-          summary: The store of mail failed; nothing is held for others, fetched or taken.
-          what_to_do: "`overlane status` shows why; mend the disk, then start the node again."
+          summary: The mail store failed; mail cannot be held or fetched.
+          what_to_do: "`overlane status` shows the cause. Fix the disk, then restart the node."
       - alert: OverlaneStoreSlow
         expr: histogram_quantile(0.9, sum by (instance, le) (rate(overlane_durable_wait_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: Messages wait for more than a second until they are durable.
-          what_to_do: "See what else uses the disk of the home; `overlane doctor` says how full it is."
+          summary: Commits to the replay store take more than a second.
+          what_to_do: "Check for other load on the home's disk. `overlane doctor` shows its free space."
       - alert: OverlaneRecordsDoNotRestore
         expr: increase(overlane_replay_events_total{event="unavailable_stream"}[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: Messages are refused because their stream's record does not restore.
-          what_to_do: "Stop the node, then `overlane replay verify`."
+          summary: Messages are refused because their stream's replay record is damaged.
+          what_to_do: "Stop the node and run `overlane replay verify`."
       - alert: OverlaneForkSeen
         expr: increase(overlane_not_admitted_total{verdict="fork"}[1h]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: An origin signed two messages under one sequence.
-          what_to_do: "Evidence is kept: `overlane replay forks` with the node stopped."
+          summary: A sender signed two messages with the same sequence number.
+          what_to_do: "Stop the node and run `overlane replay forks` to see the evidence."
       - alert: OverlaneBoundNearlyFull
         expr: overlane_bound_current / overlane_bound_limit > 0.9
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: 'The bound {{ $labels.bound }} is more than nine tenths full.'
-          what_to_do: "`overlane bounds` says what happens at it."
+          summary: 'The bound {{ $labels.bound }} is more than 90% full.'
+          what_to_do: "`overlane bounds` shows what happens at the limit."
       - alert: OverlaneApplicationDoesNotTake
         expr: overlane_dispatch_held > 200
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: 'Admitted {{ $labels.class }} messages wait for the application, and hold their senders back.'
-          what_to_do: "See that something reads them: `overlane watch`, or the embedding program."
+          summary: 'Admitted {{ $labels.class }} messages are not being read, which pauses their senders.'
+          what_to_do: "Check that `overlane recv` or the embedding program is reading them."
       - alert: OverlaneAlone
         expr: sum by (instance) (overlane_peers) > 0 and on (instance) (sum by (instance) (overlane_links{state!="not_up"}) or on (instance) overlane_uptime_seconds * 0) == 0
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: A node with configured peers has no link.
-          what_to_do: "`overlane peer list` shows why each does not come up."
+          what_to_do: "`overlane peer list` shows the last error for each peer."
       - alert: OverlaneIceServerNoHelp
         expr: sum by (instance, state) (overlane_ice_servers{state=~"refused|unreachable"}) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: 'A STUN or TURN server of the configuration is {{ $labels.state }}; fewer links through NATs come up.'
-          what_to_do: "`overlane doctor` names it and says what to do."
+          summary: 'A configured STUN or TURN server has the state {{ $labels.state }}; links through NATs may fail.'
+          what_to_do: "`overlane doctor` names the server and the remedy."
       - alert: OverlaneDelegationEnding
         expr: overlane_delegation_end_timestamp_seconds - time() < 3 * 86400
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: The delegation ends within three days; the node cannot sign once it has ended.
-          what_to_do: "See the clock of the machine, and the node's log; where the account is kept elsewhere, `overlane key request`."
+          summary: The delegation expires within three days; the node then cannot sign messages.
+          what_to_do: "If the account key is kept elsewhere, run `overlane key request`. Otherwise check the clock and the node's log."
       - alert: OverlaneQueueStoreFailed
         expr: overlane_queues_durable == 0
         labels: { severity: page }

@@ -17,10 +17,10 @@ use super::json::Json;
 use super::openapi::Refused;
 use super::server::{Answer, Daemon, Shared};
 
-/// Spans that are kept.
+/// The number of intervals that are kept.
 pub const ADMISSION_SPANS_MAX: usize = 180;
 
-/// How long a span lasts, where the node is looked at in time.
+/// The nominal length of an interval.
 pub const ADMISSION_SPAN: Duration = Duration::from_secs(10);
 
 /// How many transactions came to each verdict since the node started, in the order of [`WORDS`].
@@ -28,28 +28,28 @@ type Counts = [u64; 6];
 
 const WORDS: [&str; 6] = ["first", "advance", "late", "replay", "fork", "stale"];
 
-/// Verdicts over time, the latest half hour of them.
+/// Replay verdicts over the last half hour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdmissionsReport {
-    /// How long a whole span lasts.
+    /// The nominal length of an interval, in milliseconds.
     pub span_ms: u64,
-    /// How many of them are kept.
+    /// The maximum number of intervals.
     pub spans_max: usize,
-    /// Transactions since the node started, by verdict: `first`, `advance` and `late` were admitted, `replay`, `fork` and
-    /// `stale` were not.
+    /// Transactions since the node started, by verdict. `first`, `advance` and `late` were
+    /// admitted; `replay`, `fork` and `stale` were refused.
     pub total: BTreeMap<String, u64>,
-    /// The spans, the oldest first. The last is under way.
+    /// The intervals, oldest first. The last one is still open.
     pub spans: Vec<AdmissionSpan>,
 }
 
-/// What came to which verdict in some seconds.
+/// The verdict counts of one interval.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdmissionSpan {
-    /// How long ago it ended.
+    /// Milliseconds since the interval ended.
     pub ago_ms: u64,
-    /// How long it lasted.
+    /// Its actual length, in milliseconds.
     pub lasted_ms: u64,
-    /// Transactions by verdict, without those that there were none of.
+    /// Transactions by verdict. Zero counts are omitted.
     pub verdicts: BTreeMap<String, u64>,
 }
 
@@ -175,9 +175,9 @@ impl Admissions {
     }
 }
 
-/// What was admitted and what was not, by verdict, in spans of ten seconds.
+/// Returns replay verdicts in ten-second intervals.
 #[utoipa::path(get, path = "/v1/admissions",
-    responses((status = 200, description = "as asked", body = AdmissionsReport), Refused))]
+    responses((status = 200, description = "success", body = AdmissionsReport), Refused))]
 pub(super) async fn admissions(State(daemon): Shared) -> Answer<AdmissionsReport> {
     let counters = daemon.node.seen(|peer| *peer.engine().counters()).await?;
     let look = daemon.admissions.look(&counters);

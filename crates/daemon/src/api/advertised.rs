@@ -26,7 +26,7 @@ pub struct AdvertisedReport {
 
 /// Adds the host of a URL to `links.advertise`, at once and in the configuration file. Loopback is ignored.
 #[utoipa::path(post, path = "/v1/advertised", request_body = PeerRequest,
-    responses((status = 200, description = "as asked", body = AdvertisedReport), Refused))]
+    responses((status = 200, description = "success", body = AdvertisedReport), Refused))]
 pub(super) async fn advertise(
     State(daemon): Shared,
     asked: Asked<PeerRequest>,

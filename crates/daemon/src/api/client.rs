@@ -27,14 +27,14 @@ type Sender = hyper::client::conn::http1::SendRequest<Full<Bytes>>;
 /// every byte escaped, and what surrounds it.
 const LINE_MAX_BYTES: usize = 1 << 20;
 
-/// Talks to the daemon of one home.
+/// A client for the local API of one home's daemon.
 #[derive(Debug, Clone)]
 pub struct Client {
     socket: PathBuf,
 }
 
 impl Client {
-    /// A client of the daemon that runs on `home`, if one does.
+    /// Creates a client for the daemon of `home`. It does not connect yet.
     pub fn of(home: &Home) -> Self {
         Self {
             socket: home.socket_path(),
@@ -51,7 +51,7 @@ impl Client {
         Ok(pid.filter(|pid| *pid > 0))
     }
 
-    /// Asks for `path`.
+    /// Sends a `GET` request and decodes the JSON response.
     ///
     /// # Errors
     /// [`ClientError`]
@@ -60,7 +60,7 @@ impl Client {
         self.whole(answer).await
     }
 
-    /// Asks for something to be done.
+    /// Sends a request with a JSON body and decodes the JSON response.
     ///
     /// # Errors
     /// [`ClientError`]
@@ -75,7 +75,7 @@ impl Client {
         self.whole(answer).await
     }
 
-    /// Uploads a large body behind a line of JSON, and gives the steps of it.
+    /// Uploads a line of JSON followed by `body`, and returns the stream of progress reports.
     ///
     /// # Errors
     /// [`ClientError`]
@@ -91,7 +91,7 @@ impl Client {
         })
     }
 
-    /// Asks for a stream of lines.
+    /// Sends a `GET` request whose response is a stream of JSON lines.
     ///
     /// # Errors
     /// [`ClientError`]
@@ -99,7 +99,7 @@ impl Client {
         self.lines_from(Method::GET, path, Bytes::new()).await
     }
 
-    /// Asks for something whose answer is a stream of lines.
+    /// Sends a request with a JSON body whose response is a stream of JSON lines.
     ///
     /// # Errors
     /// [`ClientError`]
@@ -205,7 +205,7 @@ impl Client {
     }
 }
 
-/// Answers that come a line at a time.
+/// A streaming response with one JSON value per line.
 #[derive(Debug)]
 pub struct Lines {
     client: Client,
@@ -214,10 +214,10 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// The next line; `None` when the daemon has ended the stream.
+    /// Returns the next value, or `None` at the end of the stream.
     ///
     /// # Errors
-    /// [`ClientError::Broken`] when the daemon went away, or sent what is no such line.
+    /// [`ClientError::Broken`] if the connection breaks or a line cannot be decoded.
     pub async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ClientError> {
         loop {
             if let Some(end) = self.buffer.iter().position(|&byte| byte == b'\n') {
@@ -227,7 +227,7 @@ impl Lines {
             }
             if self.buffer.len() > LINE_MAX_BYTES {
                 let socket = self.client.socket.clone();
-                let cause = format!("a line of more than {LINE_MAX_BYTES} bytes");
+                let cause = format!("response line too long (limit {LINE_MAX_BYTES} bytes)");
                 return Err(ClientError::Broken { socket, cause });
             }
             let Some(frame) = self.body.frame().await else {
@@ -241,7 +241,7 @@ impl Lines {
     }
 }
 
-/// Why the daemon gave no answer, or none that was asked for.
+/// An error of a request to the local API.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -251,27 +251,27 @@ pub enum ClientError {
         /// The home.
         home: PathBuf,
     },
-    /// The node runs for another user, and answers nobody else.
-    #[error("the node behind {} is another user's, and answers nobody else", socket.display())]
+    /// The node belongs to another user.
+    #[error("the node at {} belongs to another user and refused the connection", socket.display())]
     NotOurs {
         /// The socket.
         socket: PathBuf,
     },
-    /// The connection to the daemon broke, or what came over it is no answer.
-    #[error("the node behind {} gave no answer: {cause}", socket.display())]
+    /// The connection broke, or the response was invalid.
+    #[error("no valid response from the node at {}: {cause}", socket.display())]
     Broken {
         /// The socket.
         socket: PathBuf,
-        /// Why.
+        /// The underlying error.
         cause: String,
     },
-    /// The daemon refused.
+    /// The daemon returned an error.
     #[error("{}", .0.message)]
     Refused(Refusal),
 }
 
 impl ClientError {
-    /// The stable code: the daemon's own where it refused.
+    /// The stable error code, which is the daemon's if it returned the error.
     pub fn code(&self) -> &str {
         match self {
             Self::NotRunning { .. } => "api/not_running",
@@ -281,7 +281,7 @@ impl ClientError {
         }
     }
 
-    /// Whose fault this is.
+    /// The error's category.
     pub fn fault(&self) -> Fault {
         match self {
             Self::NotRunning { .. } | Self::Broken { .. } => Fault::Unreachable,

@@ -40,7 +40,7 @@ pub struct DuplicateReport {
     pub takeovers: u32,
 }
 
-/// Clock offsets and duplicate identities that the node currently observes.
+/// Lists the clock offsets and duplicate identities that the node currently observes.
 #[utoipa::path(get, path = "/v1/diagnosis",
     responses((status = 200, description = "the observed faults", body = DiagnosisReport), Refused))]
 pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> {

@@ -16,124 +16,124 @@ use super::json::Json;
 use super::types::{Cause, Refusal};
 use crate::home::{BackupError, HomeError};
 
-/// Why a request was refused.
+/// An error that the local API returns.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApiError {
-    /// Nothing is answered at this path, or not with this method.
-    #[error("the node answers no such request")]
+    /// No route has this path and method.
+    #[error("no such route or method")]
     NoSuchRequest,
-    /// The request's body is not what its path takes.
-    #[error("the request is not understood: {cause}")]
+    /// The request is invalid for its route.
+    #[error("invalid request: {cause}")]
     BadRequest {
-        /// What is wrong with it.
+        /// The underlying error.
         cause: String,
     },
-    /// Text that names no destination.
-    #[error("\"{text}\" names no node: expected 40 hexadecimal digits, or did:key:z…")]
+    /// The destination is not a node address.
+    #[error("invalid node address \"{text}\": expected 40 hexadecimal digits or did:key:z…")]
     BadDestination {
         /// The text.
         text: String,
     },
-    /// Text that is no digest of a transaction.
-    #[error("\"{text}\" is no transaction's digest: expected 64 hexadecimal digits")]
+    /// The text is not a transaction digest.
+    #[error("invalid transaction digest \"{text}\": expected 64 hexadecimal digits")]
     BadDigest {
         /// The text.
         text: String,
     },
-    /// Text that is not hexadecimal.
-    #[error("\"{field}\" is not hexadecimal")]
+    /// A field is not hexadecimal.
+    #[error("\"{field}\" is not valid hexadecimal")]
     NotHex {
         /// The field of the request.
         field: &'static str,
     },
-    /// A namespace over its bound.
+    /// The namespace is too long.
     #[error(transparent)]
     Namespace(NamespaceTooLong),
-    /// Text that is no address of a node.
+    /// The text is not a node URL.
     #[error("{cause}")]
     BadPeerUrl {
-        /// What is wrong with it.
+        /// The underlying error.
         cause: String,
     },
-    /// A request on TCP that names the host otherwise than the gate allows.
-    #[error("the request names a host that this API is not known by")]
+    /// The Host header of a TCP request is not allowed.
+    #[error("the request's Host header is not allowed")]
     HostNotAllowed,
-    /// A request on TCP from a page that the gate does not allow.
-    #[error("the request comes from a page of another origin")]
+    /// The origin of a TCP request is not allowed.
+    #[error("the request's origin is not allowed")]
     OriginNotAllowed,
-    /// A request on TCP without the token.
-    #[error("the request brings no token, or a wrong one")]
+    /// A TCP request has no valid token.
+    #[error("missing or invalid API token")]
     NoToken,
-    /// Somebody takes the messages already.
-    #[error("another watcher takes this node's messages already")]
+    /// Another watcher is connected.
+    #[error("another watcher is already connected")]
     Watched,
-    /// Messages are taken by who watches, and this one does not.
-    #[error("only the current watcher takes messages")]
+    /// The caller is not the current watcher.
+    #[error("only the current watcher can take messages")]
     NotWatching,
-    /// The task that does the work off the asynchronous workers was stopped.
+    /// The node is shutting down.
     #[error("the node is shutting down")]
     Stopping,
-    /// Text that is no log filter.
+    /// The log filter is invalid.
     #[error("{cause}")]
     BadLogFilter {
-        /// What is wrong with it.
+        /// The underlying error.
         cause: String,
     },
-    /// A path that does not begin at the root.
-    #[error("\"{path}\" does not begin at the root")]
+    /// The path is not absolute.
+    #[error("\"{path}\" is not an absolute path")]
     RelativePath {
         /// The path.
         path: String,
     },
-    /// What opens the key in the home is not to be had by the process that runs.
-    #[error("the running node cannot open the key in its home: {cause}")]
+    /// The running process cannot decrypt the key file.
+    #[error("the running node cannot decrypt its key file: {cause}")]
     KeyNotOpened {
-        /// Why.
+        /// The underlying error.
         cause: String,
     },
-    /// A copy of the home.
+    /// A backup failed.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The home's files.
+    /// A file in the home cannot be used.
     #[error(transparent)]
     Home(#[from] HomeError),
-    /// The node as a whole.
+    /// The node returned an error.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// A send.
+    /// A send failed.
     #[error(transparent)]
     Send(#[from] SendError),
-    /// References.
+    /// A reference operation failed.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    /// A file by reference.
+    /// Sharing or fetching a file failed.
     #[error(transparent)]
     Share(#[from] ShareError),
-    /// Groups.
+    /// A group operation failed.
     #[error(transparent)]
     Groups(#[from] GroupsError),
-    /// Text that is no ticket of a group.
+    /// The group ticket is invalid.
     #[error(transparent)]
     GroupTicket(BadGroupTicket),
-    /// Text that names no group here.
-    #[error("no group here is called \"{text}\"")]
+    /// No group has this name.
+    #[error("no group is named \"{text}\"")]
     NoSuchGroup {
         /// The text.
         text: String,
     },
-    /// A member whose key is not given.
-    #[error("a member is invited by its key: give did:key:z… instead of {account}")]
+    /// A member was invited without its public key.
+    #[error("inviting a member requires its public key: use its did:key instead of {account}")]
     NoKey {
-        /// Who.
+        /// The member.
         account: Did,
     },
-    /// A ticket of a group on another network.
-    #[error("the ticket is of a group on network {found}, and this node is of network {wanted}")]
+    /// The group belongs to another network.
+    #[error("the ticket is for a group on network {found}, but this node is on network {wanted}")]
     GroupOfOtherNetwork {
-        /// This node's.
+        /// This node's network.
         wanted: NetworkId,
-        /// The group's.
+        /// The group's network.
         found: NetworkId,
     },
     /// A ticket for another network.
@@ -147,10 +147,10 @@ pub enum ApiError {
     /// Contacts, or a peer identifier.
     #[error(transparent)]
     Contact(#[from] overlane_runtime::contacts::ContactError),
-    /// Mail.
+    /// A mail operation failed.
     #[error(transparent)]
     Inbox(#[from] InboxError),
-    /// Text that is no ticket.
+    /// The ticket is invalid.
     #[error(transparent)]
     Ticket(#[from] BadTicket),
     /// The outbox or the receive queue.
@@ -258,7 +258,7 @@ impl From<JsonRejection> for ApiError {
 }
 
 impl Refusal {
-    /// The refusal that tells of `error`.
+    /// Converts `error` to an API error response.
     pub fn of(error: &(impl Coded + std::fmt::Display)) -> Self {
         Self {
             error: error.code().to_owned(),
@@ -269,7 +269,7 @@ impl Refusal {
 }
 
 impl Cause {
-    /// What is remembered of `error`.
+    /// Records the code and message of `error`.
     pub fn of(error: &(impl Coded + std::fmt::Display)) -> Self {
         Self {
             error: error.code().to_owned(),

@@ -38,7 +38,7 @@ const SEC_FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 /// The token's bytes before they are written in hexadecimal.
 const TOKEN_BYTES: usize = 32;
 
-/// Who may ask the local API on TCP.
+/// Access control for the local API over TCP: the token, allowed hosts and allowed origins.
 pub struct Gate {
     hosts: Vec<String>,
     origins: Vec<String>,
@@ -54,29 +54,32 @@ impl fmt::Debug for Gate {
     }
 }
 
-/// Why a gate cannot be put up.
+/// An error loading or creating the API token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GateError {
-    /// The platform gave no random bytes.
-    #[error("the platform gives no randomness for a token: {cause}")]
+    /// The system's random number generator failed.
+    #[error("cannot create an API token: the system's random number generator failed: {cause}")]
     NoRandomness {
-        /// The platform's words.
+        /// The system's error message.
         cause: String,
     },
-    /// Others on this machine may have read the token, or put it there.
-    #[error("{path} can be read by others, or is another user's: whoever has it drives the node")]
+    /// The token file is readable by other users or belongs to another user.
+    #[error(
+        "{path} is readable by other users or belongs to another user; anyone with the token \
+         controls the node"
+    )]
     TokenOpen {
         /// The file.
         path: String,
     },
-    /// The token's file is none.
-    #[error("{path} does not hold a token of {} hexadecimal digits", 2 * TOKEN_BYTES)]
+    /// The token file is malformed.
+    #[error("{path} does not contain a token of {} hexadecimal digits", 2 * TOKEN_BYTES)]
     TokenForm {
         /// The file.
         path: String,
     },
-    /// The platform refused.
+    /// The token file cannot be read or written.
     #[error(transparent)]
     Home(#[from] HomeError),
 }
@@ -101,8 +104,8 @@ impl Coded for GateError {
 }
 
 impl Gate {
-    /// The gate of what listens at `address`, with the home's token, which is made if there is none.
-    /// `hosts` and `origins` are allowed beside the address itself.
+    /// Creates the gate for a listener at `address`, generating the home's token if it has none.
+    /// `hosts` and `origins` are allowed in addition to the address itself.
     ///
     /// # Errors
     /// [`GateError`]
@@ -254,7 +257,7 @@ pub(super) async fn guard_page(
     guard.let_in(checked, request, next).await
 }
 
-/// The token of a home, if it has one.
+/// Reads the home's token, if it has one.
 ///
 /// # Errors
 /// [`GateError`]
@@ -296,7 +299,7 @@ fn read(path: &Path) -> Result<Option<Zeroizing<String>>, GateError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         other => other.map_err(HomeError::io("open", path))?,
     };
-    let about = file.metadata().map_err(HomeError::io("look at", path))?;
+    let about = file.metadata().map_err(HomeError::io("inspect", path))?;
     let name = || path.display().to_string();
     let own = about.uid() == rustix::process::geteuid().as_raw();
     if !own || about.mode() & 0o077 != 0 {

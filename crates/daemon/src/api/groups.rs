@@ -22,287 +22,289 @@ use super::server::{Answer, Asked, Shared, bytes};
 use super::streams::{line, lines};
 use super::types::Refusal;
 
-/// Every group that the node has.
+/// All groups of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupsReport {
     /// The groups.
     pub groups: Vec<GroupReport>,
 }
 
-/// One group as the node knows it.
+/// This node's view of one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupReport {
-    /// Its name on the network.
+    /// The group's network-wide id.
     pub group: String,
-    /// Its name here.
+    /// The group's local name.
     pub name: String,
-    /// Who owns it.
+    /// The owner's DID.
     pub owner: String,
-    /// Whether this node does.
+    /// Whether this node is the owner.
     pub owned: bool,
     /// Whether this node is a member.
     pub member: bool,
     /// Whether this node hosts it.
     pub host: bool,
-    /// Revision of the roster in force; zero until one has come.
+    /// The revision of the current roster; zero until one is received.
     pub revision: u64,
-    /// The epoch that posts are sealed in.
+    /// The key epoch in which new posts are encrypted.
     pub epoch: u64,
-    /// When the roster ends, in milliseconds of Unix time.
+    /// When the roster expires, in Unix milliseconds.
     pub roster_ends_ms: u64,
     /// The members.
     pub members: Vec<String>,
     /// The hosts.
     pub hosts: Vec<String>,
-    /// The host whose numbers the posts have here, if not this node's own.
+    /// The host whose post numbering this node uses; null if it numbers posts itself.
     pub follows: Option<String>,
-    /// The host that this node asks, and no other while it answers; none at a host, which asks all others.
+    /// The host that this node syncs with while it responds; null on a host, which syncs with all
+    /// other hosts.
     pub asks: Option<String>,
-    /// Posts that are here.
+    /// The number of posts stored on this node.
     pub posts: u64,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub bytes: u64,
-    /// Posts of this node's own that wait for the host's number.
+    /// The number of this node's posts that the host has not confirmed yet.
     pub waiting: usize,
-    /// Keys of epochs that this node has.
+    /// The number of epoch keys that this node has.
     pub keys: usize,
-    /// Where this node stands with each host.
+    /// The sync state for each host.
     pub courses: Vec<CourseReport>,
 }
 
-/// Where the node stands with one host.
+/// The sync state for one host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CourseReport {
     /// The host.
     pub with: String,
     /// `idle`, `asking`, `waiting` or `reconciling`.
     pub stage: String,
-    /// When they last reconciled to the end, in milliseconds of Unix time.
+    /// When the last sync completed, in Unix milliseconds.
     pub settled_ms: Option<u64>,
-    /// Failures since.
+    /// The number of failures since then.
     pub failures: u32,
-    /// The code of the last one.
+    /// The error code of the last failure.
     pub error: Option<String>,
 }
 
-/// Makes a group.
+/// A request to create a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateGroupRequest {
-    /// What it is called.
+    /// The group's name.
     pub name: String,
-    /// Who else may host it.
+    /// The DIDs of additional hosts.
     #[serde(default)]
     pub hosts: Vec<String>,
 }
 
-/// Puts an account on a group's roster.
+/// A request to add an account to a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InviteGroupRequest {
-    /// The group: its name here, or on the network.
+    /// The group's local name or network-wide id.
     pub group: String,
-    /// Who: `did:key:z…`; a host that is no member also as 40 hexadecimal digits.
+    /// The account, as `did:key:z…`. A host that is not a member may also be given as 40
+    /// hexadecimal digits.
     pub account: String,
-    /// Whether it is a member.
+    /// Whether the account becomes a member, who can read and post.
     pub member: bool,
-    /// Whether it hosts the group.
+    /// Whether the account becomes a host.
     pub host: bool,
 }
 
-/// Who was invited, and with what.
+/// The result of an invitation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InvitedReport {
     /// The group.
     pub group: String,
-    /// Who.
+    /// The invited account.
     pub account: String,
-    /// What to give to it.
+    /// The ticket with which the account joins.
     pub ticket: String,
 }
 
-/// Takes an account off a group's roster.
+/// A request to remove an account from a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveGroupRequest {
-    /// The group: its name here, or on the network.
+    /// The group's local name or network-wide id.
     pub group: String,
-    /// Who.
+    /// The invited account.
     pub account: String,
 }
 
-/// Joins a group.
+/// A request to join a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinGroupRequest {
     /// The ticket.
     pub ticket: String,
-    /// What the group is called here, if not as its owner calls it.
+    /// A local name for the group. The default is the owner's name for it.
     pub name: Option<String>,
 }
 
-/// Writes to a group.
+/// A request to post to a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PostRequest {
-    /// The group: its name here, or on the network.
+    /// The group's local name or network-wide id.
     pub group: String,
-    /// What each post says, in hexadecimal.
+    /// The body of each post, in hexadecimal.
     pub bodies: Vec<String>,
 }
 
-/// Posts that were written.
+/// The posts that were stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PostedReport {
-    /// In the order they were given.
+    /// In the order of the request.
     pub posts: Vec<PostedPost>,
 }
 
-/// One post that was written.
+/// One stored post.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PostedPost {
-    /// Its name: BLAKE3 of its sealed bytes.
+    /// The post id: the BLAKE3 hash of its encrypted bytes.
     pub id: String,
-    /// Its number; null until the host has numbered it.
+    /// The post number; null until the host assigns one.
     pub seq: Option<u64>,
 }
 
-/// Reads posts that are here.
+/// A request to read locally stored posts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReadGroupRequest {
-    /// The group: its name here, or on the network.
+    /// The group's local name or network-wide id.
     pub group: String,
-    /// From which number on.
+    /// The first post number to return.
     #[serde(default)]
     pub from: u64,
-    /// How many at most.
+    /// The maximum number of posts.
     #[serde(default)]
     pub most: Option<usize>,
 }
 
-/// Some posts.
+/// A page of posts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PageReport {
-    /// In the order of their numbers.
+    /// In ascending order of post number.
     pub posts: Vec<PostReport>,
-    /// From which number on there are more.
+    /// The `from` value for the next page, if there is one.
     pub next: Option<u64>,
 }
 
 /// One post.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PostReport {
-    /// Its number.
+    /// The post number.
     pub seq: u64,
-    /// Its name.
+    /// The post id.
     pub id: String,
-    /// Who wrote it.
+    /// The author's DID.
     pub author: String,
-    /// When, by its author's clock, in milliseconds of Unix time.
+    /// When it was written, by the author's clock, in Unix milliseconds.
     pub written_ms: u64,
-    /// The epoch under whose key it is sealed.
+    /// The epoch of the key that encrypts it.
     pub epoch: u64,
-    /// What it says, where it is text.
+    /// The body, if it is UTF-8.
     pub text: Option<String>,
-    /// What it says, in hexadecimal; null if this node has not the key.
+    /// The body in hexadecimal; null if this node lacks the key.
     pub body: Option<String>,
 }
 
-/// A line of a group that is followed.
+/// One line of the stream from `/v1/groups/follow`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum FollowLine {
     /// A post.
     Post(PostReport),
-    /// It goes no further.
+    /// An error that ends the stream.
     Failed(Refusal),
 }
 
-/// Asks about a group and one of its hosts.
+/// A request that names a group and, optionally, one of its hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupRequest {
-    /// The group: its name here, or on the network.
+    /// The group's local name or network-wide id.
     pub group: String,
-    /// The host, if not the one that the node follows.
+    /// The host. The default is the node's current host.
     #[serde(default)]
     pub host: Option<String>,
 }
 
-/// How a reconciliation ended.
+/// The result of a sync.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SyncedReport {
-    /// With whom.
+    /// The host.
     pub with: String,
-    /// Whether both have the same now, but for what either refused.
+    /// Whether both sides now have the same posts, apart from refused ones.
     pub settled: bool,
-    /// The code of its end.
+    /// The outcome, as a code.
     pub end: String,
-    /// The same in words.
+    /// The outcome, as human-readable text.
     pub words: String,
-    /// Messages sent, each with its answer.
+    /// The number of round trips.
     pub rounds: u32,
-    /// Bytes of both directions, posts not counted.
+    /// Protocol bytes in both directions, excluding posts.
     pub bytes: u64,
-    /// Posts that came.
+    /// The number of posts received.
     pub received: u64,
-    /// Posts that went.
+    /// The number of posts sent.
     pub sent: u64,
-    /// Posts refused here, with the codes of why.
+    /// Posts that this node refused, by error code.
     pub refused_here: BTreeMap<String, usize>,
-    /// Posts that the host refused, with the codes of why.
+    /// Posts that the host refused, by error code.
     pub refused_there: BTreeMap<String, usize>,
 }
 
-/// What a reconciliation would cost.
+/// The estimated cost of a sync.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlanReport {
-    /// With whom.
+    /// The host.
     pub with: String,
-    /// Posts that are here.
+    /// The number of posts stored on this node.
     pub here: u64,
-    /// Posts that the host says it holds.
+    /// The number of posts that the host reports.
     pub there: u64,
-    /// Posts that would come.
+    /// The number of posts that would be received.
     pub receive: u64,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub receive_bytes: u64,
-    /// Posts that would go.
+    /// The number of posts that would be sent.
     pub send: u64,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub send_bytes: u64,
-    /// Messages that compare, each with its answer.
+    /// The round trips needed to compare the logs.
     pub rounds: u32,
-    /// Bytes of those, both directions.
+    /// The bytes of those round trips, in both directions.
     pub bytes: u64,
-    /// Whether it would be just so, if nothing else is posted; else at least so.
+    /// Whether the figures are exact if nothing else is posted. Otherwise they are lower bounds.
     pub exact: bool,
 }
 
-/// A group that was left.
+/// The result of leaving a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeftReport {
     /// The group.
     pub group: String,
-    /// What it was called here.
+    /// The group's local name.
     pub name: String,
     /// Whether this node owned it.
     pub owned: bool,
 }
 
-/// Every group that the node has.
+/// Lists the node's groups.
 #[utoipa::path(get, path = "/v1/groups",
-    responses((status = 200, description = "as asked", body = GroupsReport), Refused))]
+    responses((status = 200, description = "success", body = GroupsReport), Refused))]
 pub(super) async fn list(State(daemon): Shared) -> Answer<GroupsReport> {
     let groups = daemon.node.groups().await?;
     let groups = groups.iter().map(report).collect();
     Ok(Json(GroupsReport { groups }))
 }
 
-/// Makes a group.
+/// Creates a group that this node owns and hosts.
 #[utoipa::path(post, path = "/v1/groups", request_body = CreateGroupRequest,
-    responses((status = 200, description = "as asked", body = GroupReport), Refused))]
+    responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(super) async fn create(
     State(daemon): Shared,
     asked: Asked<CreateGroupRequest>,
@@ -313,9 +315,9 @@ pub(super) async fn create(
     Ok(Json(report(&group.view().await?)))
 }
 
-/// Puts an account on a group's roster.
+/// Adds an account to a group and returns its ticket.
 #[utoipa::path(post, path = "/v1/groups/invite", request_body = InviteGroupRequest,
-    responses((status = 200, description = "as asked", body = InvitedReport), Refused))]
+    responses((status = 200, description = "success", body = InvitedReport), Refused))]
 pub(super) async fn invite(
     State(daemon): Shared,
     asked: Asked<InviteGroupRequest>,
@@ -349,9 +351,9 @@ pub(super) async fn invite(
     }))
 }
 
-/// Takes an account off a group's roster.
+/// Removes an account from a group and rotates the group key.
 #[utoipa::path(post, path = "/v1/groups/remove", request_body = RemoveGroupRequest,
-    responses((status = 200, description = "as asked", body = GroupReport), Refused))]
+    responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(super) async fn remove(
     State(daemon): Shared,
     asked: Asked<RemoveGroupRequest>,
@@ -362,9 +364,9 @@ pub(super) async fn remove(
     Ok(Json(report(&view)))
 }
 
-/// Joins the group that a ticket is of.
+/// Joins a group with a ticket.
 #[utoipa::path(post, path = "/v1/groups/join", request_body = JoinGroupRequest,
-    responses((status = 200, description = "as asked", body = GroupReport), Refused))]
+    responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(super) async fn join(
     State(daemon): Shared,
     asked: Asked<JoinGroupRequest>,
@@ -381,7 +383,7 @@ pub(super) async fn join(
 
 /// Posts to a group.
 #[utoipa::path(post, path = "/v1/groups/post", request_body = PostRequest,
-    responses((status = 200, description = "as asked", body = PostedReport), Refused))]
+    responses((status = 200, description = "success", body = PostedReport), Refused))]
 pub(super) async fn post(State(daemon): Shared, asked: Asked<PostRequest>) -> Answer<PostedReport> {
     let Json(Object(PostRequest { group, bodies })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
@@ -395,9 +397,9 @@ pub(super) async fn post(State(daemon): Shared, asked: Asked<PostRequest>) -> An
     Ok(Json(PostedReport { posts }))
 }
 
-/// Posts that are here, in their order.
+/// Reads a page of locally stored posts.
 #[utoipa::path(post, path = "/v1/groups/read", request_body = ReadGroupRequest,
-    responses((status = 200, description = "as asked", body = PageReport), Refused))]
+    responses((status = 200, description = "success", body = PageReport), Refused))]
 pub(super) async fn read(
     State(daemon): Shared,
     asked: Asked<ReadGroupRequest>,
@@ -411,9 +413,9 @@ pub(super) async fn read(
     }))
 }
 
-/// Posts as they come, until the reader goes away, the group is left, or the node is stopping.
+/// Streams posts until the client disconnects, the node leaves the group, or the node stops.
 #[utoipa::path(post, path = "/v1/groups/follow", request_body = ReadGroupRequest,
-    responses((status = 200, description = "as asked", body = FollowLine, content_type = "application/x-ndjson"), Refused))]
+    responses((status = 200, description = "success", body = FollowLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn follow(
     State(daemon): Shared,
     asked: Asked<ReadGroupRequest>,
@@ -431,9 +433,9 @@ pub(super) async fn follow(
     Ok(lines(unfold(follower, next)))
 }
 
-/// Reconciles with a host, now.
+/// Syncs with a host now.
 #[utoipa::path(post, path = "/v1/groups/sync", request_body = GroupRequest,
-    responses((status = 200, description = "as asked", body = SyncedReport), Refused))]
+    responses((status = 200, description = "success", body = SyncedReport), Refused))]
 pub(super) async fn sync(
     State(daemon): Shared,
     asked: Asked<GroupRequest>,
@@ -466,9 +468,9 @@ pub(super) async fn sync(
     }))
 }
 
-/// What a reconciliation would cost.
+/// Estimates the cost of a sync without transferring posts.
 #[utoipa::path(post, path = "/v1/groups/plan", request_body = GroupRequest,
-    responses((status = 200, description = "as asked", body = PlanReport), Refused))]
+    responses((status = 200, description = "success", body = PlanReport), Refused))]
 pub(super) async fn plan(State(daemon): Shared, asked: Asked<GroupRequest>) -> Answer<PlanReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
@@ -488,9 +490,9 @@ pub(super) async fn plan(State(daemon): Shared, asked: Asked<GroupRequest>) -> A
     }))
 }
 
-/// Leaves a group, and forgets it.
+/// Leaves a group and deletes its local posts.
 #[utoipa::path(post, path = "/v1/groups/leave", request_body = GroupRequest,
-    responses((status = 200, description = "as asked", body = LeftReport), Refused))]
+    responses((status = 200, description = "success", body = LeftReport), Refused))]
 pub(super) async fn leave(State(daemon): Shared, asked: Asked<GroupRequest>) -> Answer<LeftReport> {
     let Json(Object(GroupRequest { group, .. })) = asked?;
     let (group, view) = named(&daemon.node, &group).await?;

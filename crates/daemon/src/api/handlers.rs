@@ -26,16 +26,16 @@ use super::types::{
 use super::{inbox, report};
 use crate::home::peer_url;
 
-/// This document.
+/// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json",
-    responses((status = 200, description = "as asked", body = serde_json::Value), Refused))]
+    responses((status = 200, description = "success", body = serde_json::Value), Refused))]
 pub(super) async fn document() -> Response {
     Json(openapi()).into_response()
 }
 
-/// Whether the node does its work.
+/// Checks whether the node is healthy.
 #[utoipa::path(get, path = "/v1/health",
-    responses((status = 200, description = "as asked", body = HealthReport), Refused))]
+    responses((status = 200, description = "success", body = HealthReport), Refused))]
 pub(super) async fn health(State(daemon): Shared) -> Answer<HealthReport> {
     daemon
         .full_status()
@@ -43,9 +43,9 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<HealthReport> {
         .map(|status| Json(report::health(&status)))
 }
 
-/// What is logged, and the latest lines.
+/// Returns the log filter and the latest log lines.
 #[utoipa::path(get, path = "/v1/log",
-    responses((status = 200, description = "as asked", body = LogReport), Refused))]
+    responses((status = 200, description = "success", body = LogReport), Refused))]
 pub(super) async fn log(State(daemon): Shared) -> Answer<LogReport> {
     Ok(Json(LogReport {
         filter: daemon.logs.filter().text().to_owned(),
@@ -53,9 +53,9 @@ pub(super) async fn log(State(daemon): Shared) -> Answer<LogReport> {
     }))
 }
 
-/// Logs something else from now on, until the node is started again.
+/// Changes the log filter until the node restarts.
 #[utoipa::path(put, path = "/v1/log", request_body = LogRequest,
-    responses((status = 200, description = "as asked", body = LogReport), Refused))]
+    responses((status = 200, description = "success", body = LogReport), Refused))]
 pub(super) async fn set_log(state: Shared, asked: Asked<LogRequest>) -> Answer<LogReport> {
     let Json(Object(LogRequest { filter })) = asked?;
     let filter = filter
@@ -65,9 +65,9 @@ pub(super) async fn set_log(state: Shared, asked: Asked<LogRequest>) -> Answer<L
     log(state).await
 }
 
-/// Copies the home while the node runs, all of one instant, and says what putting it back costs.
+/// Takes a consistent backup of the running node's home directory.
 #[utoipa::path(post, path = "/v1/backup", request_body = BackupRequest,
-    responses((status = 200, description = "as asked", body = BackupReport), Refused))]
+    responses((status = 200, description = "success", body = BackupReport), Refused))]
 pub(super) async fn backup(
     State(daemon): Shared,
     asked: Asked<BackupRequest>,
@@ -80,9 +80,9 @@ pub(super) async fn backup(
     daemon.backup(to).await.map(Json)
 }
 
-/// Signs with a new delegatee key from now on.
+/// Replaces the signing key (delegatee) with a new one.
 #[utoipa::path(post, path = "/v1/key/rotate", request_body = Nothing,
-    responses((status = 200, description = "as asked", body = DelegateeReport), Refused))]
+    responses((status = 200, description = "success", body = DelegateeReport), Refused))]
 pub(super) async fn rotate(
     State(daemon): Shared,
     asked: Asked<Nothing>,
@@ -92,10 +92,9 @@ pub(super) async fn rotate(
     Ok(Json(delegatee(&daemon)))
 }
 
-/// Signs from now on with what an account that is kept elsewhere signed for, as the key in the home says since
-/// `overlane key accept`.
+/// Loads the delegation that `overlane key accept` installed, and signs with it from now on.
 #[utoipa::path(post, path = "/v1/key/renew", request_body = Nothing,
-    responses((status = 200, description = "as asked", body = DelegateeReport), Refused))]
+    responses((status = 200, description = "success", body = DelegateeReport), Refused))]
 pub(super) async fn renew(State(daemon): Shared, asked: Asked<Nothing>) -> Answer<DelegateeReport> {
     let Json(Object(Nothing {})) = asked?;
     daemon.renew().await?;
@@ -110,9 +109,9 @@ fn delegatee(daemon: &Daemon) -> DelegateeReport {
     }
 }
 
-/// Every admitted link, and its lanes.
+/// Lists the open links and their lanes.
 #[utoipa::path(get, path = "/v1/links",
-    responses((status = 200, description = "as asked", body = LinksReport), Refused))]
+    responses((status = 200, description = "success", body = LinksReport), Refused))]
 pub(super) async fn links(State(daemon): Shared) -> Answer<LinksReport> {
     daemon.status().await.map(|status| {
         Json(LinksReport {
@@ -121,23 +120,23 @@ pub(super) async fn links(State(daemon): Shared) -> Answer<LinksReport> {
     })
 }
 
-/// The streams that the node keeps windows and leases of, the first thousand of each.
+/// Lists up to 1,000 incoming and 1,000 outgoing replay streams.
 #[utoipa::path(get, path = "/v1/streams",
-    responses((status = 200, description = "as asked", body = StreamsReport), Refused))]
+    responses((status = 200, description = "success", body = StreamsReport), Refused))]
 pub(super) async fn streams(State(daemon): Shared) -> Answer<StreamsReport> {
     Ok(Json(daemon.node.seen(report::streams).await?))
 }
 
-/// What the node knows: links, peers, streams, counters.
+/// Returns the node's links, peers, stores and counters.
 #[utoipa::path(get, path = "/v1/status",
-    responses((status = 200, description = "as asked", body = FullStatusReport), Refused))]
+    responses((status = 200, description = "success", body = FullStatusReport), Refused))]
 pub(super) async fn status(State(daemon): Shared) -> Answer<FullStatusReport> {
     daemon.full_status().await.map(Json)
 }
 
-/// The numbers of the node as OpenMetrics text.
+/// Returns the node's metrics as OpenMetrics text.
 #[utoipa::path(get, path = "/metrics",
-    responses((status = 200, description = "as asked", body = String, content_type = "application/openmetrics-text"), Refused))]
+    responses((status = 200, description = "success", body = String, content_type = "application/openmetrics-text"), Refused))]
 pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError> {
     let status = daemon.full_status().await?;
     let bounds = daemon.bounds().await?;
@@ -148,18 +147,20 @@ pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError>
     Ok(([(CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response())
 }
 
-/// Every bound: limit, current, high water, what happens at it.
+/// Lists the resource limits with their current and peak usage.
 #[utoipa::path(get, path = "/v1/bounds",
-    responses((status = 200, description = "as asked", body = BoundsReport), Refused))]
+    responses((status = 200, description = "success", body = BoundsReport), Refused))]
 pub(super) async fn bounds(State(daemon): Shared) -> Answer<BoundsReport> {
     let bounds = daemon.bounds().await?;
     Ok(Json(BoundsReport { bounds }))
 }
 
-/// Signs a message and hands it to its lane.
+/// Signs a message and sends it once, without retransmission.
+///
+/// For reliable delivery, use `/v1/messages` or set the `Idempotency-Key` header.
 #[utoipa::path(post, path = "/v1/send", request_body = SendRequest,
     params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Sends through the outbox. The result then also has `id`, `state` and `duplicate`, and no signed bytes.")),
-    responses((status = 200, description = "as asked", body = SendReceipt), Refused))]
+    responses((status = 200, description = "success", body = SendReceipt), Refused))]
 pub(super) async fn send(
     State(daemon): Shared,
     headers: HeaderMap,
@@ -244,9 +245,9 @@ pub(super) struct OfferParams {
     hold: Option<bool>,
 }
 
-/// Offers signed bytes again.
+/// Sends already signed bytes. The destination admits them at most once.
 #[utoipa::path(post, path = "/v1/offer_again", request_body = OfferAgainRequest, params(OfferParams),
-    responses((status = 200, description = "as asked", body = SendReceipt), Refused))]
+    responses((status = 200, description = "success", body = SendReceipt), Refused))]
 pub(super) async fn offer_again(
     State(daemon): Shared,
     params: Params<OfferParams>,
@@ -274,9 +275,9 @@ pub(super) async fn offer_again(
     ))
 }
 
-/// The nodes to stay linked to, and the neighbours in the ring.
+/// Lists the configured peers and the ring neighbours.
 #[utoipa::path(get, path = "/v1/peers",
-    responses((status = 200, description = "as asked", body = PeersReport), Refused))]
+    responses((status = 200, description = "success", body = PeersReport), Refused))]
 pub(super) async fn peers(State(daemon): Shared) -> Answer<PeersReport> {
     let status = daemon.node.status().await?;
     let links = report::links(&daemon.node);
@@ -286,9 +287,9 @@ pub(super) async fn peers(State(daemon): Shared) -> Answer<PeersReport> {
     }))
 }
 
-/// Asks a node whether it is there, by way of the ring.
+/// Pings a node through the ring.
 #[utoipa::path(post, path = "/v1/ping", request_body = DestinationRequest,
-    responses((status = 200, description = "as asked", body = PingReport), Refused))]
+    responses((status = 200, description = "success", body = PingReport), Refused))]
 pub(super) async fn ping(
     State(daemon): Shared,
     asked: Asked<DestinationRequest>,
@@ -303,9 +304,9 @@ pub(super) async fn ping(
     }))
 }
 
-/// The way that messages to a node take.
+/// Traces the route to a node.
 #[utoipa::path(post, path = "/v1/route", request_body = DestinationRequest,
-    responses((status = 200, description = "as asked", body = RouteReport), Refused))]
+    responses((status = 200, description = "success", body = RouteReport), Refused))]
 pub(super) async fn route(
     State(daemon): Shared,
     asked: Asked<DestinationRequest>,
@@ -316,9 +317,9 @@ pub(super) async fn route(
     Ok(Json(report::route(to, &path)))
 }
 
-/// Stays linked to a node.
+/// Adds a peer to stay linked to.
 #[utoipa::path(post, path = "/v1/peers", request_body = PeerRequest,
-    responses((status = 200, description = "as asked", body = PeerChanged), Refused))]
+    responses((status = 200, description = "success", body = PeerChanged), Refused))]
 pub(super) async fn add_peer(
     State(daemon): Shared,
     asked: Asked<PeerRequest>,
@@ -335,9 +336,9 @@ pub(super) async fn add_peer(
     Ok(Json(PeerChanged { url, changed }))
 }
 
-/// Stays linked to a node no longer.
+/// Removes a configured peer and closes its link.
 #[utoipa::path(delete, path = "/v1/peers", request_body = PeerRequest,
-    responses((status = 200, description = "as asked", body = PeerChanged), Refused))]
+    responses((status = 200, description = "success", body = PeerChanged), Refused))]
 pub(super) async fn drop_peer(
     State(daemon): Shared,
     asked: Asked<PeerRequest>,

@@ -26,135 +26,137 @@ use super::types::{Refusal, TakenMessage};
 /// How long a probe waits for what it left.
 const PROBE_WITHIN: Duration = Duration::from_secs(20);
 
-/// A node's mail.
+/// The state of this node's mail: messages that other nodes store for an offline destination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InboxReport {
-    /// Whether there is a store of mail.
+    /// Whether the node has a mail store.
     pub has_store: bool,
-    /// Why that store failed.
+    /// The error, if the mail store has failed.
     pub failed: Option<String>,
-    /// Mail that waits to be taken, in the order it came in.
+    /// Unread mail, in order of arrival.
     pub waiting: Vec<WaitingReport>,
-    /// Mails in custody, those that were not fetched again since the start with them.
+    /// The number of mails in custody (admitted but unread), including those not fetched again
+    /// since a restart.
     pub custody: usize,
-    /// How many there may be.
+    /// The limit of `custody`.
     pub custody_max: usize,
-    /// Mails that were fetched and wait for room in custody.
+    /// The number of fetched mails that are waiting for room in custody.
     pub fetched: usize,
-    /// When custody has room if nothing is taken, while mail waits for room, in Unix milliseconds.
+    /// If mail is waiting for room: when custody frees a slot through expiry, in Unix milliseconds.
     pub full_until_ms: Option<u64>,
-    /// The first instant at which a holder lets go of a mail that was fetched and waits for room, in Unix milliseconds.
+    /// When the first mail that is waiting for room expires at its holder, in Unix milliseconds.
     #[serde(default)]
     pub waits_until_ms: Option<u64>,
-    /// The nodes that hold this node's inbox, by the ring.
+    /// The nodes that hold this node's mail.
     pub holders: Vec<HolderReport>,
-    /// Messages of this node's that wait to be delivered or held.
+    /// The number of this node's messages that are waiting to be delivered or held.
     pub sending: usize,
-    /// Mails of this node's that others hold.
+    /// Mail from this node that is being held for its destination.
     pub held: Vec<HeldReport>,
-    /// Mails of this node's that others held, and what became of them, for a day; the latest first.
+    /// The outcomes of this node's held mail in the last day, latest first.
     #[serde(default)]
     pub ended: Vec<EndedReport>,
-    /// Inboxes that this node holds for others, with what is in them.
+    /// The inboxes that this node holds for other accounts.
     pub inboxes: Vec<HeldInboxReport>,
 }
 
-/// A mail that waits to be taken.
+/// An unread mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingReport {
-    /// Its digest, by which it is taken.
+    /// Its digest, which `/v1/inbox/take` accepts.
     pub digest: String,
-    /// Who sent it.
+    /// The sender's DID.
     pub origin: String,
-    /// Its sequence.
+    /// The sequence number.
     pub sequence: u64,
-    /// Its sealed bytes.
+    /// Its encrypted size in bytes.
     pub bytes: usize,
-    /// The holder it came from.
+    /// The holder that it was fetched from.
     pub holder: String,
-    /// When that holder took it, in Unix milliseconds.
+    /// When the holder stored it, in Unix milliseconds.
     pub held_ms: u64,
 }
 
-/// A node that holds this node's inbox.
+/// A node that holds this node's mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HolderReport {
     /// The node.
     pub did: String,
-    /// Whether it gave all that it holds.
+    /// Whether all of its mail for this node has been fetched.
     pub drained: bool,
 }
 
-/// Where a message is that was to be delivered or held.
+/// The result of a send that may be delivered or held.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum ArrivedReport {
-    /// Its destination has admitted it.
+    /// The destination has admitted the message.
     Delivered,
-    /// Others hold it for its destination, which is away.
+    /// The destination is offline, and other nodes hold the message.
     Held {
-        /// By whom.
+        /// The holders.
         by: Vec<HoldReport>,
     },
-    /// Neither.
+    /// The message was neither delivered nor held.
     Refused(Refusal),
 }
 
-/// A mail of this node's that others hold.
+/// A mail from this node that is being held for its destination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldReport {
     /// Its digest.
     pub digest: String,
-    /// Whom it is for.
+    /// The destination's DID.
     pub destination: String,
-    /// By whom.
+    /// The holders.
     pub by: Vec<HoldReport>,
 }
 
-/// What became of a mail of this node's that others held.
+/// The outcome of a held mail that this node sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EndedReport {
     /// Its digest.
     pub digest: String,
-    /// Whom it was for.
+    /// The destination's DID.
     pub destination: String,
     /// `taken`, `expired` or `evicted`.
     pub outcome: String,
-    /// The holder that says so.
+    /// The holder that reported the outcome.
     pub by: String,
-    /// When that was by its clock, in Unix milliseconds.
+    /// When it happened, by the holder's clock, in Unix milliseconds.
     pub at_ms: u64,
 }
 
-/// Who holds a mail, and until when.
+/// A holder of a mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HoldReport {
     /// The node.
     pub did: String,
-    /// The last instant at which it does, in Unix milliseconds.
+    /// When the holder's copy expires, in Unix milliseconds.
     pub until_ms: u64,
-    /// Whether it is this node itself.
+    /// Whether the holder is this node.
     #[serde(default)]
     pub here: bool,
 }
 
-/// An inbox that this node holds for another.
+/// An inbox that this node holds for another account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldInboxReport {
-    /// Whose.
+    /// The recipient's DID.
     pub owner: String,
-    /// Mails in it.
+    /// The number of mails in the inbox.
     pub mails: u64,
 }
 
-/// Takes a mail.
+/// A request to read and acknowledge one mail.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TakeMailRequest {
-    /// Its digest; the one that came first if none is named.
+    /// The mail's digest. The default is the oldest unread mail.
     #[serde(default)]
     pub digest: Option<String>,
-    /// How long to wait for it, if it does not wait here yet; 10 s at most. Who wants to wait longer asks again.
+    /// How long to wait if it is not here yet, at most 10 seconds. Repeat the request to wait
+    /// longer.
     #[serde(default)]
     pub wait_ms: u64,
 }
@@ -162,19 +164,19 @@ pub struct TakeMailRequest {
 /// The longest that one request waits for a mail: a connection that is forgotten ends.
 const TAKE_WAIT_MAX_MS: u64 = 10_000;
 
-/// What came of a probe.
+/// The result of probing the mail holders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProbeReport {
-    /// By holder.
+    /// One result per holder.
     pub holders: Vec<ProbedReport>,
 }
 
-/// What came of a probe of one holder.
+/// The result of probing one holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProbedReport {
     /// The holder.
     pub did: String,
-    /// After how long what was left with it was taken, in milliseconds; none if it was not.
+    /// Milliseconds until the test mail was fetched back; null if it was not.
     pub taken_ms: Option<u64>,
 }
 
@@ -193,9 +195,9 @@ pub(super) fn arrived(arrived: &Result<Arrived, InboxError>, own: Did) -> Arrive
     }
 }
 
-/// The mail that waits, who holds some, and what this node holds for others.
+/// Lists unread mail, this node's mail holders, and the mail that it holds for others.
 #[utoipa::path(get, path = "/v1/inbox",
-    responses((status = 200, description = "as asked", body = InboxReport), Refused))]
+    responses((status = 200, description = "success", body = InboxReport), Refused))]
 pub(super) async fn show(State(daemon): Shared) -> Answer<InboxReport> {
     Ok(Json(InboxReport::of(
         &daemon.node.mail().await?,
@@ -203,9 +205,9 @@ pub(super) async fn show(State(daemon): Shared) -> Answer<InboxReport> {
     )))
 }
 
-/// Asks the holders, then the same.
+/// Fetches mail from the holders, then responds like `GET /v1/inbox`.
 #[utoipa::path(post, path = "/v1/inbox/fetch",
-    responses((status = 200, description = "as asked", body = InboxReport), Refused))]
+    responses((status = 200, description = "success", body = InboxReport), Refused))]
 pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
     daemon.node.fetch_mail().await?;
     Ok(Json(InboxReport::of(
@@ -214,9 +216,9 @@ pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
     )))
 }
 
-/// Takes a mail.
+/// Reads and acknowledges one mail.
 #[utoipa::path(post, path = "/v1/inbox/take", request_body = TakeMailRequest,
-    responses((status = 200, description = "as asked", body = TakenMessage), Refused))]
+    responses((status = 200, description = "success", body = TakenMessage), Refused))]
 pub(super) async fn take(
     State(daemon): Shared,
     asked: Asked<TakeMailRequest>,
@@ -277,9 +279,9 @@ fn is_come(event: &Event) -> bool {
     matches!(event, Event::Mail(MailEvent::Waits { .. }))
 }
 
-/// Leaves a sealed item with each holder, and takes it again.
+/// Tests each holder by depositing a mail and fetching it back.
 #[utoipa::path(post, path = "/v1/inbox/probe",
-    responses((status = 200, description = "as asked", body = ProbeReport), Refused))]
+    responses((status = 200, description = "success", body = ProbeReport), Refused))]
 pub(super) async fn probe(State(daemon): Shared) -> Answer<ProbeReport> {
     let probed = daemon.node.probe_inbox(PROBE_WITHIN).await?;
     let holders = probed.into_iter().map(|(did, taken)| ProbedReport {

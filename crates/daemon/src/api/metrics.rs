@@ -23,7 +23,7 @@ use super::types::{BoundReport, LaneReport, StatusReport};
 /// What every name begins with.
 const PREFIX: &str = "overlane";
 
-/// The content type of the text.
+/// The content type of OpenMetrics text.
 pub const METRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Verdicts of the replay boundary that admit, and that do not.
@@ -113,13 +113,13 @@ const FAMILIES: &[Family] = &[
     gauge(
         "delegation_end_timestamp_seconds",
         &[],
-        "When the current delegation ends, since the Unix epoch; the node renews it before",
+        "Expiry of the current delegation in Unix time; a node with its account key renews it earlier",
         |sample| one(sample.status.delegation_ends_ms as f64 / 1_000.0),
     ),
     gauge(
         "store_durable",
         &["kind"],
-        "Whether the replay store is durable: 1, or 0 while every send and admission is refused",
+        "Whether the replay store accepts writes: 1, or 0 while all sends and admissions are refused",
         |sample| {
             let store = &sample.status.store;
             let durable = f64::from(u8::from(store.state == "durable"));
@@ -129,7 +129,7 @@ const FAMILIES: &[Family] = &[
     gauge(
         "references_durable",
         &[],
-        "Whether the store of references takes writes: 1, or 0 once it failed",
+        "Whether the reference store accepts writes: 1, or 0 after a failure",
         |sample| {
             one(f64::from(u8::from(
                 sample.status.references_failed.is_none(),
@@ -139,7 +139,7 @@ const FAMILIES: &[Family] = &[
     gauge(
         "groups_durable",
         &[],
-        "Whether the store of logs takes writes: 1, or 0 once it failed",
+        "Whether the log store accepts writes: 1, or 0 after a failure",
         |sample| one(f64::from(u8::from(sample.status.groups_failed.is_none()))),
     ),
     counter(
@@ -151,31 +151,31 @@ const FAMILIES: &[Family] = &[
     counter(
         "not_admitted",
         &["class", "verdict"],
-        "Transactions that the window refused, by class and verdict",
+        "Transactions refused by the replay window, by class and verdict",
         |sample| of_verdicts(sample, |verdict| REFUSING.contains(&verdict)),
     ),
     histogram(
         "batch_answers",
         "batch_answers",
         1,
-        "Answers that waited for a batch of the replay store: what one flush carried",
+        "Operations committed per batch of the replay store",
     ),
     histogram(
         "batch_write_seconds",
         "batch_write_us",
         MICROS,
-        "Time from handing a batch to the store until it is durable",
+        "Time to commit one batch to the replay store",
     ),
     histogram(
         "durable_wait_seconds",
         "durable_wait_us",
         MICROS,
-        "Time that the first answer of a batch waited until it was durable; the others waited less",
+        "Longest time that an operation in a batch waited for its commit",
     ),
     counter(
         "replay_events",
         &["event"],
-        "What else the replay boundary did: refusals by bound, reservations, batches, changes",
+        "Other replay protection events: refusals at a limit, reservations, batches and record changes",
         |sample| {
             of_replay(sample, |event| {
                 !ADMITTING.contains(&event) && !REFUSING.contains(&event)
@@ -185,43 +185,43 @@ const FAMILIES: &[Family] = &[
     counter(
         "node_events",
         &["event"],
-        "Frames, messages, forwards, reports and links, since the start",
+        "Frame, message, forwarding, report and link events",
         |sample| table(&sample.status.counters),
     ),
     counter(
         "frames_refused",
         &["code"],
-        "Frames of links that were refused, by code",
+        "Incoming frames refused, by error code",
         |sample| table(&sample.status.refused),
     ),
     counter(
         "sends_refused",
         &["code"],
-        "Sends of this node that were refused, by code",
+        "Outgoing sends refused, by error code",
         |sample| table(&sample.status.sends_refused),
     ),
     counter(
         "offers_refused",
         &["code"],
-        "Offers of other nodes that were refused, by code",
+        "Incoming link offers refused, by error code",
         |sample| table(&sample.status.offers_refused),
     ),
     counter(
         "links_not_opened",
         &["code"],
-        "Links that ended before they were open, by code: handshakes never finished, no way found",
+        "Links that failed before opening, by error code",
         |sample| table(&sample.status.links_not_opened),
     ),
     counter(
         "api_refused",
         &["code"],
-        "Requests to the local API on TCP that were refused at its gate, by code",
+        "Local API requests over TCP refused by the token, host or origin check, by error code",
         |sample| table(&sample.status.api_refused),
     ),
     gauge(
         "link_paths",
         &["path"],
-        "Links by the way they took: direct, direct through a NAT, relayed by a TURN server, WebSocket",
+        "Links by path: direct, direct through a NAT, relayed by a TURN server, or WebSocket",
         |sample| {
             let links = sample.status.links.iter();
             let paths: Vec<_> = links.filter_map(|link| link.path.clone()).collect();
@@ -231,13 +231,13 @@ const FAMILIES: &[Family] = &[
     gauge(
         "ice_servers",
         &["state"],
-        "STUN and TURN servers by how they fared last: works, unreachable, refused, not asked yet",
+        "STUN and TURN servers by last result: works, unreachable, refused, or not asked yet",
         |sample| counted(&sample.status.ice_servers, |it| vec![it.state.clone()]),
     ),
     gauge(
         "links",
         &["state"],
-        "Links by state: up, disturbed (nothing heard for a while), not_up (on its way, or ending)",
+        "Links by state: up, disturbed (silent for a while), or not_up (opening or closing)",
         |sample| {
             counted(&sample.status.links, |link| {
                 let state = match (link.up, link.disturbed) {
@@ -252,13 +252,13 @@ const FAMILIES: &[Family] = &[
     gauge(
         "peers",
         &["state"],
-        "Nodes of the configuration, by the state of their link",
+        "Configured peers, by link state",
         |sample| counted(&sample.status.peers, |peer| vec![peer.state.clone()]),
     ),
     gauge(
         "ring_neighbours",
         &["role", "link"],
-        "Nodes that the ring needs, by role and by how they are reached: direct, via another, none",
+        "Ring neighbours, by role and by how they are reached: direct, via another node, or none",
         |sample| {
             counted(&sample.status.neighbours, |it| {
                 vec![it.role.clone(), it.link.clone()]
@@ -268,40 +268,43 @@ const FAMILIES: &[Family] = &[
     gauge(
         "lane_queued_frames",
         &["class"],
-        "Frames that wait to be sent, over all links",
+        "Frames queued for sending on all links",
         |sample| of_lanes(sample, |lane| lane.queued as f64),
     ),
-    gauge("lane_queued_bytes", &["class"], "Bytes of them", |sample| {
-        of_lanes(sample, |lane| lane.queued_bytes as f64)
-    }),
+    gauge(
+        "lane_queued_bytes",
+        &["class"],
+        "Bytes queued for sending on all links",
+        |sample| of_lanes(sample, |lane| lane.queued_bytes as f64),
+    ),
     gauge(
         "lane_in_flight",
         &["class"],
-        "Messages on their way into the channels, over all links",
+        "Messages being written to the data channels of all links",
         |sample| of_lanes(sample, |lane| lane.in_flight as f64),
     ),
     gauge(
         "lane_credit",
         &["class"],
-        "Messages that the peers' windows still allow, over all links",
+        "Flow control credit remaining on all links, in messages",
         |sample| of_lanes(sample, |lane| lane.credit as f64),
     ),
     gauge(
         "lane_untaken",
         &["class"],
-        "Messages that came on links and wait for the node, over all links",
+        "Messages received on all links that the node has not processed yet",
         |sample| of_lanes(sample, |lane| lane.untaken as f64),
     ),
     gauge(
         "delegation_references",
         &["number"],
-        "Delegations sent by reference, references missed, and frames lost to a miss, over the links that are up",
+        "Delegations sent by reference, cache misses, and frames lost to a miss, on open links",
         of_references,
     ),
     gauge(
         "place_confirmed_age_seconds",
         &[],
-        "Time since a lookup last confirmed the node's place in the ring; none until one did",
+        "Time since a lookup last confirmed this node's position in the ring; absent until the first one",
         |sample| {
             let ago_ms = sample.status.place_confirmed_ago_ms;
             ago_ms.map_or_else(Vec::new, |ago_ms| one(ago_ms as f64 / 1_000.0))
@@ -310,43 +313,43 @@ const FAMILIES: &[Family] = &[
     gauge(
         "dispatch_held",
         &["class"],
-        "Admitted messages that the application has not taken",
+        "Admitted messages that the application has not read",
         |sample| of_queues(sample, |queue| queue.held),
     ),
     gauge(
         "dispatch_held_high_water",
         &["class"],
-        "The most of them at once, since the start",
+        "Peak number of admitted messages that the application had not read",
         |sample| of_queues(sample, |queue| queue.high_water),
     ),
     gauge(
         "pending_sends",
         &[],
-        "Sends that are not in a lane yet",
+        "Sends that are not queued on a link yet",
         |sample| one(sample.status.pending_sends as f64),
     ),
     gauge(
         "references",
         &["number"],
-        "What references come to, and counts of them since the start",
+        "Current totals and event counts of references",
         |sample| table(&sample.status.references),
     ),
     gauge(
         "groups",
         &["number"],
-        "What groups come to, and counts of them since the start",
+        "Current totals and event counts of groups",
         |sample| table(&sample.status.groups),
     ),
     gauge(
         "mail_durable",
         &[],
-        "Whether the store of mail takes writes: 1, or 0 once it failed",
+        "Whether the mail store accepts writes: 1, or 0 after a failure",
         |sample| one(f64::from(u8::from(sample.status.mail_failed.is_none()))),
     ),
     gauge(
         "mail",
         &["number"],
-        "What mail comes to, held here, held elsewhere and waiting, and counts of it since the start",
+        "Current totals and event counts of mail held here, held by other nodes, or unread",
         |sample| table(&sample.status.mail),
     ),
     gauge(
@@ -418,24 +421,27 @@ const FAMILIES: &[Family] = &[
     gauge(
         "bound_limit",
         &["bound"],
-        "A bound: of replay protection, or one that the configuration sets",
+        "Limit of a replay protection bound or a configured bound",
         |sample| of_bounds(sample, |bound| bound.limit),
     ),
-    gauge("bound_current", &["bound"], "How full it is", |sample| {
-        of_bounds(sample, |bound| bound.current)
-    }),
+    gauge(
+        "bound_current",
+        &["bound"],
+        "Current usage of a bound",
+        |sample| of_bounds(sample, |bound| bound.current),
+    ),
     gauge(
         "bound_high_water",
         &["bound"],
-        "How full it has been, since the start",
+        "Peak usage of a bound since the node started",
         |sample| of_bounds(sample, |bound| bound.high_water),
     ),
 ];
 
-/// The text of a node's numbers.
+/// Encodes a node's metrics as OpenMetrics text.
 ///
 /// # Errors
-/// None that can happen: the text goes to memory.
+/// None in practice, because the text is written to memory.
 pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<String, fmt::Error> {
     FullStatusReport {
         node: status,
@@ -462,17 +468,17 @@ impl FullStatusReport {
     }
 }
 
-/// The page of the documentation.
+/// Generates the metrics reference page.
 pub fn metrics_page() -> String {
     let mut page = String::from(
-        "# Metrics\n\n\
-         `overlane metrics` prints them, and `overlane run --metrics 127.0.0.1:9464` answers\n\
-         `GET /metrics` there for Prometheus, on loopback only. The text is OpenMetrics 1.0. No label holds an\n\
-         account or an address. Counters begin at 0 when the node starts; what `event`, `number` and `bound`\n\
-         may be, `overlane status` and `overlane bounds` show, and `overlane explain CODE` says what a `code`\n\
-         means. Alert rules and a board for Grafana are in [ops/](../ops).\n\n\
-         This page is made by `overlane metrics --page`.\n\n\
-         | metric | kind | labels | what it is |\n|---|---|---|---|\n",
+        "# Metrics\n\n`overlane metrics` prints the running node's metrics in the OpenMetrics 1.0 \
+         format.\n`overlane run --metrics 127.0.0.1:9464` also serves them to Prometheus at `GET \
+         /metrics`, on loopback only.\nCounters start at 0 when the node starts. No label \
+         contains an account or an address.\n\n`overlane status` and `overlane bounds` list the \
+         values of the `event`, `number` and `bound` labels, and\n`overlane explain CODE` \
+         describes a `code`. Alert rules and a Grafana dashboard are in [ops/](../ops).\n\nThis \
+         page is generated by `overlane metrics --page`.\n\n| Metric | Type | Labels | \
+         Description |\n|---|---|---|---|\n",
     );
     for family in FAMILIES {
         let Family {

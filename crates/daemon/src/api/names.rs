@@ -7,19 +7,19 @@ use overlane_core::{Class, Fault};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Whose fault a refusal is.
+/// The category of an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultName {
-    /// The other side sent what no honest peer sends.
+    /// The peer violated the protocol.
     PeerMisbehaved,
-    /// A bound, lifetime or policy refused.
+    /// A limit, expiry or policy refused the operation.
     RefusedByBound,
-    /// The store failed closed.
+    /// A store failed and refuses further operations.
     StoreFailedClosed,
-    /// It cannot be done as asked.
+    /// The request is invalid.
     Usage,
-    /// The other side could not be reached.
+    /// The peer is unreachable.
     Unreachable,
 }
 
@@ -47,17 +47,17 @@ impl From<FaultName> for Fault {
     }
 }
 
-/// A traffic class by its name.
+/// A traffic class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClassName {
-    /// DHT control.
+    /// Ring maintenance.
     Control,
-    /// Storage.
+    /// Replication of stored data.
     Storage,
-    /// End-to-end sessions.
+    /// End-to-end encrypted sessions.
     E2e,
-    /// Application.
+    /// Application messages.
     #[default]
     Application,
 }
@@ -75,7 +75,7 @@ impl FromStr for ClassName {
         let class = Class::ALL.into_iter().find(|class| class.name() == name);
         class
             .map(Self::from)
-            .ok_or_else(|| format!("\"{name}\" is no class"))
+            .ok_or_else(|| format!("unknown traffic class \"{name}\""))
     }
 }
 

@@ -15,9 +15,10 @@ use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
 #[openapi(
     info(
         title = "Overlane local API",
-        description = "HTTP with JSON on the Unix socket in a node's home, and on a port of the loopback if \
-                       `api.listen` is set. On TCP every request brings `Authorization: Bearer TOKEN`, with the \
-                       token that is in `api.token` in the home.",
+        description = "A JSON API over HTTP. The node serves it on the Unix socket in its home directory \
+             and, if `api.listen` is set, on a loopback TCP port. Every TCP request must send \
+             `Authorization: Bearer TOKEN`, with the token from the file `api.token` in the home \
+             directory.",
         license(name = "MIT OR Apache-2.0")
     ),
     components(schemas(Refusal, EventLine, UploadRequest, UploadLine)),
@@ -38,7 +39,7 @@ impl utoipa::Modify for Bearer {
     }
 }
 
-/// The document.
+/// Returns the OpenAPI document of the local API.
 pub fn openapi() -> Document {
     let mut document = super::server::routes().into_openapi();
     document.merge(super::server::pages().into_openapi());
@@ -90,7 +91,7 @@ impl IntoResponses for Refused {
         let refusal = || {
             let content = ContentBuilder::new().schema(Some(Ref::from_schema_name("Refusal")));
             ResponseBuilder::new()
-                .description("a refusal, with its stable code")
+                .description("an error, with its stable code")
                 .content("application/json", content.build())
                 .build()
         };

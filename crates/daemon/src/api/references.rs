@@ -21,149 +21,149 @@ use super::server::{Answer, Asked, Shared};
 use super::streams::{line, lines};
 use super::types::Refusal;
 
-/// Every reference that the node keeps.
+/// All references that the node stores.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReferencesReport {
-    /// In the order they were kept.
+    /// Oldest first.
     pub references: Vec<ReferenceReport>,
 }
 
-/// One reference that the node keeps.
+/// A stored reference.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReferenceReport {
-    /// Its number.
+    /// The reference number.
     pub number: u64,
-    /// `shared` for a file of this node, `fetched` for one of another, `other` for what a program
-    /// keeps that embeds the node.
+    /// `shared` for this node's file, `fetched` for another node's file, or `other` for a reference
+    /// that an embedding program stored.
     pub kind: String,
-    /// Whether what it stands for is this node's own.
+    /// Whether this node owns the target.
     pub own: bool,
-    /// `live`, `revoked`, or `broken` for one that was revoked for good or lost.
+    /// `live`, `revoked`, or `broken` if it was hard-revoked or lost.
     pub state: String,
-    /// Why, unless it is live.
+    /// The reason, unless the reference is live.
     pub reason: Option<ReasonReport>,
-    /// The node whose it is, if it is another's.
+    /// The owner's DID, if another node owns the target.
     pub from: Option<String>,
-    /// The nodes that hold it, if it is this node's.
+    /// The nodes that hold the reference, if this node owns it.
     pub holders: Vec<String>,
-    /// How many tickets lead to it.
+    /// The number of tickets issued for it.
     pub tickets: usize,
-    /// The file, if it is one.
+    /// The file, if the target is a file.
     pub file: Option<FileReport>,
 }
 
-/// Why a reference works no longer.
+/// Why a reference no longer works.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReasonReport {
-    /// As a number; below 256 the protocol's own.
+    /// The reason code. Values below 256 are reserved by the protocol.
     pub number: u32,
-    /// In words.
+    /// The reason, as human-readable text.
     pub text: String,
 }
 
-/// A file by reference.
+/// A shared file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileReport {
     /// Its name.
     pub name: String,
     /// Its size in bytes.
     pub size: u64,
-    /// BLAKE3 of its bytes.
+    /// The BLAKE3 hash of its content.
     pub hash: String,
-    /// Where it is, if it is this node's.
+    /// Its local path, if this node shares it.
     pub path: Option<String>,
 }
 
-/// Takes a reference back.
+/// A request to revoke a reference.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeRequest {
-    /// Its number.
+    /// The reference number.
     pub number: u64,
-    /// Whether its identity goes too.
+    /// Whether to erase the reference's identity as well, leaving only the reason.
     #[serde(default)]
     pub hard: bool,
-    /// Why, for those who hold it.
+    /// The reason that holders are shown.
     pub reason: String,
 }
 
-/// Keeps a reference no longer.
+/// A request to drop a reference.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DropRequest {
-    /// Its number.
+    /// The reference number.
     pub number: u64,
 }
 
-/// Shares a file.
+/// A request to share a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShareRequest {
-    /// Where it is, from the root.
+    /// The file's absolute path.
     pub path: String,
 }
 
-/// A file that is shared.
+/// The result of sharing a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SharedReport {
-    /// The number of its reference.
+    /// The local reference number.
     pub number: u64,
-    /// What to give to whoever may have it. It is shown this once.
+    /// The ticket. Anyone who has it can fetch the file.
     pub ticket: String,
     /// The file.
     #[serde(flatten)]
     pub file: FileReport,
 }
 
-/// Fetches a file.
+/// A request to fetch a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FetchRequest {
     /// The ticket.
     pub ticket: String,
-    /// From which byte on; null for nothing but what the file is.
+    /// The byte offset to start from; null to fetch only the metadata.
     pub from: Option<u64>,
 }
 
-/// A line of what is fetched.
+/// One line of the stream from `/v1/fetch`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum FetchLine {
-    /// What it is: the first line.
+    /// The file's metadata. This is the first line.
     File {
-        /// The number of its reference here.
+        /// The local reference number.
         number: u64,
-        /// Whose it is.
+        /// The owner's DID.
         from: String,
         /// The file.
         #[serde(flatten)]
         file: FileReport,
     },
-    /// Some of its bytes.
+    /// A block of the file.
     Part {
-        /// Where they begin.
+        /// The block's byte offset.
         at: u64,
         /// The bytes, in hexadecimal.
         bytes: String,
     },
-    /// That was all.
+    /// The transfer is complete.
     End,
-    /// It goes no further.
+    /// An error that ends the stream.
     Failed(Refusal),
 }
 
-/// Every reference that the node keeps.
+/// Lists the stored references.
 #[utoipa::path(get, path = "/v1/refs",
-    responses((status = 200, description = "as asked", body = ReferencesReport), Refused))]
+    responses((status = 200, description = "success", body = ReferencesReport), Refused))]
 pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencesReport> {
     let kept = daemon.node.kept().await?;
     let references = kept.iter().map(report).collect();
     Ok(Json(ReferencesReport { references }))
 }
 
-/// Takes one of the node's own references back.
+/// Revokes a reference that this node owns.
 #[utoipa::path(post, path = "/v1/refs/revoke", request_body = RevokeRequest,
-    responses((status = 200, description = "as asked", body = ReferenceReport), Refused))]
+    responses((status = 200, description = "success", body = ReferenceReport), Refused))]
 pub(super) async fn revoke(
     State(daemon): Shared,
     asked: Asked<RevokeRequest>,
@@ -178,9 +178,9 @@ pub(super) async fn revoke(
     Ok(Json(one(&daemon.node, asked.number).await?))
 }
 
-/// Lets go of a reference.
+/// Drops a stored reference.
 #[utoipa::path(delete, path = "/v1/refs", request_body = DropRequest,
-    responses((status = 200, description = "as asked", body = ReferenceReport), Refused))]
+    responses((status = 200, description = "success", body = ReferenceReport), Refused))]
 pub(super) async fn drop(
     State(daemon): Shared,
     asked: Asked<DropRequest>,
@@ -191,9 +191,9 @@ pub(super) async fn drop(
     Ok(Json(was))
 }
 
-/// Shares a file by reference.
+/// Shares a file and returns its ticket.
 #[utoipa::path(post, path = "/v1/share", request_body = ShareRequest,
-    responses((status = 200, description = "as asked", body = SharedReport), Refused))]
+    responses((status = 200, description = "success", body = SharedReport), Refused))]
 pub(super) async fn share(
     State(daemon): Shared,
     asked: Asked<ShareRequest>,
@@ -207,9 +207,9 @@ pub(super) async fn share(
     }))
 }
 
-/// The file's parts as they come, until it is whole, the reader goes away, or the node is stopping.
+/// Streams a shared file in blocks until it is complete, the client disconnects, or the node stops.
 #[utoipa::path(post, path = "/v1/fetch", request_body = FetchRequest,
-    responses((status = 200, description = "as asked", body = FetchLine, content_type = "application/x-ndjson"), Refused))]
+    responses((status = 200, description = "success", body = FetchLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn fetch(
     State(daemon): Shared,
     asked: Asked<FetchRequest>,

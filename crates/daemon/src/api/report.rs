@@ -28,7 +28,7 @@ use super::types::{
 use crate::words::counted;
 use overlane_core::transaction::Message;
 
-/// A verdict as it is shown and as programs read it.
+/// The name of a verdict in output and JSON.
 pub const fn verdict_word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::First => "First",
@@ -152,11 +152,11 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
         return not(cause.message.clone());
     }
     match (&status.references_failed, &status.groups_failed) {
-        (Some(cause), _) => not(format!("the store of references failed: {cause}")),
+        (Some(cause), _) => not(format!("the reference store failed: {cause}")),
         (None, Some(cause)) => not(cause.clone()),
         (None, None) if status.mail_failed.is_some() => {
             let cause = status.mail_failed.as_deref().unwrap_or_default();
-            not(format!("the store of mail failed: {cause}"))
+            not(format!("the mail store failed: {cause}"))
         }
         (None, None) => HealthReport {
             healthy: true,

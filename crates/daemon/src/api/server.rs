@@ -72,9 +72,8 @@ impl fmt::Debug for LocalApi {
 }
 
 impl LocalApi {
-    /// Answers on `listener` for `node`, whose home is `home` and whose store was opened as
-    /// `store` says.
-    /// `logs` is the log of this process.
+    /// Serves the API for `node` on `listener`. `store` describes the node's replay store, and
+    /// `logs` is this process's log.
     pub fn serve(
         listener: LocalListener,
         node: Node,
@@ -103,7 +102,7 @@ impl LocalApi {
         let server = server.with_graceful_shutdown(stopped(stopping));
         let server = tokio::spawn(async move {
             if let Err(error) = server.await {
-                tracing::error!(%error, "the local API answers no more");
+                tracing::error!(%error, "the local API server stopped");
             }
         });
         Self {
@@ -113,10 +112,10 @@ impl LocalApi {
         }
     }
 
-    /// Answers `GET /metrics`, and nothing else, on a TCP listener too, until the API is shut down.
+    /// Also serves `GET /metrics`, and nothing else, on a TCP listener until shutdown.
     ///
-    /// Who may read a socket of the loopback is everybody on the machine, and a browser's pages by
-    /// a name that leads there: so only requests to the address itself are answered.
+    /// The endpoint has no authentication. To prevent DNS rebinding, it answers only requests whose
+    /// Host header names the listener.
     pub fn serve_metrics(&self, listener: TcpListener) {
         let stopping = self.daemon.stopping.clone();
         let router = Router::new()
@@ -126,14 +125,14 @@ impl LocalApi {
         let server = axum::serve(listener, router).with_graceful_shutdown(stopped(stopping));
         tokio::spawn(async move {
             if let Err(error) = server.await {
-                tracing::error!(%error, "metrics are answered no more");
+                tracing::error!(%error, "the metrics server stopped");
             }
         });
     }
 
-    /// Answers everything on a TCP listener too, to who passes the gate, until the API is shut down.
+    /// Also serves the whole API on a TCP listener until shutdown, to requests that pass `gate`.
     ///
-    /// A connection serves one request; who does not say in time what it wants is cut.
+    /// Each connection serves one request. Slow clients are disconnected.
     pub fn serve_tcp(&self, listener: TcpListener, gate: Gate) {
         let stopping = self.daemon.stopping.clone();
         if let Ok(address) = listener.local_addr() {
@@ -161,14 +160,13 @@ impl LocalApi {
         tokio::spawn(serve(listener, router, limits, stopped(stopping)));
     }
 
-    /// Reads anew, whenever it is asked for, what signs for an account that is kept elsewhere. Until this is said
-    /// nothing is.
+    /// Sets the function with which `/v1/key/renew` reloads a delegated signer.
     pub fn renew_by(&self, renewal: Renewal) {
         // Once for a daemon.
         let _ = self.daemon.renewal.set(renewal);
     }
 
-    /// Takes no more requests, ends streams of answers, and lets other answers end.
+    /// Stops accepting requests, ends streaming responses, and waits for the other responses.
     pub async fn shutdown(mut self) {
         self.stop.send_replace(true);
         if tokio::time::timeout(STOP_WITHIN, &mut self.server)
@@ -180,17 +178,17 @@ impl LocalApi {
     }
 }
 
-/// Reads what signs for an account that is kept elsewhere from its home.
+/// Loads the signer from a home whose account key is kept elsewhere.
 pub type Renewal = Arc<dyn Fn() -> Result<Signer, ApiError> + Send + Sync>;
 
-/// Which replay store a daemon opened.
+/// The replay store that a daemon opened.
 #[derive(Debug, Clone)]
 pub struct OpenedStore {
-    /// Its kind's name.
+    /// The storage engine.
     pub kind: String,
-    /// Its folder.
+    /// The store's directory.
     pub path: String,
-    /// Holds it and the store of references still.
+    /// Pauses writes to the stores during a backup.
     pub still: Stillness,
 }
 

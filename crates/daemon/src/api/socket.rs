@@ -15,14 +15,14 @@ use crate::home::{Home, HomeError, HomeLock};
 /// The longest socket path the platform binds, in bytes, without the closing zero.
 const SOCKET_PATH_MAX_BYTES: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 
-/// Opens the local API's socket. The lock shows that no other daemon runs on this home, so a
-/// socket that is there was left by one that was killed, and is replaced.
+/// Binds the local API's Unix socket. The lock proves that no other daemon uses this home, so a
+/// stale socket is replaced.
 ///
-/// The socket gets its mode in a folder that nobody else can enter, and only then its place:
-/// there is no moment at which it is open to others, whatever the umask.
+/// The socket is created in a private directory and moved into place once its mode is set, so it is
+/// never accessible to other users, whatever the umask.
 ///
 /// # Errors
-/// [`HomeError::SocketPathTooLong`], and what the platform refuses.
+/// [`HomeError::SocketPathTooLong`], or an I/O error.
 pub fn bind(home: &Home, _held: &HomeLock) -> Result<LocalListener, HomeError> {
     let path = home.socket_path();
     let length = path.as_os_str().as_bytes().len();
@@ -88,7 +88,7 @@ fn remove(removed: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// The local API's socket: accepts processes of its own user alone.
+/// The local API's Unix socket. It accepts only the node's own user and root.
 #[derive(Debug)]
 pub struct LocalListener {
     listener: UnixListener,
@@ -102,12 +102,12 @@ impl LocalListener {
             Ok(peer) => {
                 warn!(
                     user = peer.uid(),
-                    "local API: another user's process refused"
+                    "local API: refused a process of another user"
                 );
                 false
             }
             Err(cause) => {
-                warn!(%cause, "local API: a process without credentials refused");
+                warn!(%cause, "local API: refused a process without credentials");
                 false
             }
         }

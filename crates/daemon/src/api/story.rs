@@ -19,89 +19,90 @@ use crate::words::instant;
 /// Facts that are answered at most; a sequence may be one of many streams.
 const FACTS_MAX: usize = 64;
 
-/// Which transactions to tell of.
+/// Selects the transactions to trace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExplainRequest {
-    /// A transaction's digest, 64 hexadecimal digits; or, with a sequence, an account that it is from or to.
+    /// A transaction digest of 64 hexadecimal digits or, with `sequence`, the DID of its sender or
+    /// destination.
     pub of: String,
-    /// Its sequence.
+    /// The sequence number.
     #[serde(default)]
     pub sequence: Option<u64>,
-    /// Its class, with a sequence: what nodes say by themselves is told only of a class that is named, or by its digest.
+    /// The traffic class, with `sequence`. The node's own protocol messages match only if their
+    /// class or digest is given.
     #[serde(default)]
     pub class: Option<ClassName>,
 }
 
-/// What the node knows of the transactions that were asked after.
+/// What the node knows about the selected transactions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TransactionReport {
-    /// This node.
+    /// This node's DID.
     pub did: String,
-    /// What it saw since it started, of each transaction that it remembers.
+    /// The trace of each matching transaction. Traces are kept in memory only.
     pub stories: Vec<StoryReport>,
-    /// What its stores hold.
+    /// What the node's stores record about them.
     pub stores: Vec<FactReport>,
-    /// What it does not know, or not any more, and who does.
+    /// What this node cannot tell, and where to ask instead.
     pub not_known: Vec<String>,
-    /// How long the node has run.
+    /// Milliseconds since the node started.
     pub uptime_ms: u64,
-    /// Transactions whose stories it remembers.
+    /// The number of traces in memory.
     pub remembered: usize,
-    /// Transactions whose stories were forgotten since then.
+    /// The number of traces evicted since the node started.
     pub forgotten: u64,
 }
 
-/// What the node saw of one transaction.
+/// The trace of one transaction on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StoryReport {
     /// Its digest.
     pub digest: String,
     /// Its stream.
     pub stream: String,
-    /// Its sequence.
+    /// The sequence number.
     pub sequence: u64,
-    /// What happened, in order.
+    /// The events, in order.
     pub steps: Vec<StepReport>,
-    /// Steps before the last one that were not kept.
+    /// The number of events omitted before the last one.
     pub left_out: u64,
 }
 
-/// One thing that happened.
+/// One event of a trace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StepReport {
-    /// When, in milliseconds since the Unix epoch.
+    /// When it happened, in Unix milliseconds.
     pub at_ms: u64,
-    /// What, in a word.
+    /// The event type.
     pub step: String,
-    /// What, in words.
+    /// A human-readable description.
     pub says: String,
-    /// The other node that has to do with it.
+    /// The other node involved.
     pub did: Option<String>,
-    /// The code of what refused it.
+    /// The error code, if the transaction was refused.
     pub code: Option<String>,
-    /// Until when it holds, in milliseconds since the Unix epoch.
+    /// When the hold expires, in Unix milliseconds.
     pub until_ms: Option<u64>,
 }
 
-/// What a store holds of a transaction.
+/// What one store records about a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FactReport {
-    /// Which store, in a word: window, lease, custody, forks, mail.
+    /// The store: `window`, `lease`, `custody`, `forks` or `mail`.
     pub store: String,
-    /// What, in a word.
+    /// The type of fact.
     pub fact: String,
-    /// What, in words.
+    /// A human-readable description.
     pub says: String,
-    /// Its stream, where that is known.
+    /// The stream, if known.
     pub stream: Option<String>,
-    /// Its digest, where that is known.
+    /// The digest, if known.
     pub digest: Option<String>,
 }
 
-/// One transaction's story: signed, its way, its lane, held, its verdict or the bound that refused it; and
-/// what is not known of it any more.
+/// Traces a transaction: its signing, route, holders, and admission or refusal.
 #[utoipa::path(post, path = "/v1/explain", request_body = ExplainRequest,
-    responses((status = 200, description = "as asked", body = TransactionReport), Refused))]
+    responses((status = 200, description = "success", body = TransactionReport), Refused))]
 pub(super) async fn explain(
     State(daemon): Shared,
     asked: Asked<ExplainRequest>,
@@ -133,8 +134,8 @@ fn report(peer: &Peer, of: StoryOf, uptime_ms: u64) -> TransactionReport {
     let mut not_known = Vec::new();
     if stories.is_empty() {
         not_known.push(format!(
-            "what this node saw of it: that is kept in memory, since the start {} s ago, of the latest {STORIES_MAX} \
-             messages from or to this node, as many of what nodes say by themselves, and as many that it passed on",
+            "its trace: traces are kept in memory since the node started {} s ago, for the latest \
+             {STORIES_MAX} each of application, control and forwarded messages",
             uptime_ms / 1_000
         ));
     }
@@ -142,10 +143,10 @@ fn report(peer: &Peer, of: StoryOf, uptime_ms: u64) -> TransactionReport {
     let away = |it: &Story| it.stream.destination != own && !is_delivered(it);
     if stories.iter().any(|it| away(it)) {
         not_known.push(
-            "whether its destination admitted it: ask there in the same words, or send with --receipt".to_owned(),
+            "whether the destination admitted it: run the same command there, or send with --receipt".to_owned(),
         );
     } else if stories.is_empty() && !stores.iter().any(|it| it.fact == "admitted") {
-        not_known.push("whether another node admitted it: ask there in the same words".to_owned());
+        not_known.push("whether another node admitted it: run the same command there".to_owned());
     }
     TransactionReport {
         did: own.to_string(),
@@ -190,7 +191,7 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
         for entry in &record.custody {
             if of.is(&record.stream, entry.sequence, entry.digest) {
                 let says = format!(
-                    "it is in custody here, durably, and waits to be taken until {}",
+                    "stored here as unread mail until {}",
                     instant(entry.spent_ms)
                 );
                 facts.push(fact(("custody", "waits"), says, stream, Some(entry.digest)));
@@ -200,7 +201,7 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
         for (sequence, digest) in window.admitted() {
             if of.is(&record.stream, sequence, digest) {
                 found = true;
-                let says = "it was admitted here: its place in its stream's window is taken by it, durably";
+                let says = "admitted here and recorded in the replay window";
                 facts.push(fact(
                     ("window", "admitted"),
                     says.to_owned(),
@@ -222,19 +223,20 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
         }
         let below = sequence < window.lowest();
         let (word, says) = if below && record.gaps.contains(sequence) {
-            let says = "it is below its stream's window, in a gap: nothing was admitted under it since this record of the \
-                        stream began. Mail that is not spent may still come there; a live copy is refused as Stale";
+            let says = "below the replay window, in a gap: nothing was admitted with this sequence \
+                 number since the record was created. It can still arrive as mail; a live copy is \
+                 refused as stale";
             ("below", says.to_owned())
         } else if below && record.is_done_with(sequence) {
-            let says = "a message was admitted under this sequence, and its stream's window has moved past it; a \
-                        copy is refused as Stale";
+            let says = "a message was admitted with this sequence number, and the replay window has \
+                 moved past it; a copy is refused as stale";
             ("below", says.to_owned())
         } else if below {
             (
                 "below",
                 format!(
-                    "it is below its stream's window, which begins at {}: whether it was admitted is not known any \
-                     more; a copy is refused as Stale",
+                    "below the replay window, which starts at {}: whether it was admitted is no \
+                     longer known; a copy is refused as stale",
                     window.lowest()
                 ),
             )
@@ -242,14 +244,14 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
             (
                 "above",
                 format!(
-                    "nothing so high was admitted of its stream, which is at {}",
+                    "not admitted: the highest sequence number of its stream is {}",
                     window.high()
                 ),
             )
         } else {
             (
                 "free",
-                "its place in its stream's window is free: it was not admitted, and may be"
+                "not admitted yet; it is inside the replay window and can still be admitted"
                     .to_owned(),
             )
         };
@@ -276,19 +278,20 @@ fn leases(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactRepo
             Some(next) if sequence < next => (
                 "used",
                 format!(
-                    "sequence {sequence} lies under a durable lease, and was used or passed over: it is never signed again"
+                    "sequence {sequence} was reserved and then used or skipped; it is never signed again"
                 ),
             ),
             _ if sequence < record.end => (
                 "leased",
                 format!(
-                    "sequence {sequence} is leased, up to {}, and was not used since the start",
+                    "sequence {sequence} is reserved (up to {}) and has not been used since the \
+                     node started",
                     record.end
                 ),
             ),
             _ => (
                 "never",
-                format!("sequence {sequence} was never leased here: this node did not sign it"),
+                format!("sequence {sequence} was never reserved, so this node did not sign it"),
             ),
         };
         facts.push(fact(("lease", word), says, Some(&record.stream), None));
@@ -309,8 +312,8 @@ fn forks(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactRepor
                 .any(|it| it.stream == fork.stream && it.sequence == fork.sequence),
         };
         if asked {
-            let says = "its origin signed two transactions under this sequence: the evidence is kept (overlane \
-                        replay forks)";
+            let says = "the sender signed two transactions with this sequence number; `overlane replay \
+                 forks` shows the evidence";
             facts.push(fact(
                 ("forks", "evidence"),
                 says.to_owned(),
@@ -330,7 +333,7 @@ fn mail(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport
     for held in mail.held.iter().filter(|it| asked(it.digest)) {
         for (by, until_ms) in &held.by {
             let says = format!(
-                "{by} holds it for {} until {}, by its signed word",
+                "held by {by} for {} until {}, with a signed hold proof",
                 held.destination,
                 instant(*until_ms)
             );
@@ -343,13 +346,13 @@ fn mail(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport
         facts.push(fact(("mail", "ended"), says, None, Some(ended.digest)));
     }
     for waits in mail.waiting.iter().filter(|it| asked(it.digest)) {
-        let says = "it waits to be taken: overlane inbox take".to_owned();
+        let says = "unread mail: read it with `overlane inbox take`".to_owned();
         facts.push(fact(("mail", "waits"), says, None, Some(waits.digest)));
     }
 }
 
 fn ended_in_words(by: Did, kind: OutcomeKind) -> String {
-    format!("{by}, which held it, says how that ended: {}", kind.word())
+    format!("its holder {by} reported the outcome: {}", kind.word())
 }
 
 fn story(story: &Story) -> StoryReport {
@@ -380,41 +383,39 @@ fn step((at_ms, step): &(u64, Step)) -> StepReport {
         ..report
     };
     match step {
-        Step::Signed => told(
-            "signed",
-            "signed here, under a sequence that a durable lease covers".to_owned(),
-        ),
+        Step::Signed => told("signed", "signed by this node".to_owned()),
         Step::OfferedAgain => told(
             "offered_again",
-            "its signed bytes were offered again here".to_owned(),
+            "resent with the same signed bytes".to_owned(),
         ),
         Step::Way { neighbour, class } => {
-            let says = format!("to go to {neighbour} in its lane of class {}", class.name());
+            let says = format!("routed to {neighbour} in class {}", class.name());
             with(neighbour, told("way", says))
         }
         Step::InLane { link, peer } => {
             let to = peer.map_or_else(String::new, |peer| format!(" to {peer}"));
-            let report = told("in_lane", format!("the lane of link {link}{to} took it"));
+            let report = told("in_lane", format!("queued on link {link}{to}"));
             match peer {
                 Some(peer) => with(peer, report),
                 None => report,
             }
         }
-        Step::NotSent { code } => {
-            by_code(code, told("not_sent", format!("no lane took it ({code})")))
-        }
+        Step::NotSent { code } => by_code(
+            code,
+            told("not_sent", format!("not queued on any link ({code})")),
+        ),
         Step::Unreachable { reporter, why } => {
             let code = why.code();
-            let says = format!("{reporter} says that it does not reach its destination ({code})");
+            let says = format!("destination unreachable, reported by {reporter} ({code})");
             by_code(code, with(reporter, told("unreachable", says)))
         }
         Step::Delivered => told(
             "delivered",
-            "its destination says that it admitted it".to_owned(),
+            "the destination confirmed admission".to_owned(),
         ),
         Step::Held { by, until_ms } => {
             let says = format!(
-                "{by} holds it until {}, by its signed word",
+                "held by {by} until {}, with a signed hold proof",
                 instant(*until_ms)
             );
             StepReport {
@@ -422,37 +423,31 @@ fn step((at_ms, step): &(u64, Step)) -> StepReport {
                 ..with(by, told("held", says))
             }
         }
-        Step::NotHeld { code } => {
-            by_code(code, told("not_held", format!("nobody holds it ({code})")))
-        }
+        Step::NotHeld { code } => by_code(
+            code,
+            told("not_held", format!("not held by any node ({code})")),
+        ),
         Step::Ended { by, kind } => with(by, told("ended", ended_in_words(*by, *kind))),
         Step::Came { from, hops } => {
             let unit = if *hops == 1 { "hop" } else { "hops" };
-            let says =
-                format!("came from {from}, by {hops} {unit} as the last one says, and verified");
+            let says = format!("received from {from} after {hops} {unit}, and verified");
             with(from, told("came", says))
         }
         Step::CameAsMail { holder } => with(
             holder,
-            told(
-                "came_as_mail",
-                format!("came out of the inbox that {holder} holds"),
-            ),
+            told("came_as_mail", format!("fetched from mail holder {holder}")),
         ),
         Step::Admitted { verdict } => {
             let word = verdict_word(*verdict);
-            told("admitted", format!("admitted as {word}, durably"))
+            told(
+                "admitted",
+                format!("admitted as {word} and recorded on disk"),
+            )
         }
-        Step::InCustody => told(
-            "in_custody",
-            "in custody, durably: it waits to be taken".to_owned(),
-        ),
+        Step::InCustody => told("in_custody", "stored as unread mail".to_owned()),
         Step::Refused { code } => by_code(code, told("refused", format!("refused here ({code})"))),
-        Step::HandedOver => told(
-            "handed_over",
-            "handed to the application's queue".to_owned(),
-        ),
-        Step::Taken => told("taken", "taken by the application".to_owned()),
+        Step::HandedOver => told("handed_over", "added to the receive queue".to_owned()),
+        Step::Taken => told("taken", "read by the application".to_owned()),
         other => told("other", format!("{other:?}")),
     }
 }

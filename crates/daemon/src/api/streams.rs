@@ -25,20 +25,21 @@ use super::report;
 use super::server::{Asked, Daemon};
 use super::types::{EventLine, TakeRequest, TakenMessage};
 
-/// What happens from now on, together with the right to take messages for as long as the reader
-/// stays: one watcher at a time, so that nobody's messages go to somebody else.
+/// Streams node events and makes the client the watcher.
+///
+/// Only the watcher can use `/v1/take`, and there is one at a time. The role ends when this
+/// connection closes.
 #[utoipa::path(get, path = "/v1/watch",
-    responses((status = 200, description = "as asked", body = EventLine, content_type = "application/x-ndjson"), Refused))]
+    responses((status = 200, description = "success", body = EventLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn watch(State(daemon): State<Arc<Daemon>>) -> Result<Response, ApiError> {
     let right = daemon.watching.begin().await?;
     let watch = Some(right.watch);
     Ok(events_of(&daemon, watch, Some(right)))
 }
 
-/// What happens from now on: an event a line, or a server-sent event each, named by what happened,
-/// for who accepts those.
+/// Streams node events as JSON lines, or as server-sent events if the client accepts them.
 #[utoipa::path(get, path = "/v1/events",
-    responses((status = 200, description = "as asked", content(
+    responses((status = 200, description = "success", content(
         (EventLine = "application/x-ndjson"), (EventLine = "text/event-stream"))), Refused))]
 pub(super) async fn events(State(daemon): State<Arc<Daemon>>, headers: HeaderMap) -> Response {
     let accepts = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
@@ -100,11 +101,12 @@ impl Watcher {
     }
 }
 
-/// Takes the next admitted message, waiting for one; null once the node is stopping. A watcher
-/// that goes away while it waits takes nothing: what nobody takes stays in the node's queue, which
-/// holds its senders back when it is full.
+/// Waits for the next admitted message and takes it; returns null if the node is stopping.
+///
+/// If the watcher disconnects while waiting, the message stays in the queue. A full queue pauses
+/// its senders.
 #[utoipa::path(post, path = "/v1/take", request_body = TakeRequest,
-    responses((status = 200, description = "as asked", body = Option<TakenMessage>), Refused))]
+    responses((status = 200, description = "success", body = Option<TakenMessage>), Refused))]
 pub(super) async fn take(
     State(daemon): State<Arc<Daemon>>,
     asked: Asked<TakeRequest>,

@@ -24,21 +24,21 @@ pub use status::{
     NeighbourReport, PeerReport, QueueReport, SlotReport, StatusReport, StoreReport, WayReport,
 };
 
-/// Who a node is.
+/// A node's identifiers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Identity {
-    /// The account's place on the ring.
+    /// The account's DID, which is its address on the ring.
     pub did: String,
     /// The account's public key, as `did:key:z…`.
     pub did_key: String,
-    /// The account, as libp2p names it.
+    /// The account's libp2p peer id.
     pub peer_id: String,
-    /// The network it belongs to.
+    /// The network number.
     pub network: u32,
 }
 
 impl Identity {
-    /// Who a node with this account's key is.
+    /// The identifiers of the account with this key.
     pub fn of(key: &AccountKey, network: NetworkId) -> Self {
         Self {
             did: key.did().to_string(),
@@ -49,31 +49,31 @@ impl Identity {
     }
 }
 
-/// An error that was met earlier.
+/// A recorded error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cause {
-    /// Its stable code.
+    /// The stable error code.
     pub error: String,
-    /// What happened.
+    /// A human-readable message.
     pub message: String,
 }
 
-/// The nodes to stay linked to.
+/// The configured peers and the ring neighbours.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeersReport {
-    /// In the order they were added.
+    /// The configured peers, in the order they were added.
     pub peers: Vec<PeerReport>,
-    /// The nodes that this one's place in the ring needs, the most needed first.
+    /// The ring neighbours, most important first.
     #[serde(default)]
     pub neighbours: Vec<NeighbourReport>,
 }
 
-/// A request that says nothing: an empty object. A form of a page cannot send it.
+/// An empty JSON object. Requiring it prevents requests from HTML forms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Nothing {}
 
-/// A node to ask something of.
+/// A request that names a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DestinationRequest {
@@ -81,86 +81,86 @@ pub struct DestinationRequest {
     pub destination: String,
 }
 
-/// The answer of a node that was asked whether it is there.
+/// The result of a ping.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PingReport {
-    /// Who.
+    /// The node that replied.
     pub did: String,
-    /// Hops that the question took.
+    /// The number of hops to it.
     pub hops: u8,
-    /// From asking to answer.
+    /// The round-trip time in milliseconds.
     pub round_trip_ms: u64,
 }
 
-/// The way that messages take.
+/// The route to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RouteReport {
-    /// Whom they are for.
+    /// The destination's DID.
     pub destination: String,
-    /// The hops, the destination included where it is reached.
+    /// The hops, including the destination if it was reached.
     pub hops: Vec<String>,
     /// `arrives`, `no_route`, `silent` or `hop_budget`.
     pub end: String,
 }
 
-/// What became of a change to the list of peers.
+/// The result of adding or removing a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeerChanged {
-    /// The address.
+    /// The peer's URL.
     pub url: String,
-    /// Whether the list is another than before.
+    /// Whether the list of peers changed.
     pub changed: bool,
 }
 
-/// Every admitted link of a node.
+/// All open links.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinksReport {
-    /// In the order they came up.
+    /// Oldest first.
     pub links: Vec<LinkReport>,
 }
 
-/// The log of a node.
+/// The log filter and recent log lines.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LogReport {
-    /// What is logged: a level, or levels by target.
+    /// The current filter: a level, or levels per target.
     pub filter: String,
     /// The latest lines, with pseudonyms for accounts, keys, digests and addresses.
     pub lines: Vec<String>,
 }
 
-/// Asks for another log.
+/// A request to change the log filter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LogRequest {
-    /// What is logged from now on.
+    /// The new filter: a level, or levels per target.
     pub filter: String,
 }
 
-/// Asks for a copy of the home.
+/// A request to back up the home directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BackupRequest {
-    /// Where it goes, from the root; nothing is there yet.
+    /// An absolute path that does not exist yet.
     pub path: String,
 }
 
-/// A copy of the home.
+/// A completed backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupReport {
-    /// Where it is.
+    /// The backup directory.
     pub path: String,
-    /// Whose it is.
+    /// The node's DID.
     pub did: String,
-    /// Its instant, in milliseconds since the Unix epoch.
+    /// When the backup was taken, in Unix milliseconds.
     pub taken_ms: u64,
-    /// Replay records in it.
+    /// The number of replay records in it.
     pub records: usize,
-    /// What putting it back costs.
+    /// The consequences of restoring it, as human-readable text.
     pub cost: String,
 }
 
 impl BackupReport {
-    /// What is told of a copy at `path`.
+    /// Describes the backup at `path`.
     pub fn of(backup: &Backup, path: &std::path::Path) -> Self {
         Self {
             path: path.display().to_string(),
@@ -172,84 +172,84 @@ impl BackupReport {
     }
 }
 
-/// The delegatee that a node signs with.
+/// The node's current signing key (delegatee).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DelegateeReport {
     /// Its public key, in hexadecimal.
     pub delegatee: String,
-    /// When its delegation ends, in milliseconds since the Unix epoch.
+    /// When its delegation expires, in Unix milliseconds.
     pub ends_ms: u64,
 }
 
-/// Whether a node does its work.
+/// The result of a health check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HealthReport {
-    /// Whether it does.
+    /// Whether the node is healthy.
     pub healthy: bool,
-    /// Why not; where it does, how many links it has.
+    /// The reason if it is unhealthy; otherwise a summary of its links.
     pub why: String,
-    /// Its links that are up.
+    /// The number of open links.
     pub links: usize,
 }
 
-/// The streams that a node keeps windows and leases of.
+/// The streams that replay protection tracks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StreamsReport {
-    /// Streams to this node: what it admitted.
+    /// Incoming streams.
     pub receiving: Vec<ReceivingReport>,
-    /// Streams of this node: what it signed.
+    /// Outgoing streams.
     pub sending: Vec<SendingReport>,
-    /// How many more there are of both than are shown.
+    /// The number of streams omitted from both lists.
     pub left_off: usize,
 }
 
-/// A stream to this node.
+/// An incoming stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReceivingReport {
     /// The stream.
     pub stream: String,
-    /// The highest sequence that was admitted.
+    /// The highest admitted sequence number.
     pub newest: u64,
-    /// How many places of its window are taken.
+    /// The number of admitted sequence numbers in the replay window.
     pub admitted: usize,
-    /// Mail of it that was admitted and that the application has not taken.
+    /// The number of its admitted mails that are unread.
     pub custody: usize,
-    /// When everything it admitted is spent, in milliseconds since the Unix epoch.
+    /// When everything that it admitted has expired, in Unix milliseconds.
     pub spent_ms: u64,
 }
 
-/// A stream of this node.
+/// An outgoing stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SendingReport {
     /// The stream.
     pub stream: String,
-    /// The first sequence that is not leased.
+    /// The first sequence number that is not reserved yet.
     pub leased_to: u64,
-    /// When everything signed under the lease is spent, in milliseconds since the Unix epoch.
+    /// When everything signed with the reserved numbers has expired, in Unix milliseconds.
     pub spent_ms: u64,
 }
 
-/// The bounds of a node.
+/// The node's resource limits and their usage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BoundsReport {
-    /// In the order of the bound sheet.
+    /// One entry per limit, in a fixed order.
     pub bounds: Vec<BoundReport>,
 }
 
-/// One bound.
+/// One resource limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BoundReport {
-    /// Its one name.
+    /// The limit's stable name.
     pub name: String,
-    /// The bound.
+    /// The limit.
     pub limit: u64,
-    /// How full it is.
+    /// The current usage.
     pub current: u64,
-    /// How full it has been since the process started.
+    /// The peak usage since the process started.
     pub high_water: u64,
-    /// What is counted.
+    /// The unit.
     pub unit: String,
-    /// What happens at it.
+    /// What happens at the limit.
     pub at_limit: String,
 }
 
@@ -266,7 +266,7 @@ impl From<Bound> for BoundReport {
     }
 }
 
-/// Names a peer.
+/// A request that names a peer by URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PeerRequest {
@@ -274,13 +274,13 @@ pub struct PeerRequest {
     pub url: String,
 }
 
-/// A refusal, in the words every part of the node uses.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
-    /// The stable code.
+    /// The stable error code.
     pub error: String,
-    /// What happened.
+    /// A human-readable message.
     pub message: String,
-    /// Whose fault it is.
+    /// The error's category.
     pub fault: FaultName,
 }

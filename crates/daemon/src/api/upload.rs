@@ -25,10 +25,11 @@ use super::types::{Refusal, UploadLine, UploadRequest};
 /// Steps that wait for whoever reads them; a slow reader holds nobody up but itself.
 const LINES_MAX: usize = 16;
 
-/// Takes an [`UploadRequest`] as a line of JSON, and behind it the body, byte by byte.
+/// Sends a large message. The request is an [`UploadRequest`] as one line of JSON, followed by the
+/// raw body.
 #[utoipa::path(post, path = "/v1/upload", request_body = Vec<u8>,
     params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Sends through the outbox. The result then also has `id`, `state` and `duplicate`, and no signed bytes.")),
-    responses((status = 200, description = "as asked", body = UploadLine, content_type = "application/x-ndjson"), Refused))]
+    responses((status = 200, description = "success", body = UploadLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn upload(
     State(daemon): State<Arc<Daemon>>,
     headers: HeaderMap,
@@ -36,7 +37,7 @@ pub(super) async fn upload(
 ) -> Result<Response, ApiError> {
     let bad = |cause: String| ApiError::BadRequest { cause };
     let end = request.iter().position(|&byte| byte == b'\n');
-    let end = end.ok_or_else(|| bad("no line of JSON before the body".to_owned()))?;
+    let end = end.ok_or_else(|| bad("the body must be preceded by one line of JSON".to_owned()))?;
     let asked = request.slice(..end);
     let asked: Object<UploadRequest> =
         serde_json::from_slice(&asked).map_err(|cause| bad(cause.to_string()))?;

@@ -16,9 +16,9 @@ pub struct UrlsReport {
     pub urls: Vec<String>,
 }
 
-/// The URLs at which other nodes can dial this one.
+/// Lists the URLs at which other nodes can dial this one.
 #[utoipa::path(get, path = "/v1/urls",
-    responses((status = 200, description = "as asked", body = UrlsReport), Refused))]
+    responses((status = 200, description = "success", body = UrlsReport), Refused))]
 pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
     let urls = daemon.node.urls();
     Json(UrlsReport { urls })

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use super::error::ApiError;
 use super::openapi::Refused;
 
-/// Where the page is.
+/// The URL path of the dashboard.
 pub const DASHBOARD_PATH: &str = "/dashboard";
 
 /// What the page may do: its scripts, style, icon and questions come from and go to here alone; no script, style or
@@ -46,15 +46,15 @@ const FILES: &[(&str, &str, &str)] = &[
     ("events.js", SCRIPT, include_str!("events.js")),
 ];
 
-/// The dashboard's page. It is no secret and takes no token; what it shows does.
+/// Returns the dashboard page. The page needs no token, but its API requests do.
 #[utoipa::path(get, path = "/dashboard", security(()),
     responses((status = 200, description = "the page", body = String, content_type = "text/html"), Refused))]
 pub(super) async fn page() -> Response {
     answer(HTML, PAGE)
 }
 
-/// What the dashboard's page loads.
-#[utoipa::path(get, path = "/dashboard/{file}", security(()), params(("file" = String, Path, description = "its name")),
+/// Returns a script or stylesheet of the dashboard.
+#[utoipa::path(get, path = "/dashboard/{file}", security(()), params(("file" = String, Path, description = "The file name.")),
     responses((status = 200, description = "the file", content(
         (String = "text/javascript"), (String = "text/css"), (String = "image/svg+xml"))), Refused))]
 pub(super) async fn file(name: Result<Path<String>, PathRejection>) -> Result<Response, ApiError> {

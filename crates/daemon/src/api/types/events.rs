@@ -5,168 +5,168 @@ use utoipa::ToSchema;
 
 use super::super::names::ClassName;
 
-/// Takes one message.
+/// A request to take the next message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TakeRequest {
-    /// The number that the stream of `GET /v1/watch` began with.
+    /// The watcher number from the first line of `GET /v1/watch`.
     pub watch: u64,
 }
 
-/// An admitted message, taken.
+/// An admitted message and its transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TakenMessage {
     /// Its stream.
     pub stream: String,
-    /// Who signed it.
+    /// The sender's DID.
     pub origin: String,
     /// Its traffic class.
     pub class: ClassName,
-    /// Its sequence in the stream.
+    /// Its sequence number in the stream.
     pub sequence: u64,
     /// The transaction's digest.
     pub digest: String,
-    /// How it entered the window: `First`, `Advance` or `Late`.
+    /// The replay window's verdict: `First`, `Advance` or `Late`.
     pub verdict: String,
-    /// Whether it was sealed, so that nobody on its way could read it.
+    /// Whether it was encrypted end to end.
     #[serde(default)]
     pub sealed: bool,
-    /// What an application message is about.
+    /// The namespace of an application message.
     pub namespace: Option<String>,
-    /// The body, where it is text.
+    /// The body, if it is UTF-8.
     pub text: Option<String>,
     /// The body, in hexadecimal.
     pub body: String,
 }
 
-/// Something that happened in the node.
+/// A node event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum EventLine {
-    /// The stream of events has begun: what happens from here on is in it.
+    /// The first line. The stream contains the events from this point on.
     Watching {
-        /// The number to take messages with, where that right comes with the stream.
+        /// The watcher number for `/v1/take`. Only `/v1/watch` sets it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         watch: Option<u64>,
     },
-    /// A link was admitted.
+    /// A link opened.
     LinkUp {
         /// The link.
         link: u64,
-        /// Who is at its other end.
+        /// The peer's DID.
         peer: String,
     },
-    /// A link is gone.
+    /// A link closed.
     LinkDown {
         /// The link.
         link: u64,
-        /// Who was at its other end.
+        /// The peer's DID.
         peer: String,
-        /// Why.
+        /// A human-readable reason.
         reason: String,
     },
     /// A message was admitted.
     Admitted {
         /// Its stream.
         stream: String,
-        /// Its sequence.
+        /// The sequence number.
         sequence: u64,
         /// Its digest.
         digest: String,
-        /// How it entered the window.
+        /// The replay window's verdict: `First`, `Advance` or `Late`.
         verdict: String,
     },
     /// A frame was refused.
     Refused {
-        /// The link it came on.
+        /// The link on which it arrived.
         link: u64,
-        /// Who is at its other end.
+        /// The peer's DID.
         peer: String,
-        /// The lane it came on.
+        /// The lane on which it arrived.
         class: ClassName,
-        /// Why, as a code.
+        /// The error code.
         error: String,
-        /// Why, in words.
+        /// A human-readable reason.
         message: String,
     },
-    /// A message of this node's does not reach its destination.
+    /// A message from this node could not reach its destination.
     Unreachable {
         /// Its stream.
         stream: String,
-        /// Its sequence.
+        /// The sequence number.
         sequence: u64,
         /// Its digest.
         digest: String,
-        /// The node where its way ended.
+        /// The node at which the route ended.
         reporter: String,
-        /// Why, as a code.
+        /// The error code.
         error: String,
     },
-    /// The other side of an E2E session does not know it any more.
+    /// The peer has lost an encrypted session.
     SessionLost {
-        /// The other side.
+        /// The peer's DID.
         with: String,
-        /// How many bodies were sent in it.
+        /// The number of messages sent in the session.
         sent: u64,
     },
-    /// A part of a large message is in its lane.
+    /// Part of a large message has been queued on a link.
     SendProgress {
-        /// The send.
+        /// The send's id.
         send: u64,
-        /// Bytes in the lane.
+        /// The bytes queued so far.
         placed_bytes: u64,
-        /// Bytes in all.
+        /// The total size in bytes.
         total_bytes: u64,
     },
-    /// A mail for this node waits to be taken.
+    /// New mail is ready to read.
     MailWaits {
-        /// Who sent it.
+        /// The sender's DID.
         origin: String,
-        /// Its transaction.
+        /// The transaction's digest.
         digest: String,
     },
-    /// A mail for this node can be admitted no more.
+    /// A mail for this node can no longer be admitted.
     MailLost {
-        /// Who sent it.
+        /// The sender's DID.
         origin: String,
-        /// Its transaction.
+        /// The transaction's digest.
         digest: String,
-        /// Why, as a code.
+        /// The error code.
         error: String,
     },
-    /// What became of a mail of this node's that others held.
+    /// The outcome of a held mail that this node sent.
     MailEnded {
-        /// Whom it was for.
+        /// The destination's DID.
         destination: String,
-        /// Its transaction.
+        /// The transaction's digest.
         digest: String,
         /// `taken`, `expired` or `evicted`.
         outcome: String,
-        /// The holder that says so.
+        /// The holder that reported the outcome.
         by: String,
     },
-    /// What this node holds for another account changed.
+    /// The mail that this node holds for another account has changed.
     MailHolds {
-        /// Whose mail it is.
+        /// The recipient's DID.
         owner: String,
-        /// How many there are now.
+        /// The number of mails in the inbox.
         mails: u64,
     },
-    /// Other nodes hold this node's mail now while it is away.
+    /// The set of nodes that hold this node's mail has changed.
     MailHolders {
-        /// Them, by the ring.
+        /// The current holders.
         holders: Vec<String>,
     },
-    /// The replay store failed: nothing is sent or admitted until the node is restarted.
+    /// The replay store failed. Nothing is sent or admitted until the node restarts.
     StoreFailed {
-        /// Why, as a code.
+        /// The error code.
         error: String,
-        /// Why, in words.
+        /// A human-readable reason.
         message: String,
     },
-    /// The reader was too slow for this many events.
+    /// Events were dropped because the reader was too slow.
     Missed {
-        /// How many.
+        /// The number of dropped events.
         count: u64,
     },
 }

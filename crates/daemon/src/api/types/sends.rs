@@ -7,132 +7,131 @@ use super::super::inbox::ArrivedReport;
 use super::super::names::ClassName;
 use super::Refusal;
 
-/// A message to sign and send.
+/// A message to sign and send as a single transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SendRequest {
     /// The destination: 40 hexadecimal digits, or `did:key:z…`.
     pub destination: String,
-    /// What the message is about, for the application at the other end.
+    /// A label that tells the receiving application what the message is.
     pub namespace: String,
     /// The traffic class.
     #[serde(default)]
     pub class: ClassName,
     /// The body, in hexadecimal.
     pub body: String,
-    /// Whether an application's message is sent as it is, and not sealed to its destination.
+    /// Whether to send an application message unencrypted.
     #[serde(default)]
     pub plain: bool,
-    /// Whether the answer waits until the message is delivered, or held for a destination that is away.
-    /// Only what is sealed is held.
+    /// Whether to wait until the message is delivered, or held for an offline destination. Only
+    /// encrypted messages are held.
     #[serde(default)]
     pub hold: bool,
     /// How long to wait for a link to the destination.
     #[serde(default)]
     pub wait_ms: u64,
-    /// How long to wait for the destination's receipt; 0 asks for none.
+    /// How long to wait for the destination's receipt; 0 requests none.
     #[serde(default)]
     pub receipt_ms: u64,
 }
 
-/// A large message to sign and send; its body follows this line.
+/// The JSON line that precedes the body of a large message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UploadRequest {
     /// The destination: 40 hexadecimal digits, or `did:key:z…`.
     pub destination: String,
-    /// What the message is about, for the application at the other end.
+    /// A label that tells the receiving application what the message is.
     pub namespace: String,
     /// The traffic class.
     #[serde(default)]
     pub class: ClassName,
-    /// Whether an application's message is sent as it is, and not sealed to its destination.
+    /// Whether to send an application message unencrypted.
     #[serde(default)]
     pub plain: bool,
     /// How long to wait for a link to the destination.
     #[serde(default)]
     pub wait_ms: u64,
-    /// How long to wait for the destination's receipt; 0 asks for none.
+    /// How long to wait for the destination's receipt; 0 requests none.
     #[serde(default)]
     pub receipt_ms: u64,
 }
 
-/// A step of an upload. The last is how it ended.
+/// One line of the response from `/v1/upload`. The last line is the result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UploadLine {
-    /// How far the message came into its lane.
+    /// Part of a large message has been queued on a link.
     Progress {
-        /// Bytes in the lane.
+        /// The bytes queued so far.
         placed_bytes: u64,
-        /// Bytes in all.
+        /// The total size in bytes.
         total_bytes: u64,
     },
-    /// It is in its lane whole. The signed bytes are empty if they are longer than a frame.
+    /// The whole message has been queued on a link. `signed` is empty if the message exceeds one
+    /// frame.
     Sent(SendReceipt),
-    /// It was refused.
+    /// The message was refused.
     Refused(Refusal),
 }
 
-/// Signed bytes to offer again.
+/// A request to send already signed bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OfferAgainRequest {
-    /// The signed bytes, in hexadecimal, as a [`SendReceipt`] had them.
+    /// The signed bytes in hexadecimal, from the `signed` field of an earlier response.
     pub signed: String,
     /// How long to wait for a link to the destination.
     #[serde(default)]
     pub wait_ms: u64,
-    /// How long to wait for the destination's receipt; 0 asks for none.
+    /// How long to wait for the destination's receipt; 0 requests none.
     #[serde(default)]
     pub receipt_ms: u64,
 }
 
-/// What is known here once a message has been signed and handed to its lane. Whether the
-/// destination admitted it, is not.
+/// A message that was signed and queued on a link. This alone is no proof of delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SendReceipt {
     /// The message's stream.
     pub stream: String,
-    /// Its sequence in the stream.
+    /// Its sequence number in the stream.
     pub sequence: u64,
     /// The transaction's digest.
     pub digest: String,
-    /// The signed bytes.
+    /// The signed bytes, in hexadecimal.
     pub signed: String,
-    /// Whether nothing had been heard of the peer behind the link for a while.
+    /// Whether the link had been silent for a while.
     #[serde(default)]
     pub disturbed: bool,
-    /// Where the message is, if it was to be delivered or held.
+    /// Whether the message was delivered or held, if `hold` was set.
     #[serde(default)]
     pub arrived: Option<ArrivedReport>,
-    /// The destination's signed word that it admitted the message, in hexadecimal, if it was asked for and
-    /// came.
+    /// The destination's signed receipt in hexadecimal, if one was requested and arrived.
     #[serde(default)]
     pub receipt: Option<String>,
-    /// What became of it since, as far as is known; `None` where `arrived` says more.
+    /// What is known about the message since it was queued; absent if `arrived` is set.
     #[serde(default)]
     pub outcome: Option<SendOutcome>,
 }
 
-/// What became of a message after a lane took it.
+/// What is known about a message after it was queued on a link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum SendOutcome {
-    /// A link of the destination's own has it.
+    /// It was queued on a direct link to the destination.
     Placed,
-    /// A neighbour has it, and the destination is there.
+    /// It was forwarded to a neighbour, and the destination is online.
     PassedOn {
-        /// Hops to the destination.
+        /// The number of hops to the destination.
         hops: u8,
     },
-    /// A node on the way says that it does not arrive.
+    /// A node on the route reported that the destination is unreachable.
     Unreachable {
-        /// Why, as a code.
+        /// The error code.
         error: String,
-        /// The node where the way ended.
+        /// The node at which the route ended.
         reporter: String,
     },
-    /// A neighbour has it; neither a report nor an answer of the destination came in time.
+    /// It was forwarded to a neighbour, but no reply or failure report arrived in time.
     Unanswered,
 }

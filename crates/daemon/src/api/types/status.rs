@@ -8,258 +8,260 @@ use utoipa::ToSchema;
 use super::super::names::ClassName;
 use super::{Cause, Identity};
 
-/// A node at one instant.
+/// A snapshot of a node's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StatusReport {
-    /// Who it is.
+    /// The node's identifiers.
     #[serde(flatten)]
     pub identity: Identity,
-    /// Its home folder.
+    /// The home directory.
     pub home: String,
-    /// Where it takes offers.
+    /// The URL at which the node accepts links.
     pub url: Option<String>,
-    /// Milliseconds since it started.
+    /// Milliseconds since the node started.
     pub uptime_ms: u64,
-    /// When its current delegation ends, in milliseconds since the Unix epoch.
+    /// When the current delegation expires, in Unix milliseconds.
     pub delegation_ends_ms: u64,
-    /// Whether that is renewed by itself: the account's key is here, and not kept elsewhere.
+    /// Whether the node has its account key and so renews the delegation automatically.
     #[serde(default)]
     pub renews_itself: bool,
-    /// Its replay store.
+    /// The replay store.
     pub store: StoreReport,
-    /// The links, with those that are still on their way.
+    /// The links, including those that are still opening.
     pub links: Vec<LinkReport>,
-    /// The STUN and TURN servers, and how each fared last.
+    /// The STUN and TURN servers, with the last result of each.
     #[serde(default)]
     pub ice_servers: Vec<IceServerReport>,
-    /// What stands before this node, as those servers see it; `None` where there are none.
+    /// The type of NAT that those servers observe; null if none are configured.
     #[serde(default)]
     pub nat: Option<String>,
-    /// What the latest connections tried, the latest last.
+    /// Recent connection attempts, oldest first.
     #[serde(default)]
     pub attempts: Vec<AttemptReport>,
-    /// The nodes it stays linked to.
+    /// The configured peers.
     pub peers: Vec<PeerReport>,
-    /// The nodes that its place in the ring needs, the most needed first.
+    /// The ring neighbours, most important first.
     #[serde(default)]
     pub neighbours: Vec<NeighbourReport>,
-    /// Milliseconds since the ring last confirmed its place by a lookup; `None` until it did.
+    /// Milliseconds since a lookup last confirmed the node's position in the ring; null before the
+    /// first.
     #[serde(default)]
     pub place_confirmed_ago_ms: Option<u64>,
-    /// Admitted messages that nobody has taken, by class.
+    /// Admitted messages that the application has not read, by class.
     pub queues: Vec<QueueReport>,
-    /// Sends not yet in a lane.
+    /// The number of sends that are not queued on a link yet.
     pub pending_sends: usize,
-    /// Counts since the start.
+    /// Event counts since the node started.
     pub counters: BTreeMap<String, u64>,
-    /// Refused frames by code.
+    /// Refused frames, by error code.
     pub refused: BTreeMap<String, u64>,
-    /// Refused sends by code.
+    /// Refused sends, by error code.
     pub sends_refused: BTreeMap<String, u64>,
-    /// Offers of other nodes that were refused, by code.
+    /// Refused incoming link offers, by error code.
     pub offers_refused: BTreeMap<String, u64>,
-    /// Links that ended before they were open, by code.
+    /// Links that failed before opening, by error code.
     #[serde(default)]
     pub links_not_opened: BTreeMap<String, u64>,
-    /// Counts of the replay boundary.
+    /// Replay protection counters.
     pub replay: BTreeMap<String, u64>,
-    /// What windows said, by class and verdict.
+    /// Replay window verdicts, by class and verdict.
     #[serde(default)]
     pub verdicts: BTreeMap<String, BTreeMap<String, u64>>,
-    /// What batches of the replay store came to: `batch_answers` waited for one, `batch_write_us` it took to
-    /// write, `durable_wait_us` its first answer waited.
+    /// Histograms of replay store batches: `batch_answers` is the operations per batch,
+    /// `batch_write_us` the write time, and `durable_wait_us` the longest wait for a commit.
     #[serde(default)]
     pub store_times: BTreeMap<String, DistributionReport>,
-    /// Why the store of references failed, if it did: everything about them is refused then.
+    /// The error, if the reference store has failed. References are then unavailable.
     #[serde(default)]
     pub references_failed: Option<String>,
-    /// What references come to, and counts of them.
+    /// Totals and event counts of references.
     #[serde(default)]
     pub references: BTreeMap<String, u64>,
-    /// Why the store of logs failed, if it did: everything about groups is refused then.
+    /// The error, if the log store has failed. Groups are then unavailable.
     #[serde(default)]
     pub groups_failed: Option<String>,
-    /// What groups come to, and counts of them.
+    /// Totals and event counts of groups.
     #[serde(default)]
     pub groups: BTreeMap<String, u64>,
-    /// Why the store of mail failed, if it did: nothing is held, fetched or taken then.
+    /// The error, if the mail store has failed. Mail is then unavailable.
     #[serde(default)]
     pub mail_failed: Option<String>,
-    /// What mail comes to, and counts of it.
+    /// Totals and event counts of mail.
     #[serde(default)]
     pub mail: BTreeMap<String, u64>,
-    /// Where the local API is answered on TCP; `None` while it is on the Unix socket alone.
+    /// The TCP address of the local API; null if it listens only on the Unix socket.
     #[serde(default)]
     pub api: Option<String>,
-    /// Requests that were refused there, by code.
+    /// Refused TCP requests, by error code.
     #[serde(default)]
     pub api_refused: BTreeMap<String, u64>,
 }
 
-/// How values are distributed, since the start.
+/// A histogram of values since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DistributionReport {
     /// The sum of all values.
     pub sum: u64,
-    /// Buckets, ascending.
+    /// The buckets, in ascending order.
     pub buckets: Vec<BucketReport>,
 }
 
-/// How many values are above the bucket before and within this one.
+/// A histogram bucket. Counts are not cumulative.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BucketReport {
-    /// Its end, which is in it; none for the last.
+    /// The inclusive upper bound; null for the last bucket.
     pub up_to: Option<u64>,
-    /// How many.
+    /// The number of values in the bucket.
     pub count: u64,
 }
 
 /// A node's replay store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StoreReport {
-    /// Which store it is.
+    /// The storage engine.
     pub kind: String,
-    /// Where it is.
+    /// The store's directory.
     pub path: String,
     /// `durable`, `failed` or `absent`. Without a durable store nothing is sent or admitted.
     pub state: String,
-    /// Why it failed.
+    /// The error, if the store has failed.
     pub error: Option<Cause>,
 }
 
 /// One link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinkReport {
-    /// Its number, never used again in the process.
+    /// The link id, which is unique within the process.
     pub link: u64,
-    /// Who is at its other end.
+    /// The peer's DID.
     pub peer: String,
-    /// Whether it is up: messages go over it. One that is still on its way, or ends, is not.
+    /// Whether the link carries messages. False while it is opening or closing.
     #[serde(default)]
     pub up: bool,
-    /// Its connection slot, once it is up.
+    /// Its replay protection slot, once it is open.
     #[serde(default)]
     pub slot: Option<SlotReport>,
-    /// The address this node dialled; `None` when the other side did.
+    /// The URL that this node dialled; null if the peer dialled.
     pub dialed_url: Option<String>,
-    /// The way it took: `direct`, `direct through a NAT`, `relayed by a TURN server`, `WebSocket`.
+    /// The network path: `direct`, `direct through a NAT`, `relayed by a TURN server` or
+    /// `WebSocket`.
     #[serde(default)]
     pub path: Option<String>,
-    /// Whether nothing was heard of the peer for a while: what the link takes may be lost.
+    /// Whether the peer has been silent for a while, so that messages may be lost.
     #[serde(default)]
     pub disturbed: bool,
-    /// How long the last probe took, there and back.
+    /// The round-trip time of the last probe, in milliseconds.
     pub round_trip_ms: Option<u64>,
-    /// How far the peer's clock is ahead of this node's, in milliseconds, from what it showed when it answered this node's
-    /// offer; `None` if the peer dialled.
+    /// How far the peer's clock is ahead of this node's, in milliseconds, estimated from its
+    /// answer; null if the peer dialled.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
-    /// How many times its windows this node granted the peer, because it is far away.
+    /// The factor by which this node enlarged its flow control windows for a high-latency peer.
     pub window_scale: u8,
-    /// Delegations sent by reference, references that came to what is not held, and frames that went on
-    /// without what they refer to: `sent`, `missed`, `lost`.
+    /// Delegation cache counters: `sent` by reference, `missed` in the cache, and frames `lost` to
+    /// a miss.
     #[serde(default)]
     pub delegation_references: BTreeMap<String, u64>,
-    /// Its lanes, in the order of their classes.
+    /// The link's lanes, one per traffic class.
     pub lanes: Vec<LaneReport>,
 }
 
-/// The place of a link in the accounts of replay protection: streams that it brings are charged to it.
+/// A link's slot in the stream table. Streams that the link introduces count against it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SlotReport {
-    /// Its number, which is this node's own.
+    /// The local slot number.
     pub number: u16,
-    /// Streams charged to it, with those that links before this one left and that are not spent yet.
+    /// The streams that count against it, including unexpired ones from earlier links.
     pub streams: usize,
-    /// So many it may have whatever others do; beyond, it shares a pool with them.
+    /// The number of streams reserved for this slot. Further streams come from a shared pool.
     pub floor: usize,
 }
 
 /// A STUN or TURN server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IceServerReport {
-    /// Its address.
+    /// The server's URL.
     pub url: String,
     /// `works`, `unreachable`, `refused` or `not asked yet`.
     pub state: String,
-    /// What is wrong, as a code.
+    /// The error code of the last failure.
     pub error: Option<String>,
 }
 
-/// What one connection tried.
+/// A connection attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttemptReport {
-    /// Milliseconds since it came up or ended.
+    /// Milliseconds since it succeeded or failed.
     pub ago_ms: u64,
-    /// How it came out.
+    /// The outcome, as human-readable text.
     pub end: String,
-    /// Whether it came up.
+    /// Whether it succeeded.
     pub connected: bool,
-    /// The way it took, as in [`LinkReport`].
+    /// The network path, as in [`LinkReport`].
     pub path: Option<String>,
-    /// The addresses that the peer offered, each tried from every address of this node's.
+    /// The peer's candidate addresses. Each was tried from every local address.
     pub ways: Vec<WayReport>,
 }
 
-/// An address that a peer offered.
+/// One of a peer's candidate addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WayReport {
     /// `host`, `nat` or `relay`.
     pub kind: String,
     /// The address.
     pub address: String,
-    /// Whether a datagram came from there.
+    /// Whether a datagram was received from it.
     pub answered: bool,
 }
 
 /// One lane of a link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LaneReport {
-    /// Its class.
+    /// The traffic class.
     pub class: ClassName,
-    /// Frames that wait to be sent.
+    /// The number of frames queued for sending.
     pub queued: usize,
-    /// Bytes of them.
+    /// Their total size in bytes.
     pub queued_bytes: usize,
-    /// Messages on their way into the channel's send buffer.
+    /// The number of messages being written to the channel's send buffer.
     pub in_flight: usize,
-    /// Messages that the peer's window still allows.
+    /// The remaining flow control credit, in messages.
     pub credit: u64,
-    /// Messages that came and that this node has not taken.
+    /// The number of received messages that the node has not processed yet.
     pub untaken: usize,
-    /// Frames sent since the link came up.
+    /// Frames sent since the link opened.
     pub sent: u64,
-    /// Frames received since then.
+    /// Frames received since the link opened.
     pub received: u64,
 }
 
-/// A node to stay linked to.
+/// A configured peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeerReport {
-    /// Its address.
+    /// The server's URL.
     pub url: String,
-    /// Who answered there last.
+    /// The DID that last answered at this URL.
     pub did: Option<String>,
     /// `linked`, `dialing` or `waiting`.
     pub state: String,
-    /// The way its link took, as in [`LinkReport`]; `via` if it has none and messages go by another
-    /// node; `None` if they go nowhere.
+    /// The link's network path, as in [`LinkReport`]; `via` if messages are routed through another
+    /// node; null if the peer is unreachable.
     #[serde(default)]
     pub path: Option<String>,
-    /// The linked node that messages to it go by.
+    /// The linked node through which messages to it are routed.
     #[serde(default)]
     pub via: Option<String>,
-    /// Why the last dial failed, until one succeeds.
+    /// The error of the last dial, until one succeeds.
     pub error: Option<Cause>,
-    /// Dials since it was linked last.
+    /// The number of dials since it was last linked.
     #[serde(default)]
     pub dials: u32,
-    /// Milliseconds until the next dial, while it is waited for.
+    /// Milliseconds until the next dial, during backoff.
     #[serde(default)]
     pub next_dial_ms: Option<u64>,
 }
 
-/// A node that this one's place in the ring needs.
+/// A ring neighbour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NeighbourReport {
     /// The node.
@@ -268,22 +270,22 @@ pub struct NeighbourReport {
     pub role: String,
     /// `direct`, `via` another node, or `none`.
     pub link: String,
-    /// The way its link took, as in [`LinkReport`].
+    /// The network path, as in [`LinkReport`].
     #[serde(default)]
     pub path: Option<String>,
-    /// The linked node that messages to it go by.
+    /// The linked node through which messages to it are routed.
     pub via: Option<String>,
-    /// Why there is no direct link, as a code.
+    /// An error code that explains why there is no direct link.
     pub error: Option<String>,
 }
 
-/// One class's queue of admitted messages.
+/// The queue of admitted messages in one traffic class.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QueueReport {
-    /// The class.
+    /// The traffic class.
     pub class: ClassName,
-    /// Places held now.
+    /// The number of messages in the queue.
     pub held: usize,
-    /// The most places held at once.
+    /// The peak number of messages.
     pub high_water: usize,
 }
