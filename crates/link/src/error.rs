@@ -15,7 +15,7 @@ use super::transport::{Ended, TransportError};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
     /// No such link, or one that is down.
-    #[error("link {0} is down, or there never was one")]
+    #[error("link {0} is closed or does not exist")]
     Unknown(LinkId),
     /// The lane did not take the frame.
     #[error("link {link}: {error}")]
@@ -45,7 +45,7 @@ pub enum LinkError {
         message: String,
     },
     /// The link did not open in time.
-    #[error("the link to {peer} did not open: {reason}")]
+    #[error("cannot open a link to {peer}: {reason}")]
     NotOpened {
         /// Who answered.
         peer: Did,
@@ -53,10 +53,10 @@ pub enum LinkError {
         reason: DownReason,
     },
     /// The peer is this node itself.
-    #[error("this node answered its own offer: give another node's URL")]
+    #[error("the URL points to this node: use another node's URL")]
     Itself,
     /// Another node's signature than the one that was asked, or that brought the offer.
-    #[error("{found} signed where {wanted} was to: no link is made")]
+    #[error("expected a signature by {wanted}, found one by {found}")]
     OtherSigner {
         /// Who was to sign.
         wanted: Did,
@@ -67,7 +67,7 @@ pub enum LinkError {
     #[error(transparent)]
     Ring(#[from] RingError),
     /// Both sides offered at the same time, and the other one's offer stands.
-    #[error("an offer from {peer} crossed this one and stands: wait for its link")]
+    #[error("{peer} dialled this node at the same time; its link is used instead")]
     Crossed {
         /// The peer.
         peer: Did,
@@ -76,21 +76,19 @@ pub enum LinkError {
     #[error(transparent)]
     Policy(#[from] PolicyRefusal),
     /// No place for another link.
-    #[error("{max} links are up, and no more are allowed: drop one first")]
+    #[error("too many links (limit {max}): raise links.max or drop a peer")]
     LinksFull {
         /// The bound.
         max: usize,
     },
     /// No place for another handshake.
-    #[error("{max} handshakes are under way, and no more are allowed: try again later")]
+    #[error("too many handshakes in progress (limit {max}): retry later")]
     HandshakesFull {
         /// The bound.
         max: usize,
     },
     /// The source of the offer has as many places as are left for all others.
-    #[error(
-        "{held} {places} are from there, as many as there is room for from elsewhere: try again later"
-    )]
+    #[error("too many {places} from this address ({held}): retry later")]
     ShareFull {
         /// Places that the source holds.
         held: usize,
@@ -159,13 +157,13 @@ pub enum DownReason {
     #[error(transparent)]
     Send(#[from] TransportError),
     /// The peer sent a payload frame that no honest peer sends.
-    #[error("cut by this node: the peer broke the payload protocol ({code})")]
+    #[error("closed by this node after a payload protocol violation ({code})")]
     Payload {
         /// The code of the frame's refusal.
         code: &'static str,
     },
     /// Another link to the same peer took its place.
-    #[error("link {by} to the same peer took its place")]
+    #[error("replaced by link {by} to the same peer")]
     Replaced {
         /// The other link.
         by: LinkId,

@@ -206,7 +206,7 @@ impl Failure {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HttpError {
     /// Not the URL of a node.
-    #[error("{url:?} is not the URL of a node: {cause}")]
+    #[error("invalid node URL {url:?}: {cause}")]
     Url {
         /// What was given.
         url: String,
@@ -214,7 +214,7 @@ pub enum HttpError {
         cause: String,
     },
     /// Nobody answered there.
-    #[error("{url} does not answer: {cause}")]
+    #[error("cannot reach {url}: {cause}")]
     Unreachable {
         /// Where.
         url: String,
@@ -222,7 +222,7 @@ pub enum HttpError {
         cause: String,
     },
     /// Somebody answered who does not speak this protocol.
-    #[error("{url} answered with status {status} and without a reason: it is not a node")]
+    #[error("{url} is not an Overlane node (HTTP status {status})")]
     NotANode {
         /// Where.
         url: String,

@@ -48,21 +48,21 @@ pub struct IceServer {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IceServerError {
     /// Another form than `stun:HOST:PORT` or `turn:HOST:PORT`.
-    #[error("\"{0}\" is no ICE server: expected stun:HOST:PORT or turn:HOST:PORT")]
+    #[error("invalid ICE server \"{0}\": expected stun:HOST:PORT or turn:HOST:PORT")]
     Form(String),
     /// Over TCP or TLS.
     #[error(
-        "\"{0}\": only UDP is spoken with STUN and TURN servers; leave ?transport and the s out"
+        "unsupported ICE server \"{0}\": only UDP is supported; use stun: or turn: without ?transport"
     )]
     Transport(String),
     /// A TURN server without a user name and a credential.
-    #[error("\"{0}\" needs a username and a credential: a TURN server relays for its users alone")]
+    #[error("TURN server \"{0}\" needs a username and a credential")]
     NoCredential(String),
     /// A STUN server with one.
-    #[error("\"{0}\" takes no username and no credential: a STUN server answers everybody")]
+    #[error("STUN server \"{0}\" takes no username or credential")]
     Credential(String),
     /// More than [`ICE_SERVERS_MAX`].
-    #[error("{0} ICE servers; a node asks at most {ICE_SERVERS_MAX}")]
+    #[error("too many ICE servers: {0} (limit {ICE_SERVERS_MAX})")]
     TooMany(usize),
 }
 
@@ -284,7 +284,7 @@ impl IceServers {
             if *state != now
                 && let Some(code) = now.code()
             {
-                tracing::warn!(server = %server.url(), code, "an ICE server is of no help: links go on without it");
+                tracing::warn!(server = %server.url(), code, "an ICE server is unusable; continuing without it");
             }
             *state = now;
         }

@@ -96,8 +96,8 @@ impl FromStr for Ports {
         let range = ends.and_then(|(first, last)| Self::range(first, last));
         range.ok_or_else(|| {
             format!(
-                "\"{text}\" is no range of {PORTS_MIN} ports or more; expected \"any\", or first and last, as in \
-                 \"24000-25023\""
+                "invalid port range \"{text}\": expected \"any\", or at least {PORTS_MIN} ports \
+                 as in \"24000-25023\""
             )
         })
     }

@@ -241,53 +241,49 @@ fn check_candidate(value: &str, reach: Reach) -> Result<(), SdpError> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SdpError {
     /// Longer than [`SDP_MAX_BYTES`].
-    #[error("a session description of {bytes} bytes; {SDP_MAX_BYTES} are allowed")]
+    #[error("session description too large: {bytes} bytes (limit {SDP_MAX_BYTES})")]
     TooLong {
         /// Its length.
         bytes: usize,
     },
     /// More than [`SDP_MAX_LINES`] lines.
-    #[error("a session description of more than {SDP_MAX_LINES} lines")]
+    #[error("session description has too many lines (limit {SDP_MAX_LINES})")]
     TooManyLines,
     /// A line that is not one letter, `=` and a value in printable ASCII without spaces around it.
     #[error("a line of the session description is not type=value in printable ASCII")]
     NotALine,
     /// Not exactly one section, or not one of data channels.
-    #[error(
-        "a session description must have one section, of data channels over DTLS, and no other"
-    )]
+    #[error("a session description must have exactly one section, for data channels over DTLS")]
     Sections,
     /// Not exactly one fingerprint.
     #[error("a session description must have exactly one fingerprint")]
     Fingerprints,
     /// A fingerprint that is not of SHA-256.
-    #[error("a fingerprint must be 32 bytes of sha-256")]
+    #[error("the certificate fingerprint must be a 32-byte SHA-256 hash")]
     FingerprintKind,
     /// ICE credentials missing, repeated, or of a length that RFC 8839 does not allow.
-    #[error("a session description must have one ICE user name fragment and one password")]
+    #[error("a session description must have exactly one ICE username fragment and password")]
     IceCredentials,
     /// No candidate.
-    #[error("a session description without a candidate: its peer cannot be reached")]
+    #[error("session description has no ICE candidates")]
     NoCandidate,
     /// More than [`SDP_MAX_CANDIDATES`] candidates.
-    #[error("a session description of more than {SDP_MAX_CANDIDATES} candidates")]
+    #[error("session description has too many ICE candidates (limit {SDP_MAX_CANDIDATES})")]
     TooManyCandidates,
     /// A candidate that is not in the form of RFC 8839.
-    #[error("a malformed candidate")]
+    #[error("malformed ICE candidate")]
     Candidate,
     /// A candidate over something else than UDP.
-    #[error("a candidate over another transport than UDP")]
+    #[error("ICE candidate uses a transport other than UDP")]
     CandidateTransport,
     /// A candidate that gives a name where an address belongs.
-    #[error("a candidate that names a host instead of an address")]
+    #[error("ICE candidate has a host name instead of an IP address")]
     CandidateName,
     /// The port that its node takes offers on, more than once, or not as a number from 1 to 65535.
-    #[error("a session description that says its node's port twice, or as no port")]
+    #[error("session description has a duplicate or invalid signalling port")]
     Listens,
     /// A candidate that this node must not send to.
-    #[error(
-        "the candidate {address} is out of this node's reach ({reach:?}): bind links to an address that can reach it"
-    )]
+    #[error("ICE candidate {address} is unreachable from this node ({reach:?}): check links.bind")]
     CandidateReach {
         /// The address.
         address: IpAddr,

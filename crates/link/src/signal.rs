@@ -162,13 +162,13 @@ impl Status for LinkError {
 /// What may be wrong with a request before its offer is read.
 #[derive(Debug, thiserror::Error)]
 enum RequestError {
-    #[error("the content type of an offer is {CONTENT_TYPE}")]
+    #[error("the content type of an offer must be {CONTENT_TYPE}")]
     ContentType,
-    #[error("an offer has at most {SIGNAL_MAX_BYTES} bytes")]
+    #[error("offer too large (limit {SIGNAL_MAX_BYTES} bytes)")]
     Oversized,
-    #[error("the request ended early")]
+    #[error("the request body is incomplete")]
     Broken,
-    #[error("the request took too long")]
+    #[error("the request timed out")]
     Late,
     #[error(
         "expected a WebSocket upgrade for {PROTOCOL}; a reverse proxy must forward the Upgrade and Connection headers"

@@ -131,22 +131,22 @@ pub enum TransportEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
     /// The other side closed it.
-    #[error("the other side closed the connection")]
+    #[error("the peer closed the connection")]
     Closed,
     /// Nothing was heard for too long, or the handshake of the transport failed.
-    #[error("nothing was heard of the other side any more")]
+    #[error("the peer stopped responding")]
     Lost,
     /// Its socket is closed, as its host says: the process ended without a word.
-    #[error("the other side's socket is closed: its process ended without a word")]
+    #[error("the peer's process exited without closing the link")]
     Vanished,
     /// The certificate is not the one whose fingerprint was signed.
-    #[error("the other side's certificate is not the one that was signed for")]
+    #[error("the peer's certificate does not match its signed fingerprint")]
     WrongCertificate,
     /// It goes by way of a TURN server, and links are to be direct.
     #[error("the link would be relayed by a TURN server, and links.require is \"direct\"")]
     Relayed,
     /// The other side opened a channel that is none of the four.
-    #[error("the other side opened a channel of its own")]
+    #[error("the peer opened an unexpected data channel")]
     ForeignChannel,
 }
 
@@ -189,7 +189,9 @@ pub enum TransportError {
         cause: String,
     },
     /// The send buffer stayed full.
-    #[error("the {class} channel took nothing for {deadline_ms} ms: the peer does not read")]
+    #[error(
+        "send on the {class} channel timed out after {deadline_ms} ms: the peer is not reading"
+    )]
     SendDeadline {
         /// The channel.
         class: Class,
@@ -197,7 +199,7 @@ pub enum TransportError {
         deadline_ms: u64,
     },
     /// Longer than [`FRAME_MAX_BYTES`].
-    #[error("a message of {bytes} bytes; {FRAME_MAX_BYTES} are allowed")]
+    #[error("message too large: {bytes} bytes (limit {FRAME_MAX_BYTES})")]
     MessageTooLong {
         /// Its length.
         bytes: usize,

@@ -127,7 +127,7 @@ fn cli_config_check_names_every_mistake_its_line_and_what_was_meant() {
     let refusal = bytes.is_refused(2, "home/config");
     let message = refusal["message"].as_str().expect("words");
     assert!(
-        message.contains("config.toml:2: this is no text"),
+        message.contains("config.toml:2: the file is not valid UTF-8"),
         "{message}"
     );
 

@@ -233,10 +233,10 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
     let words = pair.there.overlane(["explain", &digest]);
     for says in [
         &digest,
-        "came from",
-        "by 1 hop as",
-        "admitted as First, durably",
-        "taken by the application",
+        "received from",
+        "after 1 hop,",
+        "admitted as First and recorded on disk",
+        "read by the application",
     ] {
         assert!(words.out.contains(says), "{says}: {words:?}");
     }
@@ -322,7 +322,9 @@ fn cli_explain_says_what_it_does_not_know() {
     assert_eq!(not_known.len(), 2, "{nothing}");
     let words = place.overlane(["explain", &nobody]);
     assert!(
-        words.out.starts_with("nothing is known of it here"),
+        words
+            .out
+            .starts_with("this node has no record of the transaction"),
         "{words:?}"
     );
     let (nothing, code) = told(&place, &[daemon.did(), "7"]);

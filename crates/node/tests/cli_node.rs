@@ -327,7 +327,7 @@ fn cli_a_killed_peer_is_known_by_its_closed_socket() {
     assert_eq!(down["peer"], pair.receiver.did());
     let reason = down["reason"].as_str().expect("words");
     assert!(
-        reason.contains("its process ended without a word"),
+        reason.contains("process exited without closing the link"),
         "{reason}"
     );
 }
@@ -372,7 +372,7 @@ fn cli_send_says_why_it_cannot() {
     let keep = kept.to_str().expect("text");
     send(&[&nobody, "hello", "--wait", "0", "--keep", keep]).is_refused(5, "send/unreachable");
     assert!(!kept.exists(), "nothing was signed, nothing is kept");
-    fs::write(&kept, "these are no signed bytes").expect("written");
+    fs::write(&kept, "not a signed message").expect("written");
     send(&["--signed", keep]).is_refused(2, "send/not_signed");
     let large = place.dir.path().join("large");
     // Of no bytes on the disk: its length alone is more than a message may be.

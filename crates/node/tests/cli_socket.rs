@@ -84,7 +84,7 @@ fn cli_socket_answers_no_other_user_not_even_where_its_mode_would_let_them() {
     };
     let turned_away = || {
         let log = fs::read_to_string(&log).expect("its log");
-        log.matches("another user's process refused").count()
+        log.matches("refused a process of another user").count()
     };
     // Of the folders that lead there, then of the socket alone.
     open_to_all(place.dir.path(), 0o755);

@@ -21,7 +21,7 @@ const fn bytes(
 
 /// What the lanes of all links hold beyond their reserves.
 pub const fn queued(levels: [u64; 3]) -> Bound {
-    let at = "a lane takes no more until some have left";
+    let at = "lanes accept no more frames until they drain";
     bytes("limits.queued_max_bytes", levels, at)
 }
 
@@ -36,17 +36,17 @@ impl Peer {
             bytes(
                 "limits.sends_max_bytes",
                 self.outbound.bytes(),
-                "a send waits for the end of another",
+                "new sends wait for earlier ones to finish",
             ),
             bytes(
                 "limits.dispatch_max_bytes",
                 self.dispatch.bytes(),
-                "the senders of a class are held back until messages are taken",
+                "senders in that class are paused until messages are read",
             ),
             bytes(
                 "limits.chunks_max_bytes",
                 [max, held, high_water],
-                "another part of a large message is refused with chunk/node_bytes",
+                "further chunks are refused with chunk/node_bytes",
             ),
         ]
     }

@@ -384,10 +384,10 @@ impl Peer {
     /// A batch became durable, or did not.
     pub fn handle_batch_done(&mut self, batch: BatchId, result: Result<(), StoreError>, now: Now) {
         if let Err(error) = &result {
-            tracing::error!(%error, "a batch of replay records did not become durable");
+            tracing::error!(%error, "cannot commit a batch of replay records");
         }
         if let Err(stray) = self.engine.batch_done(batch, result) {
-            tracing::error!(%stray, "a batch was reported twice");
+            tracing::error!(%stray, "internal error: a batch was reported twice");
         }
         if let (false, Some(error)) = (self.failure_told, self.engine.failure()) {
             let error = error.clone();

@@ -100,19 +100,19 @@ pub trait Policy: Send + Sync + 'static {
 #[non_exhaustive]
 pub enum PolicyRefusal {
     /// No link.
-    #[error("the policy of this node allows no link with {peer}")]
+    #[error("this node's policy refuses links with {peer}")]
     Link {
         /// With whom.
         peer: Did,
     },
     /// Not admitted.
-    #[error("the policy of this node does not admit this message of {origin}")]
+    #[error("this node's policy refuses this message from {origin}")]
     Message {
         /// Whose message.
         origin: Did,
     },
     /// Not held.
-    #[error("the policy of this node does not hold this mail for {owner}")]
+    #[error("this node's policy refuses to hold this mail for {owner}")]
     Mail {
         /// Whom it is for.
         owner: Did,
@@ -124,7 +124,7 @@ pub enum PolicyRefusal {
         sender: Did,
     },
     /// The hook panicked.
-    #[error("a policy hook of this node panicked, and so refuses")]
+    #[error("refused because a policy hook panicked")]
     Broken,
 }
 
@@ -208,7 +208,7 @@ impl Policies {
             Ok(Decision::Allow) => Ok(()),
             Ok(Decision::Refuse) => Err(refused),
             Err(_) => {
-                tracing::error!(%refused, "a policy hook panicked, and so refuses");
+                tracing::error!(%refused, "a policy hook panicked; treating it as a refusal");
                 Err(PolicyRefusal::Broken)
             }
         }

@@ -190,7 +190,7 @@ impl Peer {
                 let said = Said::Receipt(Box::new(signed));
                 self.say_of_receipts(of.stream.origin, &said, now);
             }
-            Err(error) => tracing::error!(%error, "no receipt can be signed"),
+            Err(error) => tracing::error!(%error, "cannot sign a receipt"),
         }
     }
 
@@ -228,7 +228,7 @@ impl Peer {
         };
         match Data::parse(to_vec(&message)) {
             Ok(data) => self.send_own(&ReceiptSubsystem, to, data, now),
-            Err(error) => tracing::error!(%error, "a message about receipts is none"),
+            Err(error) => tracing::error!(%error, "cannot encode a receipt message"),
         }
     }
 }
@@ -277,7 +277,7 @@ impl<'a> Decode<'a> for Said {
         match (items, reader.u8()?) {
             (4, 0) => Ok(Self::Ask(reader.value()?, reader.uint()?, reader.value()?)),
             (2, 1) => Ok(Self::Receipt(Box::new(reader.value()?))),
-            _ => Err(Reader::invalid(at, "a message about receipts")),
+            _ => Err(Reader::invalid(at, "receipt message")),
         }
     }
 }

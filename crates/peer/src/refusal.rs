@@ -15,7 +15,7 @@ use crate::policy::PolicyRefusal;
 #[non_exhaustive]
 pub enum Refusal {
     /// The lane is not its class's.
-    #[error("a message of class {signed} came on the lane of class {lane}")]
+    #[error("message of class {signed} arrived on the {lane} lane")]
     WrongLane {
         /// The class of the signed data.
         signed: Class,
@@ -26,32 +26,32 @@ pub enum Refusal {
     #[error(transparent)]
     Verify(#[from] VerifyError),
     /// The hop proof is another node's than the link's peer.
-    #[error("the link's peer passed on a payload under the hop proof of {signer}")]
+    #[error("the peer forwarded a payload with the hop signature of {signer}")]
     WrongHop {
         /// Who signed the hop proof.
         signer: Did,
     },
     /// The relay fields, which the hop signs, name another node.
-    #[error("the frame is for {next_hop}, and came here")]
+    #[error("the frame is addressed to another next hop, {next_hop}")]
     WrongNextHop {
         /// Whom it is for.
         next_hop: Did,
     },
     /// The frame came on a link that was cut for an earlier one.
-    #[error("the link was cut for what its peer sent before")]
+    #[error("the link was closed after an earlier protocol violation")]
     LinkCut,
     /// The link passed on too many transactions whose origin's proof fails; no frame is refused for
     /// it, the link is cut.
-    #[error("the link's peer passes on transactions that it cannot have checked")]
+    #[error("the peer forwarded too many transactions with invalid signatures")]
     BadOrigins,
     /// The transaction is for another node, and its hops end here.
-    #[error("the transaction is for {destination}, and its last hop brought it here")]
+    #[error("the transaction is for {destination}, but its route ended at this node")]
     WrongDestination {
         /// Whom it is for.
         destination: Did,
     },
     /// The transaction is for another node, and goes no further from here.
-    #[error("the message for {destination} goes no further: {}", why.code())]
+    #[error("cannot forward the message for {destination}: {}", why.code())]
     Route {
         /// Whom it is for.
         destination: Did,
@@ -59,7 +59,7 @@ pub enum Refusal {
         why: WhyUnreachable,
     },
     /// The hop that brought it was to send it nearer to its destination, and did not.
-    #[error("the link's peer sent a message for {destination} back, against the delivery rule")]
+    #[error("the peer forwarded a message away from its destination {destination}")]
     NoProgress {
         /// Whom it is for.
         destination: Did,
@@ -68,7 +68,7 @@ pub enum Refusal {
     #[error(transparent)]
     Ring(RingRefusal),
     /// A report about nothing that this node sent.
-    #[error("{reporter} reports a message that this node did not send, or not lately")]
+    #[error("{reporter} reported a message that this node did not send recently")]
     UnknownReport {
         /// Who reports.
         reporter: Did,
@@ -86,22 +86,22 @@ pub enum Refusal {
     #[error(transparent)]
     Seal(SealError),
     /// A message that is not sealed, where this node asks for that. It was admitted, and is consumed.
-    #[error("the message is not sealed, and this node takes sealed messages only")]
+    #[error("the message is unencrypted, and this node accepts only sealed messages")]
     NotSealed,
     /// A message of an E2E session. It was admitted, and is consumed.
     #[error(transparent)]
     Session(SessionRefusal),
     /// A message of an E2E session of an account whose static key is not known here.
-    #[error("{from} speaks in a session, and its contact card is not known here")]
+    #[error("cannot accept a session from {from}: its contact card is unknown")]
     NoSessionKey {
         /// Who speaks.
         from: Did,
     },
     /// The link went down while too much of what it brought was waiting.
-    #[error("the link went down before its frames were admitted, and too many wait already")]
+    #[error("the link closed while the admission queue was full")]
     Orphaned,
     /// Verification stopped without an answer.
-    #[error("verification of the frame stopped without an answer")]
+    #[error("signature verification stopped unexpectedly")]
     VerifierStopped,
 }
 

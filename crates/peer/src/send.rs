@@ -106,19 +106,19 @@ pub struct Receipt {
 pub enum SendError {
     /// No link leads there. Nothing was signed, or the link went down before its lane took the
     /// message; a sequence may be passed over.
-    #[error("no link leads to {destination}: join a ring by a peer, or wait until one is linked")]
+    #[error("no link or route to {destination}: add a peer, or wait for one to connect")]
     Unreachable {
         /// Whom the message was for.
         destination: Did,
     },
     /// A message to this node's own account.
-    #[error("{destination} is this node itself")]
+    #[error("the destination {destination} is this node")]
     ToItself {
         /// This node.
         destination: Did,
     },
     /// The word of this node's account is over, and nobody gave it another.
-    #[error("{0}; ask the account for another")]
+    #[error("{0}; request a new delegation from the account")]
     NotDelegated(DelegationError),
     /// The replay boundary reserved no sequence.
     #[error(transparent)]
@@ -127,16 +127,18 @@ pub enum SendError {
     #[error(transparent)]
     Sign(#[from] SignError),
     /// The bytes to offer again are no signed payload frame.
-    #[error("these are no signed bytes of a message: {0}")]
+    #[error("not a signed message: {0}")]
     NotSigned(VerifyError),
     /// A namespace that the node keeps for itself.
     #[error(
-        "\"{SEALED_NAMESPACE}\" and namespaces that begin with \"{RESERVED_NAMESPACES}\" are the node's own: choose another"
+        "\"{SEALED_NAMESPACE}\" and namespaces that start with \"{RESERVED_NAMESPACES}\" are \
+         reserved: choose another"
     )]
     ReservedNamespace,
     /// The destination's sealing key is not known here, and was not to be had: nothing was signed.
     #[error(
-        "the key that messages to {destination} are sealed to is not known here, and could not be had ({why}): neither that node nor those behind its place tell it; name the account by its did:key, which says the key, send it again when that node answers, or send unsealed (--plain)"
+        "cannot find the encryption key of {destination} ({why}): check the DID, or use the \
+         node's did:key, which contains the key"
     )]
     NoKey {
         /// Whom the message was for.
@@ -145,9 +147,7 @@ pub enum SendError {
         why: &'static str,
     },
     /// As many destinations as may be are being asked for their keys.
-    #[error(
-        "{ASKED_KEYS_MAX} destinations are being asked for their sealing keys: send it again when some answered"
-    )]
+    #[error("too many encryption key lookups in progress (limit {ASKED_KEYS_MAX}): retry later")]
     KeysAsked,
     /// The message cannot be sealed.
     #[error(transparent)]
@@ -156,15 +156,16 @@ pub enum SendError {
     #[error(transparent)]
     Session(SessionError),
     /// What was to be sealed is lost. Nothing was signed.
-    #[error("sealing the message stopped without an answer: send it again")]
+    #[error("encryption stopped unexpectedly and nothing was sent: retry")]
     SealerStopped,
     /// As many sends as may be are on their way, to this destination or in all.
     #[error(
-        "as many sends as may be ({PENDING_SENDS_MAX} in all, a share of them to one destination) are on their way already: wait for one of them"
+        "too many sends in flight (limit {PENDING_SENDS_MAX} in total, fewer per destination): \
+         retry later"
     )]
     TooManyPending,
     /// It was taken back before a lane took it.
-    #[error("the send was cancelled before it left")]
+    #[error("the send was cancelled before transmission")]
     Cancelled,
     /// The node has shut down.
     #[error("the node has shut down")]

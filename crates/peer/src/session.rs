@@ -198,7 +198,7 @@ impl Peer {
 
     fn say_in_session(&mut self, to: Did, body: &[u8], token: Option<u64>, now: Now) {
         let Ok(data) = Data::parse(to_vec(&Message::E2e(body))) else {
-            return tracing::error!("a message of a session is over its bound");
+            return tracing::error!("a session message exceeds its size limit");
         };
         if let Some(token) = token {
             let Some((stream, mut outgoing)) = self.in_sessions.waiting.remove(&token) else {

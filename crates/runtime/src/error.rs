@@ -20,7 +20,7 @@ use overlane_link::ice::IceServerError;
 #[non_exhaustive]
 pub enum NodeError {
     /// The builder was given no account.
-    #[error("a node needs an account: give the builder one")]
+    #[error("the node has no account: call NodeBuilder::account")]
     NoAccount,
     /// The home's key, lock or configuration cannot be used.
     #[error(transparent)]
@@ -52,13 +52,13 @@ pub enum NodeError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The store of references cannot be read.
-    #[error("the store of references cannot be read: {cause}")]
+    #[error("cannot read the reference store: {cause}")]
     ReferenceStore {
         /// What it said.
         cause: String,
     },
     /// The store of mail cannot be read.
-    #[error("the store of mail cannot be read: {cause}")]
+    #[error("cannot read the mail store: {cause}")]
     InboxStore {
         /// What it said.
         cause: String,
@@ -76,48 +76,49 @@ pub enum NodeError {
     #[error(transparent)]
     Ring(#[from] RingError),
     /// The platform gave no randomness.
-    #[error("the platform gives no randomness: {cause}")]
+    #[error("the system's random number generator failed: {cause}")]
     Random {
         /// The platform's words.
         cause: String,
     },
     /// The platform gave no thread.
-    #[error("the platform starts no thread: {cause}")]
+    #[error("cannot start a thread: {cause}")]
     Thread {
         /// The platform's words.
         cause: String,
     },
     /// The delegation's life is not one that a delegation may have.
-    #[error("no delegation can be made: {cause}")]
+    #[error("cannot create a delegation: {cause}")]
     Delegation {
         /// What is wrong.
         cause: String,
     },
     /// The account that this node signs for is kept elsewhere, so nobody here can sign for another delegatee.
-    #[error("the account's key is kept elsewhere: only there can another delegatee be signed for")]
+    #[error("cannot rotate the signing key: the account key is kept elsewhere")]
     Delegated,
     /// A signer of another account or network, or for a node that has its account's own key.
     #[error(
-        "this node cannot sign with that: it is of another account or network, or the account's own key is here"
+        "cannot use this signer: it belongs to another account or network, or this node has its \
+         own account key"
     )]
     OtherAccount,
     /// What the account signed does not count.
     #[error(transparent)]
     NotDelegated(#[from] DelegationError),
     /// As many peers are kept as may be.
-    #[error("{PEERS_MAX} peers are kept, and no more are allowed: drop one")]
+    #[error("too many configured peers (limit {PEERS_MAX}): drop one first")]
     PeersFull,
     /// As many namespaces delegate their replay as may.
     #[error(
-        "namespace {namespace:?} cannot delegate its replay: {DELEGATING_NAMESPACES} do, and no \
-         more are allowed"
+        "cannot register namespace {namespace:?}: too many namespaces use their own replay \
+         protection (limit {DELEGATING_NAMESPACES})"
     )]
     DelegatingFull {
         /// The first one that found no place.
         namespace: String,
     },
     /// The node broke off without being asked to.
-    #[error("the node broke off: what was durable is kept")]
+    #[error("the node stopped unexpectedly; committed data is intact")]
     Broken,
     /// The node has shut down.
     #[error("the node has shut down")]

@@ -76,7 +76,7 @@ impl FromStr for Profile {
             "home" => Ok(Self::Home),
             "server" => Ok(Self::Server),
             _ => Err(format!(
-                "\"{name}\" is no profile; there is \"home\" and \"server\""
+                "unknown profile \"{name}\": expected \"home\" or \"server\""
             )),
         }
     }

@@ -28,7 +28,7 @@ impl Connection {
         self.bind_for(reach).await?;
         let advertised = self.resolve(reach).await;
         let offer = self.peer_connection.create_offer(None).await;
-        let offer = offer.map_err(negotiation("make an offer"))?;
+        let offer = offer.map_err(negotiation("create an offer"))?;
         self.gather(offer, &advertised, reach).await
     }
 
@@ -39,7 +39,7 @@ impl Connection {
         let advertised = self.resolve(reach).await;
         self.apply(RTCSessionDescription::offer(offer)).await?;
         let answer = self.peer_connection.create_answer(None).await;
-        let answer = answer.map_err(negotiation("make an answer"))?;
+        let answer = answer.map_err(negotiation("create an answer"))?;
         self.gather(answer, &advertised, reach).await
     }
 
@@ -84,7 +84,7 @@ impl Connection {
         let applied = async { self.peer_connection.set_remote_description(remote?).await };
         applied
             .await
-            .map_err(negotiation("take the peer's session description"))
+            .map_err(negotiation("apply the peer's session description"))
     }
 
     /// Opens the sockets to all interfaces if `reach` needs them.

@@ -53,10 +53,10 @@ impl From<SignalError> for HandshakeError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EndReason {
     /// The peer sent an invalid payload frame.
-    #[error("cut by this node: the peer broke the payload protocol ({code})")]
+    #[error("closed by this node after a payload protocol violation ({code})")]
     Payload { code: &'static str },
     /// Another link to the same peer supersedes it.
-    #[error("link {by} to the same peer took its place")]
+    #[error("replaced by link {by} to the same peer")]
     Replaced { by: LinkId },
     /// The node is shutting down.
     #[error("the node is shutting down")]

@@ -11,12 +11,10 @@ use super::{ASKS_WAITING_MAX, GROUPS_MAX, NAME_MAX_BYTES, POSTS_PER_ASK, POSTS_W
 #[non_exhaustive]
 pub enum GroupsError {
     /// The node was given no store of logs.
-    #[error("this node keeps no groups: give its builder a store of logs")]
+    #[error("groups are disabled: this node has no log store")]
     NoStore,
     /// The store of logs failed.
-    #[error(
-        "the store of logs failed, and all about groups is refused until the node is started again: {cause}"
-    )]
+    #[error("log store failed; groups are unavailable until the node restarts: {cause}")]
     StoreFailed {
         /// What it said.
         cause: String,
@@ -28,51 +26,49 @@ pub enum GroupsError {
     #[error(transparent)]
     Log(#[from] Refusal),
     /// No such group here.
-    #[error("this node knows no such group: {group}")]
+    #[error("unknown group: {group}")]
     NotKnown {
         /// The group.
         group: GroupId,
     },
     /// The group is here already.
-    #[error("this node has the group already, as \"{name}\"")]
+    #[error("this node has already joined the group as \"{name}\"")]
     KnownAlready {
         /// Its name here.
         name: String,
     },
     /// As many groups as may be.
-    #[error("this node has {GROUPS_MAX} groups, and no more are allowed: leave one")]
+    #[error("too many groups (limit {GROUPS_MAX}): leave one first")]
     Full,
     /// Text that names no group.
-    #[error("a group's name has 1 to {NAME_MAX_BYTES} bytes, and no control characters")]
+    #[error("a group name must be 1 to {NAME_MAX_BYTES} bytes without control characters")]
     BadName,
     /// Another group has this name here.
-    #[error("another group is called \"{name}\" here: choose another name")]
+    #[error("a group named \"{name}\" already exists: choose another name")]
     NameTaken {
         /// The name.
         name: String,
     },
     /// Only the group's owner changes its roster.
-    #[error("only its owner, {owner}, changes who is in the group")]
+    #[error("only the owner, {owner}, can change the group's members")]
     NotOwner {
         /// Who it is.
         owner: Did,
     },
     /// No roster has come yet.
-    #[error("no host of the group has answered yet: it has the group's roster")]
+    #[error("the group's roster has not been received from a host yet")]
     NoRoster,
     /// This account's kind has no key to seal to.
-    #[error(
-        "an account of this kind has no key that a group's key could be sealed to: use an Ed25519 account"
-    )]
+    #[error("this account type cannot receive group keys: use an Ed25519 account")]
     NoSealingKey,
     /// It is in the group already.
-    #[error("{account} is in the group already")]
+    #[error("{account} is already in the group")]
     InAlready {
         /// Who.
         account: Did,
     },
     /// The group's next key cannot be sealed to a member.
-    #[error("the key of {account}, a member, is not known here: invite it again by its did:key")]
+    #[error("the public key of member {account} is unknown: invite it again by its did:key")]
     MemberKeyUnknown {
         /// Who.
         account: Did,
@@ -84,42 +80,45 @@ pub enum GroupsError {
         account: Did,
     },
     /// The owner leaves last.
-    #[error("the owner leaves its group last: remove the others first: {members} of them")]
+    #[error(
+        "the owner cannot leave before the other members: remove them first ({members} remaining)"
+    )]
     OwnerStays {
         /// How many others there are, hosts included.
         members: usize,
     },
     /// Too much in one request.
-    #[error("{posts} posts in one request; at most {POSTS_PER_ASK} are allowed")]
+    #[error("too many posts in one request: {posts} (limit {POSTS_PER_ASK})")]
     TooManyPosts {
         /// How many.
         posts: usize,
     },
     /// As many posts wait for the host as may.
     #[error(
-        "{POSTS_WAITING_MAX} posts wait for the group's host to number them, and no more are allowed: wait until it can be reached, or reconcile with another host (group sync --host)"
+        "too many posts are waiting for the group's host (limit {POSTS_WAITING_MAX}): wait until \
+         it is reachable, or switch hosts with `group sync --host`"
     )]
     PostsWaiting,
     /// As many requests wait for other nodes as may.
-    #[error("{ASKS_WAITING_MAX} requests wait for other nodes, and no more are allowed")]
+    #[error("too many group requests are waiting for replies (limit {ASKS_WAITING_MAX})")]
     AsksFull,
     /// There is nobody to reconcile with.
-    #[error("this node hosts the group alone: there is nobody to reconcile with")]
+    #[error("this node is the group's only host: there is nothing to sync with")]
     Alone,
     /// It does not host the group.
-    #[error("{host} is no host of the group, by the roster that is here")]
+    #[error("{host} is not a host in this node's copy of the roster")]
     NotAHost {
         /// Who.
         host: Did,
     },
     /// The host did not answer in time.
-    #[error("{host} gave no answer about the group")]
+    #[error("group host {host} did not reply")]
     NoAnswer {
         /// Who.
         host: Did,
     },
     /// Nothing comes through to the host.
-    #[error("nothing comes through to {host}: {code}")]
+    #[error("group host {host} is unreachable: {code}")]
     Unreachable {
         /// Who.
         host: Did,
@@ -127,9 +126,7 @@ pub enum GroupsError {
         code: String,
     },
     /// The host does not keep the group for this node.
-    #[error(
-        "{host} does not keep the group for this node: it is not on the roster there, or not yet"
-    )]
+    #[error("group host {host} refused the request: its roster does not list this node")]
     NotHere {
         /// Who.
         host: Did,

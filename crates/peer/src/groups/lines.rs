@@ -121,7 +121,7 @@ impl<S: LogStore> Groups<S> {
         }
         let frames = frames.iter().map(|frame| FrameBytes(frame)).collect();
         let said = Said::Frames(frames).to_data();
-        said.inspect_err(|error| tracing::error!(%error, "frames of logs fit no transaction"))
+        said.inspect_err(|error| tracing::error!(%error, "log frames do not fit in a transaction"))
             .ok()
     }
 }

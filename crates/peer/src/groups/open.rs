@@ -37,13 +37,13 @@ pub struct Own {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// It cannot be read.
-    #[error("the store of logs cannot be read: {cause}")]
+    #[error("cannot read the log store: {cause}")]
     Store {
         /// What it said.
         cause: String,
     },
     /// A row is not what this node wrote.
-    #[error("the store of logs cannot be trusted: a row of a group does not read ({key})")]
+    #[error("log store is corrupt: cannot decode group row {key}")]
     Corrupt {
         /// The row's key, in hexadecimal.
         key: String,

@@ -48,9 +48,7 @@ pub struct GroupTicket {
 
 /// Text that is no ticket of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this is no ticket of a group: it begins with \"group:\", and has every character that it was printed with"
-)]
+#[error("invalid or incomplete group ticket: copy all of it, starting with \"group:\"")]
 pub struct BadGroupTicket;
 
 impl fmt::Display for GroupTicket {
@@ -114,7 +112,7 @@ impl<'a> Decode<'a> for GroupTicket {
             .as_ref()
             .is_some_and(|it| it.len() > GROUP_TICKET_URL_MAX_BYTES);
         if long || !super::is_name(&this.name) {
-            return Err(Reader::invalid(at, "ticket of a group"));
+            return Err(Reader::invalid(at, "group ticket"));
         }
         Ok(this)
     }

@@ -187,7 +187,7 @@ impl<'a> Decode<'a> for Said<'a> {
                 log: log(reader)?,
                 epoch: reader.uint()?,
             },
-            _ => return Err(Reader::invalid(at, "message about groups")),
+            _ => return Err(Reader::invalid(at, "group message")),
         })
     }
 }

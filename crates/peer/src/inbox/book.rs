@@ -335,7 +335,7 @@ impl<'a> Decode<'a> for Row {
             1 => Some(OutcomeKind::Taken),
             2 => Some(OutcomeKind::Expired),
             3 => Some(OutcomeKind::Evicted),
-            _ => return Err(Reader::invalid(at, "end of a mail")),
+            _ => return Err(Reader::invalid(at, "mail outcome")),
         };
         let at_ms = reader.uint()?;
         let end = kind.map(|kind| (kind, at_ms));

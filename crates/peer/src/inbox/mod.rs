@@ -333,7 +333,10 @@ impl Peer {
     /// Nothing is kept any more, and nobody says when what was given is dealt with: its places are free.
     fn keeper_failed(&mut self, cause: String, now: Now) {
         if self.mail.failure.is_none() {
-            tracing::error!(cause, "the store of mail failed; start the node again");
+            tracing::error!(
+                cause,
+                "the mail store failed; fix the cause and restart the node"
+            );
             self.mail.failure = Some(cause);
         }
         self.book_failed();

@@ -85,18 +85,16 @@ pub enum InboxError {
         destination: Did,
     },
     /// The node was given no store of mail.
-    #[error("this node keeps no mail: give its builder a store of mail")]
+    #[error("mail is disabled: this node has no mail store")]
     NoStore,
     /// The store of mail failed.
-    #[error(
-        "the store of mail failed, and all about mail is refused until the node starts again: {cause}"
-    )]
+    #[error("mail store failed; mail is unavailable until the node restarts: {cause}")]
     StoreFailed {
         /// What it said.
         cause: String,
     },
     /// The message cannot be held.
-    #[error("{destination} does not answer, and the message cannot be held for it: {error}")]
+    #[error("{destination} is offline, and the message cannot be held for it: {error}")]
     NotHoldable {
         /// Whom it is for.
         destination: Did,
@@ -104,12 +102,10 @@ pub enum InboxError {
         error: MailError,
     },
     /// As many messages as may be wait to be delivered or held.
-    #[error("{SENDING_MAX} messages wait to be delivered or held: wait for one of them")]
+    #[error("too many messages are waiting to be delivered or held (limit {SENDING_MAX})")]
     TooManySends,
     /// The ring names nobody who would hold it.
-    #[error(
-        "{destination} does not answer, and the ring names nobody to hold mail for it ({code})"
-    )]
+    #[error("{destination} is offline, and no mail holder was found ({code})")]
     NoHolder {
         /// Whom it is for.
         destination: Did,
@@ -117,7 +113,7 @@ pub enum InboxError {
         code: &'static str,
     },
     /// None of its holders keeps it.
-    #[error("{destination} does not answer, and none of those that would hold mail for it does{}", said(.refused))]
+    #[error("{destination} is offline, and no mail holder confirmed storing the message{}", said(.refused))]
     NotHeld {
         /// Whom it is for.
         destination: Did,
@@ -125,13 +121,13 @@ pub enum InboxError {
         refused: BTreeMap<Did, String>,
     },
     /// As many mails are here as may be, so no other comes.
-    #[error("{CUSTODY_CAPACITY} mails are here and were not taken: no other comes until one is")]
+    #[error("too much unread mail (limit {CUSTODY_CAPACITY}): read some to receive more")]
     CustodyFull,
     /// No mail waits to be taken.
-    #[error("no mail waits to be taken")]
+    #[error("no unread mail")]
     Empty,
     /// This mail does not wait to be taken.
-    #[error("no mail {digest} waits to be taken here")]
+    #[error("no unread mail with digest {digest}")]
     NotWaiting {
         /// The mail.
         digest: TransactionDigest,
@@ -145,10 +141,10 @@ pub enum InboxError {
 }
 
 fn said(refused: &BTreeMap<Did, String>) -> String {
-    let one = |(did, code): (&Did, &String)| format!("; {did} says {code}");
+    let one = |(did, code): (&Did, &String)| format!("; {did} refused with {code}");
     let all: String = refused.iter().map(one).collect();
     if all.is_empty() {
-        String::from("; none of them answers")
+        String::from("; no holder replied")
     } else {
         all
     }

@@ -87,7 +87,7 @@ impl<'a> Decode<'a> for Read {
         reader.expect_array(2)?;
         let at = reader.at();
         if reader.text()? != INBOX_NAMESPACE {
-            return Err(Reader::invalid(at, "namespace of mail"));
+            return Err(Reader::invalid(at, "mail namespace"));
         }
         reader.value().map(Self)
     }
@@ -119,7 +119,7 @@ impl<'a> Decode<'a> for Said {
             (4, 2) => Self::Ask(reader.value()?),
             (5, 2) => Self::Have(reader.value()?),
             (6, 1) => Self::Here,
-            _ => return Err(Reader::invalid(at, "what is said about mail")),
+            _ => return Err(Reader::invalid(at, "mail message")),
         })
     }
 }
@@ -130,7 +130,7 @@ fn code(reader: &mut Reader<'_>) -> Result<String, CborError> {
     let code = reader.text()?;
     let fits = code.len() <= CODE_MAX_BYTES && code.bytes().all(|it| it.is_ascii_graphic());
     if !fits {
-        return Err(Reader::invalid(at, "code of a refusal"));
+        return Err(Reader::invalid(at, "refusal code"));
     }
     Ok(code.to_owned())
 }

@@ -79,7 +79,7 @@ impl References {
             match self.tables.release(local, now_ms) {
                 Ok(step) => self.follow(step, now_ms),
                 Err(error) => {
-                    tracing::error!(%error, ?local, "a handle was let go of that nobody had");
+                    tracing::error!(%error, ?local, "internal error: released an unknown reference handle");
                     return;
                 }
             }

@@ -199,13 +199,13 @@ impl fmt::Display for TakenBack {
         let reason = self.reason;
         let words = match reason {
             _ if !self.text.is_empty() => &self.text,
-            Reason::DISCONNECTED => "what was shared with its node is lost",
-            Reason::CANNOT_SEND_TO_DATA => "it became data, which takes no calls",
-            Reason::UNDELIVERABLE => "a bound on the way was reached",
-            Reason::RESOLVED_TO_PROMISE => "it was resolved to another promise",
-            Reason::BUSY => "the node works on as many calls as it takes",
-            Reason::SERVICE_ENDED => "the program behind it ended",
-            Reason::UNKNOWN_TICKET => "the node does not know the ticket",
+            Reason::DISCONNECTED => "the session with its node was lost",
+            Reason::CANNOT_SEND_TO_DATA => "it resolved to data, which cannot receive calls",
+            Reason::UNDELIVERABLE => "a limit was reached on the way to it",
+            Reason::RESOLVED_TO_PROMISE => "it resolved to another promise",
+            Reason::BUSY => "the node has too many concurrent calls",
+            Reason::SERVICE_ENDED => "its service has stopped",
+            Reason::UNKNOWN_TICKET => "the node does not recognise the ticket",
             Reason(number) => return write!(f, "reason {number}"),
         };
         f.write_str(words)

@@ -228,7 +228,7 @@ impl References {
         let theirs = match self.tables.open_link(link, epoch, limits, door, now_ms) {
             Ok(theirs) => theirs,
             Err(error) => {
-                tracing::error!(%error, "an epoch could not begin");
+                tracing::error!(%error, "cannot start a reference session");
                 return;
             }
         };
@@ -308,7 +308,7 @@ fn over(frame: &[u8], asked: Option<Epoch>) -> Option<Vec<u8>> {
     let close = Frame::Close(Close {
         epoch,
         code: LinkError::Ended.code().to_owned(),
-        text: "the epoch is over".to_owned(),
+        text: "the session has ended".to_owned(),
     });
     Some(close.to_bytes())
 }

@@ -10,12 +10,10 @@ use super::{EXPORTS_MAX, FARS_MAX, KEPT_MAX, NOTE_MAX_BYTES, TICKETS_MAX};
 #[non_exhaustive]
 pub enum ReferenceError {
     /// The node was given no store of references.
-    #[error("this node keeps no references: give its builder a store of references")]
+    #[error("references are disabled: this node has no reference store")]
     NoStore,
     /// The store of references failed.
-    #[error(
-        "the store of references failed, and all of it is refused until the node is started again: {cause}"
-    )]
+    #[error("reference store failed; references are unavailable until the node restarts: {cause}")]
     StoreFailed {
         /// What it said.
         cause: String,
@@ -24,37 +22,37 @@ pub enum ReferenceError {
     #[error(transparent)]
     Tables(#[from] refs::SendError),
     /// As many services are offered as may be.
-    #[error("{EXPORTS_MAX} services are offered, and no more are allowed: revoke and drop one")]
+    #[error("too many exported services (limit {EXPORTS_MAX}): revoke and drop one")]
     ExportsFull,
     /// As many references are kept as may be.
-    #[error("{KEPT_MAX} references are kept, and no more are allowed: drop one")]
+    #[error("too many stored references (limit {KEPT_MAX}): drop one")]
     KeptFull,
     /// The note is too long.
-    #[error("the note has {bytes} bytes; at most {NOTE_MAX_BYTES} are allowed")]
+    #[error("note too long: {bytes} bytes (limit {NOTE_MAX_BYTES})")]
     NoteTooLong {
         /// Its length.
         bytes: usize,
     },
     /// As many tickets lead to one reference as may.
-    #[error("{TICKETS_MAX} tickets lead to the reference, and no more are allowed")]
+    #[error("too many tickets for this reference (limit {TICKETS_MAX})")]
     TicketsFull,
     /// No reference is kept under this number.
-    #[error("no reference is kept under the number {number}")]
+    #[error("no stored reference has number {number}")]
     NotKept {
         /// The number.
         number: u64,
     },
     /// Only an object of this node's own can be offered.
-    #[error("the reference is another node's; only its owner can do that")]
+    #[error("only the node that owns the reference can do that")]
     NotOwn,
     /// Others hold what is to be let go of.
-    #[error("{holders} other nodes hold the reference: revoke it, and they are told")]
+    #[error("the reference is held by other nodes ({holders}): revoke it first")]
     HeldElsewhere {
         /// How many.
         holders: usize,
     },
     /// A call that is answered already, or never was one.
-    #[error("the call is not open; it was answered, or its caller is gone")]
+    #[error("the call was already answered, or its caller is gone")]
     NoSuchCall,
     /// Neither a link nor a relay leads to the node.
     #[error(
@@ -66,25 +64,24 @@ pub enum ReferenceError {
     },
     /// The node is linked, and does not speak of references.
     #[error(
-        "{peer} does not answer about references: it may run without a store of them, or be an older release that needs a direct link"
+        "{peer} does not reply to reference requests: it may have no reference store, or run an \
+         older release that needs a direct link"
     )]
     NoAnswer {
         /// The node.
         peer: Did,
     },
     /// As many nodes share references with this one as may.
-    #[error(
-        "references are shared with {FARS_MAX} nodes, all in use, and no more are allowed: drop some"
-    )]
+    #[error("references are shared with too many nodes (limit {FARS_MAX}): drop some")]
     PeersFull,
     /// As many requests wait for one node as may.
-    #[error("too many requests wait until references are shared with {peer}: wait for one of them")]
+    #[error("too many requests are waiting for a reference session with {peer}")]
     TooManyWaiting {
         /// The node.
         peer: Did,
     },
     /// A request to this node itself.
-    #[error("{did} is this node itself")]
+    #[error("{did} is this node's own DID")]
     ToItself {
         /// This node.
         did: Did,

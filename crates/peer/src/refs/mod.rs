@@ -419,7 +419,7 @@ impl References {
         match said.to_data() {
             Ok(data) => Some(Effect::Say { peer, data }),
             Err(error) => {
-                tracing::error!(%error, "a frame of references fits no transaction");
+                tracing::error!(%error, "a reference frame does not fit in a transaction");
                 self.handle_said(peer);
                 None
             }

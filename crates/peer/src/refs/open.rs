@@ -19,13 +19,13 @@ use super::{Now, ReferenceCounters, References};
 #[non_exhaustive]
 pub enum OpenError {
     /// The rows of the tables.
-    #[error("the tables of references cannot be trusted: {0}")]
+    #[error("reference store is corrupt: {0}")]
     Tables(#[from] LoadError),
     /// A row of the node's.
-    #[error("a row of the store of references does not decode: {0}")]
+    #[error("reference store is corrupt: cannot decode a row: {0}")]
     Row(CborError),
     /// A row speaks of what the tables do not know.
-    #[error("a row of the store of references speaks of {what} that its tables do not know")]
+    #[error("reference store is corrupt: a row refers to {what} that does not exist")]
     Stray {
         /// Of what.
         what: &'static str,

@@ -131,7 +131,7 @@ impl<'a> Decode<'a> for Key {
                 seq: reader.value()?,
                 index: reader.value()?,
             })),
-            _ => Err(Reader::invalid(at, "name of a row of a node")),
+            _ => Err(Reader::invalid(at, "key of a peer row")),
         }
     }
 }
@@ -172,7 +172,7 @@ impl<'a> Decode<'a> for KeptRow {
         let local = reader.value()?;
         let note = reader.bytes()?.to_vec();
         if note.len() > NOTE_MAX_BYTES {
-            return Err(Reader::invalid(reader.at(), "note of a kept reference"));
+            return Err(Reader::invalid(reader.at(), "note of a stored reference"));
         }
         let taken_back = match reader.peek()? {
             Kind::Null => reader.null().map(|()| None)?,

@@ -76,7 +76,7 @@ impl<'a> Decode<'a> for Said<'a> {
             (0, 3) => Ok(Self::Begin(reader.value()?, reader.value()?)),
             (1, 3) => Ok(Self::Begun(reader.value()?, reader.value()?)),
             (2, 2) => Ok(Self::Frame(reader.bytes()?)),
-            _ => Err(Reader::invalid(at, "message about references")),
+            _ => Err(Reader::invalid(at, "reference message")),
         }
     }
 }
@@ -107,7 +107,7 @@ impl<'a> Decode<'a> for Knock {
         reader.expect_array(2)?;
         match reader.u8()? {
             0 => reader.value().map(Self::Redeem),
-            _ => Err(Reader::invalid(at, "call to a door")),
+            _ => Err(Reader::invalid(at, "bootstrap call")),
         }
     }
 }

@@ -61,7 +61,7 @@ impl Peer {
                         self.outbound.queue((out, class), placing);
                         self.pump_out_lane((out, class), now);
                     }
-                    Err(error) => tracing::error!(%error, "a verified payload cannot be carried"),
+                    Err(error) => tracing::error!(%error, "cannot forward a verified payload"),
                 }
             }
             Err(why) => {
@@ -123,11 +123,11 @@ impl Peer {
         now: Now,
     ) -> Option<Receipt> {
         let payload = Payload::from_frame(&receipt.signed)
-            .inspect_err(|error| tracing::error!(%error, "a frame that waited here is none"))
+            .inspect_err(|error| tracing::error!(%error, "cannot decode a queued frame"))
             .ok()?;
         let signed = self
             .sign_hop(payload.into_transaction(), relay, now)
-            .inspect_err(|error| tracing::error!(%error, "a waiting frame cannot be carried"))
+            .inspect_err(|error| tracing::error!(%error, "cannot forward a queued frame"))
             .ok()?;
         Some(Receipt {
             signed: signed.to_frame(|_| false).into(),
@@ -210,7 +210,7 @@ impl Peer {
         self.note_step(named_in(receipt), step, now);
         match Undelivered::in_frame(receipt) {
             Some(undelivered) => self.report(&undelivered, why, now),
-            None => tracing::error!("a frame of this node's own is none"),
+            None => tracing::error!("cannot decode a frame that this node created"),
         }
     }
 

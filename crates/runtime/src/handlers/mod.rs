@@ -147,7 +147,7 @@ impl<T, C: Time> Hands<T, C> {
     fn end(&mut self, id: WorkId) {
         if let Some((task, place)) = self.running.remove(&id) {
             task.abort();
-            tracing::warn!("a handler was ended: it took longer than it may");
+            tracing::warn!("a message handler timed out and was cancelled");
             place.ended(Ended::Late);
         }
     }
@@ -167,7 +167,7 @@ impl<T, C: Time> Hands<T, C> {
         };
         if let Some((_, place)) = self.running.remove(&id) {
             if broke {
-                tracing::error!("a handler panicked: its message is not handled again");
+                tracing::error!("a message handler panicked; its message is not retried");
             }
             place.ended(if broke { Ended::Broke } else { Ended::Taken });
         }

@@ -134,7 +134,7 @@ impl DelegatedKey {
 
     fn of_open_form(bytes: &[u8]) -> Result<Self, LockError> {
         let fields = bytes.strip_prefix(MAGIC);
-        let fields = fields.ok_or_else(|| LockError::Form("it is of another kind".to_owned()))?;
+        let fields = fields.ok_or_else(|| LockError::Form("wrong file type".to_owned()))?;
         from_slice(fields).map_err(|error| form(&error))
     }
 }
@@ -202,13 +202,13 @@ impl<'a> Decode<'a> for DelegatedKey {
         let held = match reader.array()? {
             0 => None,
             2 => Some((seed(reader)?, reader.value()?)),
-            _ => return Err(Reader::invalid(at, "what is held")),
+            _ => return Err(Reader::invalid(at, "current delegation")),
         };
         let at = reader.at();
         let asked = match reader.array()? {
             0 => None,
             1 => Some(seed(reader)?),
-            _ => return Err(Reader::invalid(at, "what is asked for")),
+            _ => return Err(Reader::invalid(at, "pending request")),
         };
         Ok(Self {
             account,

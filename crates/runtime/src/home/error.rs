@@ -15,13 +15,13 @@ pub enum HomeError {
     #[error("neither XDG_DATA_HOME nor HOME is set, so there is no default home")]
     Nowhere,
     /// No account has been made here.
-    #[error("there is no node in {}", path.display())]
+    #[error("no node has been initialised in {}", path.display())]
     NotInitialised {
         /// The home.
         path: PathBuf,
     },
     /// There is an account here already, and a key is never written over.
-    #[error("{} already holds a node's account", path.display())]
+    #[error("{} already has an account", path.display())]
     AlreadyInitialised {
         /// The home.
         path: PathBuf,
@@ -35,7 +35,7 @@ pub enum HomeError {
         pid: Option<u32>,
     },
     /// There is such a file, and no key is written over it.
-    #[error("{} is there already, and no key is written over it", path.display())]
+    #[error("{} already exists and will not be overwritten", path.display())]
     KeyThere {
         /// The file.
         path: PathBuf,
@@ -49,7 +49,7 @@ pub enum HomeError {
         cause: String,
     },
     /// The key file can be read or written by others.
-    #[error("{} has mode {mode:04o}: others on this machine may have read the key", path.display())]
+    #[error("{} has mode {mode:04o}: other users may have read the key", path.display())]
     KeyMode {
         /// The key file.
         path: PathBuf,
@@ -67,7 +67,7 @@ pub enum HomeError {
         user: u32,
     },
     /// The key file is no key pair.
-    #[error("{} does not hold a key pair: {cause}", path.display())]
+    #[error("{} does not contain a valid key pair: {cause}", path.display())]
     KeyInvalid {
         /// The key file.
         path: PathBuf,
@@ -75,7 +75,7 @@ pub enum HomeError {
         cause: String,
     },
     /// The configuration holds a credential and can be read or written by others.
-    #[error("{} has mode {mode:04o} and holds the credential of a TURN server: others on this machine may have read it", path.display())]
+    #[error("{} contains a TURN credential and has mode {mode:04o}: other users may have read it", path.display())]
     ConfigMode {
         /// The file.
         path: PathBuf,
@@ -83,7 +83,7 @@ pub enum HomeError {
         mode: u32,
     },
     /// The key file is sealed, and what opens it was not given.
-    #[error("{} is sealed under {needed}, which was not given", path.display())]
+    #[error("{} is encrypted and needs {needed}", path.display())]
     KeyLocked {
         /// The key file.
         path: PathBuf,
@@ -91,7 +91,7 @@ pub enum HomeError {
         needed: &'static str,
     },
     /// What was given does not open the key file.
-    #[error("{given} does not open {}: it is another one, or the file was changed", path.display())]
+    #[error("cannot decrypt {} with {given}: it is the wrong one, or the file was modified", path.display())]
     KeyWrongLock {
         /// The key file.
         path: PathBuf,
@@ -105,26 +105,26 @@ pub enum HomeError {
         cause: String,
     },
     /// The account's key is not here: this home has a delegatee's.
-    #[error("{} holds a delegatee's key, and its account's is kept elsewhere", path.display())]
+    #[error("{} has only a delegated key; the account key is kept elsewhere", path.display())]
     Delegated {
         /// The home.
         path: PathBuf,
     },
     /// The account's key is here, so that nothing has to be asked for.
-    #[error("{} holds its account's own key, which signs for the delegatees of its node by itself", path.display())]
+    #[error("{} has its own account key and needs no delegation", path.display())]
     OwnAccount {
         /// The home.
         path: PathBuf,
     },
     /// The account has not let this home's delegatee sign yet.
-    #[error("no account has let this home's delegatee sign yet")]
+    #[error("this home has no delegation from its account yet")]
     NotDelegated,
     /// A delegation to a key that is not this home's, or that it asked for no longer.
-    #[error("the delegation is not what this home asked for last")]
+    #[error("the delegation does not match this home's latest request")]
     NotAskedFor,
     /// An account that cannot be kept away from its node.
     #[error(
-        "{account} is an Ed25519 account: messages are sealed to its own key, which its node needs"
+        "{account} is an Ed25519 account, whose node needs the account key to decrypt messages"
     )]
     AccountKind {
         /// The account.
@@ -134,7 +134,7 @@ pub enum HomeError {
     #[error(transparent)]
     Delegation(#[from] DelegationError),
     /// The platform gave no random bytes for a key.
-    #[error("the platform gives no randomness for a key: {cause}")]
+    #[error("cannot create a key: the system's random number generator failed: {cause}")]
     Random {
         /// The platform's words.
         cause: String,
@@ -158,7 +158,7 @@ pub enum HomeError {
         cause: String,
     },
     /// The path of the local API's socket is longer than the platform can bind.
-    #[error("the socket path {} has {length} bytes; this platform allows {limit}", path.display())]
+    #[error("socket path too long: {} has {length} bytes (limit {limit})", path.display())]
     SocketPathTooLong {
         /// The socket.
         path: PathBuf,
@@ -168,7 +168,7 @@ pub enum HomeError {
         limit: usize,
     },
     /// A passphrase file or key file cannot be read.
-    #[error("read {}: {cause}", path.display())]
+    #[error("cannot read {}: {cause}", path.display())]
     SecretUnreadable {
         /// The file.
         path: PathBuf,
@@ -176,7 +176,7 @@ pub enum HomeError {
         cause: String,
     },
     /// Other users have access to a passphrase file or key file.
-    #[error("{} has mode {mode:04o}: others on this machine may have read what opens the key", path.display())]
+    #[error("{} has mode {mode:04o}: other users may have read the secret", path.display())]
     SecretMode {
         /// The file.
         path: PathBuf,

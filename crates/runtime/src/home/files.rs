@@ -20,7 +20,7 @@ pub(super) fn private_dir(dir: &Path) -> Result<(), HomeError> {
         .recursive(true)
         .mode(0o700)
         .create(dir)
-        .map_err(HomeError::io("create the folder", dir))
+        .map_err(HomeError::io("create the directory", dir))
 }
 
 /// Everybody's permission to write, beside that of the owner and its group.
@@ -29,7 +29,7 @@ const OTHERS_WRITE: u32 = 0o002;
 /// Whether what is in a folder is its owner's alone to change: who may rename there puts other files under
 /// the names that are trusted.
 pub(super) fn check_folder(dir: &Path) -> Result<(), HomeError> {
-    let about = fs::metadata(dir).map_err(HomeError::io("look at", dir))?;
+    let about = fs::metadata(dir).map_err(HomeError::io("inspect", dir))?;
     let open = |cause: String| HomeError::FolderOpen {
         path: dir.to_owned(),
         cause,
@@ -38,14 +38,14 @@ pub(super) fn check_folder(dir: &Path) -> Result<(), HomeError> {
     // Root changes what it likes in any case.
     if about.uid() != user && about.uid() != 0 {
         return Err(open(format!(
-            "the folder belongs to user {}, but this process runs as user {user}",
+            "the directory belongs to user {}, but this process runs as user {user}",
             about.uid()
         )));
     }
     if about.mode() & OTHERS_WRITE != 0 {
         let mode = about.mode() & 0o7777;
         return Err(open(format!(
-            "the folder has mode {mode:04o}: others on this machine can put other files there"
+            "the directory has mode {mode:04o}: other users can replace its files"
         )));
     }
     Ok(())
@@ -56,7 +56,7 @@ pub(super) fn exists(path: &Path) -> Result<bool, HomeError> {
     match fs::symlink_metadata(path) {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(HomeError::io("look at", path)(error)),
+        Err(error) => Err(HomeError::io("inspect", path)(error)),
     }
 }
 

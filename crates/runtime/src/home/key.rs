@@ -55,7 +55,7 @@ pub(super) fn bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, HomeError> {
 }
 
 fn check(file: &File, path: &Path) -> Result<(), HomeError> {
-    let about = file.metadata().map_err(HomeError::io("look at", path))?;
+    let about = file.metadata().map_err(HomeError::io("inspect", path))?;
     let user = rustix::process::geteuid().as_raw();
     if about.uid() != user {
         return Err(HomeError::KeyOwner {

@@ -64,7 +64,7 @@ pub(super) fn read(path: &Path) -> Vec<Neighbour> {
     match kept {
         Ok(Kept(neighbours)) => neighbours,
         Err(cause) => {
-            tracing::warn!(path = %path.display(), cause, "the neighbours of before are not known");
+            tracing::warn!(path = %path.display(), cause, "cannot load the saved neighbour addresses");
             Vec::new()
         }
     }

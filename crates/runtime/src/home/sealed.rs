@@ -110,19 +110,19 @@ impl KeyLock {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LockError {
     /// A passphrase out of bounds.
-    #[error("a passphrase has {PASSPHRASE_MIN_BYTES} to {PASSPHRASE_MAX_BYTES} bytes")]
+    #[error("a passphrase must be {PASSPHRASE_MIN_BYTES} to {PASSPHRASE_MAX_BYTES} bytes long")]
     PassphraseLength,
     /// A key file out of bounds.
-    #[error("a key file has {KEY_FILE_MIN_BYTES} to {KEY_FILE_MAX_BYTES} bytes")]
+    #[error("a key file must be {KEY_FILE_MIN_BYTES} to {KEY_FILE_MAX_BYTES} bytes long")]
     KeyFileLength,
     /// It is sealed under something that was not given.
-    #[error("it is sealed under {0}, which was not given")]
+    #[error("the key is encrypted and needs {0}")]
     Locked(&'static str),
     /// What was given does not open it.
-    #[error("{0} does not open it: it is another one, or the file was changed")]
+    #[error("cannot decrypt the key with {0}: it is the wrong one, or the file was modified")]
     Wrong(&'static str),
     /// It is no such file.
-    #[error("it is no key pair: {0}")]
+    #[error("invalid key pair: {0}")]
     Form(String),
     /// The platform gave no random bytes, or no memory.
     #[error("{0}")]
@@ -285,7 +285,7 @@ pub(super) fn open_bytes(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Op
 
 /// It says another public key than that of what is in it.
 pub(super) fn other_key() -> LockError {
-    LockError::Form("it says another public key".to_owned())
+    LockError::Form("the public key does not match the private key".to_owned())
 }
 
 pub(super) fn form(error: &dyn std::fmt::Display) -> LockError {
@@ -329,7 +329,7 @@ fn lock_of(kind: u8) -> Result<&'static str, LockError> {
     match kind {
         1 => Ok("a passphrase"),
         2 => Ok("a key file"),
-        _ => Err(LockError::Form(format!("a lock of kind {kind}"))),
+        _ => Err(LockError::Form(format!("unknown encryption type {kind}"))),
     }
 }
 
@@ -344,7 +344,7 @@ fn derive(head: &Head, lock: &KeyLock) -> Result<Zeroizing<[u8; 32]>, LockError>
             let params = Params::new(head.memory_kib, head.passes, head.lanes, Some(32));
             let params = params.ok().filter(|_| within);
             let params = params.ok_or_else(|| {
-                LockError::Form("the costs of its passphrase are out of bounds".to_owned())
+                LockError::Form("the key derivation parameters are out of range".to_owned())
             })?;
             Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
                 .hash_password_into(passphrase, &head.salt, key.as_mut_slice())

@@ -57,10 +57,12 @@ impl Coded for CallError {
 fn words(reason: Reason) -> &'static str {
     match reason {
         Reason::DISCONNECTED => "the reference is lost",
-        Reason::CANNOT_SEND_TO_DATA | Reason::RESOLVED_TO_PROMISE => "it cannot be called",
-        Reason::UNDELIVERABLE | Reason::BUSY => "the call did not reach it",
-        Reason::SERVICE_ENDED => "nobody answers",
-        Reason::UNKNOWN_TICKET => "the ticket leads nowhere",
+        Reason::CANNOT_SEND_TO_DATA | Reason::RESOLVED_TO_PROMISE => {
+            "the reference cannot be called"
+        }
+        Reason::UNDELIVERABLE | Reason::BUSY => "the call was not delivered",
+        Reason::SERVICE_ENDED => "the service is unavailable",
+        Reason::UNKNOWN_TICKET => "the ticket is not valid",
         _ => "the reference was revoked",
     }
 }

@@ -26,7 +26,7 @@ pub enum RedeemError {
     #[error(transparent)]
     Node(#[from] NodeError),
     /// Another node answers at the ticket's address.
-    #[error("the ticket is of {wanted}, and {found} answers at its address")]
+    #[error("the ticket was issued by {wanted}, but {found} answers at its address")]
     OtherNode {
         /// Whose it is.
         wanted: overlane_core::Did,

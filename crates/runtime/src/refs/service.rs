@@ -56,7 +56,7 @@ async fn answer(service: &dyn Service, id: CallId, call: Call, shared: &Shared) 
     let called = async { service.call(call).await };
     let answer = AssertUnwindSafe(called).catch_unwind().await;
     let answer = answer.unwrap_or_else(|_| {
-        tracing::error!("a service panicked; its caller is told that it refused");
+        tracing::error!("a service panicked; the call is rejected");
         Answer::refuse("the service failed")
     });
     let (outcome, holds) = answer.into_outcome();

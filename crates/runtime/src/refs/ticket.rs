@@ -37,9 +37,7 @@ pub struct Ticket {
 
 /// Text that is no ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this is no ticket: it begins with \"ref:\", and has every character that it was printed with"
-)]
+#[error("invalid or incomplete ticket: copy all of it, starting with \"ref:\"")]
 pub struct BadTicket;
 
 impl fmt::Display for Ticket {
@@ -102,7 +100,7 @@ impl<'a> Decode<'a> for Ticket {
             .as_ref()
             .is_some_and(|url| url.len() > TICKET_URL_MAX_BYTES)
         {
-            return Err(Reader::invalid(at, "address of a ticket"));
+            return Err(Reader::invalid(at, "ticket address"));
         }
         Ok(Self { peer, url, secret })
     }

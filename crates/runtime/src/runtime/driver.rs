@@ -226,7 +226,7 @@ impl Closing {
             return;
         }
         if !has_left {
-            tracing::warn!("a neighbour was not told that this node leaves: its lane is full");
+            tracing::warn!("cannot notify a neighbour of the shutdown: its send queue is full");
         }
         let links = links.clone();
         let (down, links_down) = oneshot::channel();
@@ -536,7 +536,7 @@ impl Driver {
 
     fn sign_with(&mut self, signer: Arc<Signer>) -> Result<(), NodeError> {
         if !self.peer.rotate(signer) {
-            let cause = "it is another account's".to_owned();
+            let cause = "it belongs to another account".to_owned();
             return Err(NodeError::Delegation { cause });
         }
         self.stores
@@ -570,7 +570,7 @@ impl Driver {
             let rotated = self.identity.rotate();
             match rotated.and_then(|signer| self.sign_with(signer)) {
                 Ok(()) => tracing::info!("the delegatee was rotated"),
-                Err(error) => tracing::error!(%error, "the delegatee could not be rotated"),
+                Err(error) => tracing::error!(%error, "cannot rotate the delegatee"),
             }
         }
     }
@@ -591,7 +591,7 @@ impl Driver {
         let given_up = durable && closing.waited() && !self.is_settled();
         if given_up {
             let sends = self.peer.pending_sends();
-            tracing::info!(sends, "what has no way any more is given up");
+            tracing::info!(sends, "dropping queued messages that have no route");
         }
         given_up || self.is_settled()
     }
@@ -669,7 +669,7 @@ impl Driver {
                 tokio::spawn(async move { links.close(link).await });
             }
             Effect::Cut { link, code } => {
-                tracing::warn!(%link, code, "a link is cut: its peer broke the payload protocol");
+                tracing::warn!(%link, code, "closing a link after a payload protocol violation");
                 self.links.cut(link, code);
             }
             Effect::Connect { peer } => self.courier.dial(peer, None),

@@ -215,7 +215,10 @@ impl<S: LogStore> GroupMachine<S> {
                     let _ = self.events.send(event);
                 }
                 Effect::Failed { cause } => {
-                    tracing::error!(cause, "the store of logs failed; start the node again");
+                    tracing::error!(
+                        cause,
+                        "the log store failed; fix the cause and restart the node"
+                    );
                     return Some(GroupOutput::Failed { cause });
                 }
             }

@@ -127,7 +127,7 @@ pub(super) fn failure() -> Output {
 }
 
 fn stopped() -> String {
-    "the store of mail stopped in the middle of a call".to_owned()
+    "the mail store stopped during a request".to_owned()
 }
 
 /// Who waits for what became of mail.

@@ -135,7 +135,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     for (record, bad) in peer.engine().unrestorable() {
         tracing::warn!(
             %record, %bad,
-            "replay record does not restore; its stream fails closed until it is cleared"
+            "a replay record is damaged; its stream is blocked until the record is cleared"
         );
     }
 
@@ -299,7 +299,7 @@ fn serve(listener: TcpListener, router: axum::Router, links: Links) -> oneshot::
 /// nobody waiting for a message that cannot come.
 async fn watch_over(driver: tokio::task::JoinHandle<()>, messages: Messages) {
     if let Err(broken) = driver.await {
-        tracing::error!(%broken, "the node broke off; what was durable is kept: start it again");
+        tracing::error!(%broken, "the node stopped unexpectedly; committed data is intact; restart it");
     }
     messages.close();
 }

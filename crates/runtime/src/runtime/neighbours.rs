@@ -149,7 +149,7 @@ async fn keep_all(mut keep: Keep, mut changes: watch::Receiver<Vec<Neighbour>>) 
         });
         match kept.await {
             Ok(again) => keep = again,
-            Err(_) => return tracing::error!("the addresses of neighbours are kept no more"),
+            Err(_) => return tracing::error!("cannot save neighbour addresses any more"),
         }
     }
 }

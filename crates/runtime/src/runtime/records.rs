@@ -57,7 +57,7 @@ impl Records {
         if self.seal_at_ms.take().is_some()
             && let Err(error) = self.call(|store| store.seal())
         {
-            tracing::error!(%error, "the record store could not mark the end of what it wrote");
+            tracing::error!(%error, "cannot mark a clean shutdown in the replay store");
         }
     }
 }
@@ -99,6 +99,6 @@ impl Machine for Records {
 /// The result of a batch whose worker has ended or whose store panicked.
 pub(super) fn stopped() -> StoreError {
     StoreError::Poisoned {
-        cause: "the record store stopped in the middle of a call".to_owned(),
+        cause: "the replay store stopped during a request".to_owned(),
     }
 }

@@ -75,5 +75,5 @@ impl Machine for ReferenceMachine {
 
 /// Why a commit is not known to be durable: the thread, or the store in a call, stopped.
 pub(crate) fn stopped() -> String {
-    "the store of references stopped in the middle of a call".to_owned()
+    "the reference store stopped during a request".to_owned()
 }

@@ -92,12 +92,12 @@ impl Hands {
                 self.services.remove(&object);
             }
             Effect::Ended { peer, code, text } => {
-                tracing::warn!(%peer, code, "what was shared with a node is lost: {text}");
+                tracing::warn!(%peer, code, "lost all references shared with a node: {text}");
             }
             Effect::Failed { cause } => {
                 tracing::error!(
                     cause,
-                    "the store of references failed; start the node again"
+                    "the reference store failed; fix the cause and restart the node"
                 );
                 self.services.clear();
                 self.awaited.clear();
@@ -159,7 +159,7 @@ impl Hands {
         match self.services.get(&target) {
             // The task lives as long as it is listed here.
             Some(service) => drop(service.send((id, call))),
-            None => tracing::error!(?target, "a call to an object without a service"),
+            None => tracing::error!(?target, "received a call to an object that has no service"),
         }
     }
 

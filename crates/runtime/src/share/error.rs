@@ -20,7 +20,7 @@ pub enum ShareError {
         cause: String,
     },
     /// The path leads to no file, is no text, or is too long.
-    #[error("{} is not a file that can be shared: {what}", path.display())]
+    #[error("cannot share {}: {what}", path.display())]
     NoFile {
         /// The path.
         path: PathBuf,
@@ -28,7 +28,7 @@ pub enum ShareError {
         what: &'static str,
     },
     /// What the reference stands for answers as no file does.
-    #[error("what the ticket leads to is no file: {what}")]
+    #[error("the ticket does not refer to a file: {what}")]
     NotAFile {
         /// What is wrong.
         what: &'static str,

@@ -113,7 +113,7 @@ async fn redeem(
     let wanted = to_vec(&Wanted::About);
     let Reply { bytes, .. } = file.send(wanted, &[]).await?.await?;
     let about: About = from_slice(&bytes).map_err(|_| ShareError::NotAFile {
-        what: "it does not say what it is",
+        what: "it returned no valid file metadata",
     })?;
     let note = Note::Fetched {
         from: ticket.peer,
@@ -133,7 +133,7 @@ async fn part(file: Ref, at: u64, size: u64) -> Result<(u64, Bytes), ShareError>
     let whole = (size - at).min(PART_BYTES as u64);
     if bytes.len() as u64 != whole {
         return Err(ShareError::NotAFile {
-            what: "a part of it is too short or too long",
+            what: "it returned a block of the wrong length",
         });
     }
     Ok((at, bytes))

@@ -106,14 +106,16 @@ impl Service for SharedFile {
                 match read {
                     Ok(Ok(part)) => Answer::bytes(part),
                     Ok(Err(error)) => {
-                        tracing::warn!(path = %self.path.display(), %error, "a shared file");
+                        tracing::warn!(path = %self.path.display(), %error, "cannot serve a shared file");
                         // Where it is, is nobody's business.
-                        Answer::refuse("the file cannot be read any more, or was changed")
+                        Answer::refuse("the file has changed or is no longer readable")
                     }
                     Err(_) => Answer::refuse("the node is shutting down"),
                 }
             }
-            Err(_) => Answer::refuse("this is a file: ask what it is, or for a part of it"),
+            Err(_) => Answer::refuse(
+                "unsupported call: a shared file serves only its metadata and blocks",
+            ),
         }
     }
 }
@@ -122,7 +124,7 @@ fn part(path: &Path, size: u64, modified_ns: u64, at: u64, bytes: u32) -> io::Re
     let mut file = File::open(path)?;
     let now = file.metadata()?;
     if now.len() != size || modified(&now) != modified_ns {
-        return Err(io::Error::other("it was changed since it was shared"));
+        return Err(io::Error::other("it has changed since it was shared"));
     }
     let bytes = u64::from(bytes).min(PART_BYTES as u64);
     file.seek(SeekFrom::Start(at.min(size)))?;
@@ -142,7 +144,9 @@ fn look_at(path: &Path) -> Result<SharedFile, ShareError> {
         what,
     };
     let whole = path.canonicalize().map_err(unreadable)?;
-    let text = whole.to_str().ok_or(no_file("its path is no text"))?;
+    let text = whole
+        .to_str()
+        .ok_or(no_file("its path is not valid UTF-8"))?;
     if !ShareError::path_fits(text) {
         return Err(no_file(ShareError::PATH_TOO_LONG));
     }
@@ -154,12 +158,12 @@ fn look_at(path: &Path) -> Result<SharedFile, ShareError> {
     let file = File::open(&whole).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;
     if !metadata.is_file() {
-        return Err(no_file("it is a folder or a device"));
+        return Err(no_file("it is a directory or a device"));
     }
     let mut hasher = blake3::Hasher::new();
     let size = io::copy(&mut { file }, &mut hasher).map_err(unreadable)?;
     if size != metadata.len() {
-        return Err(no_file("it is being written"));
+        return Err(no_file("it is being modified"));
     }
     let about = About {
         name,

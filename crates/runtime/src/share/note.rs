@@ -126,7 +126,7 @@ impl<'a> Decode<'a> for Note {
                 ticket: reader.value()?,
                 about: reader.value()?,
             }),
-            _ => Err(Reader::invalid(at, "note of a file")),
+            _ => Err(Reader::invalid(at, "file note")),
         }
     }
 }
@@ -150,7 +150,7 @@ impl<'a> Decode<'a> for Wanted {
                 at: reader.value()?,
                 bytes: reader.value()?,
             }),
-            _ => Err(Reader::invalid(at, "call to a file")),
+            _ => Err(Reader::invalid(at, "file request")),
         }
     }
 }
@@ -160,7 +160,7 @@ fn short(reader: &mut Reader<'_>, most: usize) -> Result<String, CborError> {
     let at = reader.at();
     let text = reader.text()?;
     if text.len() > most {
-        return Err(Reader::invalid(at, "text over its bound"));
+        return Err(Reader::invalid(at, "text: too long"));
     }
     Ok(text.to_owned())
 }

@@ -47,9 +47,7 @@ pub(super) fn read_book<S: LogStore>(
     let mut book = Book::default();
     for (name, row) in rows.map_err(LogsError::Store)? {
         if !digest_of(&name).is_some_and(|digest| book.read(digest, &row)) {
-            tracing::warn!(
-                "a mail that others hold is known no more: its row in the book does not read"
-            );
+            tracing::warn!("cannot decode the record of a held mail; it is no longer tracked");
             inboxes.logs().put_row(name, None);
         }
     }

@@ -153,48 +153,48 @@ pub const KEYS: &[KeySpec] = &[
         name: "profile",
         kind: Kind::Word(&["home", "server"]),
         unit: "",
-        what: "What the defaults are made for: \"home\" is a machine that does other things too, behind a router; \
-               \"server\" is one that carries for many. It gives the keys under `links` and `limits` their \
-               defaults.",
+        what: "Selects the defaults of the `links` and `limits` keys. \"home\" suits a shared \
+             machine behind a router; \"server\" suits a machine that relays for many nodes.",
     },
     KeySpec {
         key: Key::Network,
         name: "network",
         kind: Kind::Number(0, u32::MAX as u64),
         unit: "",
-        what: "The number of the network: nodes of another network are refused.",
+        what: "The network number. Nodes link only to nodes with the same number.",
     },
     KeySpec {
         key: Key::Listen,
         name: "listen",
-        kind: Kind::Text("an address of this machine and a port", "127.0.0.1:7420"),
+        kind: Kind::Text("a local address and port", "127.0.0.1:7420"),
         unit: "",
-        what: "Where other nodes post their offers to link. On loopback only nodes on this machine can; port 0 \
-               takes any free port.",
+        what: "The TCP address on which the node accepts links from other nodes. A loopback address \
+             accepts only nodes on this machine. Port 0 picks a free port.",
     },
     KeySpec {
         key: Key::Metrics,
         name: "metrics",
-        kind: Kind::Text("an address of the loopback and a port", "127.0.0.1:9464"),
+        kind: Kind::Text("a loopback address and port", "127.0.0.1:9464"),
         unit: "",
-        what: "Where GET /metrics is answered too, for Prometheus and the like. Without it they are answered on \
-               the local API's socket alone.",
+        what: "An address on which to serve GET /metrics for Prometheus. Metrics are always \
+             available through the local API.",
     },
     KeySpec {
         key: Key::Store,
         name: "store",
         kind: Kind::Word(&["journal", "files"]),
         unit: "",
-        what: "How the replay records are kept, in the folder \"replay\" of this home. \"journal\": one append a \
-               batch, and a snapshot; \"files\": one file a record. A folder of one kind is not opened as the \
-               other.",
+        what: "The storage engine for replay records, in the home's \"replay\" directory. \
+             \"journal\" uses an append-only journal with snapshots; \"files\" uses one file per \
+             record. It cannot be changed for an existing store.",
     },
     KeySpec {
         key: Key::Peers,
         name: "peers",
         kind: Kind::List("http://HOST:PORT or https://HOST/PATH", PEERS_MAX),
         unit: "",
-        what: "The nodes to stay linked to. `overlane peer add` and `overlane peer drop` edit this line.",
+        what: "URLs of nodes to stay linked to. `overlane peer add` and `overlane peer drop` edit \
+             this list.",
     },
     KeySpec {
         key: Key::Accept,
@@ -208,73 +208,73 @@ pub const KEYS: &[KeySpec] = &[
     KeySpec {
         key: Key::Log,
         name: "log",
-        kind: Kind::Text("a level, or levels by target", "warn,overlane_node=debug"),
+        kind: Kind::Text("a level, or levels per target", "warn,overlane_node=debug"),
         unit: "",
-        what: "What is logged to standard error: \"off\", \"error\", \"warn\", \"info\", \"debug\", \"trace\", or \
-               levels by target. The libraries under the node tell errors only, unless a target names them, as in \
-               \"warn,rtc=debug\".",
+        what: "The log filter for standard error: \"off\", \"error\", \"warn\", \"info\", \
+             \"debug\", \"trace\", or levels per target. Dependencies log only errors unless they \
+             are named, as in \"warn,rtc=debug\".",
     },
     KeySpec {
         key: Key::LogsFormat,
         name: "logs.format",
         kind: Kind::Word(&["text", "json"]),
         unit: "",
-        what: "How a line of the log is written: \"text\" for people, \"json\" for programs, an object a line.",
+        what: "The log format: \"text\", or \"json\" for one object per line.",
     },
     KeySpec {
         key: Key::LogsIdentities,
         name: "logs.identities",
         kind: Kind::Word(&["hidden", "shown"]),
         unit: "",
-        what: "\"hidden\": accounts, keys, digests and addresses off this machine are pseudonyms in the log, the \
-               same ones as long as the process runs; \"shown\": they stand there as they are.",
+        what: "\"hidden\" replaces accounts, keys, digests and remote addresses in the log with \
+             pseudonyms that last until the process exits. \"shown\" logs them unchanged.",
     },
     KeySpec {
         key: Key::PassphraseFile,
         name: "key.passphrase_file",
-        kind: Kind::Text("a file", "/run/credentials/overlane/passphrase"),
+        kind: Kind::Text("a file path", "/run/credentials/overlane/passphrase"),
         unit: "",
-        what: "The file whose first line is the passphrase that the account's key is sealed under. Without it, \
-               who starts the node at a terminal is asked.",
+        what: "A file whose first line is the passphrase of the encrypted account key. Without it, \
+             a command in a terminal prompts for the passphrase.",
     },
     KeySpec {
         key: Key::UnlockFile,
         name: "key.file",
-        kind: Kind::Text("a file", "/media/key/overlane.key"),
+        kind: Kind::Text("a file path", "/media/key/overlane.key"),
         unit: "",
-        what: "The file that the account's key is sealed under.",
+        what: "The key file that decrypts the account key, if it was sealed with --key-file.",
     },
     KeySpec {
         key: Key::ApiListen,
         name: "api.listen",
-        kind: Kind::Text("an address of the loopback and a port", "127.0.0.1:7490"),
+        kind: Kind::Text("a loopback address and port", "127.0.0.1:7490"),
         unit: "",
-        what: "Where the local API is answered on TCP too, to who brings the token that is in `api.token` in the \
-               home; `overlane dashboard` shows the node there. Without it: on the Unix socket alone.",
+        what: "A TCP address for the local API and the dashboard, in addition to the Unix socket. \
+             Requests must send the token from the file `api.token` in the home directory.",
     },
     KeySpec {
         key: Key::ApiHosts,
         name: "api.hosts",
         kind: Kind::List("HOST:PORT", ALLOWED_MAX),
         unit: "",
-        what: "Names that a request on TCP may give the host, beside the address itself and localhost: for one \
-               that is passed on to it.",
+        what: "Host header values to accept over TCP, in addition to the listening address and \
+             localhost. Set this when you use a tunnel or a proxy.",
     },
     KeySpec {
         key: Key::ApiOrigins,
         name: "api.origins",
         kind: Kind::List("http://HOST:PORT", ALLOWED_MAX),
         unit: "",
-        what: "Origins of pages that may ask on TCP, beside the API's own. They need the token too, and no \
-               answer lets a browser show them more than their own.",
+        what: "Browser origins to accept over TCP, in addition to the API's own. They still need \
+             the token, and the API sends no CORS headers.",
     },
     KeySpec {
         key: Key::LinksBind,
         name: "links.bind",
-        kind: Kind::Text("an address of this machine", "192.0.2.1"),
+        kind: Kind::Text("a local IP address", "192.0.2.1"),
         unit: "",
-        what: "Keeps links on this one address of the machine. Without it they use every interface, IPv4 and \
-               IPv6, and follow address changes.",
+        what: "Binds links to one local address. By default, links use every interface, IPv4 and \
+             IPv6, and follow address changes.",
     },
     KeySpec {
         key: Key::LinksAdvertise,
@@ -289,36 +289,33 @@ pub const KEYS: &[KeySpec] = &[
         name: "links.require",
         kind: Kind::Word(&["any", "direct"]),
         unit: "",
-        what: "\"any\", or \"direct\": a link by way of a TURN server is refused, and its peer is reached by way \
-               of other nodes.",
+        what: "\"direct\" refuses links through a TURN relay; those peers are reached through other \
+             nodes instead. \"any\" allows them.",
     },
     KeySpec {
         key: Key::LinksMax,
         name: "links.max",
         kind: Kind::Number(1, CONNECTIONS_MAX as u64),
         unit: "links",
-        what: "To how many nodes this one is linked at once; the others are reached through these. A link holds \
-               a socket.",
+        what: "The maximum number of simultaneous links. Further nodes are reached through linked \
+             ones. Each link uses a socket.",
     },
     KeySpec {
         key: Key::LinksPorts,
         name: "links.ports",
-        kind: Kind::Text(
-            "\"any\", or the first and the last port of a range",
-            "24000-25023",
-        ),
+        kind: Kind::Text("\"any\", or a range FIRST-LAST", "24000-25023"),
         unit: "",
-        what: "The UDP ports that links are bound to, for the rules of a firewall. Nodes on one machine may share \
-               a range. A range needs a port for each link and each handshake under way: no fewer than 64.",
+        what: "The UDP port range for links, to match firewall rules. It needs one port per link \
+             and per pending handshake, and at least 64. Nodes on one machine may share a range.",
     },
     KeySpec {
         key: Key::LinksWebSocket,
         name: "links.websocket",
         kind: Kind::Word(&["fallback", "always", "off"]),
         unit: "",
-        what: "When a peer that is dialled by URL is linked over a WebSocket. \"fallback\": while \
-               WebRTC does not connect, as where UDP is blocked. \"always\": without trying WebRTC. \
-               \"off\": never, and no WebSocket link is accepted either.",
+        what: "When to use a WebSocket for a peer that is dialled by URL. \"fallback\": if WebRTC \
+             fails, for example because UDP is blocked. \"always\": without trying WebRTC. \
+             \"off\": never, and incoming WebSocket links are refused.",
     },
     KeySpec {
         key: Key::HttpCaFile,
@@ -341,32 +338,32 @@ pub const KEYS: &[KeySpec] = &[
         name: "limits.sends_max_bytes",
         kind: Kind::Number(BYTES_MIN, BYTES_MAX),
         unit: "bytes",
-        what: "Bytes of messages that were sent and are not in a lane yet; at it, a send waits for another's end. \
-               One alone may be larger.",
+        what: "Memory budget for sends that are not queued on a link yet. When it is full, new \
+             sends wait. A single message may exceed it.",
     },
     KeySpec {
         key: Key::LimitsDispatch,
         name: "limits.dispatch_max_bytes",
         kind: Kind::Number(BYTES_MIN, BYTES_MAX),
         unit: "bytes",
-        what: "Bytes of admitted messages of one traffic class that nobody has taken; at it, their senders are \
-               held back. One alone may be larger.",
+        what: "Memory budget per traffic class for admitted messages that the application has not \
+             read. When it is full, senders are paused. A single message may exceed it.",
     },
     KeySpec {
         key: Key::LimitsChunks,
         name: "limits.chunks_max_bytes",
         kind: Kind::Number(2 * LINK_CHUNKS_MAX_BYTES, BYTES_MAX),
         unit: "bytes",
-        what: "Bytes of large messages that are there in part, of all links together; at it, another part is \
-               refused with `chunk/node_bytes`.",
+        what: "Memory budget for reassembling large messages from all links. When it is full, \
+             further chunks are refused with `chunk/node_bytes`.",
     },
     KeySpec {
         key: Key::LimitsQueued,
         name: "limits.queued_max_bytes",
         kind: Kind::Number(QUEUED_SHARED_BYTES as u64 + 1, BYTES_MAX),
         unit: "bytes",
-        what: "Bytes that wait in the lanes of all links beyond each lane's reserve; at it, a lane takes no more \
-               until some have left.",
+        what: "Memory budget for the send queues of all links, beyond each lane's reserve. When it \
+             is full, lanes accept no more frames until they drain.",
     },
     KeySpec {
         key: Key::OutboxMaxBytes,
@@ -398,8 +395,9 @@ pub const KEYS: &[KeySpec] = &[
         name: "inbox.mails",
         kind: Kind::Number(1, INBOX_MAILS_MAX),
         unit: "mails",
-        what: "Mails that this node holds for one account that is away; at it, whoever has most there gives way \
-               to whoever has less, and where all have as much, more is refused with `log/share_full`.",
+        what: "The maximum number of mails that this node holds for one offline account. In a full \
+             inbox, new mail evicts mail of the sender that has the most; if the new sender \
+             already has its share, it is refused with `log/share_full`.",
     },
     KeySpec {
         key: Key::InboxLifetime,
@@ -456,44 +454,43 @@ pub const KEYS: &[KeySpec] = &[
         name: "groups.host_gone_ms",
         kind: Kind::Number(GONE_MIN_MS, GONE_MAX_MS),
         unit: "milliseconds",
-        what: "How long the host of a group that this node asks may give no answer; then the group's other hosts are \
-               asked, and the first that answers is the one from there on. What waits goes there. A member that goes \
-               over numbers posts by itself: less suits a host that is often away for long, more one that is often \
-               started anew.",
+        what: "How long a group's host may be unresponsive before this node switches to the first \
+             other host that answers. Pending posts go to the new host, and the node numbers \
+             posts locally from then on. Lower it if the host is often offline for long; raise it \
+             if the host restarts often.",
     },
     KeySpec {
         key: Key::GroupsKeep,
         name: "groups.keep_ms",
         kind: Kind::Number(KEEP_MIN_MS, KEEP_MAX_MS),
         unit: "milliseconds",
-        what: "How long a post is kept here since it came, in the log of a group that this node hosts or is in.",
+        what: "How long this node keeps a group post after receiving it.",
     },
     KeySpec {
         key: Key::GroupsKeepPosts,
         name: "groups.keep_posts",
         kind: Kind::Number(KEEP_POSTS_MIN, Retention::GROUP.entries),
         unit: "posts",
-        what: "Posts of one group's log that are kept here; beyond it the oldest goes, of whoever has more than its \
-               share.",
+        what: "The maximum number of posts that this node keeps per group. Beyond it, the oldest \
+             posts of authors who exceed their share are evicted.",
     },
     KeySpec {
         key: Key::GroupsKeepBytes,
         name: "groups.keep_max_bytes",
         kind: Kind::Number(BYTES_MIN, BYTES_MAX),
         unit: "bytes",
-        what: "Bytes of the posts of one group's log that are kept here; beyond it the oldest goes, of whoever has \
-               more than its share. Every group has as many.",
+        what: "The maximum size of the posts that this node keeps per group. Beyond it, the oldest \
+             posts of authors who exceed their share are evicted.",
     },
     KeySpec {
         key: Key::IceServers,
         name: "ice.servers",
         kind: Kind::Tables(&["url", "username", "credential"], ICE_SERVERS_MAX),
         unit: "",
-        what: "STUN servers, which help links through NATs, and TURN servers, which relay the links that find no \
-               other way; both are asked over UDP. `turn:…?transport=tcp`, `turns:` and `stuns:` are refused: the \
-               WebRTC library speaks neither TCP nor TLS with such a server. An IPv6 address stands in brackets. \
-               A TURN server takes a username and a credential; the file must then be readable by its owner \
-               alone (mode 0600).",
+        what: "STUN servers for NAT traversal, and TURN servers to relay links that cannot connect \
+             directly. Only UDP is supported, so `?transport=tcp`, `turns:` and `stuns:` are \
+             refused. Put IPv6 addresses in brackets. A TURN server needs a username and a \
+             credential; config.toml must then have mode 0600.",
     },
 ];
 

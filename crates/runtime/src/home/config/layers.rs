@@ -250,7 +250,8 @@ impl Reader<'_> {
             match item.as_table_like() {
                 Some(table) if is_table => self.table(table, &inside),
                 _ if is_table => {
-                    let cause = format!("invalid type: \"{dotted}\" is a table, as in [{dotted}]");
+                    let cause =
+                        format!("invalid type: \"{dotted}\" must be a table, as in [{dotted}]");
                     self.in_file(at, cause);
                 }
                 _ => {
@@ -340,8 +341,7 @@ impl Reader<'_> {
             .filter(|&count| usize::from(count) < needed)
         {
             let cause = format!(
-                "{count} ports are too few for links.max = {} and the handshakes under way: {needed} \
-                 are needed",
+                "{count} ports are too few for links.max = {} and pending handshakes: {needed} are needed",
                 limits.links_max
             );
             let spec = if settings.origins.contains_key(&Key::LinksPorts) {
@@ -362,6 +362,6 @@ pub(super) fn unknown(name: &str) -> String {
         .filter_map(|spec| Some(spec.name.split_once('.')?.0));
     let meant = nearest(name).or_else(|| super::keys::nearest_of(name, tables));
     let meant = meant.map(|meant| format!("; did you mean \"{meant}\"?"));
-    let meant = meant.unwrap_or_else(|| "; `overlane config explain` shows all".to_owned());
-    format!("there is no key \"{name}\"{meant}")
+    let meant = meant.unwrap_or_else(|| "; `overlane config explain` lists all keys".to_owned());
+    format!("unknown key \"{name}\"{meant}")
 }

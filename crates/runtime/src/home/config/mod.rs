@@ -270,7 +270,7 @@ fn written(path: &Path) -> Result<Written, HomeError> {
 
 /// A file that is no text.
 #[derive(Debug, thiserror::Error)]
-#[error("this is no text in UTF-8")]
+#[error("the file is not valid UTF-8")]
 struct NotText {
     line: usize,
 }

@@ -25,9 +25,9 @@ impl Config {
     /// The file that says this, with a word on every key.
     pub fn to_toml(&self) -> String {
         let mut file = String::from(
-            "# What this node is to do. Every key may be left out; it then has the default named here.\n\
-             # The daemon reads this file when it starts. A variable of the environment or a flag goes before\n\
-             # it: `overlane config show --origin` shows what counts, and `overlane config explain KEY` says more.\n",
+            "# Overlane node configuration, read at startup. Every key is optional.\n# Flags and \
+             environment variables override this file. `overlane config show --origin` prints\n# \
+             the effective values, and `overlane config explain KEY` describes a key.\n",
         );
         let default = Self::of(self.profile);
         let mut table = "";
