@@ -14,7 +14,7 @@ use super::{
 };
 use crate::LinkId;
 
-/// An admitted message on its way to the application.
+/// An admitted message.
 pub type Delivery = Admitted<Verified<Payload>>;
 
 /// Names one send until its result is known.
@@ -141,26 +141,26 @@ pub enum Effect {
     Event(Event),
 }
 
-/// What happened, for whoever watches. Nothing depends on its being read.
+/// A node event. Events are informational, and the node does not wait for them to be read.
 #[derive(Debug, Clone)]
 pub enum Event {
-    /// A link was admitted.
+    /// A link opened.
     LinkUp {
         /// The link.
         link: LinkId,
-        /// Who is at its other end.
+        /// The peer.
         peer: Did,
     },
-    /// A link is gone.
+    /// A link closed.
     LinkDown {
         /// The link.
         link: LinkId,
-        /// Who was at its other end.
+        /// The peer.
         peer: Did,
-        /// Why.
+        /// The reason.
         reason: String,
     },
-    /// A message was admitted and goes to the application.
+    /// A message was admitted for the application.
     Admitted {
         /// Its stream.
         stream: StreamKey,
@@ -168,21 +168,21 @@ pub enum Event {
         sequence: u64,
         /// Its digest.
         digest: TransactionDigest,
-        /// How it entered the window.
+        /// The replay window's verdict.
         verdict: Verdict,
     },
     /// A frame was refused.
     Refused {
-        /// The link it came on.
+        /// The link on which it arrived.
         link: LinkId,
-        /// Who is at its other end.
+        /// The peer.
         peer: Did,
-        /// The lane it came on.
+        /// The lane on which it arrived.
         class: Class,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
-    /// A node on the way says that a message of this node's does not reach its destination.
+    /// A node on the route reported that a message from this node cannot reach its destination.
     Unreachable {
         /// The message's stream.
         stream: StreamKey,
@@ -190,31 +190,31 @@ pub enum Event {
         sequence: u64,
         /// Its digest.
         digest: TransactionDigest,
-        /// Where its way ended.
+        /// The node at which the route ended.
         reporter: Did,
-        /// Why.
+        /// The reason.
         why: WhyUnreachable,
     },
-    /// The other side of an E2E session does not know it any more: what was sent in it lately may be lost,
-    /// and the next body goes in another.
+    /// The peer has lost an encrypted session. Its latest messages may be lost, and the next send
+    /// opens a new session.
     SessionLost {
-        /// The other side.
+        /// The peer.
         with: Did,
-        /// How many bodies were sent in it.
+        /// The number of messages sent in the session.
         sent: u64,
     },
-    /// A part of a large message is in its lane.
+    /// Part of a large message has been queued on a link.
     SendProgress {
         /// The send.
         id: SendId,
-        /// Bytes in the lane.
+        /// The bytes queued so far.
         placed_bytes: u64,
-        /// Bytes in all.
+        /// The total size in bytes.
         total_bytes: u64,
     },
-    /// Something happened to mail.
+    /// A mail event.
     Mail(inbox::MailEvent),
-    /// The record store failed: this node refuses sends and admissions until it is restarted.
+    /// The replay store failed. The node refuses sends and admissions until it restarts.
     StoreFailed {
         /// The store's error.
         error: StoreError,

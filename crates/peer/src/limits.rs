@@ -5,18 +5,18 @@ use overlane_core::lane::chunks::CHUNKS_MAX_BYTES;
 
 use crate::{DISPATCH_QUEUE_MAX_BYTES, LINKS_DEFAULT_MAX, PENDING_SENDS_MAX_BYTES};
 
-/// The bounds of a node that its operator sets. The others are constants.
+/// A node's configurable limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Links at once; the other nodes are reached through these.
+    /// The maximum number of simultaneous links.
     pub links_max: usize,
-    /// Bytes of sends that are not in a lane yet.
+    /// The memory budget for sends that are not queued on a link yet.
     pub sends_max_bytes: u64,
-    /// Bytes of admitted messages of one class that nobody has taken.
+    /// The memory budget per class for admitted messages that have not been read.
     pub dispatch_max_bytes: u64,
-    /// Bytes of large messages that are there in part.
+    /// The memory budget for reassembling large messages.
     pub chunks_max_bytes: u64,
-    /// Bytes in the lanes of all links beyond their reserves.
+    /// The memory budget for the send queues of all links, beyond each lane's reserve.
     pub queued_max_bytes: usize,
 }
 

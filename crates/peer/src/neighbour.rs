@@ -2,26 +2,26 @@
 
 use overlane_core::Did;
 
-/// A node that this one's place in the ring needs.
+/// A ring neighbour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NeighbourStatus {
     /// The node.
     pub did: Did,
-    /// What for.
+    /// Its role.
     pub role: Role,
-    /// The linked peer that messages to it go by: itself where it is linked.
+    /// The linked peer that routes to it, which is the neighbour itself if it is linked.
     pub next_hop: Option<Did>,
-    /// Why it is not linked, as a code.
+    /// An error code that explains why it is not linked.
     pub error: Option<&'static str>,
 }
 
-/// What a node is to another in the ring.
+/// A neighbour's role in the Chord ring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// One of the nearest after it.
+    /// One of the next nodes on the ring.
     Successor,
-    /// The nearest before it.
+    /// The previous node on the ring.
     Predecessor,
-    /// The first at a power of two ahead.
+    /// The first node at or after a power-of-two distance.
     Finger,
 }

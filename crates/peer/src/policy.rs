@@ -1,10 +1,9 @@
-//! Policy of the program that embeds a node: whom it links to, what it admits, what it holds for others, beside
-//! what the protocol's laws let through.
+//! Hooks with which an embedding program filters links, messages and mail.
 //!
-//! A policy only takes away: a hook is asked about what has passed every check that costs no store, and can
-//! refuse it; nothing is let through that would be refused without it. A refusal changes no window and uses no
-//! sequence: the very transaction may come again and be admitted then. A hook that panics refuses what it was
-//! asked about, and the node lives on.
+//! A policy can only refuse; it cannot allow what the protocol rejects. Hooks run before the checks
+//! that need a store: [`Policy::before_admit`] sees duplicates, and [`Policy::before_hold`] sees
+//! unverified mail. A refusal leaves the replay window unchanged, so the same transaction can be
+//! admitted later. A panic in a hook counts as a refusal and does not stop the node.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,70 +11,75 @@ use std::sync::Arc;
 
 use overlane_core::{Class, Coded, Did, Fault};
 
-/// What a hook says.
+/// A hook's decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
-    /// Nothing against it.
+    /// Continues with the protocol's own checks.
     Allow,
-    /// Not here.
+    /// Refuses the link, message or mail.
     Refuse,
 }
 
-/// A link that may be made.
+/// A link that is about to be opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Connecting {
-    /// Who is at its other end, by a verified signature; where this node dials an account, whom it wants.
+    /// The peer, authenticated by its signature. When dialling an account, this is the intended
+    /// peer.
     pub peer: Did,
-    /// Whether this node dials.
+    /// Whether this node is dialling.
     pub dialled: bool,
 }
 
-/// A message that may be admitted: verified, for this node, and not the node's own matter.
+/// A message for this node whose signatures are verified. The replay check has not run yet, so it
+/// may be a duplicate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arriving<'a> {
-    /// Who signed it.
+    /// The sender.
     pub origin: Did,
-    /// The neighbour or holder that brought it.
+    /// The neighbour or mail holder that it arrived from.
     pub from: Did,
     /// Its class.
     pub class: Class,
     /// Its sequence in its stream.
     pub sequence: u64,
-    /// Its data, in bytes, sealed or not.
+    /// The size of its data in bytes.
     pub bytes: usize,
-    /// Its namespace, where it is an application's message that came unsealed. Of a sealed one it is
-    /// known once it is admitted and opened.
+    /// The namespace of an unencrypted application message. Sealing hides it until after admission.
     pub namespace: Option<&'a str>,
-    /// Whether it is sealed.
+    /// Whether it is encrypted end to end.
     pub is_sealed: bool,
 }
 
-/// Mail that may be held for somebody who is away. What its sender brings is not verified yet; what another holder
-/// hands on is.
+/// Mail that this node is asked to hold for an offline node. Mail from its sender has not been
+/// verified yet; mail from another holder has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Holding {
-    /// Whom it is for, as it says.
+    /// The claimed recipient.
     pub owner: Did,
-    /// Who brought it: its sender, or another holder of the same inbox.
+    /// The node that brought it: the sender, or another holder of the same inbox.
     pub by: Did,
-    /// Its frame, in bytes.
+    /// The size of its frame in bytes.
     pub bytes: usize,
 }
 
-/// Hooks of the program that embeds a node. Each allows unless it is written otherwise.
+/// Hooks with which an embedding program refuses links, messages and mail. Each allows everything
+/// by default.
 ///
-/// They are called from the node's own task, from handshakes and from the thread of mail, one message or offer at a time: they
-/// answer from what they have in memory, and wait for nothing. Whatever they refuse is counted under its code, with what else
-/// is refused.
+/// Hooks run on the node's task, in handshake tasks and on the mail thread. They can run
+/// concurrently and must not block. Refusals are counted by error code.
 pub trait Policy: Send + Sync + 'static {
-    /// Before a link is made, dialled or taken. Refused as `policy/refused_link`.
+    /// Called before an incoming or outgoing link opens. A refusal has the code
+    /// `policy/refused_link`.
     fn before_connect(&self, _link: &Connecting) -> Decision {
         Decision::Allow
     }
 
-    /// Before a message is staged for admission. Refused as `policy/refused_message`. The messages of the ring, of mail,
-    /// references, groups and receipts are the node's own, and are not asked about; of a large message the
-    /// whole is. Mail of this node's that is refused stays with its holders until its end.
+    /// Called after signature verification and before the replay check, so it also sees duplicates.
+    /// A refusal has the code `policy/refused_message`.
+    ///
+    /// It is not called for the node's own ring, mail, reference, group and receipt traffic. A
+    /// large message is seen once, after reassembly. Refused mail stays with its holders until it
+    /// expires.
     fn before_admit(&self, _message: &Arriving<'_>) -> Decision {
         Decision::Allow
     }
@@ -87,9 +91,9 @@ pub trait Policy: Send + Sync + 'static {
         Decision::Allow
     }
 
-    /// Before mail is held for somebody else, whether its sender brings it or another holder of the same inbox hands
-    /// it on. Refused as `policy/refused_mail`; what is handed on stays with those who hold it then, and is
-    /// asked about again when they offer it again.
+    /// Called before mail is held for another node, whether it comes from its sender or from
+    /// another holder. Mail from its sender is not verified yet. A refusal has the code
+    /// `policy/refused_mail`. Another holder keeps refused mail and may offer it again.
     fn before_hold(&self, _mail: &Holding) -> Decision {
         Decision::Allow
     }
@@ -99,22 +103,22 @@ pub trait Policy: Send + Sync + 'static {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PolicyRefusal {
-    /// No link.
+    /// A link was refused.
     #[error("this node's policy refuses links with {peer}")]
     Link {
-        /// With whom.
+        /// The peer.
         peer: Did,
     },
-    /// Not admitted.
+    /// A message was refused.
     #[error("this node's policy refuses this message from {origin}")]
     Message {
-        /// Whose message.
+        /// The sender.
         origin: Did,
     },
-    /// Not held.
+    /// Holding a mail was refused.
     #[error("this node's policy refuses to hold this mail for {owner}")]
     Mail {
-        /// Whom it is for.
+        /// The recipient.
         owner: Did,
     },
     /// The sender is not accepted.

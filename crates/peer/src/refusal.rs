@@ -9,12 +9,12 @@ use overlane_core::{Class, Coded, Did, Fault, replay};
 
 use crate::policy::PolicyRefusal;
 
-/// Why a frame was refused. Each is counted under its code and told to whoever watches. The frame's
-/// credit goes back, unless the refusal is one that cuts its link.
+/// Why an incoming frame was refused. Each refusal is counted by code and emitted as an event. The
+/// frame's flow control credit is returned, unless the refusal closes the link.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The lane is not its class's.
+    /// The frame arrived on the lane of another class.
     #[error("message of class {signed} arrived on the {lane} lane")]
     WrongLane {
         /// The class of the signed data.
@@ -22,85 +22,85 @@ pub enum Refusal {
         /// The lane's class.
         lane: Class,
     },
-    /// No payload frame, or its signatures, a life or the network do not hold.
+    /// The frame is malformed, or its signatures, lifetime or network are invalid.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// The hop proof is another node's than the link's peer.
+    /// The hop proof was not signed by the link's peer.
     #[error("the peer forwarded a payload with the hop signature of {signer}")]
     WrongHop {
         /// Who signed the hop proof.
         signer: Did,
     },
-    /// The relay fields, which the hop signs, name another node.
+    /// The frame names another node as its next hop.
     #[error("the frame is addressed to another next hop, {next_hop}")]
     WrongNextHop {
-        /// Whom it is for.
+        /// That node.
         next_hop: Did,
     },
-    /// The frame came on a link that was cut for an earlier one.
+    /// The link was already closed for an earlier frame.
     #[error("the link was closed after an earlier protocol violation")]
     LinkCut,
-    /// The link passed on too many transactions whose origin's proof fails; no frame is refused for
-    /// it, the link is cut.
+    /// The peer forwarded too many transactions with invalid signatures, so its link is closed.
     #[error("the peer forwarded too many transactions with invalid signatures")]
     BadOrigins,
-    /// The transaction is for another node, and its hops end here.
+    /// The transaction is for another node, but its route ends here.
     #[error("the transaction is for {destination}, but its route ended at this node")]
     WrongDestination {
-        /// Whom it is for.
+        /// The destination.
         destination: Did,
     },
-    /// The transaction is for another node, and goes no further from here.
+    /// The transaction is for another node and cannot be forwarded.
     #[error("cannot forward the message for {destination}: {}", why.code())]
     Route {
-        /// Whom it is for.
+        /// The destination.
         destination: Did,
-        /// Why.
+        /// The reason.
         why: WhyUnreachable,
     },
-    /// The hop that brought it was to send it nearer to its destination, and did not.
+    /// The previous hop forwarded the transaction away from its destination.
     #[error("the peer forwarded a message away from its destination {destination}")]
     NoProgress {
-        /// Whom it is for.
+        /// The destination.
         destination: Did,
     },
-    /// A message of the ring that is refused; it was admitted, and changed nothing else.
+    /// A ring message was admitted and then rejected.
     #[error(transparent)]
     Ring(RingRefusal),
-    /// A report about nothing that this node sent.
+    /// A report refers to a message that this node did not send.
     #[error("{reporter} reported a message that this node did not send recently")]
     UnknownReport {
-        /// Who reports.
+        /// The reporting node.
         reporter: Did,
     },
-    /// A chunk, or the message that chunks gave.
+    /// A chunk or a reassembled message is invalid.
     #[error(transparent)]
     Chunk(#[from] ChunkRefusal),
-    /// The policy of the program that embeds this node. Nothing of the message was admitted.
+    /// The node's policy refused the message before admission.
     #[error(transparent)]
     Policy(#[from] PolicyRefusal),
-    /// The replay boundary refused.
+    /// Replay protection refused the transaction.
     #[error(transparent)]
     Replay(#[from] replay::Refusal),
-    /// A sealed message does not open. It was admitted, and is consumed.
+    /// A sealed message could not be decrypted. It was admitted and discarded.
     #[error(transparent)]
     Seal(SealError),
-    /// A message that is not sealed, where this node asks for that. It was admitted, and is consumed.
+    /// The message is unencrypted, and this node requires encryption. It was admitted and
+    /// discarded.
     #[error("the message is unencrypted, and this node accepts only sealed messages")]
     NotSealed,
-    /// A message of an E2E session. It was admitted, and is consumed.
+    /// A session message is invalid. It was admitted and discarded.
     #[error(transparent)]
     Session(SessionRefusal),
-    /// A message of an E2E session of an account whose static key is not known here.
+    /// A session message came from an account whose encryption key is unknown.
     #[error("cannot accept a session from {from}: its contact card is unknown")]
     NoSessionKey {
-        /// Who speaks.
+        /// The sender.
         from: Did,
     },
-    /// The link went down while too much of what it brought was waiting.
+    /// The link closed while the admission queue was full.
     #[error("the link closed while the admission queue was full")]
     Orphaned,
-    /// Verification stopped without an answer.
+    /// Signature verification stopped unexpectedly.
     #[error("signature verification stopped unexpectedly")]
     VerifierStopped,
 }

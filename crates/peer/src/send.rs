@@ -85,9 +85,10 @@ impl Outgoing {
     }
 }
 
-/// What is known here once a message is signed and in its lane: its sequence lies under a durable
-/// lease, and the link took it. One that is to be [held](super::Peer::send_or_hold) is signed also where nothing leads
-/// to its destination, and is in no lane then. Whether the destination admits it is the destination's to say.
+/// A message that was signed and queued on a link. **This is no proof of delivery.**
+///
+/// With [`send_or_hold`](super::Peer::send_or_hold), a message is signed even if there is no route,
+/// and is then not on any link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
     /// The message's stream.
@@ -96,7 +97,7 @@ pub struct Receipt {
     pub sequence: u64,
     /// The transaction's digest.
     pub digest: TransactionDigest,
-    /// The signed frame, which can be offered again while its proof lives.
+    /// The signed frame, which can be resent until its signature expires.
     pub signed: Bytes,
 }
 
@@ -104,67 +105,67 @@ pub struct Receipt {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
-    /// No link leads there. Nothing was signed, or the link went down before its lane took the
-    /// message; a sequence may be passed over.
+    /// There is no route to the destination. The message was not transmitted, but may have used a
+    /// sequence number.
     #[error("no link or route to {destination}: add a peer, or wait for one to connect")]
     Unreachable {
-        /// Whom the message was for.
+        /// The destination.
         destination: Did,
     },
-    /// A message to this node's own account.
+    /// The destination is this node.
     #[error("the destination {destination} is this node")]
     ToItself {
         /// This node.
         destination: Did,
     },
-    /// The word of this node's account is over, and nobody gave it another.
+    /// This node's delegation has expired and was not renewed.
     #[error("{0}; request a new delegation from the account")]
     NotDelegated(DelegationError),
-    /// The replay boundary reserved no sequence.
+    /// No sequence number could be reserved.
     #[error(transparent)]
     Replay(#[from] replay::Refusal),
-    /// The message cannot be signed as asked.
+    /// The message cannot be signed.
     #[error(transparent)]
     Sign(#[from] SignError),
-    /// The bytes to offer again are no signed payload frame.
+    /// The bytes to resend are not a signed payload frame.
     #[error("not a signed message: {0}")]
     NotSigned(VerifyError),
-    /// A namespace that the node keeps for itself.
+    /// The namespace is reserved for the node's own protocols.
     #[error(
         "\"{SEALED_NAMESPACE}\" and namespaces that start with \"{RESERVED_NAMESPACES}\" are \
          reserved: choose another"
     )]
     ReservedNamespace,
-    /// The destination's sealing key is not known here, and was not to be had: nothing was signed.
+    /// The destination's encryption key could not be found. Nothing was signed.
     #[error(
         "cannot find the encryption key of {destination} ({why}): check the DID, or use the \
          node's did:key, which contains the key"
     )]
     NoKey {
-        /// Whom the message was for.
+        /// The destination.
         destination: Did,
-        /// Why, as a code.
+        /// The error code.
         why: &'static str,
     },
-    /// As many destinations as may be are being asked for their keys.
+    /// Too many key lookups are in progress.
     #[error("too many encryption key lookups in progress (limit {ASKED_KEYS_MAX}): retry later")]
     KeysAsked,
     /// The message cannot be sealed.
     #[error(transparent)]
     Seal(SealError),
-    /// It is not sent in a session.
+    /// The message could not be sent in a session.
     #[error(transparent)]
     Session(SessionError),
-    /// What was to be sealed is lost. Nothing was signed.
+    /// Encryption stopped unexpectedly. Nothing was signed.
     #[error("encryption stopped unexpectedly and nothing was sent: retry")]
     SealerStopped,
-    /// As many sends as may be are on their way, to this destination or in all.
+    /// Too many sends are in flight, in total or to this destination.
     #[error(
         "too many sends in flight (limit {PENDING_SENDS_MAX} in total, fewer per destination): \
          retry later"
     )]
     TooManyPending,
-    /// It was taken back before a lane took it.
+    /// The send was cancelled before it was queued on a link.
     #[error("the send was cancelled before transmission")]
     Cancelled,
     /// The node has shut down.

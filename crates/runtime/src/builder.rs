@@ -25,7 +25,7 @@ use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::{self, AnyStore, GroupSettings, InboxStore, Keep, Neighbour, OpenGroups};
 
-/// Collects what a node is made of; [`spawn`](Self::spawn) starts it.
+/// Configures a node. [`spawn`](Self::spawn) starts it.
 #[must_use = "a builder does nothing until it is spawned"]
 pub struct NodeBuilder {
     pub(crate) network: NetworkId,
@@ -92,41 +92,42 @@ impl NodeBuilder {
         }
     }
 
-    /// The network to be part of; 1 by default. It is signed into everything, so nodes of two
-    /// networks never hear each other.
+    /// Sets the network number; 1 by default. It is part of every signature, so nodes on different
+    /// networks cannot communicate.
     pub fn network(mut self, network: NetworkId) -> Self {
         self.network = network;
         self
     }
 
-    /// The account this node speaks for. Required. It signs delegations only; what the node
-    /// sends is signed by a delegatee key that lives in memory.
+    /// Sets the node's account, which is required. The account key signs only delegations. Messages
+    /// are signed by a delegatee key that is kept in memory.
     pub fn account(mut self, account: Account) -> Self {
         self.account = Some(account);
         self
     }
 
-    /// Speaks for an account whose key is kept elsewhere, instead of [`account`](Self::account): with the
-    /// delegatee of a delegation that the account signed, as long as that lives, and no longer. `sealing` opens
-    /// what is sealed to this node; the account's contact card says it to others, so the account must not be
-    /// Ed25519, which is sealed to by its own key alone. Such a node is in no group.
+    /// Runs the node without its account key, in place of [`account`](Self::account). The node
+    /// signs with `signer` until its delegation expires.
+    ///
+    /// `sealing` decrypts incoming messages, and the account's contact card publishes its public
+    /// key. The account must not be Ed25519, because senders encrypt to such an account's own key.
+    /// A delegated node cannot join groups.
     pub fn delegated(mut self, signer: Signer, sealing: SealingSecret) -> Self {
         self.delegated = Some((signer, sealing));
         self
     }
 
-    /// The authoritative store of replay records. There is no default, and above all none in
-    /// memory: such a one would lose every window at a restart, admit everything again and sign
-    /// used sequences. A node without a store runs, and refuses every send and every admission
-    /// with `replay/storage_unavailable`.
+    /// Sets the replay store. There is no in-memory default, because a restart would then admit
+    /// duplicates and reuse sequence numbers. Without a store, every send and admission fails with
+    /// `replay/storage_unavailable`.
     pub fn store(mut self, store: Box<dyn RecordStore>) -> Self {
         self.store = Some(store);
         self
     }
 
-    /// The store of references. There is no default: a reference outlives its process, so one kept
-    /// in memory would be broken at every restart. A node without it runs, and refuses everything
-    /// about references with [`NoStore`](crate::refs::ReferenceError::NoStore).
+    /// Sets the reference store. There is no default, because references must survive restarts.
+    /// Without one, reference operations fail with
+    /// [`NoStore`](crate::refs::ReferenceError::NoStore).
     pub fn refs_store<S>(mut self, store: S) -> Self
     where
         S: Store + Send + 'static,
@@ -136,62 +137,65 @@ impl NodeBuilder {
         self
     }
 
-    /// The store of the logs of groups. There is no default: what is acknowledged is kept. A node
-    /// without it runs, and refuses everything about groups with
+    /// Sets the store for group logs. There is no default, because acknowledged posts must survive
+    /// restarts. Without one, group operations fail with
     /// [`NoStore`](crate::groups::GroupsError::NoStore).
     pub fn logs_store<S: LogStore + Send + 'static>(mut self, store: S) -> Self {
         self.groups = Some(runtime::opens(store));
         self
     }
 
-    /// How long the host of a group that this node asks may give no answer before it goes over to another: 30 s by
-    /// default, a second at least and a day at most.
+    /// Sets how long a group's host may be unresponsive before the node switches to another. The
+    /// default is 30 seconds, and the range is one second to one day.
     pub fn group_host_gone(mut self, gone: Duration) -> Self {
         self.group_settings.host_gone = gone;
         self
     }
 
-    /// How much of each group's log this node keeps, as a host and as a member; [`Retention::GROUP`] by default.
+    /// Sets how much of each group's log the node keeps, as a host or a member. The default is
+    /// [`Retention::GROUP`].
     pub fn group_retention(mut self, retention: Retention) -> Self {
         self.group_settings.retention = retention;
         self
     }
 
-    /// The store of mail: what this node holds for others who are away. There is no default: what is
-    /// held is promised. A node without it holds nothing, is held nothing for by its own word, and
-    /// refuses everything about mail with [`NoStore`](crate::inbox::InboxError::NoStore).
+    /// Sets the store for mail that this node holds for offline nodes. There is no default, because
+    /// held mail must survive restarts. Without one, the node holds no mail, and mail operations
+    /// fail with [`NoStore`](crate::inbox::InboxError::NoStore).
     pub fn inbox_store<S: LogStore + Send + 'static>(mut self, store: S) -> Self {
         self.inbox_store = Some(InboxStore::new(store));
         self
     }
 
-    /// How many mails this node holds in one inbox; 64 by default, 1,024 at most.
+    /// Sets how many mails the node holds per offline account: 64 by default, 1,024 at most.
     pub fn inbox_mails(mut self, mails: u64) -> Self {
         self.inbox_mails = mails;
         self
     }
 
-    /// Where to take signed offers; by default a free port on 127.0.0.1.
+    /// Sets the address on which the node accepts links. The default is a free port on 127.0.0.1.
     pub fn listen(mut self, address: SocketAddr) -> Self {
         self.listen = Some(address);
         self
     }
 
-    /// Takes no offers: this node dials, nobody dials it.
+    /// Disables the listener. The node can dial others, but has no URL of its own.
     pub fn no_listen(mut self) -> Self {
         self.listen = None;
         self
     }
 
-    /// A peer to keep a link to, by its URL; dialled again whenever the link is lost.
+    /// Adds the URL of a peer to stay linked to. The node redials it whenever the link is lost.
     pub fn peer(mut self, url: impl Into<String>) -> Self {
         self.peers.push(url.into());
         self
     }
 
-    /// The neighbours of an earlier life, as `keep` was given them then. They are dialled while this node has no
-    /// link, so that those of a ring find each other again without the node that all of them joined by. `keep` is
-    /// called when others are known, at most [`NEIGHBOURS_MAX`](crate::NEIGHBOURS_MAX), and may block.
+    /// Provides the neighbours saved by an earlier run, and a callback that saves new ones.
+    ///
+    /// The node dials saved neighbours while it has no link, so a ring can form again without its
+    /// bootstrap node. `keep` is called with up to [`NEIGHBOURS_MAX`](crate::NEIGHBOURS_MAX)
+    /// neighbours whenever they change, and may block.
     pub fn neighbours(
         mut self,
         known: Vec<Neighbour>,
@@ -201,50 +205,52 @@ impl NodeBuilder {
         self
     }
 
-    /// Is linked to so many peers at once at most,
-    /// [`LINKS_DEFAULT_MAX`](overlane_peer::LINKS_DEFAULT_MAX) unless told otherwise; the others are
-    /// reached through these.
+    /// Sets the maximum number of simultaneous links;
+    /// [`LINKS_DEFAULT_MAX`](overlane_peer::LINKS_DEFAULT_MAX) by default. Further nodes are
+    /// reached through linked ones.
     pub fn links_max(mut self, links_max: usize) -> Self {
         self.limits.links_max = links_max;
         self
     }
 
-    /// The bounds and ports that the daemon has under this profile: [`Profile::Home`] for a machine that does other things
-    /// too, [`Profile::Server`] for one that carries for many. Said first, so that what is said after it counts.
+    /// Applies the limits and port range of a daemon profile: [`Profile::Home`] for a shared
+    /// machine, or [`Profile::Server`] for one that relays for many nodes. Call it first, because
+    /// it overwrites those settings.
     pub fn profile(mut self, profile: Profile) -> Self {
         self.limits = profile.limits();
         self.connection.ports = profile.ports();
         self
     }
 
-    /// Keeps within these bounds.
+    /// Sets the link and memory limits.
     pub fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
         self
     }
 
-    /// The UDP ports that links are bound to; any that the system gives unless told otherwise.
+    /// Sets the UDP port range for links. By default the operating system picks the ports.
     pub fn links_ports(mut self, ports: Ports) -> Self {
         self.connection.ports = ports;
         self
     }
 
-    /// Keeps links on this one address. By default, or if it is unspecified, they use any interface that a peer needs; between
-    /// nodes of one machine that listen on loopback or not at all, they stay on loopback.
+    /// Binds links to one local address. By default, or with an unspecified address, links use
+    /// every interface. Links between local nodes that listen on loopback, or not at all, stay on
+    /// loopback.
     pub fn links_bind(mut self, address: IpAddr) -> Self {
         self.connection.bind = address;
         self.addresses.pinned = !address.is_unspecified();
         self
     }
 
-    /// Refuses links by way of a TURN server: such a peer is reached by way of other nodes.
+    /// Refuses links through a TURN relay. Such peers are reached through other nodes instead.
     pub fn require_direct(mut self, direct: bool) -> Self {
         self.connection.require_direct = direct;
         self
     }
 
-    /// STUN servers, which help links through NATs, and TURN servers, which relay the links that
-    /// find no other way. What a TURN server sees is in `docs/security.md`.
+    /// Sets the STUN servers for NAT traversal, and the TURN servers that relay links which cannot
+    /// connect directly. `docs/security.md` describes what a TURN server can see.
     ///
     /// # Errors
     /// [`IceServerError::TooMany`].
@@ -253,63 +259,61 @@ impl NodeBuilder {
         Ok(self)
     }
 
-    /// Links over transports of another make, or over [`WebRtc`](overlane_link::connection::WebRtc) with
-    /// something around it; what they hold of the system is counted in `held`. What is said here of
-    /// addresses and servers is then the connector's to know.
+    /// Uses a custom transport, or a wrapper around [`WebRtc`](overlane_link::connection::WebRtc).
+    /// `held` counts the system resources that it uses. The builder's address, port and ICE
+    /// settings then have no effect; configure the connector instead.
     pub fn connector(mut self, connector: Arc<dyn Connector>, held: Held) -> Self {
         self.connector = Some((connector, held));
         self
     }
 
-    /// Asks these hooks before it links, admits and holds; without them nothing is refused but by the
-    /// protocol's laws and bounds.
+    /// Sets hooks that can refuse links, messages and mail. By default, everything that the
+    /// protocol accepts is allowed.
     pub fn policy(mut self, policy: impl Policy) -> Self {
         self.policies = Policies::of(policy);
         self
     }
 
-    /// How long a delegatee key is good for; 30 days by default. It is rotated at half of that.
+    /// Sets the lifetime of a delegatee key; 30 days by default. The key is rotated halfway through
+    /// it.
     pub fn delegation_ttl_ms(mut self, ttl_ms: u64) -> Self {
         self.delegation_ttl_ms = ttl_ms;
         self
     }
 
-    /// Takes the application's messages only if they are sealed; others are admitted, refused as
-    /// `seal/required`, and counted. By default both are taken, and a message says which it is
-    /// (`is_sealed` of its payload).
+    /// Accepts only encrypted application messages. Others are admitted, discarded and counted as
+    /// `seal/required`. By default both kinds are accepted, and the payload's `is_sealed` tells
+    /// them apart.
     pub fn require_sealed(mut self, require: bool) -> Self {
         self.require_sealed = require;
         self
     }
 
-    /// A namespace that delegates its replay: it guards itself, and this node writes no record for
-    /// what it need not guard.
+    /// Makes the application responsible for replay protection in `namespace`, which saves disk
+    /// writes.
     ///
-    /// The namespace's application **promises** to act on each of its payloads at most once, by a
-    /// replay key of its own that outlives connections, restarts, and other envelopes around the
-    /// same payload. One that does not is open to replay: once a link is replaced, its peer can
-    /// present again what it sent before.
+    /// The application **must** deduplicate payloads by a key of its own that survives reconnects,
+    /// restarts and re-signing. Otherwise a peer can replay its messages after the link is
+    /// replaced.
     ///
-    /// In return a *link-local* message (an application's, in such a namespace, on the link of
-    /// its own origin) is admitted in a window that lives in memory and ends with the link, so it
-    /// costs no write. Every other message of the namespace, a relayed copy included, keeps the
-    /// durable window; a message that came both ways may be admitted twice.
+    /// In return, a *link-local* message is checked against an in-memory window that ends with its
+    /// link. A message is link-local if it is an application message in this namespace, arrives
+    /// directly from its sender, and is sent with [`Sealing::Plain`](crate::Sealing::Plain),
+    /// because sealing hides the namespace. All other messages, including relayed copies, use the
+    /// durable window. A message that arrives both ways can be admitted twice.
     ///
-    /// A sealed message's namespace is inside, so that only those that are sent plain
-    /// ([`Sealing::Plain`](crate::Sealing::Plain)) are link-local.
-    ///
-    /// At most [`DELEGATING_NAMESPACES`](overlane_core::replay::DELEGATING_NAMESPACES); one
-    /// more, and [`spawn`](Self::spawn) is refused.
+    /// [`spawn`](Self::spawn) fails with more than
+    /// [`DELEGATING_NAMESPACES`](overlane_core::replay::DELEGATING_NAMESPACES) such namespaces.
     pub fn delegate_replay(mut self, namespace: Namespace<'_>) -> Self {
         self.delegating.push(namespace.as_str().to_owned());
         self
     }
 
-    /// Opens everything and starts the node on the current tokio runtime.
+    /// Loads the stores and starts the node on the current tokio runtime.
     ///
     /// # Errors
-    /// [`NodeError`]: no account, more peers than are kept, a port in use, a store that cannot be read, a platform that
-    /// gives no randomness or no thread.
+    /// [`NodeError`] if the account is missing, there are too many peers, the port is in use, a
+    /// store cannot be read, or the system provides no randomness or threads.
     pub async fn spawn(self) -> Result<Node, NodeError> {
         let restore_shares = self.restore_shares;
         let node = runtime::start(self.with_addresses()).await?;

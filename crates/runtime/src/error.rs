@@ -15,7 +15,7 @@ use crate::home::{BackupError, HomeError};
 use crate::runtime::PEERS_MAX;
 use overlane_link::ice::IceServerError;
 
-/// A refusal of the node as a whole.
+/// An error starting a node or making a request to it.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -34,90 +34,90 @@ pub enum NodeError {
     /// The configured STUN and TURN servers cannot be used.
     #[error(transparent)]
     IceServers(#[from] IceServerError),
-    /// Another program listens there.
+    /// Another program is listening on the address.
     #[error("{address} is in use by another program: stop it, or listen on another port")]
     ListenInUse {
-        /// The address asked for.
+        /// The requested address.
         address: SocketAddr,
     },
-    /// The platform refused to listen there.
+    /// The node cannot listen on the address.
     #[error("cannot listen on {address}: {cause}")]
     Listen {
-        /// The address asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// The platform's words.
+        /// The operating system's error message.
         cause: String,
     },
-    /// The record store cannot be read.
+    /// The replay store cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The store of references cannot be read.
+    /// The reference store cannot be read.
     #[error("cannot read the reference store: {cause}")]
     ReferenceStore {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
-    /// The store of mail cannot be read.
+    /// The mail store cannot be read.
     #[error("cannot read the mail store: {cause}")]
     InboxStore {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
-    /// What the store of references holds are no references.
+    /// The reference store is corrupt.
     #[error(transparent)]
     References(#[from] OpenError),
-    /// What the store of logs holds are no groups, or it cannot be read.
+    /// The log store is corrupt or cannot be read.
     #[error(transparent)]
     Groups(#[from] groups::OpenError),
-    /// A link could not be made.
+    /// A link could not be opened.
     #[error(transparent)]
     Link(#[from] LinkError),
-    /// Another node could not be asked by way of the ring.
+    /// A request through the ring failed.
     #[error(transparent)]
     Ring(#[from] RingError),
-    /// The platform gave no randomness.
+    /// The system's random number generator failed.
     #[error("the system's random number generator failed: {cause}")]
     Random {
-        /// The platform's words.
+        /// The operating system's error message.
         cause: String,
     },
-    /// The platform gave no thread.
+    /// A thread could not be started.
     #[error("cannot start a thread: {cause}")]
     Thread {
-        /// The platform's words.
+        /// The operating system's error message.
         cause: String,
     },
-    /// The delegation's life is not one that a delegation may have.
+    /// The delegation's lifetime is invalid.
     #[error("cannot create a delegation: {cause}")]
     Delegation {
-        /// What is wrong.
+        /// The reason.
         cause: String,
     },
-    /// The account that this node signs for is kept elsewhere, so nobody here can sign for another delegatee.
+    /// The delegatee cannot be rotated, because the account key is kept elsewhere.
     #[error("cannot rotate the signing key: the account key is kept elsewhere")]
     Delegated,
-    /// A signer of another account or network, or for a node that has its account's own key.
+    /// The signer belongs to another account or network, or the node has its own account key.
     #[error(
         "cannot use this signer: it belongs to another account or network, or this node has its \
          own account key"
     )]
     OtherAccount,
-    /// What the account signed does not count.
+    /// The delegation is invalid or has expired.
     #[error(transparent)]
     NotDelegated(#[from] DelegationError),
-    /// As many peers are kept as may be.
+    /// There are too many configured peers.
     #[error("too many configured peers (limit {PEERS_MAX}): drop one first")]
     PeersFull,
-    /// As many namespaces delegate their replay as may.
+    /// Too many namespaces use their own replay protection.
     #[error(
         "cannot register namespace {namespace:?}: too many namespaces use their own replay \
          protection (limit {DELEGATING_NAMESPACES})"
     )]
     DelegatingFull {
-        /// The first one that found no place.
+        /// The first namespace over the limit.
         namespace: String,
     },
-    /// The node broke off without being asked to.
+    /// The node stopped unexpectedly.
     #[error("the node stopped unexpectedly; committed data is intact")]
     Broken,
     /// The node has shut down.

@@ -1,12 +1,11 @@
-//! Groups for whoever embeds a node: logs that several accounts write and read, kept by hosts that
-//! cannot read them.
+//! Groups: encrypted logs that several accounts write and read, stored by hosts that need not be
+//! able to read them.
 //!
-//! A node that creates a group owns it: it says who is in it, and hosts it, alone or with others. A
-//! node that was invited joins by a ticket; from then on it follows a host of the group, by itself,
-//! whenever one can be reached. What is posted is durable here when [`Group::post`] returns, and has
-//! its number once a host has it.
+//! The node that creates a group owns it, controls its roster and hosts it, optionally with other
+//! hosts. An invited node joins with a ticket and then syncs with a host automatically. A post is
+//! on the local disk when [`Group::post`] returns, and gets its number when a host stores it.
 //!
-//! What a host sees, and what a member who was taken away can still read, is in `docs/security.md`.
+//! `docs/security.md` describes what hosts and removed members can see.
 
 use std::collections::VecDeque;
 
@@ -32,7 +31,7 @@ use crate::node::Node;
 /// How long a link may take that is being made while a group is joined.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
 
-/// A group of a node's. Dropping it changes nothing.
+/// A handle to one of a node's groups. Dropping it does not leave the group.
 #[derive(Debug, Clone)]
 pub struct Group {
     node: Node,
@@ -40,11 +39,11 @@ pub struct Group {
 }
 
 impl Node {
-    /// Makes a group that this node owns, and hosts; `hosts` are nodes that may host it too, once
-    /// they have joined.
+    /// Creates a group that this node owns and hosts. `hosts` are additional hosts, which must
+    /// still join it.
     ///
     /// # Errors
-    /// [`GroupsError`]
+    /// [`GroupsError`] if the name is invalid or taken, or a limit is reached.
     pub async fn create_group(&self, name: &str, hosts: &[Did]) -> Result<Group, GroupsError> {
         let name = name.to_owned();
         let hosts = hosts.to_vec();
@@ -52,9 +51,11 @@ impl Node {
         Ok(self.group(view.group))
     }
 
-    /// Is part of a group from now on, as its roster says: a member, a host, or both. Returns once
-    /// its roster is here, or every node that may have it was tried; then it is asked for again by
-    /// itself. The ticket's own node is linked to first, if it says where it is.
+    /// Joins a group as a member, a host or both, as its roster specifies. The node first dials the
+    /// ticket's URL, if it has one.
+    ///
+    /// Returns once the roster has arrived or every host has been tried. In the second case, the
+    /// node keeps retrying in the background.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -76,13 +77,13 @@ impl Node {
         Ok(self.group(view.group))
     }
 
-    /// The group of this name, to ask about; nothing is looked up yet.
+    /// Returns a handle to the group with this id, without checking that it exists.
     pub fn group(&self, id: GroupId) -> Group {
         let node = self.clone();
         Group { node, id }
     }
 
-    /// Every group that this node has.
+    /// Lists this node's groups.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -93,7 +94,7 @@ impl Node {
         }
     }
 
-    /// What groups come to; nothing of a node without a store of logs.
+    /// Returns totals and counters of all groups. They are empty if the node has no log store.
     ///
     /// # Errors
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
@@ -107,8 +108,8 @@ impl Node {
         }
     }
 
-    /// What happens in groups from now on. A watcher that falls more than
-    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) behind is told how many it missed.
+    /// Subscribes to group events. A receiver that lags by more than
+    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events is told how many it missed.
     pub fn group_events(&self) -> broadcast::Receiver<GroupEvent> {
         self.parts().groups.events()
     }
@@ -122,12 +123,12 @@ impl Node {
 }
 
 impl Group {
-    /// Its name on the network.
+    /// The group's network-wide id.
     pub fn id(&self) -> GroupId {
         self.id
     }
 
-    /// The group as this node knows it.
+    /// Returns this node's view of the group.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -139,11 +140,12 @@ impl Group {
         view.ok_or(GroupsError::NotKnown { group })
     }
 
-    /// Puts an account on the roster as a member, and as a host if told so. It reads from the current
-    /// epoch on.
+    /// Adds an account as a member, and optionally as a host, and returns its ticket. The member
+    /// can read posts from the current key epoch onwards.
     ///
     /// # Errors
-    /// [`GroupsError`]: not the owner, or an account of a kind that has no key to seal to.
+    /// [`GroupsError`] if this node is not the owner, or the account's type cannot receive group
+    /// keys.
     pub async fn invite(
         &self,
         account: &AccountKey,
@@ -153,16 +155,16 @@ impl Group {
         self.invited(account.did(), Some(key), hosts).await
     }
 
-    /// Puts an account on the roster as a host that is no member: it keeps what it cannot read.
+    /// Adds an account as a host only. It stores and serves posts but cannot decrypt them.
     ///
     /// # Errors
-    /// As [`invite`](Self::invite).
+    /// Those of [`invite`](Self::invite).
     pub async fn invite_host(&self, account: Did) -> Result<GroupTicket, GroupsError> {
         self.invited(account, None, true).await
     }
 
-    /// Takes an account off the roster. What is posted from then on is sealed under a key that it is
-    /// not given; hosts give it nothing more as soon as they have heard.
+    /// Removes an account and rotates the group key, so that it cannot read later posts. Hosts stop
+    /// serving it once they have the new roster.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -171,8 +173,9 @@ impl Group {
         self.node.group_view(Ask::Remove { group, account }).await
     }
 
-    /// Writes posts, of at most [`POST_BODY_MAX_BYTES`] each and [`POSTS_PER_ASK`] at once, in one
-    /// transaction of the store as far as they fit one. They are durable here when this returns.
+    /// Writes up to [`POSTS_PER_ASK`] posts of at most [`POST_BODY_MAX_BYTES`] each, and returns
+    /// once they are on this node's disk. Posts that fit in one store transaction are committed
+    /// together.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -184,8 +187,8 @@ impl Group {
         }
     }
 
-    /// Posts that are here from number `from` on, at most [`PAGE_MAX`] of them, whether or not others
-    /// between them are still to come.
+    /// Reads up to `most` local posts, starting at number `from`. The limit is [`PAGE_MAX`]. The
+    /// page can have gaps where posts have not been synced yet.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -193,8 +196,8 @@ impl Group {
         self.page(from, most, false).await
     }
 
-    /// Posts from number `from` on, in order and without a gap, those that are here and then those
-    /// that come.
+    /// Streams stored posts and then new ones, starting at number `from`, in order and without
+    /// gaps.
     pub fn follow(&self, from: u64) -> Follow {
         Follow {
             events: self.node.group_events(),
@@ -205,10 +208,10 @@ impl Group {
         }
     }
 
-    /// Reconciles with a host now, and says how that ended.
+    /// Syncs with the host `with`, or with the current host, and returns the host and the result.
     ///
     /// # Errors
-    /// [`GroupsError`]: there was no reconciliation.
+    /// [`GroupsError`] if the sync could not start.
     pub async fn sync(&self, with: Option<Did>) -> Result<(Did, Report), GroupsError> {
         let group = self.id;
         match self.asked(Ask::Sync { group, with }).await? {
@@ -217,11 +220,11 @@ impl Group {
         }
     }
 
-    /// What that would move and take: the rounds of a reconciliation with names in place of posts, so no
-    /// post moves.
+    /// Estimates what [`sync`](Self::sync) would transfer, by comparing post ids without sending
+    /// posts.
     ///
     /// # Errors
-    /// [`GroupsError`]: the host did not answer to the end.
+    /// [`GroupsError`] if the host does not complete the comparison.
     pub async fn plan(&self, with: Option<Did>) -> Result<PlanView, GroupsError> {
         let group = self.id;
         match self.asked(Ask::Plan { group, with }).await? {
@@ -230,11 +233,11 @@ impl Group {
         }
     }
 
-    /// Is part of the group no more, and deletes what is here of it. Its owner is told once; until it
-    /// has heard, this account stays on the roster.
+    /// Leaves the group and deletes its local posts. The owner is notified once, and the account
+    /// stays on the roster unless that notice arrives.
     ///
     /// # Errors
-    /// [`GroupsError::OwnerStays`]
+    /// [`GroupsError::OwnerStays`] if this node is the owner and others remain.
     pub async fn leave(self) -> Result<(), GroupsError> {
         let group = self.id;
         self.asked(Ask::Leave { group }).await.map(drop)
@@ -286,7 +289,7 @@ impl Group {
     }
 }
 
-/// The posts of a group as they come.
+/// A stream of a group's posts, from [`Group::follow`].
 #[derive(Debug)]
 pub struct Follow {
     group: Group,
@@ -298,10 +301,10 @@ pub struct Follow {
 }
 
 impl Follow {
-    /// The next post.
+    /// Waits for the next post.
     ///
     /// # Errors
-    /// [`GroupsError`]: the group was left, or the node ends.
+    /// [`GroupsError`] if the node has left the group or shut down.
     pub async fn next(&mut self) -> Result<PostView, GroupsError> {
         loop {
             if let Some(post) = self.page.pop_front() {

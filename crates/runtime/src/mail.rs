@@ -18,22 +18,22 @@ use crate::runtime::{Command, MailRequest};
 /// Between two looks after what a probe left.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
 
-/// A message that left, and where it is.
+/// The result of [`Node::send_or_hold`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentMail {
-    /// What is known here of the transaction.
+    /// The signed transaction.
     pub receipt: Receipt,
-    /// Whether its destination admitted it, or who holds it, or why neither.
+    /// Whether the message was delivered or held, or why it was neither.
     pub arrived: Result<Arrived, InboxError>,
 }
 
 impl Node {
-    /// As [`send`](Self::send), and waits until the destination says that it admitted the message,
-    /// or, where it does not answer, until others hold it for it. An application's message is sealed to
-    /// the destination; others are delivered or not, and held by nobody.
+    /// Like [`send`](Self::send), but waits until the destination confirms admission or, if it is
+    /// offline, until other nodes hold the message. Only application messages can be held.
     ///
     /// # Errors
-    /// [`SendError`]: nothing left. What became of what left is in [`SentMail::arrived`].
+    /// [`SendError`] if nothing was sent. Later failures are in [`SentMail::arrived`], and the
+    /// message may then still arrive.
     pub async fn send_or_hold(
         &self,
         destination: Did,
@@ -42,11 +42,11 @@ impl Node {
         self.transaction(destination, message).or_hold().await
     }
 
-    /// Takes the mail that came first, or this one. It is this caller's alone, once: those who hold it are
-    /// told to let go of it, and after a crash it does not come again.
+    /// Takes the oldest unread mail, or the one with this digest. Each mail is returned at most
+    /// once, even across a crash, and its holders are told to delete it.
     ///
     /// # Errors
-    /// [`InboxError`]: no mail waits, or not this one.
+    /// [`InboxError`] if there is no such mail.
     pub async fn take_mail(
         &self,
         digest: Option<TransactionDigest>,
@@ -69,7 +69,7 @@ impl Node {
         answer.await.unwrap_or(Err(InboxError::Closed))
     }
 
-    /// Asks those who hold mail for this node for it now, and not when it is due.
+    /// Fetches mail from its holders now, instead of at the next scheduled time.
     ///
     /// # Errors
     /// [`NodeError::Closed`].
@@ -77,10 +77,10 @@ impl Node {
         self.command(Command::Mail(MailRequest::Fetch)).await
     }
 
-    /// What a mail that was taken says, opened with this account's key.
+    /// Decrypts a mail with this node's key.
     ///
     /// # Errors
-    /// [`SealError`]: it was not sealed to this account, or for another origin.
+    /// [`SealError`] if it was encrypted for another account or sender.
     pub fn open_mail(&self, delivery: &Delivery) -> Result<Data, SealError> {
         if delivery.item().is_open() {
             return Data::parse_large(to_vec(&delivery.item().message()))
@@ -96,8 +96,8 @@ impl Node {
         self.parts().identity.open(&context, message.body())
     }
 
-    /// Leaves a sealed item of its own with each node that holds this one's inbox, by the ring, and takes
-    /// it again: the whole way of a mail. For each, how long that took; `None` where it did not come back.
+    /// Tests each of this node's holders by depositing a mail and fetching it back. Returns the
+    /// time for each holder, or `None` if the mail did not come back.
     ///
     /// # Errors
     /// [`InboxError`]
@@ -145,7 +145,7 @@ impl Node {
         Ok(left.into_iter().map(|it| (it.0, it.2)).collect())
     }
 
-    /// This node's mail: what waits to be taken, what others hold, what is held here.
+    /// Returns the unread mail, the mail that others hold, and the mail held here.
     ///
     /// # Errors
     /// [`NodeError::Closed`].

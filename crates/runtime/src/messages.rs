@@ -11,14 +11,16 @@ use zeroize::Zeroizing;
 
 use crate::delivery::{HandOver, Handed};
 
-/// Admitted messages, in admission order within a class, classes in turn.
-///
-/// Every message goes to one taker, once: two of these share the messages between them, and what
-/// nobody took stays for the next. A class whose messages nobody takes fills up and then holds
-/// its senders back; it loses nothing and holds no other class.
+/// Reads admitted messages, each at most once. Several handles share the messages.
 ///
 /// With a queue store, messages and mail come from the receive queue in order of arrival, and are
 /// acknowledged on hand-over. Use [`Node::receiver`](crate::Node::receiver) to acknowledge later.
+///
+/// Without one, traffic classes take turns, each in order of admission. A class that is not read
+/// fills up and pauses its senders, without losing messages or blocking other classes.
+///
+/// Admission order matches sending order only while the route is unchanged. After a route change,
+/// an older single transaction can be admitted later, with the verdict `Late`.
 #[derive(Debug, Clone)]
 pub struct Messages {
     queues: Arc<Queues>,
@@ -126,8 +128,8 @@ impl Messages {
         Self { durable, ..self }
     }
 
-    /// The next admitted message. `None` once the node has shut down and every message is taken.
-    /// Dropping the future takes nothing.
+    /// Waits for the next message. Returns `None` once the node has shut down and no message is
+    /// left. This method is cancel safe.
     pub async fn next(&self) -> Option<Delivery> {
         let (delivery, _) = self.next_held().await?;
         Some(delivery)
@@ -155,7 +157,7 @@ impl Messages {
         }
     }
 
-    /// The next admitted message, if one is there. With a queue store this blocks for one commit.
+    /// Returns the next message if one is ready. With a queue store this blocks for one commit.
     pub fn try_next(&self) -> Option<Delivery> {
         if let Some(durable) = &self.durable {
             return durable.try_next();

@@ -29,10 +29,14 @@ const LINK_OF_ITS_OWN: Duration = Duration::from_millis(500);
 /// How long an open link may take to reach the driver.
 const UP_WITHIN: Duration = Duration::from_secs(5);
 
-/// A running node. Clones are handles to the same node; it shuts down in order when the last one
-/// is dropped, or when told to.
+/// A handle to a running node. Clones share the node, which shuts down gracefully when the last
+/// handle is dropped or [`shutdown`](Self::shutdown) is called.
+///
+/// Most programs use [`open`](Self::open), [`message`](Self::message) and
+/// [`receiver`](Self::receiver). This example uses a custom store and single transactions.
 ///
 /// # Example
+///
 /// ```no_run
 /// # async fn example(account: overlane_core::identity::Account,
 /// #     store: Box<dyn overlane_core::store::RecordStore>,
@@ -87,7 +91,7 @@ pub(crate) struct Parts {
 }
 
 impl Node {
-    /// Begins a node.
+    /// Returns a builder for a node without a home directory.
     pub fn builder() -> NodeBuilder {
         NodeBuilder::new()
     }
@@ -104,34 +108,34 @@ impl Node {
 
     // Who it is.
 
-    /// The account's place on the ring.
+    /// The account's DID, which is its address on the ring.
     pub fn did(&self) -> Did {
         self.parts().identity.did()
     }
 
-    /// The account's public key, which also names it as `did:key` and as a libp2p peer.
+    /// The account's public key, from which its `did:key` and libp2p peer id are derived.
     pub fn account(&self) -> AccountKey {
         self.parts().identity.account().clone()
     }
 
-    /// The network this node is part of.
+    /// The node's network.
     pub fn network(&self) -> NetworkId {
         self.parts().identity.network()
     }
 
-    /// Where this node takes offers, for other nodes to connect to; `None` when it takes none. One that listens at every
-    /// address of its machine names the one that its links are bound to.
+    /// The URL at which other nodes can dial this one; `None` if it does not listen. If it listens
+    /// on all interfaces, the URL has the address that its links use.
     pub fn url(&self) -> Option<&str> {
         self.parts().url.as_deref()
     }
 
     // Links.
 
-    /// Links to the node at `url`, once, and says who it is. Messages to it can be sent as soon
-    /// as this returns.
+    /// Dials the node at `url` once and returns its DID. Messages can be sent to it as soon as this
+    /// returns.
     ///
     /// # Errors
-    /// [`NodeError::Link`]: nobody answers there, it refused, or it is not who it says it is.
+    /// [`NodeError::Link`] if the node is unreachable, refuses the link or fails authentication.
     pub async fn connect(&self, url: &str) -> Result<Did, NodeError> {
         let url = crate::input::complete_url(url);
         let dialed = self.parts().links.dial(&url).await?;
@@ -147,7 +151,7 @@ impl Node {
         }
     }
 
-    /// Waits until a link to `peer` is up. `false` once the node has shut down.
+    /// Waits until a link to `peer` is open. Returns `false` if the node shuts down first.
     pub async fn linked(&self, peer: Did) -> bool {
         let mut up = self.parts().up.clone();
         let linked = up.wait_for(|links| links.values().any(|did| *did == peer));
@@ -168,8 +172,7 @@ impl Node {
         true
     }
 
-    /// Keeps a link to the node at `url` from now on, dialling it again whenever the link is
-    /// lost.
+    /// Stays linked to the node at `url`, redialling whenever the link is lost.
     ///
     /// # Errors
     /// [`NodeError::PeersFull`].
@@ -180,36 +183,35 @@ impl Node {
         Err(NodeError::PeersFull)
     }
 
-    /// Keeps a link to the node at `url` no longer, and closes the one there is. `false` when it
-    /// is none of the kept ones.
+    /// Removes a configured peer and closes its link. Returns `false` if `url` was not configured.
     pub async fn drop_peer(&self, url: &str) -> bool {
         self.parts().supervisor.drop_peer(url).await
     }
 
-    /// The peers this node keeps a link to.
+    /// Lists the configured peers.
     pub fn peers(&self) -> Vec<PeerStatus> {
         self.parts().supervisor.status()
     }
 
-    /// Every link: its peer, its lanes, its credit.
+    /// Lists the links with their peers, lanes and flow control state.
     pub fn links(&self) -> Vec<LinkStatus> {
         self.parts().links.status()
     }
 
     // Messages.
 
-    /// Admitted messages. Every handle takes from the same queue, each message once.
+    /// Returns an at-most-once reader of admitted messages. All readers share one queue.
     pub fn messages(&self) -> Messages {
         self.parts().messages.clone()
     }
 
-    /// What happens from now on: links, verdicts, refusals. A watcher that falls more than
-    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) behind is told how many it missed.
+    /// Subscribes to link, admission and refusal events. A receiver that lags by more than
+    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events is told how many it missed.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.parts().events.subscribe()
     }
 
-    /// This node at this instant.
+    /// Returns a snapshot of the node's state.
     ///
     /// # Errors
     /// [`NodeError::Closed`].
@@ -278,7 +280,8 @@ impl Node {
 
     // Its life.
 
-    /// Signs with a new delegatee key from now on. Streams, links and windows stay as they are.
+    /// Replaces the signing key with a new delegatee key. Streams, links and replay windows are not
+    /// affected.
     ///
     /// # Errors
     /// [`NodeError::Random`], [`NodeError::Closed`].
@@ -290,11 +293,12 @@ impl Node {
         answer.await.map_err(|_| NodeError::Closed)?
     }
 
-    /// Signs with what the account signed for since, where that is kept elsewhere
-    /// ([`NodeBuilder::delegated`](crate::NodeBuilder::delegated)). Streams, links and windows stay as they are.
+    /// Replaces the signer of a [delegated](crate::NodeBuilder::delegated) node. Streams, links and
+    /// replay windows are not affected.
     ///
     /// # Errors
-    /// [`NodeError::OtherAccount`], [`NodeError::NotDelegated`], [`NodeError::Closed`]; what signed before still does.
+    /// [`NodeError::OtherAccount`], [`NodeError::NotDelegated`] or [`NodeError::Closed`]. The old
+    /// signer then stays in use.
     pub async fn renew_delegatee(&self, signer: Signer) -> Result<(), NodeError> {
         let (reply, answer) = oneshot::channel();
         let renew = Command::Renew(Box::new(signer), reply);
@@ -303,17 +307,16 @@ impl Node {
         answer.await.map_err(|_| NodeError::Closed)?
     }
 
-    /// The delegatee key that signs now, and when its delegation ends, in milliseconds since the Unix
-    /// epoch.
+    /// The current delegatee key and the expiry of its delegation, in Unix milliseconds.
     pub fn delegatee(&self) -> (DelegateeKey, u64) {
         let signer = self.parts().identity.signer();
         let delegation = signer.delegation();
         (*delegation.delegatee(), delegation.life().last_ms())
     }
 
-    /// Ends in order: no more offers, links closed once what is queued is delivered, the last
-    /// batch durable, the store closed. Admitted messages can still be taken. Repeating it does
-    /// nothing.
+    /// Shuts down gracefully: stops listening, drains and closes the links, commits pending writes
+    /// and closes the stores. Messages that are buffered in memory can still be read. Calling it
+    /// again does nothing.
     pub async fn shutdown(&self) {
         self.parts.stop();
         let (reply, done) = oneshot::channel();
@@ -328,7 +331,7 @@ impl Node {
         }
     }
 
-    /// Returns once the node runs no more: it was shut down, or it broke off.
+    /// Waits until the node has stopped, by shutdown or by a failure.
     pub async fn ended(&self) {
         self.parts().commands.closed().await;
     }

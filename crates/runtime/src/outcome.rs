@@ -17,29 +17,29 @@ use tokio::sync::broadcast::error::RecvError;
 use crate::error::NodeError;
 use crate::node::Node;
 
-/// What became of a message after a lane took it.
+/// What is known about a message after it was queued on a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// A link of the destination's own has it.
+    /// It was queued on a direct link to the destination.
     Placed,
-    /// A neighbour has it, and the destination is there: it answers over so many hops.
+    /// It was forwarded to a neighbour, and the destination is online.
     PassedOn {
-        /// Hops to the destination.
+        /// The number of hops to the destination.
         hops: u8,
     },
-    /// A node on the way says that it does not arrive.
+    /// A node on the route reported that the destination is unreachable.
     Unreachable {
-        /// The node where the way ended.
+        /// The node at which the route ended.
         reporter: Did,
-        /// Why.
+        /// The reason.
         why: WhyUnreachable,
     },
-    /// A neighbour has it; neither a report nor an answer of the destination came in time.
+    /// It was forwarded to a neighbour, but no reply or failure report arrived in time.
     Unanswered,
 }
 
-/// Sees what becomes of a message. Made before the message is sent, so that no report is missed.
+/// Observes the outcome of a send. Create it before sending, so that no report is missed.
 #[derive(Debug)]
 pub struct Outcomes {
     node: Node,
@@ -47,7 +47,7 @@ pub struct Outcomes {
 }
 
 impl Node {
-    /// Sees what becomes of the message that is sent next.
+    /// Starts observing the outcome of the next send.
     pub fn outcomes(&self) -> Outcomes {
         Outcomes {
             node: self.clone(),
@@ -57,7 +57,7 @@ impl Node {
 }
 
 impl Outcomes {
-    /// What became of the message of this receipt.
+    /// Waits for the outcome of the message with this receipt.
     pub async fn of(mut self, receipt: &Receipt) -> Outcome {
         let destination = receipt.stream.destination;
         if self.is_direct(receipt) {

@@ -9,20 +9,20 @@ use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::Command;
 
-/// The answer to a ping.
+/// The reply to a ping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pong {
-    /// Hops that the ping took.
+    /// The number of hops to the destination.
     pub hops: u8,
-    /// From asking to answer, in milliseconds.
+    /// The round-trip time in milliseconds.
     pub round_trip_ms: u64,
 }
 
 impl Node {
-    /// Asks the node of this account whether it is there, by way of the ring.
+    /// Pings `peer` through the ring.
     ///
     /// # Errors
-    /// [`NodeError::Ring`]: nothing leads there, or no answer came.
+    /// [`NodeError::Ring`] if there is no route or no reply.
     pub async fn ping(&self, peer: Did) -> Result<Pong, NodeError> {
         match self.ask_ring(Ask::Ping(peer)).await? {
             RingAnswer::Pong {
@@ -36,7 +36,7 @@ impl Node {
         }
     }
 
-    /// The way that messages to the node of this account take now, asked of one hop after another.
+    /// Traces the current route to `peer` by querying each hop.
     ///
     /// # Errors
     /// [`NodeError::Ring`].
@@ -47,7 +47,7 @@ impl Node {
         }
     }
 
-    /// Has a link to the node of this account made by way of the ring, and waits until it is open.
+    /// Opens a direct link to `peer`, signalling through the ring, and waits until it is open.
     ///
     /// # Errors
     /// [`NodeError::Link`].

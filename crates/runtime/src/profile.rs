@@ -6,13 +6,13 @@ use crate::Limits;
 use overlane_link::ports::Ports;
 use overlane_peer::LINKS_DEFAULT_MAX;
 
-/// What a node's defaults are made for.
+/// A set of default limits and ports.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// A machine that does other things too, behind a router.
+    /// A shared machine behind a router.
     #[default]
     Home,
-    /// A machine that carries for many.
+    /// A machine that relays for many nodes.
     Server,
 }
 
@@ -41,7 +41,7 @@ impl Profile {
         }
     }
 
-    /// Its bounds.
+    /// Its limits.
     pub fn limits(self) -> Limits {
         match self {
             Self::Home => Limits {

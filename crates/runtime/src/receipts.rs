@@ -16,9 +16,11 @@ use crate::runtime::Command;
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Asks the destination of what was sent for its signed word that it is admitted, durably, and waits
-    /// for it at most so long. `None` where it did not come: the transaction was refused, is not there yet,
-    /// or has left the window. Dropping the future gives the wait up, and no more.
+    /// Requests the destination's signed proof that it has admitted a transaction and recorded it
+    /// on disk.
+    ///
+    /// Returns `None` on timeout: the transaction was refused, has not arrived, or has left the
+    /// replay window. Dropping the future only stops waiting.
     ///
     /// # Errors
     /// [`NodeError::Closed`].

@@ -18,21 +18,20 @@ use crate::node::Node;
 use crate::places::Place;
 use crate::runtime::{Awaited, Command, Posted, Progress};
 
-/// Whether an application's message is sealed to its destination, so that it alone can read it.
+/// Whether an application message is encrypted end to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Sealing {
-    /// Sealed. Where the destination's key is not known here, it is asked for first; a message is never
-    /// sent plain for want of it.
+    /// Encrypted for the destination. An unknown key is looked up first; there is no fallback to
+    /// plaintext.
     #[default]
     Sealed,
-    /// As it is: every node on its way can read it.
+    /// Unencrypted. Every node on the route can read it.
     Plain,
 }
 
-/// A send that is on its way. It is a future: its result comes once a lane has the message.
+/// A send in progress. The future resolves once the message is queued on a link.
 ///
-/// Dropping it abandons only the wait: the message goes out all the same. [`cancel`](Self::cancel) takes
-/// the message back.
+/// Dropping it does not stop the send. Use [`cancel`](Self::cancel) for that.
 #[derive(Debug)]
 pub struct Sending {
     id: SendId,
@@ -41,9 +40,9 @@ pub struct Sending {
 }
 
 impl Sending {
-    /// Takes the message back, if no lane has it yet. The result says what came of that:
-    /// [`SendError::Cancelled`], and its destination never admits it; or the receipt, and it was too
-    /// late. Repeating it does nothing.
+    /// Cancels the send unless it is already queued on a link. The future then resolves to
+    /// [`SendError::Cancelled`] if the message will never arrive, or to the receipt if it was too
+    /// late. Calling it again does nothing.
     pub fn cancel(&mut self) {
         // Once a send, so that what waits for the driver stays bounded by the places.
         if let Some(posts) = self.posts.take() {
@@ -63,20 +62,21 @@ impl Future for Sending {
 }
 
 impl Node {
-    /// Seals an application's message to its destination, signs it, and puts it in the destination's lane.
-    /// Messages of other classes are sent as they are. It waits for the destination's key where that is
-    /// not known here, and waits for a place among the sends to
-    /// this destination, the stream's pace, its durable lease, and room in the lane. Dropping the
-    /// future while it waits for its place sends nothing; after that it abandons only the wait, and
-    /// the message goes out all the same.
+    /// Signs a message and queues it on a link, once. Application messages are encrypted; other
+    /// classes are not. The message may be lost, so use [`message`](Self::message) for reliable
+    /// delivery.
+    ///
+    /// Waits for queue capacity, the destination's key, its rate limit and a reserved sequence
+    /// number. Dropping the future while it waits for queue capacity sends nothing. After that, the
+    /// message is sent anyway.
     ///
     /// # Errors
-    /// [`SendError`]. After one that came before the signature, no sequence was used.
+    /// [`SendError`]. An error before signing uses no sequence number.
     pub async fn send(&self, destination: Did, message: Message<'_>) -> Result<Receipt, SendError> {
         self.send_as(destination, message, Sealing::Sealed).await
     }
 
-    /// As [`send`](Self::send), sealed or plain.
+    /// Like [`send`](Self::send), with or without encryption.
     ///
     /// # Errors
     /// [`SendError`].
@@ -93,7 +93,7 @@ impl Node {
             .await
     }
 
-    /// As [`send_as`](Self::send_as), telling how far a message that travels in chunks came into its lane.
+    /// Like [`send_as`](Self::send_as), and reports the progress of a large message.
     ///
     /// # Errors
     /// [`SendError`].
@@ -109,11 +109,11 @@ impl Node {
             .await
     }
 
-    /// As [`send_watched`](Self::send_watched), for whoever may take the message back: the send itself, once
-    /// it has its place.
+    /// Like [`send_watched`](Self::send_watched), but waits only for queue capacity and returns a
+    /// cancellable handle.
     ///
     /// # Errors
-    /// [`SendError`], of what is known before the message is on its way.
+    /// [`SendError`] if the send cannot start. The handle reports later errors.
     pub async fn sending(
         &self,
         destination: Did,
@@ -128,17 +128,17 @@ impl Node {
             .await
     }
 
-    /// As [`send`](Self::send), without waiting for anything: what a handler answers with. The message
-    /// goes its way whether or not the [`Sending`] is awaited, behind what was sent in its stream before.
+    /// Like [`send`](Self::send), but never waits, so a handler can reply with it. The message is
+    /// sent after earlier ones in its stream, whether or not the [`Sending`] is awaited.
     ///
     /// # Errors
-    /// [`SendError::TooManyPending`]: the destination has its share of the sends under way; no other
-    /// destination has anything to do with it. [`SendError`] otherwise.
+    /// [`SendError::TooManyPending`] if this destination has too many pending sends, or another
+    /// [`SendError`].
     pub fn post(&self, destination: Did, message: Message<'_>) -> Result<Sending, SendError> {
         self.post_as(destination, message, Sealing::Sealed)
     }
 
-    /// As [`post`](Self::post), sealed or plain.
+    /// Like [`post`](Self::post), with or without encryption.
     ///
     /// # Errors
     /// [`SendError`].
@@ -153,9 +153,9 @@ impl Node {
             .try_start()
     }
 
-    /// Carries the transaction of signed bytes ([`Receipt::signed`]) to its destination again.
-    /// Where the first copy was admitted, this one is refused as a replay; where it was lost,
-    /// this one is admitted, while its proof lives and its stream's window still speaks for it.
+    /// Resends the bytes of [`Receipt::signed`]. If the first copy was admitted, this one is
+    /// refused as a replay. Otherwise it is admitted, unless its signature has expired or it is
+    /// below the replay window.
     ///
     /// # Errors
     /// [`SendError`].
@@ -163,7 +163,7 @@ impl Node {
         self.presigned(signed).start().await?.await
     }
 
-    /// As [`offer_again`](Self::offer_again), by way of a linked peer that need not be the
+    /// Like [`offer_again`](Self::offer_again), through a linked peer that need not be the
     /// destination.
     ///
     /// # Errors
@@ -176,8 +176,7 @@ impl Node {
         self.presigned(signed).via(peer).start().await?.await
     }
 
-    /// Notes an account's public key, wherever it was learnt: messages to it are sealed with no question
-    /// asked first.
+    /// Caches an account's public key, so that messages to it need no key lookup.
     ///
     /// # Errors
     /// [`NodeError::Closed`].

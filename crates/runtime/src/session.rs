@@ -10,13 +10,11 @@ use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::Command;
 
-/// What is said to one other node, and heard of it, under keys that nobody has any more afterwards: who
-/// learns either account's secret later reads nothing of it. Handles to the sessions with one node share
-/// what comes; each body goes to one of them, once.
+/// An encrypted session with one node, with forward secrecy: a later theft of either account key
+/// does not expose its messages. Handles for the same node share incoming messages.
 ///
-/// Sessions come about by themselves, are followed by others, and are lost when either node is restarted:
-/// what was sent in one that is lost may be lost with it
-/// ([`Event::SessionLost`](crate::Event::SessionLost)).
+/// Sessions are opened and renewed automatically. A restart of either node loses the session and
+/// possibly its latest messages ([`Event::SessionLost`](crate::Event::SessionLost)).
 #[derive(Debug, Clone)]
 pub struct Session {
     node: Node,
@@ -24,7 +22,7 @@ pub struct Session {
 }
 
 impl Node {
-    /// A handle to the E2E sessions with the node of this account. Nothing is sent for it.
+    /// Returns a handle for Noise sessions with the node `with`. Nothing is sent until it is used.
     pub fn session(&self, with: Did) -> Session {
         let node = self.clone();
         Session { node, with }
@@ -32,16 +30,17 @@ impl Node {
 }
 
 impl Session {
-    /// Whom the sessions are with.
+    /// The peer.
     pub fn with(&self) -> Did {
         self.with
     }
 
-    /// Sends a body of at most [`BODY_MAX_BYTES`](overlane_core::e2e::bounds::BODY_MAX_BYTES), in the session there is or in one that is
-    /// asked for first. The receipt says that the message which holds it is signed and in its lane.
+    /// Sends a body of at most [`BODY_MAX_BYTES`](overlane_core::e2e::bounds::BODY_MAX_BYTES),
+    /// opening a session first if necessary. The receipt means that the message is queued on a
+    /// link.
     ///
     /// # Errors
-    /// [`SendError`]: as of any send, or [`Session`](SendError::Session) and why there is none.
+    /// [`SendError::Session`] if no session can be opened, or another [`SendError`].
     pub async fn send(&self, body: &[u8]) -> Result<Receipt, SendError> {
         let data = Data::parse(cbor::to_vec(&Message::E2e(body)));
         let data = data.map_err(|error| SendError::Sign(SignError::from(error)))?;
@@ -50,13 +49,13 @@ impl Session {
         self.node.send_outgoing(outgoing, None).await?.await
     }
 
-    /// The next body of the other node. `None` once this node has shut down and all are taken. Dropping
-    /// the future takes nothing.
+    /// Waits for the peer's next message. Returns `None` once the node has shut down and no message
+    /// is left. This method is cancel safe.
     pub async fn recv(&self) -> Option<Zeroizing<Vec<u8>>> {
         self.node.messages().next_in_session(self.with).await
     }
 
-    /// Ends the sessions: their keys are wiped here and there, and the next body goes in another.
+    /// Ends the sessions and erases their keys on both nodes. The next send opens a new one.
     ///
     /// # Errors
     /// [`NodeError::Closed`].

@@ -11,71 +11,70 @@ use overlane_peer::{Counters, NeighbourStatus, Peer, SlotUse};
 
 use crate::store_times::StoreTimes;
 
-/// A node at one instant.
+/// A snapshot of a node's state.
 #[derive(Debug, Clone)]
 pub struct Status {
-    /// The account's place.
+    /// The account's DID, which is its address on the ring.
     pub did: Did,
     /// The network.
     pub network: NetworkId,
-    /// Where this node takes offers; `None` when it takes none.
+    /// The URL at which the node accepts links; `None` if it does not listen.
     pub url: Option<String>,
     /// Milliseconds since the node started.
     pub uptime_ms: u64,
-    /// The record store.
+    /// The state of the replay store.
     pub store: StoreStatus,
-    /// When the current delegation ends, in milliseconds since the Unix epoch.
+    /// When the current delegation expires, in Unix milliseconds.
     pub delegation_ends_ms: u64,
-    /// Whether that is renewed by itself: the account's key is here, and not kept elsewhere.
+    /// Whether the node has its account key and so renews the delegation automatically.
     pub renews_itself: bool,
-    /// The admitted links, in the order they came up.
+    /// The open links, oldest first.
     pub links: Vec<(LinkId, Did)>,
-    /// The connection slot of each of them.
+    /// The replay protection slot of each link.
     pub slots: BTreeMap<LinkId, SlotUse>,
-    /// The STUN and TURN servers by their URLs, and how each fared last.
+    /// The URL and last result of each STUN and TURN server.
     pub ice_servers: Vec<(String, IceServerState)>,
-    /// What stands before this node, as those servers see it.
+    /// The type of NAT that those servers observe.
     pub nat: Nat,
-    /// What the latest connections tried, and how they came out.
+    /// Recent connection attempts.
     pub attempts: Vec<Attempt>,
-    /// The peers this node keeps a link to.
+    /// The configured peers.
     pub peers: Vec<PeerStatus>,
-    /// Those of them without a link that messages reach all the same, and the linked peer these go by.
+    /// Configured peers without a direct link, each with the linked node that routes to it.
     pub peers_via: BTreeMap<Did, Did>,
-    /// The nodes that its place in the ring needs, the most needed first.
+    /// The ring neighbours, most important first.
     pub neighbours: Vec<NeighbourStatus>,
-    /// Milliseconds since a lookup by way of another node last confirmed this node's place; `None` until
-    /// one did.
+    /// Milliseconds since a lookup last confirmed this node's position in the ring; `None` before
+    /// the first.
     pub place_confirmed_ago_ms: Option<u64>,
-    /// The queues, class by class.
+    /// The queue of admitted messages for each class.
     pub queues: Vec<QueueStatus>,
-    /// Sends not yet in a lane.
+    /// The number of sends that are not queued on a link yet.
     pub pending_sends: usize,
-    /// Counts since the start.
+    /// Event counts since the node started.
     pub counters: Counters,
-    /// Offers of other nodes that were refused since the start, by code.
+    /// Refused incoming link offers, by error code.
     pub offers_refused: BTreeMap<&'static str, u64>,
-    /// Links that ended before they were open since the start, by code.
+    /// Links that failed before opening, by error code.
     pub links_not_opened: BTreeMap<&'static str, u64>,
-    /// What the replay engine counted since the start: verdicts, refusals, batches.
+    /// Replay protection counters.
     pub replay: replay::Counters,
-    /// What windows said since the start, by class and verdict.
+    /// Replay window verdicts, by class and verdict.
     pub verdicts: Vec<(Class, &'static str, u64)>,
-    /// What batches of the replay store came to.
+    /// Histograms of replay store batches.
     pub store_times: StoreTimes,
-    /// Every bound of replay protection, and those that the operator sets: how full it is, and has
-    /// been.
+    /// The resource limits with their current and peak usage.
     pub bounds: Vec<replay::Bound>,
 }
 
-/// The record store of a node.
+/// The state of a node's replay store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoreStatus {
-    /// None was given: every send and every admission is refused.
+    /// There is no store, so all sends and admissions are refused.
     Absent,
-    /// What is written is durable.
+    /// The store accepts writes.
     Durable,
-    /// It failed: every send and every admission is refused until a restart.
+    /// The store has failed, so all sends and admissions are refused until a restart.
     Failed(StoreError),
 }
 
@@ -89,41 +88,41 @@ impl StoreStatus {
     }
 }
 
-/// A peer that a node keeps a link to.
+/// A configured peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerStatus {
     /// Its URL.
     pub url: String,
-    /// Who answered there last.
+    /// The DID that last answered at this URL.
     pub did: Option<Did>,
-    /// How the link is.
+    /// The state of its link.
     pub state: PeerState,
-    /// Why the last dial failed, as a code and in words, until one succeeds.
+    /// The code and message of the last dial error, until a dial succeeds.
     pub last_error: Option<(&'static str, String)>,
-    /// Dials since it was linked last.
+    /// The number of dials since it was last linked.
     pub dials: u32,
-    /// Milliseconds until the next dial, while it is waited for.
+    /// Milliseconds until the next dial, during backoff.
     pub next_dial_ms: Option<u64>,
 }
 
-/// How the link to a configured peer is.
+/// The state of the link to a configured peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerState {
     /// Being dialled.
     Dialing,
     /// Linked.
     Linked,
-    /// Not linked; the next dial comes by itself.
+    /// Waiting for the next automatic dial.
     Waiting,
 }
 
-/// One class's queue of admitted messages.
+/// The queue of admitted messages in one traffic class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueStatus {
     /// The class.
     pub class: Class,
-    /// Places held now.
+    /// The number of messages in the queue.
     pub held: usize,
-    /// The most places held at once.
+    /// The peak number of messages.
     pub high_water: usize,
 }

@@ -14,13 +14,13 @@ const MICROS: &[u64] = &[
     1_000_000, 2_000_000, 5_000_000,
 ];
 
-/// How values are distributed, since the start.
+/// A histogram of values since the node started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Distribution {
     /// The sum of all values.
     pub sum: u64,
-    /// How many values are above the bucket before, and at most this; `None` is the last bucket's, which has no
-    /// end.
+    /// Each bucket's inclusive upper bound and count. The last bound is `None`. Counts are not
+    /// cumulative.
     pub buckets: Vec<(Option<u64>, u64)>,
 }
 
@@ -43,14 +43,14 @@ impl Distribution {
     }
 }
 
-/// Distributions of what batches of the replay store came to.
+/// Histograms of replay store batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreTimes {
-    /// Answers that waited for a batch.
+    /// Operations per batch.
     pub batch_answers: Distribution,
-    /// Microseconds from handing a batch over until it is done.
+    /// Microseconds to commit a batch.
     pub batch_write_us: Distribution,
-    /// Microseconds that the first answer of a batch waited until it was durable.
+    /// The longest wait for a commit in each batch, in microseconds.
     pub durable_wait_us: Distribution,
 }
 

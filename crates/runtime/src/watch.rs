@@ -12,22 +12,22 @@ use tokio::sync::watch;
 use crate::node::Node;
 use crate::status::StoreStatus;
 
-/// Whether the stores of a node keep what they are given. One that fails stays so until the node is started again.
+/// The health of a node's stores. A failed store stays failed until the node restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Health {
-    /// The record store. Unless it is durable, every send and every admission is refused.
+    /// The replay store. Unless it accepts writes, all sends and admissions are refused.
     pub store: StoreStatus,
-    /// Why the store of references failed: all about them is refused.
+    /// The error, if the reference store has failed. References are then unavailable.
     pub references_failed: Option<String>,
     /// Why the mail store or the queue store failed. Either failure stops incoming mail;
     /// [`Node::queue_stats`] tells them apart.
     pub mail_failed: Option<String>,
-    /// Why the store of logs failed: all about groups is refused.
+    /// The error, if the log store has failed. Groups are then unavailable.
     pub groups_failed: Option<String>,
 }
 
 impl Health {
-    /// Whether all of them do. A store that was not given is none that failed, but for the record store.
+    /// Whether no store has failed. Only the replay store must be present.
     pub const fn is_well(&self) -> bool {
         let others = self.references_failed.is_none()
             && self.mail_failed.is_none()
@@ -36,14 +36,14 @@ impl Health {
     }
 }
 
-/// What waits in a node.
+/// Counts of unread messages and pending sends.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Waiting {
-    /// Admitted messages that the application has not taken.
+    /// Admitted messages that the application has not read.
     pub messages: usize,
-    /// Mails that can be taken: fetched from their holders, durable here, and taken by nobody yet.
+    /// Mail that has been fetched and stored, but not read.
     pub mails: usize,
-    /// Sends without a result.
+    /// Sends that have no result yet.
     pub sends: usize,
 }
 
@@ -151,17 +151,17 @@ fn waiting(peer: &Peer) -> Waiting {
 impl Node {
     // What is watched: each ends (`changed` is an error) once the node has shut down, with its last value.
 
-    /// The links that are up, and who is at the other end of each.
+    /// Watches the open links and their peers.
     pub fn watch_links(&self) -> watch::Receiver<BTreeMap<LinkId, Did>> {
         fresh(&self.parts().up)
     }
 
-    /// Whether its stores keep what they are given.
+    /// Watches the health of the stores.
     pub fn watch_health(&self) -> watch::Receiver<Health> {
         fresh(&self.parts().watches.health)
     }
 
-    /// What waits: for the application to take it, or to be sent. Messages that were refused are none.
+    /// Watches the counts of unread messages and pending sends. Refused messages are not counted.
     pub fn watch_waiting(&self) -> watch::Receiver<Waiting> {
         fresh(&self.parts().watches.waiting)
     }

@@ -115,51 +115,51 @@ pub enum Reply {
     Numbers(GroupNumbers),
 }
 
-/// A post that was written here.
+/// A post that this node wrote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Posted {
-    /// Its name.
+    /// The post id.
     pub id: EnvelopeId,
-    /// Its number; none until the host has numbered it.
+    /// The post number; `None` until the host assigns one.
     pub seq: Option<u64>,
 }
 
-/// Some posts of a group, in the order of their numbers.
+/// A page of posts, in ascending order of number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
     /// The posts.
     pub posts: Vec<PostView>,
-    /// From which number on there are more; none if these were the last.
+    /// The first number of the next page; `None` on the last page.
     pub next: Option<u64>,
 }
 
-/// A post as it is read.
+/// A post of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PostView {
     /// Its number.
     pub seq: u64,
-    /// Its name.
+    /// The post id.
     pub id: EnvelopeId,
-    /// Who wrote it.
+    /// The author.
     pub author: Did,
-    /// When, by its author's clock.
+    /// When it was written, by the author's clock, in Unix milliseconds.
     pub written_ms: u64,
-    /// The epoch under whose key it is sealed.
+    /// The epoch of the key that encrypts it.
     pub epoch: u64,
-    /// What it says; none if this node has not the key of its epoch.
+    /// The body; `None` if this node lacks the key.
     pub body: Option<Vec<u8>>,
 }
 
-/// What a reconciliation would cost.
+/// The estimated cost of a sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PlanView {
-    /// With whom.
+    /// The host.
     pub with: Did,
-    /// Posts that are here.
+    /// The number of posts stored on this node.
     pub here: u64,
-    /// Posts that the host says it holds.
+    /// The number of posts that the host reports.
     pub there: u64,
-    /// Posts that would come.
+    /// The number of posts that would be received.
     pub receive: u64,
     /// Their bytes.
     pub receive_bytes: u64,
@@ -167,32 +167,32 @@ pub struct PlanView {
     pub send: u64,
     /// Their bytes.
     pub send_bytes: u64,
-    /// Messages that compare, each with its answer.
+    /// The round trips needed to compare the logs.
     pub rounds: u32,
-    /// Bytes of those, both directions.
+    /// The bytes of those round trips, in both directions.
     pub bytes: u64,
-    /// Whether it would be just so, if nothing else is posted; else at least so.
+    /// Whether the figures are exact if nothing else is posted. Otherwise they are lower bounds.
     pub exact: bool,
 }
 
-/// A group as this node knows it.
+/// This node's view of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupView {
     /// The group.
     pub group: GroupId,
     /// The network it is on.
     pub network: NetworkId,
-    /// Its name here.
+    /// The group's local name.
     pub name: String,
-    /// Who owns it.
+    /// The owner.
     pub owner: Did,
-    /// Whether this node does.
+    /// Whether this node is the owner.
     pub owned: bool,
-    /// Revision of the roster in force; zero until one has come.
+    /// The revision of the current roster; zero until one is received.
     pub revision: u64,
-    /// The epoch that posts are sealed in.
+    /// The key epoch in which new posts are encrypted.
     pub epoch: u64,
-    /// When the roster ends, in milliseconds of Unix time.
+    /// When the roster expires, in Unix milliseconds.
     pub roster_ends_ms: u64,
     /// The members.
     pub members: Vec<Did>,
@@ -202,34 +202,35 @@ pub struct GroupView {
     pub member: bool,
     /// Whether this node hosts it.
     pub host: bool,
-    /// The host whose numbers the posts have here, if not this node's own.
+    /// The host whose post numbering this node uses; `None` if it numbers posts itself.
     pub follows: Option<Did>,
-    /// The host that this node asks, and no other while it answers; none at a host, which asks all others.
+    /// The host that this node syncs with while it responds; `None` on a host, which syncs with all
+    /// other hosts.
     pub asks: Option<Did>,
-    /// Posts that are here.
+    /// The number of posts stored on this node.
     pub posts: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Posts that wait for the host's number.
+    /// The number of this node's posts that the host has not confirmed yet.
     pub waiting: usize,
-    /// Keys of epochs that this node has.
+    /// The number of epoch keys that this node has.
     pub keys: usize,
-    /// What each host came to last.
+    /// The sync state for each host.
     pub courses: Vec<CourseView>,
 }
 
-/// Where this node stands with one host.
+/// The sync state for one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CourseView {
     /// The host.
     pub with: Did,
     /// `idle`, `asking`, `waiting` or `reconciling`.
     pub stage: &'static str,
-    /// When they last reconciled to the end, in milliseconds of Unix time.
+    /// When the last sync completed, in Unix milliseconds.
     pub settled_ms: Option<u64>,
-    /// Failures since.
+    /// The number of failures since then.
     pub failures: u32,
-    /// The code of the last one.
+    /// The error code of the last failure.
     pub error: Option<String>,
 }
 
@@ -251,47 +252,47 @@ pub enum Effect {
     Event(GroupEvent),
     /// The store failed: nothing more is done until the node is started again.
     Failed {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
 }
 
-/// What happened, told once it is durable.
+/// A group event, emitted once the change is on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupEvent {
-    /// A post is here that was not before.
+    /// A new post was stored.
     Kept {
         /// The group.
         group: GroupId,
         /// Its number.
         seq: u64,
-        /// Its name.
+        /// The post id.
         id: EnvelopeId,
-        /// Who wrote it.
+        /// The author.
         author: Did,
     },
-    /// The host refused a post of this node's.
+    /// The host refused one of this node's posts.
     PostRefused {
         /// The group.
         group: GroupId,
-        /// Its name.
+        /// The post id.
         id: EnvelopeId,
         /// The host's code.
         code: String,
     },
-    /// All that the followed host has is here, up to this number.
+    /// This node has all of its host's posts below a number.
     Complete {
         /// The group.
         group: GroupId,
-        /// The first number of which nothing is known yet.
+        /// The first number that has not been synced.
         to: u64,
     },
-    /// A key of an epoch that is over came, or it is known that none comes.
+    /// The key of an earlier epoch arrived, or is known to be unavailable.
     Keys {
         /// The group.
         group: GroupId,
     },
-    /// Another roster is in force.
+    /// The roster changed.
     Roster {
         /// The group.
         group: GroupId,

@@ -6,129 +6,129 @@ use overlane_relay::log::Refusal;
 
 use super::{ASKS_WAITING_MAX, GROUPS_MAX, NAME_MAX_BYTES, POSTS_PER_ASK, POSTS_WAITING_MAX};
 
-/// Why a request about groups changed nothing.
+/// An error of a group operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupsError {
-    /// The node was given no store of logs.
+    /// The node has no log store.
     #[error("groups are disabled: this node has no log store")]
     NoStore,
-    /// The store of logs failed.
+    /// The log store failed.
     #[error("log store failed; groups are unavailable until the node restarts: {cause}")]
     StoreFailed {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
-    /// What the group is made of refuses.
+    /// A post or roster is invalid.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// The log refuses.
+    /// The log refused the operation.
     #[error(transparent)]
     Log(#[from] Refusal),
-    /// No such group here.
+    /// This node does not have the group.
     #[error("unknown group: {group}")]
     NotKnown {
         /// The group.
         group: GroupId,
     },
-    /// The group is here already.
+    /// This node has already joined the group.
     #[error("this node has already joined the group as \"{name}\"")]
     KnownAlready {
-        /// Its name here.
+        /// The group's local name.
         name: String,
     },
-    /// As many groups as may be.
+    /// The node has too many groups.
     #[error("too many groups (limit {GROUPS_MAX}): leave one first")]
     Full,
-    /// Text that names no group.
+    /// The group name is invalid.
     #[error("a group name must be 1 to {NAME_MAX_BYTES} bytes without control characters")]
     BadName,
-    /// Another group has this name here.
+    /// Another group on this node has the name.
     #[error("a group named \"{name}\" already exists: choose another name")]
     NameTaken {
         /// The name.
         name: String,
     },
-    /// Only the group's owner changes its roster.
+    /// Only the owner can change the roster.
     #[error("only the owner, {owner}, can change the group's members")]
     NotOwner {
-        /// Who it is.
+        /// The owner.
         owner: Did,
     },
-    /// No roster has come yet.
+    /// The roster has not been received yet.
     #[error("the group's roster has not been received from a host yet")]
     NoRoster,
-    /// This account's kind has no key to seal to.
+    /// This account type cannot receive group keys.
     #[error("this account type cannot receive group keys: use an Ed25519 account")]
     NoSealingKey,
-    /// It is in the group already.
+    /// The account is already in the group.
     #[error("{account} is already in the group")]
     InAlready {
-        /// Who.
+        /// The account.
         account: Did,
     },
-    /// The group's next key cannot be sealed to a member.
+    /// A member's public key is unknown, so it cannot be given the next group key.
     #[error("the public key of member {account} is unknown: invite it again by its did:key")]
     MemberKeyUnknown {
-        /// Who.
+        /// The account.
         account: Did,
     },
-    /// It is not in the group.
+    /// The account is not in the group.
     #[error("{account} is not in the group")]
     NotIn {
-        /// Who.
+        /// The account.
         account: Did,
     },
-    /// The owner leaves last.
+    /// The owner cannot leave before the others.
     #[error(
         "the owner cannot leave before the other members: remove them first ({members} remaining)"
     )]
     OwnerStays {
-        /// How many others there are, hosts included.
+        /// The number of other members and hosts.
         members: usize,
     },
-    /// Too much in one request.
+    /// The request has too many posts.
     #[error("too many posts in one request: {posts} (limit {POSTS_PER_ASK})")]
     TooManyPosts {
-        /// How many.
+        /// The number of posts.
         posts: usize,
     },
-    /// As many posts wait for the host as may.
+    /// Too many posts are waiting for the host.
     #[error(
         "too many posts are waiting for the group's host (limit {POSTS_WAITING_MAX}): wait until \
          it is reachable, or switch hosts with `group sync --host`"
     )]
     PostsWaiting,
-    /// As many requests wait for other nodes as may.
+    /// Too many requests are waiting for replies.
     #[error("too many group requests are waiting for replies (limit {ASKS_WAITING_MAX})")]
     AsksFull,
-    /// There is nobody to reconcile with.
+    /// This node is the only host, so there is nothing to sync with.
     #[error("this node is the group's only host: there is nothing to sync with")]
     Alone,
-    /// It does not host the group.
+    /// The node is not a host of the group.
     #[error("{host} is not a host in this node's copy of the roster")]
     NotAHost {
-        /// Who.
+        /// The host.
         host: Did,
     },
     /// The host did not answer in time.
     #[error("group host {host} did not reply")]
     NoAnswer {
-        /// Who.
+        /// The host.
         host: Did,
     },
-    /// Nothing comes through to the host.
+    /// The host is unreachable.
     #[error("group host {host} is unreachable: {code}")]
     Unreachable {
-        /// Who.
+        /// The host.
         host: Did,
-        /// Why, as a code.
+        /// The error code.
         code: String,
     },
-    /// The host does not keep the group for this node.
+    /// The host's roster does not list this node.
     #[error("group host {host} refused the request: its roster does not list this node")]
     NotHere {
-        /// Who.
+        /// The host.
         host: Did,
     },
     /// The node has shut down.

@@ -13,7 +13,7 @@ use overlane_core::{Did, NetworkId};
 
 use super::NAME_MAX_BYTES;
 
-/// The longest address in a group's ticket, in bytes.
+/// The maximum length of a ticket's URL, in bytes.
 pub const GROUP_TICKET_URL_MAX_BYTES: usize = 256;
 
 /// Heads, network, group, owner, revision, hosts, name, address, and the sum.
@@ -27,26 +27,26 @@ const SUM_BYTES: usize = 4;
 
 const SUM_CONTEXT: &str = "overlane group ticket sum";
 
-/// Which group, and where it is hosted.
+/// An invitation to a group. It is not secret, because the roster controls access.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupTicket {
     /// The network it is on.
     pub network: NetworkId,
     /// The group.
     pub group: GroupId,
-    /// Who owns it.
+    /// The owner.
     pub owner: Did,
-    /// The roster that was in force; an older one is not taken.
+    /// The roster revision at the time of the invitation. Older rosters are rejected.
     pub revision: u64,
-    /// Who hosts it.
+    /// The hosts.
     pub hosts: Vec<Did>,
-    /// What its owner calls it.
+    /// The owner's name for the group.
     pub name: String,
-    /// Where the node that invites takes offers, if it says.
+    /// The URL of the inviting node, if it has one.
     pub url: Option<String>,
 }
 
-/// Text that is no ticket of a group.
+/// The text is not a valid group ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid or incomplete group ticket: copy all of it, starting with \"group:\"")]
 pub struct BadGroupTicket;

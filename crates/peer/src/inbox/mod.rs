@@ -1,15 +1,16 @@
-//! Mail: messages for those who are away.
+//! Mail: messages that other nodes hold for an offline destination.
 //!
-//! - The sender's side (`sender`, `book`): a message is delivered, or held by the chain of its destination, and
-//!   what becomes of it there is told.
-//! - The holders' side (`keeper`, `chains`): what is held for others, by whom the ring names.
-//! - The owner's side (`owner`): what holders have for this node, until its application takes it.
+//! - The sender (`sender`, `book`) delivers a message or deposits it with the destination's
+//!   successors, and tracks the outcome.
+//! - A holder (`keeper`, `chains`) stores mail for the nodes that precede it on the ring.
+//! - The recipient (`owner`) fetches mail and keeps it until the application reads it.
 //!
-//! The store is behind the [`Keeper`]: the peer gives it [`Work`] as
-//! [`Effect::Keep`](super::Effect::Keep), and hears what came of it, durably, by
-//! [`Peer::handle_kept`]. Law **its own place**: what another node says of mail holds its place on the
-//! application's side until it is dealt with, so that a node that says more than this one's disk takes is
-//! held back as by a slow application. Source: protocol decision 8, seed 1 (relay inbox), refs.md 6.1.
+//! The [`Keeper`] owns the store. The peer passes it [`Work`] as
+//! [`Effect::Keep`](super::Effect::Keep) and receives committed results through
+//! [`Peer::handle_kept`].
+//!
+//! Law **its own place**: an incoming mail request occupies a slot of the application queue until
+//! it is processed, so a node that sends faster than the disk commits is paused.
 
 mod book;
 mod chains;

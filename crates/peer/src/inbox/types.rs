@@ -24,57 +24,57 @@ pub enum Effect {
     Taken(TakeId, Result<Box<Delivery>, InboxError>),
 }
 
-/// Where a message of this node's is.
+/// The result of a send that may be delivered or held.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Arrived {
     /// Its destination has admitted it.
     Delivered,
-    /// These hold it for its destination, which is away. Each proof says by whom and until when.
+    /// The destination is offline. Each proof names a holder and when its copy expires.
     Held(Vec<HoldProof>),
 }
 
-/// What happened to mail, for whoever watches.
+/// A mail event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MailEvent {
-    /// A mail for this node is in custody, and waits to be taken.
+    /// New mail is ready to read.
     Waits {
-        /// Who sent it.
+        /// The sender.
         origin: Did,
         /// Its transaction.
         digest: TransactionDigest,
     },
-    /// A mail for this node can be admitted no more.
+    /// A mail for this node can no longer be admitted.
     Lost {
-        /// Who sent it.
+        /// The sender.
         origin: Did,
         /// Its transaction.
         digest: TransactionDigest,
-        /// Why.
+        /// The error code.
         code: &'static str,
     },
-    /// What became of a mail of this node's own that others held.
+    /// A holder reported the outcome of a mail that this node sent.
     Ended {
-        /// Whom it was for.
+        /// The destination.
         destination: Did,
         /// Its transaction.
         digest: TransactionDigest,
-        /// How it ended.
+        /// The outcome.
         kind: OutcomeKind,
-        /// The holder that says so.
+        /// The reporting holder.
         by: Did,
     },
-    /// What is held here for another account changed.
+    /// The mail that this node holds for another account has changed.
     Holds {
-        /// Whose mail it is.
+        /// The recipient.
         owner: Did,
-        /// How many there are now.
+        /// The number of mails now held.
         mails: u64,
     },
-    /// Other nodes hold this node's mail now while it is away.
+    /// The set of nodes that hold this node's mail has changed.
     Holders(Vec<Did>),
 }
 
-/// Why a message is neither delivered nor held, or why no mail is taken.
+/// An error depositing or reading mail. After a failed deposit, the message may still arrive.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InboxError {
@@ -84,55 +84,55 @@ pub enum InboxError {
         /// The destination.
         destination: Did,
     },
-    /// The node was given no store of mail.
+    /// The node has no mail store.
     #[error("mail is disabled: this node has no mail store")]
     NoStore,
-    /// The store of mail failed.
+    /// The mail store failed.
     #[error("mail store failed; mail is unavailable until the node restarts: {cause}")]
     StoreFailed {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
     /// The message cannot be held.
     #[error("{destination} is offline, and the message cannot be held for it: {error}")]
     NotHoldable {
-        /// Whom it is for.
+        /// The destination.
         destination: Did,
-        /// Why.
+        /// The reason.
         error: MailError,
     },
-    /// As many messages as may be wait to be delivered or held.
+    /// Too many messages are waiting to be delivered or held.
     #[error("too many messages are waiting to be delivered or held (limit {SENDING_MAX})")]
     TooManySends,
-    /// The ring names nobody who would hold it.
+    /// No holder was found.
     #[error("{destination} is offline, and no mail holder was found ({code})")]
     NoHolder {
-        /// Whom it is for.
+        /// The destination.
         destination: Did,
-        /// What the ring said.
+        /// The error code.
         code: &'static str,
     },
-    /// None of its holders keeps it.
+    /// No holder confirmed storing the message.
     #[error("{destination} is offline, and no mail holder confirmed storing the message{}", said(.refused))]
     NotHeld {
-        /// Whom it is for.
+        /// The destination.
         destination: Did,
-        /// Who refused it, with the code; who is not here said nothing.
+        /// The holders that refused it, with their error codes. The others did not reply.
         refused: BTreeMap<Did, String>,
     },
-    /// As many mails are here as may be, so no other comes.
+    /// There is too much unread mail to receive more.
     #[error("too much unread mail (limit {CUSTODY_CAPACITY}): read some to receive more")]
     CustodyFull,
-    /// No mail waits to be taken.
+    /// There is no unread mail.
     #[error("no unread mail")]
     Empty,
-    /// This mail does not wait to be taken.
+    /// No unread mail has this digest.
     #[error("no unread mail with digest {digest}")]
     NotWaiting {
         /// The mail.
         digest: TransactionDigest,
     },
-    /// The replay boundary did not let it out of custody.
+    /// Replay protection refused to release the mail.
     #[error(transparent)]
     Replay(#[from] replay::Refusal),
     /// The node has shut down.
@@ -180,52 +180,54 @@ impl Coded for InboxError {
     }
 }
 
-/// A mail that waits to be taken.
+/// An unread mail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaitingMail {
     /// Its transaction.
     pub digest: TransactionDigest,
-    /// Who sent it.
+    /// The sender.
     pub origin: Did,
     /// Its sequence in its stream.
     pub sequence: u64,
-    /// Its data, in bytes.
+    /// The size of its data in bytes.
     pub bytes: usize,
-    /// The holder that it came from.
+    /// The holder that it was fetched from.
     pub holder: Did,
-    /// When that holder took it, by its clock.
+    /// When the holder stored it, by the holder's clock.
     pub held_ms: u64,
 }
 
-/// A node's mail at one instant.
+/// A snapshot of a node's mail.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MailStatus {
-    /// Whether there is a store of mail.
+    /// Whether the node has a mail store.
     pub has_store: bool,
-    /// Why that store failed.
+    /// The error, if the mail store has failed.
     pub failure: Option<String>,
-    /// Mail in custody, in the order it came in.
+    /// Unread mail, in order of arrival.
     pub waiting: Vec<WaitingMail>,
-    /// Mails in custody, with those whose body was not fetched again yet.
+    /// The number of mails in custody (admitted but unread), including those not fetched again
+    /// since a restart.
     pub custody: usize,
-    /// Mails that were fetched and wait for room in custody; their holders keep them.
+    /// The number of fetched mails that are waiting for room in custody. Their holders still have
+    /// them.
     pub fetched: usize,
-    /// When custody has room again if nothing is taken, while it is full.
+    /// If custody is full: when it frees a slot through expiry.
     pub full_until_ms: Option<u64>,
-    /// The first instant at which a holder lets go of a mail that was fetched and waits for room.
+    /// When the first mail that is waiting for room expires at its holder.
     pub waits_until_ms: Option<u64>,
-    /// Who holds this node's inbox, by the ring.
+    /// The nodes that hold this node's mail.
     pub holders: Vec<Did>,
-    /// Those of them that gave all they hold since they are holders.
+    /// The holders whose mail has all been fetched.
     pub drained: Vec<Did>,
-    /// Messages of this node's that wait to be delivered or held.
+    /// The number of this node's messages that are waiting to be delivered or held.
     pub sending: usize,
-    /// Mails of this node's that others hold, and whose end is not known.
+    /// Mail from this node that is being held, with no known outcome.
     pub held: Vec<HeldElsewhere>,
-    /// Those whose end is known, for [a day](super::ENDED_KEPT_MS) after it.
+    /// Mail from this node with a known outcome, kept for [a day](super::ENDED_KEPT_MS).
     pub ended: Vec<HeldElsewhere>,
-    /// What is held here for others.
+    /// The mail that this node holds for others.
     pub holdings: super::Holdings,
-    /// Counts since the start.
+    /// Event counts since the node started.
     pub counters: super::MailCounters,
 }

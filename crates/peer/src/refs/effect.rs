@@ -92,23 +92,23 @@ pub struct Handle {
     pub state: RefState,
 }
 
-/// What a reference is worth.
+/// The state of a reference.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum RefState {
-    /// Calls reach it.
+    /// It can be called.
     Live,
-    /// Its owner took it back; it is still itself.
+    /// Its owner revoked it. It keeps its identity.
     Revoked(TakenBack),
-    /// It is gone: taken back for good, or lost with what was shared with its node.
+    /// It was hard-revoked, or lost with the session to its node.
     Broken(TakenBack),
 }
 
-/// Why a reference works no longer.
+/// Why a reference no longer works.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TakenBack {
-    /// As a number.
+    /// The reason code.
     pub reason: Reason,
-    /// As its owner put it; empty where it said nothing.
+    /// The owner's explanation; empty if it gave none.
     pub text: String,
 }
 

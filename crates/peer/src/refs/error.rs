@@ -5,26 +5,26 @@ use overlane_relay::refs;
 
 use super::{EXPORTS_MAX, FARS_MAX, KEPT_MAX, NOTE_MAX_BYTES, TICKETS_MAX};
 
-/// Why a request about references changed nothing.
+/// An error of a reference operation. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReferenceError {
-    /// The node was given no store of references.
+    /// The node has no reference store.
     #[error("references are disabled: this node has no reference store")]
     NoStore,
-    /// The store of references failed.
+    /// The reference store failed.
     #[error("reference store failed; references are unavailable until the node restarts: {cause}")]
     StoreFailed {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
-    /// The tables refused.
+    /// The reference tables refused the operation.
     #[error(transparent)]
     Tables(#[from] refs::SendError),
-    /// As many services are offered as may be.
+    /// There are too many exported services.
     #[error("too many exported services (limit {EXPORTS_MAX}): revoke and drop one")]
     ExportsFull,
-    /// As many references are kept as may be.
+    /// There are too many stored references.
     #[error("too many stored references (limit {KEPT_MAX}): drop one")]
     KeptFull,
     /// The note is too long.
@@ -33,25 +33,25 @@ pub enum ReferenceError {
         /// Its length.
         bytes: usize,
     },
-    /// As many tickets lead to one reference as may.
+    /// The reference has too many tickets.
     #[error("too many tickets for this reference (limit {TICKETS_MAX})")]
     TicketsFull,
-    /// No reference is kept under this number.
+    /// No stored reference has this number.
     #[error("no stored reference has number {number}")]
     NotKept {
         /// The number.
         number: u64,
     },
-    /// Only an object of this node's own can be offered.
+    /// The operation needs a reference that this node owns.
     #[error("only the node that owns the reference can do that")]
     NotOwn,
-    /// Others hold what is to be let go of.
+    /// Other nodes still hold the reference.
     #[error("the reference is held by other nodes ({holders}): revoke it first")]
     HeldElsewhere {
-        /// How many.
+        /// The number of holders.
         holders: usize,
     },
-    /// A call that is answered already, or never was one.
+    /// The call was already answered or does not exist.
     #[error("the call was already answered, or its caller is gone")]
     NoSuchCall,
     /// Neither a link nor a relay leads to the node.
@@ -62,7 +62,7 @@ pub enum ReferenceError {
         /// The node.
         peer: Did,
     },
-    /// The node is linked, and does not speak of references.
+    /// The node does not reply to reference requests.
     #[error(
         "{peer} does not reply to reference requests: it may have no reference store, or run an \
          older release that needs a direct link"
@@ -71,16 +71,16 @@ pub enum ReferenceError {
         /// The node.
         peer: Did,
     },
-    /// As many nodes share references with this one as may.
+    /// References are shared with too many nodes.
     #[error("references are shared with too many nodes (limit {FARS_MAX}): drop some")]
     PeersFull,
-    /// As many requests wait for one node as may.
+    /// Too many requests are waiting for a session with one node.
     #[error("too many requests are waiting for a reference session with {peer}")]
     TooManyWaiting {
         /// The node.
         peer: Did,
     },
-    /// A request to this node itself.
+    /// The request is addressed to this node.
     #[error("{did} is this node's own DID")]
     ToItself {
         /// This node.

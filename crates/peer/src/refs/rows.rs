@@ -12,7 +12,7 @@ use super::NOTE_MAX_BYTES;
 /// begin with a number.
 const PREFIX: [u8; 6] = *b"\x82\x64node";
 
-/// Names a reference that is kept over restarts; never used again for another.
+/// Identifies a stored reference across restarts. Tokens are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::StreamKey;
 
-/// How long a handler may take with one message, in milliseconds.
+/// The time limit for handling one message, in milliseconds.
 pub const HANDLER_DEADLINE_MS: u64 = 30_000;
 
 /// Names the handling of one message.

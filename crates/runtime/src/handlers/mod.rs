@@ -21,16 +21,17 @@ pub use desk::HANDLER_DEADLINE_MS;
 use desk::{Desk, Work, WorkId};
 
 impl Messages {
-    /// Handles every admitted message with `handler`, until the node has shut down and no message is
-    /// left. The messages of one stream are handled one after another, in their order; those of
-    /// different streams beside each other. A handler that takes longer than [`HANDLER_DEADLINE_MS`] is
-    /// dropped where it waits, counted (`handlers_late`), and its stream goes on; so is one that
-    /// panics (`handlers_broken`). In neither case is the message handled again.
+    /// Calls `handler` for every admitted message, until the node has shut down and no message is
+    /// left.
     ///
-    /// Dropping the future ends the handlers that run; what they had is not handled again either.
+    /// Messages of one stream are handled sequentially, and different streams concurrently. A
+    /// handler that exceeds [`HANDLER_DEADLINE_MS`] is cancelled and counted in `handlers_late`.
+    /// One that panics is counted in `handlers_broken`. Dropping the future cancels all running
+    /// handlers. The message is not retried in any of these cases.
     ///
-    /// A handler answers with [`Node::post`](crate::Node::post), which never waits. One that blocks its
-    /// thread cannot be dropped; its stream goes on all the same.
+    /// To reply from a handler, use [`Node::post`](crate::Node::post), which never waits. A handler
+    /// that blocks its thread cannot be cancelled, but its stream still continues after the
+    /// deadline.
     pub async fn serve<H, F>(&self, handler: H)
     where
         H: Fn(Delivery) -> F,

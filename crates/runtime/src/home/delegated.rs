@@ -27,7 +27,7 @@ const MAGIC: &[u8] = b"overlane delegated 1\n";
 
 type Seed = Zeroizing<[u8; 32]>;
 
-/// What signs and opens for an account that is kept elsewhere.
+/// The signing and decryption keys of a node whose account key is kept elsewhere.
 #[derive(Clone)]
 pub struct DelegatedKey {
     account: AccountKey,
@@ -37,10 +37,10 @@ pub struct DelegatedKey {
 }
 
 impl DelegatedKey {
-    /// A key for this account, which has not been asked yet.
+    /// Creates keys for `account`, without a delegation yet.
     ///
     /// # Errors
-    /// [`HomeError::AccountKind`]; the platform gives no randomness.
+    /// [`HomeError::AccountKind`] or [`HomeError::Random`].
     pub fn new(account: AccountKey) -> Result<Self, HomeError> {
         if account.kind() == KeyKind::Ed25519 {
             return Err(HomeError::AccountKind {
@@ -55,25 +55,26 @@ impl DelegatedKey {
         })
     }
 
-    /// The account that is signed for.
+    /// The delegating account.
     pub fn account(&self) -> &AccountKey {
         &self.account
     }
 
-    /// The account's word, if there is one.
+    /// The current delegation, if there is one.
     pub fn delegation(&self) -> Option<&Delegation> {
         self.held.as_ref().map(|(_, delegation)| delegation)
     }
 
-    /// What opens what is sealed to this node.
+    /// The secret that decrypts messages to this node.
     pub fn sealing(&self) -> SealingSecret {
         SealingSecret::from_seed(self.sealing.clone())
     }
 
-    /// Draws another delegatee and asks for it. What signs now goes on; a request from before is forgotten.
+    /// Generates a new delegatee key and a request for its delegation. It replaces any earlier
+    /// request. The current delegation stays in use.
     ///
     /// # Errors
-    /// The platform gives no randomness.
+    /// [`HomeError::Random`].
     pub fn ask(&mut self, network: NetworkId, life: Life) -> Result<DelegationRequest, HomeError> {
         let seed = self.asked.insert(drawn()?).clone();
         let delegatee = Delegatee::from_seed(seed);
@@ -85,10 +86,10 @@ impl DelegatedKey {
         ))
     }
 
-    /// Takes the account's word on what was asked for, or again on what signs now.
+    /// Installs a delegation for the requested key or for the current one.
     ///
     /// # Errors
-    /// [`HomeError::NotAskedFor`]; [`HomeError::Delegation`].
+    /// [`HomeError::NotAskedFor`] or [`HomeError::Delegation`].
     pub fn accept(
         &mut self,
         delegation: Delegation,
@@ -111,10 +112,10 @@ impl DelegatedKey {
         Ok(())
     }
 
-    /// What signs, if the account's word counts now.
+    /// Returns the signer, if the delegation is valid at `now_ms`.
     ///
     /// # Errors
-    /// [`HomeError::NotDelegated`]; [`HomeError::Delegation`].
+    /// [`HomeError::NotDelegated`] or [`HomeError::Delegation`].
     pub fn signer(&self, network: NetworkId, now_ms: u64) -> Result<Signer, HomeError> {
         let (seed, delegation) = self.held.as_ref().ok_or(HomeError::NotDelegated)?;
         let verified = delegation

@@ -7,45 +7,45 @@ use overlane_core::{Coded, Fault};
 
 use super::sealed::LockError;
 
-/// Why a home could not be used.
+/// An error using a home directory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HomeError {
-    /// Neither XDG_DATA_HOME nor HOME says where a home could be.
+    /// There is no default home, because neither `XDG_DATA_HOME` nor `HOME` is set.
     #[error("neither XDG_DATA_HOME nor HOME is set, so there is no default home")]
     Nowhere,
-    /// No account has been made here.
+    /// The home has no account.
     #[error("no node has been initialised in {}", path.display())]
     NotInitialised {
         /// The home.
         path: PathBuf,
     },
-    /// There is an account here already, and a key is never written over.
+    /// The home already has an account. Its key is never overwritten.
     #[error("{} already has an account", path.display())]
     AlreadyInitialised {
         /// The home.
         path: PathBuf,
     },
-    /// Another process has this home.
+    /// Another process is using the home.
     #[error("{} is in use by {}", path.display(), holder(*pid))]
     InUse {
         /// The home.
         path: PathBuf,
-        /// The process that holds it, as far as it wrote its number down.
+        /// That process's id, if it was recorded.
         pid: Option<u32>,
     },
-    /// There is such a file, and no key is written over it.
+    /// The output file for a key already exists.
     #[error("{} already exists and will not be overwritten", path.display())]
     KeyThere {
         /// The file.
         path: PathBuf,
     },
-    /// Others can change what is in the home.
+    /// Other users can modify the home directory.
     #[error("{}: {cause}", path.display())]
     FolderOpen {
         /// The home.
         path: PathBuf,
-        /// How.
+        /// The reason.
         cause: String,
     },
     /// The key file can be read or written by others.
@@ -56,22 +56,22 @@ pub enum HomeError {
         /// Its permission bits.
         mode: u32,
     },
-    /// The key file belongs to somebody else.
+    /// The key file belongs to another user.
     #[error("{} belongs to user {owner}, but this process runs as user {user}", path.display())]
     KeyOwner {
         /// The key file.
         path: PathBuf,
-        /// The user number of its owner.
+        /// The user id of its owner.
         owner: u32,
-        /// The user number of this process.
+        /// The user id of this process.
         user: u32,
     },
-    /// The key file is no key pair.
+    /// The key file does not contain a valid key pair.
     #[error("{} does not contain a valid key pair: {cause}", path.display())]
     KeyInvalid {
         /// The key file.
         path: PathBuf,
-        /// Why it does not decode.
+        /// The reason.
         cause: String,
     },
     /// The configuration holds a credential and can be read or written by others.
@@ -82,47 +82,47 @@ pub enum HomeError {
         /// Its permission bits.
         mode: u32,
     },
-    /// The key file is sealed, and what opens it was not given.
+    /// The key is encrypted, and no secret was given.
     #[error("{} is encrypted and needs {needed}", path.display())]
     KeyLocked {
         /// The key file.
         path: PathBuf,
-        /// What it is sealed under.
+        /// The kind of secret that is needed.
         needed: &'static str,
     },
-    /// What was given does not open the key file.
+    /// The secret does not decrypt the key.
     #[error("cannot decrypt {} with {given}: it is the wrong one, or the file was modified", path.display())]
     KeyWrongLock {
         /// The key file.
         path: PathBuf,
-        /// What was given.
+        /// The kind of secret that was given.
         given: &'static str,
     },
-    /// A passphrase or a key file that protects nothing.
+    /// The passphrase or key file is too short or too long.
     #[error("{cause}")]
     KeyWeakLock {
-        /// What is wrong with it.
+        /// The reason.
         cause: String,
     },
-    /// The account's key is not here: this home has a delegatee's.
+    /// The home has only a delegated key, not the account key.
     #[error("{} has only a delegated key; the account key is kept elsewhere", path.display())]
     Delegated {
         /// The home.
         path: PathBuf,
     },
-    /// The account's key is here, so that nothing has to be asked for.
+    /// The home has the account key and needs no delegation.
     #[error("{} has its own account key and needs no delegation", path.display())]
     OwnAccount {
         /// The home.
         path: PathBuf,
     },
-    /// The account has not let this home's delegatee sign yet.
+    /// The home has no delegation yet.
     #[error("this home has no delegation from its account yet")]
     NotDelegated,
-    /// A delegation to a key that is not this home's, or that it asked for no longer.
+    /// The delegation does not match this home's latest request.
     #[error("the delegation does not match this home's latest request")]
     NotAskedFor,
-    /// An account that cannot be kept away from its node.
+    /// This account type cannot be kept off its node.
     #[error(
         "{account} is an Ed25519 account, whose node needs the account key to decrypt messages"
     )]
@@ -130,41 +130,41 @@ pub enum HomeError {
         /// The account.
         account: String,
     },
-    /// The account's word does not count.
+    /// The delegation is invalid or has expired.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
-    /// The platform gave no random bytes for a key.
+    /// The system's random number generator failed.
     #[error("cannot create a key: the system's random number generator failed: {cause}")]
     Random {
-        /// The platform's words.
+        /// The operating system's error message.
         cause: String,
     },
-    /// The configuration is wrong.
+    /// The configuration file is invalid.
     #[error("{}:{line}: {cause}", path.display())]
     Config {
         /// The file.
         path: PathBuf,
-        /// The line, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong there.
+        /// The reason.
         cause: String,
     },
-    /// What the environment or a flag says of the configuration is wrong.
+    /// An environment variable or flag has an invalid key or value.
     #[error("{origin}: {cause}")]
     Setting {
         /// The variable or the flag.
         origin: String,
-        /// What is wrong with it.
+        /// The reason.
         cause: String,
     },
-    /// The path of the local API's socket is longer than the platform can bind.
+    /// The path of the API socket exceeds the system's limit.
     #[error("socket path too long: {} has {length} bytes (limit {limit})", path.display())]
     SocketPathTooLong {
         /// The socket.
         path: PathBuf,
         /// Its length.
         length: usize,
-        /// The most the platform allows.
+        /// The limit.
         limit: usize,
     },
     /// A passphrase file or key file cannot be read.
@@ -183,14 +183,14 @@ pub enum HomeError {
         /// Its permission bits.
         mode: u32,
     },
-    /// The platform refused a call.
+    /// A file system operation failed.
     #[error("{action} {}: {cause}", path.display())]
     Io {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// The platform's words.
+        /// The operating system's error message.
         cause: String,
     },
 }

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::HomeError;
 
-/// A home taken for this process, until dropped.
+/// An exclusive lock on a home, released on drop.
 #[derive(Debug)]
 #[must_use]
 pub struct HomeLock {

@@ -35,27 +35,27 @@ const MEMORY_MAX_KIB: u32 = 1024 * 1024;
 const PASSES_MAX: u32 = 16;
 const LANES_MAX: u32 = 16;
 
-/// The shortest key file that protects anything.
+/// The minimum size of a key file.
 pub const KEY_FILE_MIN_BYTES: usize = 32;
 
-/// The longest.
+/// The maximum size of a key file.
 pub const KEY_FILE_MAX_BYTES: usize = 64 * 1024;
 
-/// The shortest passphrase that is taken, in bytes.
+/// The minimum length of a passphrase, in bytes.
 pub const PASSPHRASE_MIN_BYTES: usize = 8;
 
-/// The longest.
+/// The maximum length of a passphrase, in bytes.
 pub const PASSPHRASE_MAX_BYTES: usize = 1024;
 
-/// What a key at rest is sealed under, or opened with.
+/// The secret that encrypts a key at rest.
 #[derive(Clone, Default)]
 pub enum KeyLock {
-    /// Nothing: the file is for its owner's eyes alone.
+    /// No encryption. Only the file's permissions protect the key.
     #[default]
     Open,
     /// A passphrase.
     Passphrase(Zeroizing<Vec<u8>>),
-    /// What a key file holds.
+    /// The contents of a key file.
     KeyFile(Zeroizing<Vec<u8>>),
 }
 
@@ -66,7 +66,7 @@ impl std::fmt::Debug for KeyLock {
 }
 
 impl KeyLock {
-    /// What it is, in words.
+    /// The kind of secret, for display.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Open => "nothing",
@@ -83,10 +83,10 @@ impl KeyLock {
         }
     }
 
-    /// A passphrase.
+    /// Uses `text` as a passphrase.
     ///
     /// # Errors
-    /// That it is too short or too long.
+    /// [`LockError::PassphraseLength`]
     pub fn passphrase(text: Zeroizing<Vec<u8>>) -> Result<Self, LockError> {
         match text.len() {
             PASSPHRASE_MIN_BYTES..=PASSPHRASE_MAX_BYTES => Ok(Self::Passphrase(text)),
@@ -94,10 +94,10 @@ impl KeyLock {
         }
     }
 
-    /// What a key file holds.
+    /// Uses `bytes` as the contents of a key file.
     ///
     /// # Errors
-    /// That it is too short or too long.
+    /// [`LockError::KeyFileLength`]
     pub fn key_file(bytes: Zeroizing<Vec<u8>>) -> Result<Self, LockError> {
         match bytes.len() {
             KEY_FILE_MIN_BYTES..=KEY_FILE_MAX_BYTES => Ok(Self::KeyFile(bytes)),
@@ -106,25 +106,25 @@ impl KeyLock {
     }
 }
 
-/// Why a key cannot be sealed or opened.
+/// An error encrypting or decrypting a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LockError {
-    /// A passphrase out of bounds.
+    /// The passphrase is too short or too long.
     #[error("a passphrase must be {PASSPHRASE_MIN_BYTES} to {PASSPHRASE_MAX_BYTES} bytes long")]
     PassphraseLength,
-    /// A key file out of bounds.
+    /// The key file is too short or too long.
     #[error("a key file must be {KEY_FILE_MIN_BYTES} to {KEY_FILE_MAX_BYTES} bytes long")]
     KeyFileLength,
-    /// It is sealed under something that was not given.
+    /// The key needs a secret of this kind.
     #[error("the key is encrypted and needs {0}")]
     Locked(&'static str),
-    /// What was given does not open it.
+    /// The secret does not decrypt the key.
     #[error("cannot decrypt the key with {0}: it is the wrong one, or the file was modified")]
     Wrong(&'static str),
-    /// It is no such file.
+    /// The file is not a valid key file.
     #[error("invalid key pair: {0}")]
     Form(String),
-    /// The platform gave no random bytes, or no memory.
+    /// The system provided no randomness or no memory.
     #[error("{0}")]
     Platform(String),
 }

@@ -15,37 +15,37 @@ use super::{CallError, Ref, TakenBack};
 /// A call to a service.
 #[derive(Debug)]
 pub struct Call {
-    /// The node that sent it, or passed it on; `None` for this node's own program.
+    /// The node that sent or forwarded the call; `None` for a local call.
     pub from: Option<Did>,
-    /// The caller's bytes.
+    /// The request body.
     pub bytes: Bytes,
-    /// The references they speak of; what was taken back for good on the way says why.
+    /// The references in the request. A hard-revoked one is replaced by the reason.
     pub refs: Vec<Result<Ref, TakenBack>>,
-    /// Whether it may have been given to a service before, by a process that ended since: a service
-    /// that must not act twice looks whether it did.
+    /// Whether the call may already have been delivered before a restart. A service that is not
+    /// idempotent should then check [`key`](Self::key).
     pub again: bool,
-    /// The same for every time that this call is given, and no other's.
+    /// A unique key that is the same on every delivery of this call.
     pub key: String,
 }
 
-/// What a service says to a call.
+/// A service's response to a call.
 #[derive(Debug)]
 pub enum Answer {
-    /// Bytes, and the references they speak of.
+    /// A body and the references in it.
     Data(Bytes, Vec<Ref>),
-    /// A reference: what waits for the answer can be called as that.
+    /// A reference. Calls pipelined on the response are delivered to it.
     Reference(Ref),
-    /// A refusal, in bytes of the service's own.
+    /// A rejection with a service-defined body.
     Refused(Bytes),
 }
 
 impl Answer {
-    /// Bytes that speak of no references.
+    /// A response without references.
     pub fn bytes(bytes: impl Into<Bytes>) -> Self {
         Self::Data(bytes.into(), Vec::new())
     }
 
-    /// A refusal in words.
+    /// A rejection with a text body.
     pub fn refuse(why: &str) -> Self {
         Self::Refused(Bytes::copy_from_slice(why.as_bytes()))
     }
@@ -69,16 +69,16 @@ impl Answer {
     }
 }
 
-/// The answer to a call.
+/// A successful response, as the caller receives it.
 #[derive(Debug)]
 pub struct Reply {
-    /// The service's bytes.
+    /// The response body.
     pub bytes: Bytes,
-    /// The references they speak of; an answer that is a reference has it alone.
+    /// The references in the response. An [`Answer::Reference`] gives exactly one.
     pub refs: Vec<Result<Ref, TakenBack>>,
 }
 
-/// An answer that is awaited. Dropping it says that nobody waits; the call is made all the same.
+/// A future for a call's response. Dropping it does not cancel the call.
 #[derive(Debug)]
 pub struct Pending {
     promise: Ref,
@@ -90,8 +90,8 @@ impl Pending {
         Self { promise, answer }
     }
 
-    /// A reference to what the answer will be: it can be called, and spoken of, before the answer is
-    /// here, without a round trip.
+    /// A reference to the future response. It can be called or passed on before the response
+    /// arrives, which saves a round trip (promise pipelining).
     pub fn promise(&self) -> Ref {
         self.promise.clone()
     }

@@ -5,17 +5,17 @@ use overlane_core::{Coded, Fault};
 
 use super::{Reason, TakenBack};
 
-/// Why a call was not answered with what it asked for.
+/// An error of a call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The service refused, in bytes of its own.
+    /// The service rejected the call with this body.
     #[error("refused: {}", String::from_utf8_lossy(.0))]
     Refused(Bytes),
-    /// What was called was taken back, lost, or could not be reached within the bounds.
+    /// The target was revoked or lost, or a limit was reached on the way.
     #[error("{}: {}", words(.0.reason), .0)]
     Broken(TakenBack),
-    /// This node has shut down. If the call was on its way, it still is.
+    /// This node has shut down. A call that was already stored is still delivered after a restart.
     #[error("the node has shut down")]
     Closed,
 }

@@ -14,8 +14,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use super::{ASKS_MAX, Pending, RefState, ReferenceError, Service, Token};
 use crate::runtime::{Command, Given};
 
-/// A reference to something at this node or another. Clones are the same handle; when the last of
-/// them is dropped, the reference is let go of.
+/// A reference to a local or remote service. Clones share it, and it is released when the last
+/// clone is dropped.
 #[derive(Clone)]
 pub struct Ref {
     inner: Arc<Inner>,
@@ -39,13 +39,12 @@ pub(crate) struct Shared {
 }
 
 impl Ref {
-    /// Calls what the reference stands for. The answer is awaited with the [`Pending`] that this
-    /// gives once the call is durable here; from then on it reaches the other node whenever that can
-    /// be reached, over restarts of both.
+    /// Calls the reference. Returns once the call is on this node's disk; await the [`Pending`] for
+    /// the response. The call is delivered when the other node is reachable, even if both restart.
     ///
     /// # Errors
-    /// [`ReferenceError`]: a bound, or a store that failed. Nothing was sent then. A reference that
-    /// was taken back is called all the same, and the answer says why.
+    /// [`ReferenceError`] if a limit is reached or the store has failed. Nothing was sent then.
+    /// Calling a revoked reference succeeds here, and the response has the error.
     pub async fn send(
         &self,
         bytes: impl Into<Bytes>,
@@ -64,12 +63,12 @@ impl Ref {
         }
     }
 
-    /// What the reference is worth now.
+    /// The reference's current state.
     pub fn state(&self) -> RefState {
         self.inner.state.borrow().clone()
     }
 
-    /// Waits until the reference is worth nothing any more, and says why.
+    /// Waits until the reference is revoked or lost, and returns that state.
     pub async fn lost(&self) -> RefState {
         let mut state = self.inner.state.subscribe();
         let lost = state.wait_for(|state| *state != RefState::Live).await;
@@ -77,28 +76,29 @@ impl Ref {
         lost.map_or_else(|_| self.state(), |state| state.clone())
     }
 
-    /// Takes it back: calls are refused from now on, with `reason` and `text`, and everyone who holds
-    /// it is told. It stays itself.
+    /// Revokes the reference and notifies its holders. Calls then fail with `reason` and `text`.
+    /// The reference keeps its identity.
     ///
     /// # Errors
-    /// [`ReferenceError`]: it is another node's, or was taken back before.
+    /// [`ReferenceError`] if another node owns it, or it is already revoked.
     pub async fn revoke_soft(&self, reason: Reason, text: &str) -> Result<(), ReferenceError> {
         self.revoke(Hardness::Soft, reason, text).await
     }
 
-    /// Takes it back for good: its identity goes too, and speaking of it is refused.
+    /// Revokes the reference and erases its identity, so it can no longer be sent in messages.
     ///
     /// # Errors
-    /// As [`revoke_soft`](Self::revoke_soft).
+    /// Those of [`revoke_soft`](Self::revoke_soft).
     pub async fn revoke_hard(&self, reason: Reason, text: &str) -> Result<(), ReferenceError> {
         self.revoke(Hardness::Hard, reason, text).await
     }
 
-    /// Keeps it over restarts, until [`Node::forget`](crate::Node::forget). The note, of at most
-    /// [`NOTE_MAX_BYTES`](super::NOTE_MAX_BYTES), is for whoever looks through what is kept.
+    /// Stores the reference across restarts, until [`Node::forget`](crate::Node::forget). `note` is
+    /// application data of at most [`NOTE_MAX_BYTES`](super::NOTE_MAX_BYTES) that is listed with
+    /// it.
     ///
     /// # Errors
-    /// [`ReferenceError`]: a bound.
+    /// [`ReferenceError`] if a limit is reached.
     pub async fn token(&self, note: &[u8]) -> Result<Token, ReferenceError> {
         let ask = Ask::Keep {
             local: self.inner.local,

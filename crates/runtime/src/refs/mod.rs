@@ -1,11 +1,11 @@
-//! References, for whoever embeds a node: names of things at other nodes, which survive
-//! reconnects and restarts, are let go of by dropping them, and can be taken back.
+//! Revocable references to services on other nodes. They survive reconnects and restarts, and are
+//! released on drop.
 //!
-//! A [`Ref`] is offered with [`Node::export`](crate::Node::export), and comes to others in a call,
-//! in the answer to one, or by a [`Ticket`]. Calls arrive once and in order while both nodes keep
-//! their stores; a service that was given a call when its process ended is given it again.
+//! [`Node::export`](crate::Node::export) creates a [`Ref`]. Other nodes receive it in a call, in a
+//! response or through a [`Ticket`]. Calls arrive once and in order as long as both nodes keep
+//! their stores. A call that was in progress when its service's process ended is delivered again.
 //!
-//! Law **nothing from a destructor**: the last drop of a [`Ref`] only queues that it is let go of.
+//! Law **nothing from a destructor**: dropping the last clone of a [`Ref`] only queues its release.
 
 mod call;
 mod error;
@@ -32,9 +32,8 @@ pub(crate) use call::spoken;
 pub(crate) use handle::Shared;
 pub(crate) use service::serve;
 
-/// Requests about references that were not answered; more wait in their callers.
+/// The maximum number of pending reference requests. Further callers wait.
 pub const ASKS_MAX: usize = 1_024;
 
-/// The most bytes of a call or an answer that speaks of no references. What speaks of some has a
-/// little less room.
+/// The maximum body size of a call or response. References in it reduce the room slightly.
 pub const BODY_MAX_BYTES: usize = FRAME_MAX_BYTES - 1_024;

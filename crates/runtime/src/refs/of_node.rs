@@ -18,25 +18,25 @@ use crate::runtime::{Command, Given};
 /// How often a ticket's node is asked, when the link to it is lost just then.
 const REACH_TRIES: u32 = 3;
 
-/// Why a ticket gave no reference.
+/// An error redeeming a ticket.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RedeemError {
-    /// The node that has it could not be linked to.
+    /// The issuing node could not be reached.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// Another node answers at the ticket's address.
     #[error("the ticket was issued by {wanted}, but {found} answers at its address")]
     OtherNode {
-        /// Whose it is.
+        /// The node that issued the ticket.
         wanted: overlane_core::Did,
-        /// Who answers.
+        /// The node that answered.
         found: overlane_core::Did,
     },
-    /// Nothing was asked.
+    /// The request could not be sent.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    /// The node that has it says no.
+    /// The issuing node refused the ticket.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -61,27 +61,28 @@ impl Coded for RedeemError {
     }
 }
 
-/// What a node knows of references, at one instant.
+/// A snapshot of a node's references.
 #[derive(Debug, Clone, Default)]
 pub struct ReferenceStatus {
-    /// Whether there is a store, and why it failed if it did.
+    /// `None` if there is no reference store, and the error if it has failed.
     pub store: Option<Result<(), String>>,
-    /// Services that are offered.
+    /// The number of exported services.
     pub exports: usize,
-    /// Calls that are not answered.
+    /// The number of unanswered calls.
     pub open_calls: usize,
-    /// Objects and promises that are known.
+    /// The numbers of known objects and promises.
     pub known: (usize, usize),
     /// The nodes that references are shared with.
     pub fars: Vec<FarView>,
-    /// Counts since the start.
+    /// Event counts since the node started.
     pub counters: ReferenceCounters,
 }
 
 impl Node {
-    /// Offers a service: whoever gets the reference can call it. It ends with this process, unless
-    /// it is kept ([`Ref::token`]) and offered again with [`attach`](Self::attach); those who hold it
-    /// are told.
+    /// Exports a service that any holder of the reference can call.
+    ///
+    /// The export ends with this process, and holders are notified. To keep it across restarts,
+    /// store it with [`Ref::token`] and then call [`attach`](Self::attach) on each start.
     ///
     /// # Errors
     /// [`ReferenceError`]
@@ -90,8 +91,8 @@ impl Node {
         self.reference(Ask::Export, Some(service)).await
     }
 
-    /// Offers a kept reference of this node's own again, after a restart. Calls that came meanwhile
-    /// are given to the service first.
+    /// Attaches a service to a stored reference after a restart. Calls that arrived in the meantime
+    /// are delivered first.
     ///
     /// # Errors
     /// [`ReferenceError`]
@@ -100,7 +101,7 @@ impl Node {
         self.reference(Ask::Attach(token), Some(service)).await
     }
 
-    /// A kept reference; its [`state`](Ref::state) says what it is still worth.
+    /// Loads a stored reference. Check its [`state`](Ref::state), because it may have been revoked.
     ///
     /// # Errors
     /// [`ReferenceError`]
@@ -108,18 +109,17 @@ impl Node {
         self.reference(Ask::Restore(token), None).await
     }
 
-    /// Keeps a reference no longer, and its tickets lead nowhere.
+    /// Deletes a stored reference, which invalidates its tickets.
     ///
     /// # Errors
-    /// [`ReferenceError::HeldElsewhere`]: one of this node's own that others hold must be taken back
-    /// first.
+    /// [`ReferenceError::HeldElsewhere`] if this node owns it and others hold it. Revoke it first.
     pub async fn forget(&self, token: Token) -> Result<(), ReferenceError> {
         let asked = self.parts().refs.ask(Ask::Forget(token), None, Vec::new());
         asked.await.map(drop)
     }
 
-    /// A ticket to a kept reference. Its secret is not kept here: what is printed once cannot be
-    /// printed again.
+    /// Issues a new ticket for a stored reference. Only a hash of its secret is stored, so the same
+    /// ticket cannot be retrieved later.
     ///
     /// # Errors
     /// [`ReferenceError`]
@@ -137,8 +137,8 @@ impl Node {
         })
     }
 
-    /// The reference that a ticket leads to. Its node is reached by a direct link if possible,
-    /// and otherwise through relays, sealed.
+    /// Exchanges a ticket for its reference. The issuing node is reached by a direct link if
+    /// possible, and otherwise through relays with end-to-end encryption.
     ///
     /// # Errors
     /// [`RedeemError`]
@@ -155,7 +155,7 @@ impl Node {
         }
     }
 
-    /// Everything that is kept, in the order it was kept.
+    /// Lists the stored references, oldest first.
     ///
     /// # Errors
     /// [`ReferenceError`]
@@ -164,7 +164,7 @@ impl Node {
         self.look(kept).await?.ok_or(ReferenceError::NoStore)
     }
 
-    /// What this node knows of references.
+    /// Returns a snapshot of this node's references.
     ///
     /// # Errors
     /// [`ReferenceError::Closed`]

@@ -13,11 +13,10 @@ use tokio::sync::mpsc;
 use super::handle::Shared;
 use super::{Answer, Call};
 
-/// What answers the calls of a reference. Calls begin in the order they came; they are worked on
-/// together.
+/// Handles the calls to a reference. Calls start in order of arrival and run concurrently.
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
-    /// Answers one call. A service that panics has refused it.
+    /// Handles one call. A panic rejects the call.
     async fn call(&self, call: Call) -> Answer;
 }
 

@@ -9,10 +9,10 @@ use std::str::FromStr;
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
-/// The longest address in a ticket, in bytes.
+/// The maximum length of a ticket's URL, in bytes.
 pub const TICKET_URL_MAX_BYTES: usize = 256;
 
-/// The longest ticket, in characters.
+/// The maximum length of a ticket, in characters.
 pub const TICKET_MAX_CHARS: usize = PREFIX.len() + 2 * TICKET_MAX_BYTES;
 
 /// Heads, the Did, the secret, the address, and the sum.
@@ -25,17 +25,17 @@ const SUM_BYTES: usize = 4;
 
 const SUM_CONTEXT: &str = "overlane reference ticket sum";
 
-/// A reference to give away: the node, where it is reached, and a secret.
+/// A bearer token for a reference: the issuing node, its URL and a secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ticket {
-    /// The node that has what it leads to.
+    /// The issuing node.
     pub peer: Did,
-    /// Where that node takes offers, if it says.
+    /// That node's URL, if it has one.
     pub url: Option<String>,
     pub(crate) secret: [u8; 32],
 }
 
-/// Text that is no ticket.
+/// The text is not a valid ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid or incomplete ticket: copy all of it, starting with \"ref:\"")]
 pub struct BadTicket;

@@ -60,12 +60,12 @@ pub(crate) type DialReply = oneshot::Sender<Result<LinkUp, LinkError>>;
 /// The reply to a send that was to be delivered or held, after its own.
 pub(crate) type ArrivedReply = oneshot::Sender<Result<Arrived, InboxError>>;
 
-/// How far a message came into its lane.
+/// How much of a message has been queued on a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes in the lane.
+    /// The bytes queued so far.
     pub placed_bytes: u64,
-    /// Bytes in all; zero until the first part is there.
+    /// The total size in bytes; zero until the first chunk is queued.
     pub total_bytes: u64,
 }
 

@@ -74,7 +74,7 @@ use worker::StoreWorkers;
 /// Commands that wait for the driver. More wait in their callers.
 const COMMANDS_MAX: usize = 256;
 
-/// Events kept for a watcher that reads slowly; it is told how many it missed.
+/// The number of events buffered for a slow receiver. It is told how many more it missed.
 pub const EVENTS_KEPT_MAX: usize = 1_024;
 
 /// Starts a node.

@@ -11,20 +11,20 @@ use overlane_core::Did;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-/// Addresses that are kept; the one that was needed least and longest ago gives way.
+/// The maximum number of saved neighbours. The least important and oldest is evicted first.
 pub const NEIGHBOURS_MAX: usize = 8;
 
-/// A node that was linked, and where it took offers.
+/// A previously linked node and its address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Neighbour {
     /// The node.
     pub did: Did,
-    /// Where it took offers.
+    /// The address on which it accepted links.
     pub at: SocketAddr,
 }
 
 impl Neighbour {
-    /// As nodes are dialled.
+    /// The URL for dialling it.
     pub fn url(&self) -> String {
         format!("http://{}", self.at)
     }

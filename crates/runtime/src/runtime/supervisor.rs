@@ -19,7 +19,7 @@ use super::neighbours::{Neighbour, Neighbours};
 use crate::diagnosis::{Observer, REPLACED};
 use crate::status::{PeerState, PeerStatus};
 
-/// Configured peers at most.
+/// The maximum number of configured peers.
 pub const PEERS_MAX: usize = 64;
 
 /// How long an answered dial may take to be told as a link.

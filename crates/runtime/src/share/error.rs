@@ -7,7 +7,7 @@ use overlane_core::{Coded, Fault};
 use super::PATH_MAX_BYTES;
 use crate::refs::{CallError, RedeemError, ReferenceError};
 
-/// Why a file was not shared, or not fetched.
+/// An error sharing or fetching a file.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShareError {
@@ -16,30 +16,30 @@ pub enum ShareError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// The platform's words.
+        /// The operating system's error message.
         cause: String,
     },
-    /// The path leads to no file, is no text, or is too long.
+    /// The path is not a regular file, is not UTF-8, or is too long.
     #[error("cannot share {}: {what}", path.display())]
     NoFile {
         /// The path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason.
         what: &'static str,
     },
-    /// What the reference stands for answers as no file does.
+    /// The reference's target does not behave like a shared file.
     #[error("the ticket does not refer to a file: {what}")]
     NotAFile {
-        /// What is wrong.
+        /// The reason.
         what: &'static str,
     },
-    /// The references refused.
+    /// A reference operation failed.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    /// The ticket gave no reference.
+    /// The ticket could not be redeemed.
     #[error(transparent)]
     Redeem(#[from] RedeemError),
-    /// The other node says no.
+    /// The other node rejected a call.
     #[error(transparent)]
     Call(#[from] CallError),
 }

@@ -10,8 +10,7 @@ use super::{PART_BYTES, PARTS_AHEAD, ShareError};
 use crate::node::Node;
 use crate::refs::{CallError, Reason, Ref, RefState, Reply, Ticket, Token};
 
-/// A file that is being fetched. Its reference is kept, so that it can be fetched again, and its
-/// owner's word on it is heard.
+/// A download. Its reference is stored, so that it can be resumed and a revocation is noticed.
 #[derive(Debug)]
 pub struct Fetch {
     node: Node,
@@ -23,7 +22,7 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    /// The file that a ticket leads to, by the reference that is kept of it, if one is.
+    /// Opens the file of a ticket, reusing a stored reference if there is one.
     ///
     /// # Errors
     /// [`ShareError`]
@@ -43,24 +42,23 @@ impl Fetch {
         })
     }
 
-    /// What the file is.
+    /// The file's metadata.
     pub fn about(&self) -> &About {
         &self.about
     }
 
-    /// What its reference is kept under.
+    /// The token of its stored reference.
     pub fn token(&self) -> Token {
         self.token
     }
 
-    /// Whose it is.
+    /// The node that shares it.
     pub fn from(&self) -> Did {
         self.from
     }
 
-    /// Its parts in order, from byte `at` on. While this is read, the node is dialled again whenever
-    /// it is not linked; a part that was asked for comes as soon as both can reach each other, after
-    /// a restart of the other node too.
+    /// Streams the file's blocks in order, starting at byte `at`. While the stream is read, a lost
+    /// link is redialled, and the transfer continues even after the other node restarts.
     pub fn parts(self, at: u64) -> impl Stream<Item = Result<(u64, Bytes), ShareError>> + Send {
         let step = PART_BYTES as u64;
         let size = self.about.size;

@@ -14,21 +14,21 @@ use super::{NAME_MAX_BYTES, PART_BYTES, ShareError};
 use crate::node::Node;
 use crate::refs::{Answer, Call, RefState, ReferenceError, Service, Ticket, Token};
 
-/// A file that is shared.
+/// A shared file.
 #[derive(Debug)]
 pub struct Offer {
-    /// What its reference is kept under.
+    /// The token of its stored reference.
     pub token: Token,
-    /// What to give to whoever may have it.
+    /// The ticket. Anyone who has it can fetch the file.
     pub ticket: Ticket,
-    /// What it is.
+    /// The file's metadata.
     pub about: About,
 }
 
-/// Offers a file, from now on and after each restart, until its reference is taken back.
+/// Shares a file until its reference is revoked, also across restarts.
 ///
 /// # Errors
-/// [`ShareError`]: no file, or a bound of the references.
+/// [`ShareError`] if the file cannot be read or a limit is reached.
 pub async fn share(node: &Node, path: &Path) -> Result<Offer, ShareError> {
     let path = path.to_owned();
     let looked = spawn_blocking(move || look_at(&path)).await;
@@ -44,7 +44,7 @@ pub async fn share(node: &Node, path: &Path) -> Result<Offer, ShareError> {
     })
 }
 
-/// Offers again what was shared before the process was started. Gives how many files there are.
+/// Resumes sharing the files of an earlier run, and returns their number.
 ///
 /// # Errors
 /// [`ReferenceError`]

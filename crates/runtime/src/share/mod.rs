@@ -1,9 +1,9 @@
-//! Files by reference: a service that is built in. One node offers a file and gives a ticket; who has
-//! the ticket fetches it in parts, checks it against its hash, and goes on where it was after either
-//! node was away or started again. The owner can end it for everyone, and say why.
+//! File sharing, built on references. One node shares a file and hands out a ticket. Anyone with
+//! the ticket can fetch the file in blocks and resume after either node goes offline or restarts.
+//! The owner can revoke access, with a reason.
 //!
-//! The file stays where it is and is read when it is asked for: one that was changed meanwhile is
-//! refused, and what arrives is believed only by its hash.
+//! The file is not copied; it is read on demand. If it changes, requests are refused. Check a
+//! completed download against [`About::hash`].
 
 mod error;
 mod fetch;
@@ -17,12 +17,12 @@ pub use note::{About, Note};
 
 use crate::refs::BODY_MAX_BYTES;
 
-/// The most bytes of a file in one answer.
+/// The maximum size of one block of a file.
 pub const PART_BYTES: usize = 60 * 1024;
 
 const _: () = assert!(PART_BYTES <= BODY_MAX_BYTES, "a part fits an answer");
 
-/// Parts of one fetch that are asked for and not here.
+/// The number of block requests that a download keeps in flight.
 pub const PARTS_AHEAD: usize = 8;
 
 /// The longest name of a file, in bytes.

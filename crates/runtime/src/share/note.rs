@@ -7,52 +7,52 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 
 use super::{NAME_MAX_BYTES, PATH_MAX_BYTES};
 
-/// What a file is.
+/// A file's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct About {
-    /// Its name, without the folders it is in.
+    /// Its name, without a directory.
     pub name: String,
     /// Its size, in bytes.
     pub size: u64,
-    /// BLAKE3 of its bytes.
+    /// The BLAKE3 hash of its content.
     pub hash: [u8; 32],
 }
 
-/// What is noted beside a kept reference to a file.
+/// The note stored with a file's reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Note {
-    /// A file of this node.
+    /// A file that this node shares.
     Shared {
-        /// Where it is.
+        /// Its path.
         path: PathBuf,
-        /// When it was changed last, in nanoseconds since the Unix epoch.
+        /// Its modification time, in nanoseconds since the Unix epoch.
         modified_ns: u64,
-        /// What it was.
+        /// Its metadata when it was shared.
         about: About,
     },
-    /// Another node's.
+    /// A file that another node shares.
     Fetched {
-        /// Whose it is.
+        /// The node that shares it.
         from: Did,
-        /// The digest of the ticket that led to it.
+        /// The digest of its ticket.
         ticket: [u8; 32],
-        /// What it is.
+        /// The file's metadata.
         about: About,
     },
 }
 
 impl Note {
-    /// The note in these bytes, if they are one: what is kept may be another program's.
+    /// Decodes a note. Returns `None` for other data, such as an application's own note.
     pub fn read(bytes: &[u8]) -> Option<Self> {
         from_slice(bytes).ok()
     }
 
-    /// The bytes to keep.
+    /// Encodes the note.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// What the file is.
+    /// The file's metadata.
     pub fn about(&self) -> &About {
         match self {
             Self::Shared { about, .. } | Self::Fetched { about, .. } => about,

@@ -80,37 +80,37 @@ pub(super) enum Key {
     IceServers,
 }
 
-/// What is known of a key.
+/// The specification of a configuration key.
 #[derive(Debug, Clone, Copy)]
 pub struct KeySpec {
     pub(super) key: Key,
     /// Its dotted name in the file.
     pub name: &'static str,
-    /// What its value is.
+    /// The type and range of its value.
     pub kind: Kind,
-    /// What it counts; empty where it counts nothing.
+    /// The unit of its value; empty if it has none.
     pub unit: &'static str,
-    /// What it does, in words.
+    /// Its description.
     pub what: &'static str,
 }
 
-/// What a value is.
+/// The type and range of a configuration value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Text of a form, with an example.
+    /// A string, with a description of its form and an example.
     Text(&'static str, &'static str),
-    /// One of these words.
+    /// One of these strings.
     Word(&'static [&'static str]),
-    /// A number from the one to the other.
+    /// An integer in this inclusive range.
     Number(u64, u64),
-    /// Texts of a form, so many at most.
+    /// A list of strings, with their form and the maximum length.
     List(&'static str, usize),
-    /// Tables with these keys, so many at most.
+    /// A list of tables, with their keys and the maximum length.
     Tables(&'static [&'static str], usize),
 }
 
 impl KeySpec {
-    /// The variable of the environment that sets it.
+    /// The environment variable that sets the key.
     pub fn environment(&self) -> String {
         format!(
             "{ENVIRONMENT_PREFIX}{}",
@@ -118,7 +118,7 @@ impl KeySpec {
         )
     }
 
-    /// The type of its value, in one word.
+    /// The name of the value's type.
     pub fn type_name(&self) -> &'static str {
         match self.kind {
             Kind::Text(..) | Kind::Word(_) => "text",
@@ -128,7 +128,7 @@ impl KeySpec {
         }
     }
 
-    /// What its value may be, in words.
+    /// A description of the allowed values.
     pub fn bounds(&self) -> String {
         match self.kind {
             Kind::Text(form, _) => form.to_owned(),
@@ -146,7 +146,7 @@ impl KeySpec {
 /// The range of both queues' budgets: 1 KiB to 16 TiB.
 const QUEUE_BUDGET: Kind = Kind::Number(1 << 10, 1 << 44);
 
-/// Every key, in the order of the file: those of no table first.
+/// All keys in file order, top-level keys first.
 pub const KEYS: &[KeySpec] = &[
     KeySpec {
         key: Key::Profile,

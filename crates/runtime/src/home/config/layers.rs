@@ -21,7 +21,7 @@ const NO_KEYS: &[&str] = &[
     "OVERLANE_NAMESPACE",
 ];
 
-/// What is said beside the file.
+/// Configuration overrides from the environment and from flags.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
     environment: Vec<(String, String)>,
@@ -29,7 +29,7 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// What this process's environment says: every variable that begins with `OVERLANE_`.
+    /// Reads this process's `OVERLANE_*` environment variables.
     pub fn of_process() -> Self {
         let all = std::env::vars_os().map(|(name, value)| {
             let text = |it: std::ffi::OsString| it.to_string_lossy().into_owned();
@@ -38,7 +38,7 @@ impl Sources {
         Self::of_environment(all)
     }
 
-    /// What these variables say.
+    /// Reads overrides from these environment variables.
     pub fn of_environment(all: impl IntoIterator<Item = (String, String)>) -> Self {
         let ours = |(name, _): &(String, String)| {
             name.starts_with(ENVIRONMENT_PREFIX) && !NO_KEYS.contains(&name.as_str())
@@ -49,28 +49,28 @@ impl Sources {
         }
     }
 
-    /// Adds that `flag` sets the key `name`. The last one counts.
+    /// Records that `flag` sets the key `name`. The last value wins.
     pub fn flag(&mut self, flag: &str, name: &str, value: &str) {
         let flag = (flag.to_owned(), name.to_owned(), value.to_owned());
         self.flags.push(flag);
     }
 }
 
-/// Who said what a value is.
+/// The source of a configuration value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody: it is the default.
+    /// The default.
     Default,
-    /// The profile.
+    /// The profile's default.
     Profile(Profile),
-    /// The file, in this line, counted from 1.
+    /// The configuration file.
     File {
         /// The file.
         path: PathBuf,
-        /// The line.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// A variable of the environment.
+    /// An environment variable.
     Environment(String),
     /// A flag.
     Flag(String),
@@ -88,32 +88,31 @@ impl fmt::Display for Origin {
     }
 }
 
-/// What the configuration comes to, and who said so.
+/// The effective configuration and the source of each value.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Settings {
-    /// What it comes to.
+    /// The effective configuration.
     pub config: Config,
     /// The settings that `config` has no fields for.
     pub extended: ExtendedConfig,
-    /// Variables of the environment that begin as keys do and are none, each with the one that
-    /// was probably meant.
+    /// `OVERLANE_*` variables that match no key, each with a suggested correction.
     pub strays: Vec<(String, Option<String>)>,
     origins: BTreeMap<Key, Origin>,
 }
 
-/// One key, its value and who said so.
+/// One key with its value and source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
     /// The key.
     pub name: &'static str,
-    /// The value as it would be written, without credentials; `None` where it has none.
+    /// The value in TOML syntax, without credentials; `None` if it is unset.
     pub value: Option<String>,
-    /// Who said so.
+    /// The source of the value.
     pub origin: Origin,
 }
 
 impl Settings {
-    /// Every key, in the order of the file.
+    /// All keys, in file order.
     pub fn all(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|spec| Setting {
             name: spec.name,

@@ -11,9 +11,10 @@ const OWN_TARGETS: &str = "overlane";
 /// that lead nowhere are errors to it, and how the server fared the node says itself.
 pub(super) const QUIET_TARGET: &str = "webrtc::peer_connection::transport::turn_relayer";
 
-/// What is logged: a level, or levels by target ("info,overlane_node::link=debug"). A level alone
-/// is that of the node's own messages: the libraries under it warn of what it handles, so they tell
-/// errors only, unless a target names them ("warn,rtc=debug").
+/// A log filter: a level, or levels per target, as in `info,overlane_node::link=debug`.
+///
+/// A bare level applies only to the node's own messages. Dependencies warn about conditions that
+/// the node handles, so they log only errors unless they are named, as in `warn,rtc=debug`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogFilter {
     text: String,
@@ -27,7 +28,7 @@ impl LogFilter {
         Targets::clone(&self.targets)
     }
 
-    /// As it was written.
+    /// The filter's original text.
     pub fn text(&self) -> &str {
         &self.text
     }

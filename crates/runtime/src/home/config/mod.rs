@@ -46,7 +46,7 @@ pub use page::{config_page, key};
 pub use url::peer_url;
 pub(super) use write::write_peers;
 
-/// Names that are allowed beside the address itself.
+/// The maximum number of entries in `api.hosts` and in `api.origins`.
 pub const ALLOWED_MAX: usize = 16;
 
 /// The network of a node whose operator chose none.
@@ -59,56 +59,56 @@ const DEFAULT_LISTEN: ([u8; 4], u16) = ([127, 0, 0, 1], 7420);
 /// How replay records are kept unless the operator chose.
 const DEFAULT_STORE: StoreKind = StoreKind::Journal;
 
-/// What the operator chose.
+/// A node's configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// What the defaults are made for.
+    /// The profile that selects the defaults.
     pub profile: Profile,
     /// The network.
     pub network: NetworkId,
-    /// Where other nodes post their offers.
+    /// The address on which the node accepts links.
     pub listen: SocketAddr,
-    /// Where metrics are answered too.
+    /// An additional address for serving metrics.
     pub metrics: Option<SocketAddr>,
-    /// The local API on TCP.
+    /// Settings of the local API over TCP.
     pub api: ApiConfig,
-    /// How replay records are kept.
+    /// The storage engine for replay records.
     pub store: StoreKind,
     /// URLs of nodes to stay linked to.
     pub peers: Vec<String>,
-    /// What is logged.
+    /// The log filter.
     pub log: LogFilter,
-    /// How the log is written.
+    /// The log format.
     pub logs: LogsConfig,
-    /// What opens the account's key, if it is sealed.
+    /// The secret that decrypts a sealed account key.
     pub key: KeyConfig,
-    /// How links are made.
+    /// Link settings.
     pub links: LinksConfig,
-    /// The bounds that are not constants.
+    /// Link and memory limits.
     pub limits: Limits,
-    /// Mails that are held for one account that is away.
+    /// The maximum number of mails held per offline account.
     pub inbox_mails: u64,
-    /// What is kept of groups, and how long their hosts may be gone.
+    /// Group retention and host failover settings.
     pub groups: GroupsConfig,
-    /// STUN and TURN servers, which help links through NATs.
+    /// STUN and TURN servers for NAT traversal.
     pub ice_servers: Vec<IceServer>,
 }
 
-/// What a node's user says of its groups.
+/// Group retention and host failover settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupsConfig {
-    /// How long the host of a group that this node asks may give no answer, in milliseconds.
+    /// How long a group's host may be unresponsive before failover, in milliseconds.
     pub host_gone_ms: u64,
-    /// How long a post is kept since it came, in milliseconds.
+    /// How long a post is kept after it is received, in milliseconds.
     pub keep_ms: u64,
-    /// Posts of one log.
+    /// The maximum number of posts per group.
     pub keep_posts: u64,
-    /// Bytes of them.
+    /// The maximum size of a group's posts, in bytes.
     pub keep_max_bytes: u64,
 }
 
 impl GroupsConfig {
-    /// How much of a group's log is kept.
+    /// The retention policy for these settings.
     pub fn retention(&self) -> Retention {
         Retention {
             entries: self.keep_posts,
@@ -130,41 +130,41 @@ impl Default for GroupsConfig {
     }
 }
 
-/// How the log is written.
+/// The log format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogsConfig {
-    /// In JSON.
+    /// Whether to write JSON instead of text.
     pub json: bool,
-    /// With accounts, keys, digests and addresses as they are.
+    /// Whether to log real accounts, keys, digests and addresses instead of pseudonyms.
     pub shows_all: bool,
 }
 
-/// What opens the account's key, if it is sealed.
+/// The secret that decrypts a sealed account key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyConfig {
     /// The file whose first line is its passphrase.
     pub passphrase_file: Option<PathBuf>,
-    /// The file that it is sealed under.
+    /// The key file.
     pub file: Option<PathBuf>,
 }
 
-/// The local API on TCP.
+/// Settings of the local API over TCP.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ApiConfig {
-    /// Where it is answered, if it is.
+    /// The TCP address, if the API listens on one.
     pub listen: Option<SocketAddr>,
-    /// Names of the host that are allowed beside the address itself.
+    /// Additional allowed Host header values.
     pub hosts: Vec<String>,
-    /// Origins of pages that are allowed beside its own.
+    /// Additional allowed browser origins.
     pub origins: Vec<String>,
 }
 
-/// How links are made.
+/// Link settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinksConfig {
-    /// The address of this machine that links are bound to; they use all if none is set.
+    /// The local address for links. If it is unset, links use every interface.
     pub bind: Option<IpAddr>,
-    /// Whether a link by way of a TURN server is refused.
+    /// Whether to refuse links through a TURN relay.
     pub require_direct: bool,
     /// The UDP ports that links are bound to.
     pub ports: Ports,

@@ -5,7 +5,7 @@ use super::layers::unknown;
 use super::{Config, ExtendedConfig, Profile, values};
 
 impl KeySpec {
-    /// Whether the profile gives its default.
+    /// Whether the key's default depends on the profile.
     pub fn is_of_profile(&self) -> bool {
         let of = |profile| {
             values::written(&Config::of(profile), &ExtendedConfig::default(), self.key)
@@ -14,7 +14,7 @@ impl KeySpec {
         self.key != Key::Profile && of(Profile::Home) != of(Profile::Server)
     }
 
-    /// Its default with this profile, as it is written; `None` where it has none.
+    /// The key's default under `profile`, in TOML syntax; `None` if it has none.
     pub fn default_of(&self, profile: Profile) -> Option<String> {
         let profile = if self.key == Key::Profile {
             Profile::default()
@@ -25,7 +25,7 @@ impl KeySpec {
         Some(value.to_string().trim().to_owned())
     }
 
-    /// Its default, or those of the profiles.
+    /// The key's default, or its default under each profile, for display.
     pub fn default_in_words(&self) -> String {
         let of = |profile| match (self.default_of(profile), self.kind) {
             (None, _) | (Some(_), Kind::List(..) | Kind::Tables(..)) => "none".to_owned(),
@@ -42,15 +42,15 @@ impl KeySpec {
     }
 }
 
-/// What is known of the key of this name, or which one was probably meant.
+/// Looks up a configuration key by name.
 ///
 /// # Errors
-/// That there is none, in words.
+/// A message for the user, with a suggestion if a similar key exists.
 pub fn key(name: &str) -> Result<&'static KeySpec, String> {
     named(name).ok_or_else(|| unknown(name))
 }
 
-/// The page of the documentation.
+/// Generates the configuration reference page.
 pub fn config_page() -> String {
     let mut page = String::from(
         "# Configuration\n\nA node reads `config.toml` in its home directory at startup. Flags \

@@ -22,7 +22,7 @@ const WRITTEN: &[Key] = &[
 ];
 
 impl Config {
-    /// The file that says this, with a word on every key.
+    /// Renders this configuration as TOML, with a comment on every key.
     pub fn to_toml(&self) -> String {
         let mut file = String::from(
             "# Overlane node configuration, read at startup. Every key is optional.\n# Flags and \
