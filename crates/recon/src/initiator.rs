@@ -3,6 +3,9 @@
 //! Laws kept here: *acknowledgements before advancing* (the next message is computed after every SEND was answered,
 //! so nothing comes back as a push) and *typed ends* (an exchange settles, gives up at a named bound, or is refused
 //! with a code; it never just stops).
+//!
+//! An item that the peer lacks at its seq may stand at another seq there. So its SEND is deferred while the peer has
+//! ranges that were not listed yet, and dropped once the peer pushes the id: the item then has the peer's seq.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -11,9 +14,9 @@ use alloc::vec::Vec;
 use crate::answer::{Least, Role, Settling, StepError, answer, judge, open};
 use crate::bounds::{
     EXCHANGE_BYTES_MAX, IDLE_MS, MISSING_TRACKED_MAX, PUSHES_MAX, REASON_BYTES_MAX, REPEATS_MAX,
-    ROUNDS_MAX,
+    ROUNDS_MAX, TOP,
 };
-use crate::codec::{Message, Refusal};
+use crate::codec::{Content, Encoder, Message, Refusal, skip_bytes};
 use crate::item::{Id, Item, ReservedSeq};
 use crate::limits::Limits;
 use crate::report::{Bound, End, Refused, Report};
@@ -49,15 +52,16 @@ pub fn advance<S: Storage>(
         refused_by_peer: &nobody,
         refused_here: &nobody,
     };
-    step(set, payload, limits, &settling)
+    step(set, payload, limits, &settling).map(|(step, _)| step)
 }
 
+/// The step, and whether a differing range of the peer's is still unlisted.
 fn step<S: Storage>(
     set: &mut S,
     payload: &[u8],
     limits: &Limits,
     settling: &Settling<'_>,
-) -> Result<Step, StepError<S::Error>> {
+) -> Result<(Step, bool), StepError<S::Error>> {
     let message = Message::decode(payload)?;
     let mut lacked = Least::new(limits.ids());
     let mut want = Vec::new();
@@ -70,12 +74,14 @@ fn step<S: Storage>(
     let (send, _) = lacked.finish(u64::MAX, &mut |_| 0);
     let answered =
         answer(set, &judged, None, Role::Initiator, limits).map_err(StepError::Storage)?;
-    Ok(Step {
+    let unlisted = judged.iter().any(|range| !range.settled && !range.named);
+    let step = Step {
         reply: answered.open.then_some(answered.payload),
         want,
         send,
         planned: answered.planned,
-    })
+    };
+    Ok((step, unlisted))
 }
 
 /// Bounds of a whole exchange, from the driving side.
@@ -125,6 +131,14 @@ pub struct Initiator {
     refused_by_peer: BTreeMap<Id, String>,
     refused_here: BTreeMap<Id, String>,
     wanted: BTreeSet<Id>,
+    /// Whether the peer may hold an item of ours at another seq.
+    may_renumber: bool,
+    /// The seqs of pushed ids, up to [`MISSING_TRACKED_MAX`].
+    pushed: BTreeMap<Id, u64>,
+    /// Items that are sent at the end unless the peer pushes their id, up to [`MISSING_TRACKED_MAX`].
+    deferred: BTreeMap<Id, Item>,
+    /// The end that waits for the deferred items.
+    ending: Option<End>,
     last: Vec<u8>,
     repeats: u32,
     progress_ms: u64,
@@ -136,7 +150,20 @@ pub struct Initiator {
 impl Initiator {
     /// Opens an exchange over the set: the opening message is due at once.
     pub fn open(set: &mut ItemSet, limits: Limits, patience: Patience, now_ms: u64) -> Self {
+        Self::open_from(set, 0, limits, patience, now_ms)
+    }
+
+    /// Opens an exchange that skips every seq below `from` on both sides, and removes those items from the set.
+    pub fn open_from(
+        set: &mut ItemSet,
+        from: u64,
+        limits: Limits,
+        patience: Patience,
+        now_ms: u64,
+    ) -> Self {
+        set.remove_before(from);
         let opening = infallible(initiate(set, &limits));
+        let opening = skipping(from, &opening).unwrap_or(opening);
         let mut this = Self {
             limits,
             patience,
@@ -147,6 +174,10 @@ impl Initiator {
             refused_by_peer: BTreeMap::new(),
             refused_here: BTreeMap::new(),
             wanted: BTreeSet::new(),
+            may_renumber: !set.is_empty(),
+            pushed: BTreeMap::new(),
+            deferred: BTreeMap::new(),
+            ending: None,
             last: Vec::new(),
             repeats: 0,
             progress_ms: now_ms,
@@ -155,6 +186,11 @@ impl Initiator {
         };
         this.say(opening);
         this
+    }
+
+    /// Declares that an id has the same seq on both sides, so that no SEND is deferred.
+    pub fn assume_fixed_seqs(&mut self) {
+        self.may_renumber = false;
     }
 
     /// What to send next, until there is nothing.
@@ -181,6 +217,11 @@ impl Initiator {
     ) -> Result<(), ReservedSeq> {
         let new = set.insert(item)?;
         self.count_push();
+        if let Some(old) = self.deferred.remove(&item.id).filter(|old| *old != item) {
+            set.remove(&old);
+        } else if self.may_renumber && self.pushed.len() < MISSING_TRACKED_MAX {
+            self.pushed.insert(item.id, item.seq);
+        }
         if new {
             self.progress_ms = now_ms;
             self.wanted.remove(&item.id);
@@ -219,22 +260,34 @@ impl Initiator {
         self.asked = false;
         self.progress_ms = now_ms;
         self.count_bytes(payload.len());
-        let step = match self.advance(set, payload) {
-            Ok(step) => step,
+        let (step, unlisted) = match self.advance(set, payload) {
+            Ok(advanced) => advanced,
             Err(refusal) => {
                 self.end(End::BrokeRules { refusal });
                 return Err(refusal);
             }
         };
-        for item in &step.send {
-            self.unacknowledged.insert(item.id, *item);
-            self.due.push_back(Request::Send(*item));
-        }
         if step.send.is_empty() {
             self.proceed(step);
-        } else {
-            self.answer = Some(payload.to_vec());
+            return Ok(());
         }
+        for item in &step.send {
+            let id = &item.id;
+            let named = step.want.binary_search(id).is_ok()
+                || self.wanted.contains(id)
+                || self.refused_here.contains_key(id);
+            let defers = self.may_renumber && self.deferred.len() < MISSING_TRACKED_MAX;
+            if self.pushed.get(id).is_some_and(|seq| *seq != item.seq) {
+                set.remove(item);
+                self.changes += 1;
+            } else if defers && (named || unlisted) {
+                self.deferred.insert(*id, *item);
+            } else {
+                self.send(*item);
+            }
+        }
+        self.answer = Some(payload.to_vec());
+        self.advance_if_acknowledged(set);
         Ok(())
     }
 
@@ -317,18 +370,23 @@ impl Initiator {
         if !self.unacknowledged.is_empty() || self.report.end.is_some() {
             return;
         }
+        if let Some(end) = self.ending.take() {
+            return self.finish(end);
+        }
         let Some(payload) = self.answer.take() else {
             return;
         };
         match self.advance(set, &payload) {
-            Ok(step) => self.proceed(step),
+            Ok((step, _)) => self.proceed(step),
             Err(refusal) => self.end(End::BrokeRules { refusal }),
         }
     }
 
-    fn advance(&self, set: &mut ItemSet, payload: &[u8]) -> Result<Step, Refusal> {
+    fn advance(&self, set: &mut ItemSet, payload: &[u8]) -> Result<(Step, bool), Refusal> {
         let settling = Settling::Equal {
-            refused_by_peer: &|id| self.refused_by_peer.contains_key(id),
+            refused_by_peer: &|id| {
+                self.refused_by_peer.contains_key(id) || self.deferred.contains_key(id)
+            },
             refused_here: &|id| self.refused_here.contains_key(id),
         };
         match step(set, payload, &self.limits, &settling) {
@@ -348,14 +406,34 @@ impl Initiator {
             }
         }
         match step.reply {
-            None => self.end(End::Settled),
+            None => self.finish(End::Settled),
             Some(_) if self.report.rounds >= self.patience.rounds => {
-                self.end(End::GaveUp(Bound::Rounds));
+                self.finish(End::GaveUp(Bound::Rounds));
             }
             Some(_) if self.report.bytes() >= self.patience.bytes => {
-                self.end(End::GaveUp(Bound::Bytes));
+                self.finish(End::GaveUp(Bound::Bytes));
             }
             Some(payload) => self.say(payload),
+        }
+    }
+
+    fn send(&mut self, item: Item) {
+        self.unacknowledged.insert(item.id, item);
+        self.due.push_back(Request::Send(item));
+    }
+
+    /// Sends the deferred items, a batch at a time, and then ends.
+    fn finish(&mut self, end: End) {
+        while self.unacknowledged.len() < self.limits.ids().max(1)
+            && let Some((id, item)) = self.deferred.pop_first()
+        {
+            if !self.refused_here.contains_key(&id) {
+                self.send(item);
+            }
+        }
+        match self.unacknowledged.is_empty() {
+            true => self.end(end),
+            false => self.ending = Some(end),
         }
     }
 
@@ -367,7 +445,7 @@ impl Initiator {
             0
         };
         if self.repeats >= REPEATS_MAX {
-            self.end(End::GaveUp(Bound::Stalled));
+            self.finish(End::GaveUp(Bound::Stalled));
             return;
         }
         self.changes = 0;
@@ -397,6 +475,29 @@ impl Initiator {
             self.answer = None;
         }
     }
+}
+
+/// The opening of a set with no item below `from`, preceded by a skip up to there. None if nothing can be skipped.
+fn skipping(from: u64, opening: &[u8]) -> Option<Vec<u8>> {
+    if !(1..TOP).contains(&from) {
+        return None;
+    }
+    let message = Message::decode(opening).ok()?;
+    let mut encoder = Encoder::new(message.ranges().len() + 1, opening.len() + skip_bytes(from));
+    encoder.skip(from);
+    for range in message.ranges() {
+        match range.content {
+            Content::Skip => encoder.skip(range.upper),
+            Content::Fingerprint(fingerprint) => encoder.fingerprint(range.upper, fingerprint),
+            Content::Ids(list) => {
+                infallible(encoder.ids_in_any_order(range.upper, list.len(), |out| {
+                    list.iter().for_each(|id| out.add(id));
+                    Ok(())
+                }))
+            }
+        }
+    }
+    Some(encoder.finish())
 }
 
 /// A peer's words, cut to what is kept of them.

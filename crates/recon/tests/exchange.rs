@@ -104,8 +104,9 @@ proptest! {
         if kibibytes >= 64 {
             prop_assert!(report.rounds <= ROUNDS, "{} rounds", report.rounds);
         }
-        // A renumbered item may be pushed under the seq it has been re-keyed to just before.
-        prop_assert!(report.received_again == 0 || matches!(shape, Shape::Renumbered));
+        prop_assert_eq!(report.received_again, 0);
+        // The relay holds every renumbered item, so the client adopts its seq and sends nothing.
+        prop_assert!(report.sent == 0 || !matches!(shape, Shape::Renumbered), "{}", report.sent);
         prop_assert!(report.missing.is_empty());
     }
 
