@@ -347,6 +347,41 @@ fn group_a_member_goes_over_by_itself_when_its_host_is_gone() {
     );
 }
 
+/// The owner keeps 256 posts; a second host keeps all and is offline for the last 100.
+#[test]
+fn cli_group_evicted_posts_do_not_return_from_a_second_host() {
+    let (ann, ben) = (place(), Place::with_node());
+    let mut ann_up = ann.start(["run", "--json", "--set", "groups.keep_posts=256"]);
+    let url = text(&ann_up.line()["url"]).to_owned();
+    json(&ann, &["group", "create", "team"]);
+    let mut ben_up = ben.daemon();
+    json(&ben, &["peer", "add", &url]);
+    joins(&ben, &ann, &["--host"]);
+    let post = |numbers: std::ops::RangeInclusive<u64>| {
+        let lines: String = numbers.map(|number| format!("post {number}\n")).collect();
+        let args = ["group", "post", "team", "--lines", "--json"];
+        ann.overlane_reading(args, lines.as_bytes()).json()["last_seq"].clone()
+    };
+    post(1..=256);
+    follow(&ben, 256);
+    ben_up.running.terminate();
+    post(257..=356);
+    let _ben_up = ben.daemon();
+    follow(&ben, 356);
+    // This one may join the reconciliation that brought the last 100.
+    json(&ben, &["group", "sync", "team"]);
+    for place in [&ben, &ann, &ben, &ann] {
+        let synced = json(place, &["group", "sync", "team"]);
+        assert_eq!(
+            (&synced["sent"], &synced["received"]),
+            (&0.into(), &0.into())
+        );
+    }
+    let newest = (101..=356).map(|number| (number, format!("post {number}")));
+    assert_eq!(follow(&ann, 256), newest.collect::<Vec<_>>());
+    assert_eq!(post(357..=357), 357, "no post was numbered twice");
+}
+
 /// A node keeps of a group's log what its user says.
 #[test]
 fn cli_group_a_node_keeps_as_many_posts_as_its_user_says() {

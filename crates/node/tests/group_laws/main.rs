@@ -18,4 +18,5 @@ mod members;
 mod net;
 mod plans;
 mod posts;
+mod retention;
 mod scenes;

@@ -207,7 +207,7 @@ impl<S: LogStore> Groups<S> {
         // Its numbers are not those that it had when this node followed it.
         let anew = |it: &overlane_recon::Refused| is_numbered_anew(&it.why);
         let anew = report.refused_here.iter().any(anew);
-        self.take_refusals(log, with, &report);
+        self.take_refusals(log, with, &report, now);
         let Some(course) = self.course(&log, &with) else {
             return;
         };
@@ -254,6 +254,8 @@ impl<S: LogStore> Groups<S> {
         let (Ok(Numbering::Of(host)), Ok(to)) = (self.check(numbering), self.check(next)) else {
             return;
         };
+        // A post acknowledged meanwhile may stand above one that the reconciliation did not cover.
+        let to = to.min(self.logs.settled_below(&log, &with).unwrap_or(to));
         let group = self.groups.get_mut(&log);
         let Some(group) = group.filter(|it| host == with && it.complete_to < to) else {
             return;

@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
-use overlane_recon::Report;
+use overlane_recon::{End, Report};
 use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{LogId, LogStore, Numbering, is_passing};
+use overlane_relay::log::{EVICTED, LogId, LogStore, Numbering, is_passing};
 
 use super::book::{Course, Stage, Want};
-use super::rows::{HOME_ROWS, key};
+use super::rows::{COMPLETE_ROWS, HOME_ROWS, key};
 use super::{Effect, GroupEvent, Groups, GroupsError};
 use crate::Now;
 
@@ -179,7 +179,7 @@ impl<S: LogStore> Groups<S> {
 
     /// A member that numbers for itself lets go of what it wrote and a host refuses for good: it is told, as of what
     /// waits for a number.
-    pub(super) fn take_refusals(&mut self, log: LogId, with: Did, report: &Report) {
+    pub(super) fn take_refusals(&mut self, log: LogId, with: Did, report: &Report, now: Now) {
         let own = self.did;
         let hosts = self.groups.get(&log).is_none_or(|it| it.is_host(&own));
         if hosts || self.home(&log) != Some(with) {
@@ -188,7 +188,8 @@ impl<S: LogStore> Groups<S> {
         // What lies below was numbered by a host that was followed: it was posted, whatever this one says.
         let taken = self.groups.get(&log).map_or(0, |it| it.complete_to);
         for refused in &report.refused_by_peer {
-            if is_passing(&refused.why) {
+            // An evicted post did arrive.
+            if is_passing(&refused.why) || refused.why == EVICTED {
                 continue;
             }
             let entry = self.logs.entry_of(&log, &refused.id);
@@ -202,12 +203,24 @@ impl<S: LogStore> Groups<S> {
             if self.check(removed).is_err() {
                 return;
             }
-            self.counters.posts_refused += 1;
-            self.held.push(Effect::Event(GroupEvent::PostRefused {
-                group: GroupId(log.0),
-                id: refused.id,
-                code: refused.why.clone(),
-            }));
+            self.refuse_post(log, refused.id, &refused.why, now);
+        }
+        let retries = report.refused_by_peer.iter().any(|it| is_passing(&it.why));
+        if report.end == Some(End::Settled) && !retries {
+            self.note_posted(log, with);
+        }
+    }
+
+    /// Records that the host has answered for every post written here so far. It may evict them later, and a refusal
+    /// then does not mean that they never arrived.
+    fn note_posted(&mut self, log: LogId, with: Did) {
+        let own_numbers = matches!(self.logs.numbering(&log), Ok(Numbering::Own));
+        let to = self.logs.settled_below(&log, &with).unwrap_or_default();
+        let group = self.groups.get_mut(&log);
+        if let Some(group) = group.filter(|it| own_numbers && it.complete_to.max(1) < to) {
+            group.complete_to = to;
+            let row = key(COMPLETE_ROWS, &log, &[]);
+            self.logs.put_row(row, Some(to.to_be_bytes().to_vec()));
         }
     }
 

@@ -32,6 +32,7 @@ mod lines;
 mod open;
 mod plans;
 mod read;
+mod refused;
 mod rosters;
 mod rows;
 mod ticket;
@@ -61,6 +62,7 @@ pub use error::GroupsError;
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
 pub use overlane_relay::log::group::GROUPS_MAX;
+pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use view::{GroupCounters, GroupNumbers};
 pub use wire::{FRAMES_PER_MESSAGE, GROUPS_NAMESPACE};
@@ -344,6 +346,7 @@ impl<S: LogStore> Groups<S> {
         if self.failure.is_some() {
             return;
         }
+        self.record_staged_refusals(now);
         if let Err(error) = self.logs.flush(now.wall_ms) {
             return self.fail(&error);
         }

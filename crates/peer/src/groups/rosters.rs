@@ -18,7 +18,8 @@ use super::rows::{
 };
 use super::wire::Said;
 use super::{
-    Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, MAINTAIN_MS, TRIM_AGAIN_MS, TRIM_PARTS_MAX,
+    Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, MAINTAIN_MS, REFUSED_KEPT_MS, REFUSED_MAX,
+    TRIM_AGAIN_MS, TRIM_PARTS_MAX,
 };
 use crate::Now;
 
@@ -269,6 +270,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         self.logs.rules().forget(&log);
+        self.prune_refused(&log, 0, 0);
         self.logs.put_row(key(GROUP_ROWS, &log, &[]), None);
         self.logs.put_row(key(COMPLETE_ROWS, &log, &[]), None);
         self.logs.put_row(key(FLOOR_ROWS, &log, &[]), None);
@@ -388,14 +390,25 @@ impl<S: LogStore> Groups<S> {
     /// stops serving groups whose roster has ended.
     pub(super) fn maintain(&mut self, now: Now) {
         self.logs.forget_idle(now.wall_ms);
+        let groups = &self.groups;
+        self.logs
+            .retain_differences(|log, peer| groups.get(log).is_some_and(|it| it.is_host(peer)));
         let logs: Vec<_> = self.groups.keys().copied().collect();
         let mut parts = TRIM_PARTS_MAX;
         for log in logs {
             let expired = self.logs.expire(&log, now.wall_ms);
-            if self.check(expired).is_err() || self.trim(&log, &mut parts, now).is_err() {
+            match self.check(expired) {
+                // One part a minute would not keep up with a busy group.
+                Ok(true) => self.maintain_ms = now.steady_ms.saturating_add(TRIM_AGAIN_MS),
+                Ok(false) => {}
+                Err(_) => return,
+            }
+            if self.trim(&log, &mut parts, now).is_err() {
                 return;
             }
             self.give_up_waiting(log, now);
+            let since_ms = now.wall_ms.saturating_sub(REFUSED_KEPT_MS);
+            self.prune_refused(&log, REFUSED_MAX, since_ms);
             let Some(group) = self.groups.get(&log) else {
                 continue;
             };

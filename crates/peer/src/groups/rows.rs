@@ -11,6 +11,7 @@
 //! | `96`, log, epoch | `[whether it is the last, roster]`: at a host, the last roster of an epoch that is over |
 //! | `97`, log | no key of this epoch or an earlier one is to be had |
 //! | `98`, log | the host that a member went over to |
+//! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -26,6 +27,7 @@ pub(super) const LEAVING_ROWS: u8 = 0x95;
 pub(super) const EARLIER_ROWS: u8 = 0x96;
 pub(super) const FLOOR_ROWS: u8 = 0x97;
 pub(super) const HOME_ROWS: u8 = 0x98;
+pub(super) const REFUSED_ROWS: u8 = 0x99;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

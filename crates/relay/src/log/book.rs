@@ -1,6 +1,7 @@
 //! The account of one log: its next number, how much it holds, and whose that is.
 
 use super::bounds::{EVICTED_PER_CALL, SHARELESS_MAX};
+use super::evicted::Evictions;
 use super::id::LogId;
 use super::refusal::Refusal;
 use super::retention::{Full, Retention};
@@ -44,6 +45,7 @@ pub(super) struct Book {
     changed: BTreeSet<Did>,
     /// All entries, of a log that makes room fairly and has few.
     pub(super) few: Option<BTreeMap<u64, Entry>>,
+    pub(super) evictions: Evictions,
 }
 
 impl Book {
@@ -57,6 +59,7 @@ impl Book {
             oldest: BTreeMap::new(),
             changed: BTreeSet::new(),
             few: None,
+            evictions: Evictions::default(),
         }
     }
 
@@ -92,6 +95,7 @@ impl Book {
             let share = self.authors.get(&author).map(to_vec);
             rows.push((key(AUTHOR_ROWS, log, &author.0), share));
         }
+        rows.extend(self.evictions.changed_rows(log));
         rows
     }
 
@@ -245,7 +249,7 @@ pub(super) fn is_few(retention: &Retention) -> bool {
     retention.full == Full::Fair
 }
 
-fn key(kind: u8, log: &LogId, rest: &[u8]) -> Vec<u8> {
+pub(super) fn key(kind: u8, log: &LogId, rest: &[u8]) -> Vec<u8> {
     let mut key = vec![kind];
     key.extend_from_slice(&log.0);
     key.extend_from_slice(rest);

@@ -57,6 +57,22 @@ pub const BOOKS_CACHED: usize = 1_024;
 /// Envelopes that one call lets go of by age or by bound.
 pub const EVICTED_PER_CALL: usize = 256;
 
+/// Tombstones that a log keeps at least. Older evictions are remembered as a floor for each author.
+pub const TOMBSTONES_KEPT: usize = 4_096;
+
+/// Tombstones of a log at which it drops the oldest, down to [`TOMBSTONES_KEPT`].
+pub const TOMBSTONES_MAX: usize = TOMBSTONES_KEPT + 1_024;
+
+/// Authors of a log with a floor of their own. Beyond it, the lowest floor applies to every author.
+pub const FLOORS_MAX: usize = 2_048;
+
+/// Envelopes, over all logs and peers, that are remembered as held on one side only; 40 bytes each. Beyond it, they
+/// are offered and refused in every reconciliation.
+pub const DIFFERENCES_MAX: usize = 2 * 1_048_576;
+
+/// Up to this many envelopes are too few to fill a log, or to make naming them expensive.
+pub const FEW_ITEMS: usize = 255;
+
 /// Entries that are read at once to find an author's oldest.
 pub const OLDEST_PAGE: usize = 1_024;
 
@@ -86,6 +102,9 @@ const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::group::POST_MAX_BYTES
 const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::mail::HELD_MAIL_MAX_BYTES);
 const _: () = assert!(RECON_MAX_BYTES >= overlane_recon::bounds::MESSAGE_BYTES_MIN);
 const _: () = assert!(PUSH_IDS < OWED_MAX);
+// A compaction sees only durable tombstones, so most must be durable.
+const _: () = assert!(TOMBSTONES_KEPT >= 4 * STAGED_MAX);
+const _: () = assert!(FLOORS_MAX > overlane_core::group::GROUP_MEMBERS_MAX + SHARELESS_MAX);
 const _: () =
     assert!(PUSH_IDS * super::frame::NAMED_BYTES + FRAME_OVERHEAD_BYTES <= FRAME_MAX_BYTES);
 const _: () = assert!(STAGED_MAX_BYTES >= ENVELOPE_MAX_BYTES);

@@ -5,7 +5,9 @@
 //! durable and its sends answered.
 
 use super::book::Numbering;
-use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, PLAN_ITEMS_MAX};
+use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, FEW_ITEMS, PLAN_ITEMS_MAX};
+use super::differences::{NOT_SENT, Progress};
+use super::evicted::{EVICTED, is_evicted};
 use super::frame::{self, Named, Space, Turn};
 use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs, Result};
@@ -41,6 +43,7 @@ pub(super) struct Exchange {
     /// The first envelope of this node's own that the peer gave a number which cannot be, and why.
     anew: Option<(EnvelopeId, &'static str)>,
     since_ms: u64,
+    pub(super) progress: Progress,
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
@@ -73,6 +76,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             plan: None,
             anew: None,
             since_ms: now_ms,
+            progress: Progress::default(),
         };
         self.exchanges.insert((log, with), exchange);
         Ok(())
@@ -167,6 +171,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// When to call [`Self::handle_timeout`] next, in the caller's milliseconds.
     pub fn poll_timeout(&self) -> Option<u64> {
         let due = |exchange: &Exchange| match &exchange.opened {
+            Some(_) if !exchange.progress.vanished.is_empty() => Some(0),
             Some((initiator, _)) => initiator.poll_timeout(),
             None => Some(
                 exchange
@@ -242,6 +247,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             };
             match kept {
                 Ok(_) => {}
+                // The former host had numbered it, and it was evicted here since.
+                Err(Failure::Refused(refusal)) if refusal.code() == EVICTED => {}
                 Err(Failure::Refused(Refusal::Busy)) => {
                     let row = [&written_ms.to_be_bytes()[..], &envelope].concat();
                     self.stage.row(outbox_key(&log, Some(&id)), Some(row));
@@ -329,23 +336,35 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
             }
         };
-        let Some((initiator, set)) = self.opened(log, with) else {
+        let evicted = taken.as_ref().is_err_and(|it| is_evicted(it.code()));
+        let seq = match space {
+            Space::Numbered => *taken.as_ref().unwrap_or(&seq),
+            Space::Shared => shared_place(&id),
+        };
+        let (item, done) = (Item { seq, id }, taken.is_ok() || evicted);
+        if done {
+            self.note_pushed((log, with), item, !evicted);
+        }
+        let Some(exchange) = self.exchanges.get_mut(&(log, with)) else {
+            return Ok(());
+        };
+        if space == Space::Numbered {
+            exchange.progress.pushed(seq, done);
+        }
+        let Some((initiator, set)) = &mut exchange.opened else {
             return Ok(());
         };
         match taken {
-            Ok(seq) => {
-                let seq = match space {
-                    Space::Numbered => seq,
-                    Space::Shared => shared_place(&id),
-                };
-                if initiator
-                    .handle_push(set, Item { seq, id }, now_ms)
-                    .is_err()
-                {
+            Ok(_) => {
+                if initiator.handle_push(set, item, now_ms).is_err() {
                     initiator.handle_push_refused(id, "recon/reserved_seq".into());
                 }
             }
             Err(refusal) => {
+                if evicted {
+                    // From here on the fingerprints match the peer's.
+                    let _ = set.insert(item);
+                }
                 initiator.handle_push_refused(id, refusal.code().into());
                 self.counters.refused += 1;
             }
@@ -372,6 +391,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             };
             match kept {
                 Ok(_) => self.put_away(&log, &id)?,
+                Err(Failure::Refused(refusal)) if is_evicted(refusal.code()) => {
+                    self.put_away(&log, &id)?;
+                }
                 // A number that cannot be is none: it waits on.
                 Err(Failure::Refused(refusal)) => unnumbered = Some(refusal.code()),
                 Err(failed) => return Err(failed),
@@ -382,6 +404,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         };
         exchange.answered(&id);
         exchange.since_ms = now_ms;
+        exchange.progress.acknowledged(exchange.space, id, seq);
         if let Some(code) = unnumbered.filter(|code| is_numbered_anew(code)) {
             exchange.anew.get_or_insert((id, code));
         }
@@ -414,8 +437,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             && self.in_outbox(&log, &id)?.is_some()
         {
             self.put_away(&log, &id)?;
-            let code = code.to_owned();
-            self.stage.events.push(Event::PostRefused { log, id, code });
+            // An evicted post did arrive; only its acknowledgement was lost.
+            if code != EVICTED {
+                let code = code.to_owned();
+                self.stage.events.push(Event::PostRefused { log, id, code });
+            }
+        }
+        if let frame::Refused::Envelope(id) = what
+            && self.opened(log, from).is_some()
+        {
+            self.note_refused((log, from), &id, code, now_ms)?;
         }
         let Some(exchange) = self.exchanges.get_mut(&(log, from)) else {
             return Ok(());
@@ -453,6 +484,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// Sends what is in the outbox, and opens the exchanges whose peer has answered all of it.
     pub(super) fn open_exchanges(&mut self, now_ms: u64) -> Closing<(), S> {
+        self.skip_vanished(now_ms)?;
         let unread = |(key, exchange): (&(LogId, Did), &Exchange)| {
             exchange.posting.is_none().then_some(*key)
         };
@@ -473,11 +505,43 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 Space::Numbered => self.store.index(&log),
             };
             let mut set = set_of(index.map_err(LogsError::Store)?)?;
-            let initiator = Initiator::open(&mut set, limits(), Patience::default(), now_ms);
+            let progress = self.expect_at_peer((log, with), space, &mut set)?;
+            let (from, patience) = (progress.from, Patience::default());
+            let mut initiator = Initiator::open_from(&mut set, from, limits(), patience, now_ms);
+            if space == Space::Shared {
+                initiator.assume_fixed_seqs();
+            }
             if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
+                exchange.progress = progress;
                 exchange.opened = Some((initiator, set));
             }
             self.say_due(log, with, now_ms)?;
+        }
+        Ok(())
+    }
+
+    /// An envelope was evicted before its frame left, so the peer will not answer for it.
+    pub(super) fn note_vanished(&mut self, log: LogId, with: Did, id: EnvelopeId) {
+        let evicts = self.differences.contains_key(&(log, with));
+        if let Some(exchange) = self.exchanges.get_mut(&(log, with))
+            && evicts
+        {
+            exchange.progress.vanished.push(id);
+        }
+    }
+
+    fn skip_vanished(&mut self, now_ms: u64) -> Closing<(), S> {
+        let keys: Vec<_> = self.exchanges.keys().copied().collect();
+        for (log, with) in keys {
+            let exchange = self.exchanges.get_mut(&(log, with));
+            let vanished = exchange.map(|it| std::mem::take(&mut it.progress.vanished));
+            for id in vanished.unwrap_or_default() {
+                if let Some((initiator, set)) = self.opened(log, with) {
+                    initiator.handle_send_refused(set, id, NOT_SENT.into(), now_ms);
+                }
+                self.say_due(log, with, now_ms)?;
+                self.end_if_ended(log, with);
+            }
         }
         Ok(())
     }
@@ -579,18 +643,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// Owes the peer what the exchange wants said.
     fn say_due(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
-        loop {
-            let Some(exchange) = self.exchanges.get_mut(&(log, with)) else {
-                return Ok(());
-            };
+        let mut sends = Vec::new();
+        while let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             let (space, only) = (exchange.space, exchange.sends_only);
             let plans = exchange.plan.is_some();
             let turn = if plans { Turn::Plan } else { Turn::Ask };
-            let Some((initiator, _)) = &mut exchange.opened else {
-                return Ok(());
-            };
-            let Some(request) = initiator.poll_transmit() else {
-                return Ok(());
+            let initiator = exchange.opened.as_mut().map(|it| &mut it.0);
+            let Some(request) = initiator.and_then(Initiator::poll_transmit) else {
+                break;
             };
             let item = match request {
                 Request::Recon(payload) => {
@@ -599,22 +659,31 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 Request::Send(item) => item,
             };
-            let hands_on = match only {
-                None => true,
-                Some(author) => {
-                    let entry = self.entry_of(&log, &item.id)?;
-                    entry.is_some_and(|entry| entry.author == author)
+            let entry = self.entry_of(&log, &item.id)?;
+            let foreign = only.is_some_and(|author| entry.is_none_or(|it| it.author != author));
+            let gone = self.note_lacked((log, with), &item, entry.as_ref(), foreign);
+            if gone || foreign {
+                let code = if gone { NOT_SENT } else { "log/not_its_author" };
+                if let Some((initiator, set)) = self.opened(log, with) {
+                    if gone {
+                        set.remove(&item);
+                    }
+                    initiator.handle_send_refused(set, item.id, code.into(), now_ms);
                 }
-            };
-            if hands_on && plans {
+            } else if plans {
                 self.plan_send(log, with, item.id, now_ms)?;
-            } else if hands_on {
-                self.owe(with, Owed::Send(log, item.id));
-            } else if let Some((initiator, set)) = self.opened(log, with) {
-                let code = "log/not_its_author".into();
-                initiator.handle_send_refused(set, item.id, code, now_ms);
+            } else {
+                sends.push((entry.map(|it| it.seq), item.id));
             }
         }
+        // Oldest first, so that a peer whose log overflows keeps the newest.
+        if sends.len() > FEW_ITEMS {
+            sends.sort_unstable();
+        }
+        for (_, id) in sends {
+            self.owe(with, Owed::Send(log, id));
+        }
+        Ok(())
     }
 
     fn end_if_ended(&mut self, log: LogId, with: Did) {
@@ -624,6 +693,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             && let Some((initiator, _)) = &exchange.opened
         {
             let mut report = initiator.report();
+            report.refused_by_peer.retain(|it| it.why != NOT_SENT);
+            if exchange.plan.is_none() {
+                self.note_end((log, with), &exchange.progress, &report);
+            }
             if let Some((id, code)) = exchange.anew {
                 let why = code.to_owned();
                 report.refused_here.push(Refused { id, why });
@@ -655,6 +728,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 }
 
 impl Exchange {
+    pub(super) fn is_open(&self) -> bool {
+        self.opened.is_some()
+    }
+
     fn answered(&mut self, id: &EnvelopeId) {
         if let Some(posting) = &mut self.posting {
             posting.remove(id);

@@ -6,6 +6,7 @@ use super::retention::Retention;
 use super::rules::{Access, Judged, Rules};
 use overlane_core::group::{GroupError, GroupId, Post, Roster};
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
+use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Did, NetworkId};
 use std::collections::BTreeMap;
 
@@ -21,6 +22,7 @@ pub struct GroupRules {
     network: NetworkId,
     retention: Retention,
     rosters: BTreeMap<LogId, Verified<Roster>>,
+    remembers_evictions: bool,
 }
 
 impl GroupRules {
@@ -30,6 +32,7 @@ impl GroupRules {
             network,
             retention,
             rosters: BTreeMap::new(),
+            remembers_evictions: true,
         }
     }
 
@@ -37,6 +40,12 @@ impl GroupRules {
     /// and with its age.
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = retention;
+    }
+
+    /// Accepts evicted posts again, as release 0.1.0 does. For tests and the simulator's broken variants.
+    #[doc(hidden)]
+    pub fn forget_evictions(&mut self) {
+        self.remembers_evictions = false;
     }
 
     /// Puts a roster in force: of a group that is new here, or newer than the one it has. Whoever it
@@ -90,6 +99,14 @@ impl Rules for GroupRules {
     fn has_share(&self, log: &LogId, author: &Did) -> bool {
         let roster = self.rosters.get(log);
         roster.is_some_and(|roster| roster.subject().has(author))
+    }
+
+    fn written_ms(&self, envelope: &[u8]) -> Option<u64> {
+        Some(from_slice::<Post>(envelope).ok()?.life().issued_ms)
+    }
+
+    fn remembers_evictions(&self) -> bool {
+        self.remembers_evictions
     }
 
     fn judge(

@@ -66,6 +66,20 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 _ => Ok(seq),
             };
         }
+        self.check_not_evicted(&log, &judged, envelope, place, now_ms)?;
+        self.insert(log, judged, envelope, place, slot, now_ms)
+    }
+
+    /// Stages an envelope that is known to be new to the log.
+    pub(super) fn insert(
+        &mut self,
+        log: LogId,
+        judged: Judged,
+        envelope: &[u8],
+        place: Place,
+        slot: u32,
+        now_ms: u64,
+    ) -> Result<u64, S> {
         if self.stage.is_full() {
             return Err(Refusal::Busy.into());
         }
@@ -83,6 +97,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         if judged.expires_ms < now_ms {
             return Err(Refusal::TooOld { log }.into());
+        }
+        if let Place::At(seq) = place {
+            self.evict_on_arrival(&log, &judged, envelope, seq)?;
         }
         self.make_room(&log, &judged.author, slot, envelope.len(), now_ms)?;
         let seq = match place {
@@ -103,6 +120,31 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.counters.kept += 1;
         self.stage.events.push(Event::Kept { log, entry });
         Ok(seq)
+    }
+
+    /// A follower receives envelopes in any order. One that is older than the envelope it would displace is evicted instead.
+    fn evict_on_arrival(
+        &mut self,
+        log: &LogId,
+        judged: &Judged,
+        envelope: &[u8],
+        seq: u64,
+    ) -> Result<(), S> {
+        let retention = self.rules.retention(log);
+        let book = self.book(log)?;
+        let late = seq < book.next_seq && book.is_full(envelope.len(), &retention);
+        if !late || !self.remembers(log) {
+            return Ok(());
+        }
+        self.check_free(log, seq)?;
+        let (author, pages) = (judged.author, &mut Pages::default());
+        let displaced = self.oldest_of_share(log, &author, &retention, pages)?;
+        if displaced.is_none_or(|it| it.author != author || it.seq < seq) {
+            return Ok(());
+        }
+        let written_ms = self.rules.written_ms(envelope);
+        self.put_tombstone(log, judged.id, seq, author, written_ms)?;
+        Err(Refusal::evicted(log).into())
     }
 
     pub(super) fn check_free(&mut self, log: &LogId, seq: u64) -> Result<(), S> {
@@ -230,6 +272,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Ok(None);
         };
         let mut from = book.oldest_from(&whose);
+        // A follower stages numbers in any order, so a staged entry may be older than the durable ones.
+        let staged = self.stage.first_of(log, &whose).copied();
         for _ in 0..OLDEST_PAGES_PER_CALL {
             if pages.at(from).is_none() || self.is_broken(Mutant::ReadForEach) {
                 let entries = self.store.entries(log, from, OLDEST_PAGE);
@@ -237,11 +281,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             }
             let entries = pages.at(from).unwrap_or_default();
             let Some(last) = entries.last() else {
-                return Ok(self.stage.first_of(log, &whose).copied());
+                return Ok(staged);
             };
             let mut left = entries.iter().filter(|it| !self.stage.is_gone(log, it.seq));
             let found = left.find(|it| it.author == whose).copied();
             from = found.map_or(last.seq.saturating_add(1), |it| it.seq);
+            if let Some(staged) = staged.filter(|it| it.seq < from) {
+                self.book(log)?.note_oldest(whose, staged.seq);
+                return Ok(Some(staged));
+            }
             self.book(log)?.note_oldest(whose, from);
             if found.is_some() {
                 return Ok(found);
@@ -271,6 +319,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     pub(super) fn let_go(&mut self, log: &LogId, entry: &Entry, expired: bool) -> Closing<(), S> {
+        self.remember_eviction(log, entry)?;
         self.take_out(log, entry)?;
         self.counters.let_go += 1;
         let (log, entry) = (*log, *entry);
@@ -363,6 +412,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let most = usize::try_from(book.whole.entries).unwrap_or(usize::MAX);
             let entries = self.store.entries(log, 0, most).map_err(LogsError::Store)?;
             book.few = Some(entries.into_iter().map(|it| (it.seq, it)).collect());
+        } else {
+            book.evictions = self.load_evictions(log)?;
         }
         Ok(book)
     }

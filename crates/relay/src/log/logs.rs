@@ -7,6 +7,8 @@
 
 use super::book::{AUTHOR_ROWS, Book, HANDED_ON_SLOT, HEAD_ROWS, Numbering, is_few};
 use super::bounds::{BOOKS_CACHED, ENVELOPE_MAX_BYTES, EVICTED_PER_CALL};
+use super::differences::Difference;
+use super::evicted::{FLOOR_ROWS, SUMMARY_ROWS, TOMBSTONE_ROWS};
 use super::exchange::Exchange;
 use super::frame::{Frame, Refused, Turn};
 use super::id::{EnvelopeId, LogId};
@@ -32,6 +34,7 @@ pub struct Logs<S: LogStore, R> {
     /// Whose turn it is to be given a frame.
     pub(super) turn: Option<Did>,
     pub(super) exchanges: BTreeMap<(LogId, Did), Exchange>,
+    pub(super) differences: BTreeMap<(LogId, Did), Difference>,
     /// What waits for a host's number, by name; of the logs that were asked about.
     pub(super) outboxes: BTreeMap<LogId, BTreeSet<EnvelopeId>>,
     pub(super) events: VecDeque<Event>,
@@ -46,7 +49,14 @@ pub struct Logs<S: LogStore, R> {
 pub(super) const SLOT_ROWS: u8 = b'S';
 
 /// The kinds of rows whose keys begin with a log's name.
-const LOG_ROWS: [u8; 3] = [HEAD_ROWS, AUTHOR_ROWS, super::exchange::OUTBOX_ROWS];
+const LOG_ROWS: [u8; 6] = [
+    HEAD_ROWS,
+    AUTHOR_ROWS,
+    super::exchange::OUTBOX_ROWS,
+    TOMBSTONE_ROWS,
+    SUMMARY_ROWS,
+    FLOOR_ROWS,
+];
 
 pub(super) type Result<T, S> = std::result::Result<T, Failure<<S as LogStore>::Error>>;
 pub(super) type Closing<T, S> = std::result::Result<T, LogsError<<S as LogStore>::Error>>;
@@ -72,6 +82,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             peers: BTreeMap::new(),
             turn: None,
             exchanges: BTreeMap::new(),
+            differences: BTreeMap::new(),
             outboxes: BTreeMap::new(),
             events: VecDeque::new(),
             counters: Counters::default(),
@@ -128,13 +139,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok((whole.entries, whole.bytes))
     }
 
-    /// Makes this node follow a log whose numbers are `host`'s. Only while it holds nothing of it.
+    /// Makes this node follow a log whose numbers are `host`'s. Only while it holds nothing of it and has
+    /// evicted nothing: readers have seen the numbers of evicted envelopes.
     ///
     /// # Errors
     /// The store fails.
     pub fn follow(&mut self, log: LogId, host: Did) -> Closing<(), S> {
         let book = self.book(&log)?;
-        if book.whole.entries == 0 {
+        if book.whole.entries == 0 && !book.evictions.any() {
             *book = Book::new(Numbering::Of(host));
             self.stage.books.insert(log);
         }
@@ -162,6 +174,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.books.remove(log);
         self.stage.books.remove(log);
         self.exchanges.retain(|(of, _), _| of != log);
+        self.differences.retain(|(of, _), _| of != log);
         self.outboxes.remove(log);
         for kind in LOG_ROWS {
             let prefix: Vec<u8> = std::iter::once(kind).chain(log.0).collect();
@@ -242,6 +255,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             Err(Failure::Refused(refusal)) => Err(LogsError::Peer(refusal)),
             Err(Failure::Failed(error)) => Err(self.close(error)),
         }
+    }
+
+    /// The events that the next transaction makes durable. A row added now is part of that transaction.
+    pub fn staged(&self) -> &[Event] {
+        &self.stage.events
     }
 
     /// What the next transaction lets go of, and whether because its time is over.
@@ -380,7 +398,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let peer = peer.account;
             return Err(Refusal::NotHere { log, peer }.into());
         }
-        let judged = self.rules.judge(&log, envelope, &peer.account, now_ms)?;
+        let judged = match self.rules.judge(&log, envelope, &peer.account, now_ms) {
+            Ok(judged) => judged,
+            // Its author must not be told that an envelope which did arrive came too late.
+            Err(_) if self.is_evicted(&log, &self.rules.name(envelope))? => {
+                return Err(Refusal::evicted(&log).into());
+            }
+            Err(refusal) => return Err(refusal.into()),
+        };
         let anyone = self.is_broken(Mutant::AnyAuthor);
         if access == Access::Member && judged.author != peer.account && !anyone {
             let (id, author) = (judged.id, judged.author);
@@ -415,9 +440,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Err(Refusal::Busy.into());
         }
         let judged = self.rules.judge(&log, &envelope, &own.account, now_ms)?;
-        match self.book(&log)?.numbering {
+        let numbering = self.book(&log)?.numbering;
+        match numbering {
+            Numbering::Own if self.find(&log, &judged.id)?.is_some() => self.counters.known += 1,
+            Numbering::Own if self.is_evicted(&log, &judged.id)? => {
+                return Err(Refusal::evicted(&log).into());
+            }
+            // No floor applies: it was written just now, whatever the clock says.
             Numbering::Own => {
-                self.accept(log, judged, &envelope, Place::Next, own.slot, now_ms)?;
+                self.insert(log, judged, &envelope, Place::Next, own.slot, now_ms)?;
             }
             Numbering::Of(host) => self.put_out(log, judged.id, &envelope, host, now_ms)?,
         }
@@ -426,6 +457,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     fn commit(&mut self) -> Closing<(), S> {
         for log in std::mem::take(&mut self.stage.books) {
+            self.compact_tombstones(&log)
+                .map_err(|error| self.close(error))?;
             for (key, value) in self.book(&log)?.changed_rows(&log) {
                 self.stage.row(key, value);
             }

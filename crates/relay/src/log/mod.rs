@@ -11,6 +11,8 @@
 //! - **Content address.** An envelope is named by its content. Whoever receives one names it itself.
 //! - **Numbered once.** The holder numbers an envelope when it first sees it, in the transaction that
 //!   keeps it. The same envelope again is answered with the number it has.
+//! - **Evicted once.** An envelope that a log evicted is never accepted again, and reconciliation
+//!   comes to rest although the two sides keep different amounts.
 //! - **Durable first.** No acknowledgement, push or answer leaves before what it speaks of is durable.
 //!   After a store that failed nothing leaves any more until the logs are opened again.
 //! - **Pushes before the answer.** A round's envelopes leave before the payload that answers it.
@@ -22,6 +24,8 @@
 
 mod book;
 pub mod bounds;
+mod differences;
+mod evicted;
 mod exchange;
 mod frame;
 pub mod group;
@@ -41,6 +45,7 @@ pub mod testkit;
 mod told;
 
 pub use book::Numbering;
+pub use evicted::{BELOW_FLOOR, EVICTED, is_evicted};
 pub use frame::{Frame, Named, Refused, Space, Turn};
 pub(crate) use id::mail_id;
 pub use id::{EnvelopeId, LogId, address, shared_place};

@@ -64,6 +64,17 @@ pub trait Rules {
         address(envelope)
     }
 
+    /// The date that the author signed into an envelope that [`judge`](Self::judge) accepted. Without dates, a log
+    /// recognises only its last [`TOMBSTONES_KEPT`](super::bounds::TOMBSTONES_KEPT) evictions.
+    fn written_ms(&self, _envelope: &[u8]) -> Option<u64> {
+        None
+    }
+
+    /// Whether a log that evicts its oldest envelopes refuses them afterwards.
+    fn remembers_evictions(&self) -> bool {
+        true
+    }
+
     /// What one peer may cost.
     fn allowance(&self) -> Allowance {
         Allowance::default()

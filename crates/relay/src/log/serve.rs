@@ -5,7 +5,7 @@
 //! when its frame leaves, so what waits for a slow peer is names. Both spaces are answered out of the
 //! store's index: what is read are the records of the ranges that are open.
 
-use super::bounds::{NAMED_WORK_BYTES, PUSH_IDS, RECON_MAX_BYTES};
+use super::bounds::{FEW_ITEMS, NAMED_WORK_BYTES, PUSH_IDS, RECON_MAX_BYTES};
 use super::frame::{Frame, NAMED_BYTES, Named, Refused, Space, Turn};
 use super::id::LogId;
 use super::logs::{Closing, Logs, Result};
@@ -85,16 +85,22 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 let plans = turn == Turn::Plan && !self.is_broken(Mutant::PushThePlanned);
                 let mut named = Vec::new();
+                let mut numbers = Vec::with_capacity(response.push.len());
                 for item in response.push {
                     // In the shared space an item's place is not its number.
-                    let seq = match space {
+                    numbers.extend(match space {
                         Space::Numbered => Some(item.seq),
                         Space::Shared => self.find(&log, &item.id)?,
-                    };
-                    match seq {
-                        Some(seq) if plans => self.name(&log, seq, &mut named)?,
-                        Some(seq) => self.owe(peer, Owed::Push(log, seq)),
-                        None => {}
+                    });
+                }
+                // Oldest first, so that a peer whose log overflows keeps the newest.
+                if numbers.len() > FEW_ITEMS {
+                    numbers.sort_unstable();
+                }
+                for seq in numbers {
+                    match plans {
+                        true => self.name(&log, seq, &mut named)?,
+                        false => self.owe(peer, Owed::Push(log, seq)),
                     }
                 }
                 if !named.is_empty() {
@@ -208,11 +214,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 Frame::Named { log, items }.to_bytes()
             }
             Owed::Send(log, id) => {
-                let Some(seq) = self.find(&log, &id)? else {
-                    return Ok(None);
+                let envelope = match self.find(&log, &id)? {
+                    Some(seq) => self.store.envelope(&log, seq).map_err(LogsError::Store)?,
+                    None => None,
                 };
-                let envelope = self.store.envelope(&log, seq).map_err(LogsError::Store)?;
                 let Some(envelope) = envelope else {
+                    self.note_vanished(log, to, id);
                     return Ok(None);
                 };
                 let envelope = envelope.as_slice();

@@ -15,6 +15,7 @@ pub(super) struct Stage {
     entries: BTreeMap<(LogId, u64), Entry>,
     gone: BTreeSet<(LogId, u64)>,
     gone_ids: BTreeSet<(LogId, EnvelopeId)>,
+    pub(super) tombstones: BTreeSet<(LogId, EnvelopeId)>,
     pub(super) books: BTreeSet<LogId>,
     /// Told once it is durable, in this order.
     pub(super) owed: Vec<(Did, Owed)>,
@@ -44,6 +45,19 @@ impl Stage {
 
     pub(super) fn entry(&self, log: &LogId, seq: u64) -> Option<&Entry> {
         self.entries.get(&(*log, seq))
+    }
+
+    /// The bytes of a staged entry.
+    pub(super) fn envelope(&self, log: &LogId, seq: u64) -> Option<&[u8]> {
+        let staged = self.entry(log, seq)?;
+        self.changes.iter().rev().find_map(|change| match change {
+            Change::Append {
+                log: of,
+                entry,
+                envelope,
+            } if of == log && entry == staged => Some(envelope.as_slice()),
+            _ => None,
+        })
     }
 
     /// The first staged entry of a log.
@@ -94,6 +108,7 @@ impl Stage {
         self.entries.clear();
         self.gone.clear();
         self.gone_ids.clear();
+        self.tombstones.clear();
         std::mem::take(&mut self.changes)
     }
 }

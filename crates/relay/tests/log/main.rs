@@ -9,6 +9,7 @@
 )]
 
 mod durable;
+mod evicted;
 mod frames;
 mod groups;
 mod hostile;

@@ -92,6 +92,11 @@ impl Rules for Plain {
         self.shares.as_ref().is_none_or(|it| it.contains(author))
     }
 
+    /// An envelope's number is its date.
+    fn written_ms(&self, envelope: &[u8]) -> Option<u64> {
+        Some(u64::from_be_bytes(*envelope.get(20..)?.first_chunk()?))
+    }
+
     fn slot_bytes(&self) -> u64 {
         self.slot_bytes
     }

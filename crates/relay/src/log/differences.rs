@@ -1,0 +1,278 @@
+//! The lasting differences between a log here and at a peer with other retention limits.
+//!
+//! Law (comes to rest): an envelope that one side evicted is transferred at most once more while this node runs.
+//!
+//! The side that drives a reconciliation describes the set that it expects the peer to hold: its own envelopes, plus
+//! those it evicted and the peer still holds, minus those the peer evicted. Fingerprints then match although the logs
+//! differ. The peer needs no support for this, and a wrong expectation is corrected like any other difference.
+//!
+//! A follower also skips the host's numbers below its newest eviction, so its cost does not grow with the host's log.
+
+use std::collections::BTreeSet;
+
+use overlane_core::Did;
+use overlane_recon::bounds::MISSING_TRACKED_MAX;
+use overlane_recon::{End, Item, ItemSet, Report};
+
+use super::bounds::{DIFFERENCES_MAX, FEW_ITEMS, TOMBSTONES_KEPT};
+use super::evicted::is_evicted;
+use super::frame::Space;
+use super::id::{EnvelopeId, LogId, shared_place};
+use super::logs::{Closing, Logs};
+use super::rules::Rules;
+use super::store::{Entry, LogStore};
+
+/// The reason recorded for an item that the peer lacks and that is not sent. It appears in no report.
+pub(super) const NOT_SENT: &str = "not sent";
+
+/// An envelope stored this long ago is not dated in the future, so `log/too_old` is final for it.
+const DATED_AHEAD_MAX_MS: u64 = 24 * 3_600 * 1_000;
+
+/// What is known of one peer's copy of one log.
+#[derive(Debug)]
+pub(super) struct Difference {
+    space: Space,
+    /// Evicted here, and presumably held there.
+    only_there: ItemSet,
+    /// Held here, and not wanted there.
+    only_here: ItemSet,
+    /// How many items the two sets may hold.
+    room: usize,
+    /// Evictions since the last reconciliation opened.
+    unconfirmed: usize,
+    /// Whether the next reconciliation compares the numbers that a follower usually skips.
+    compares_all: bool,
+    /// The last settled reconciliation covered all of this node's numbers below this.
+    settled_below: u64,
+}
+
+/// What a running reconciliation has learned.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Numbers below this are skipped.
+    pub(super) from: u64,
+    /// Items in the set at the opening, and items that the peer turned out to lack.
+    opened_with: usize,
+    lacked: usize,
+    /// Envelopes of other authors that the peer lacks and that a member may not send.
+    foreign: usize,
+    /// All numbers below this are covered once the reconciliation settles.
+    covered_below: u64,
+    /// The lowest number of a push that may be accepted later.
+    lowest_refused: Option<u64>,
+    /// Envelopes that the peer acknowledged.
+    acknowledged: BTreeSet<EnvelopeId>,
+    /// Envelopes that were evicted while their frame waited.
+    pub(super) vanished: Vec<EnvelopeId>,
+}
+
+impl Difference {
+    fn new(space: Space) -> Self {
+        Self {
+            space,
+            only_there: ItemSet::new(),
+            only_here: ItemSet::new(),
+            room: 0,
+            unconfirmed: 0,
+            compares_all: false,
+            settled_below: 0,
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.only_there.len() + self.only_here.len()
+    }
+
+    fn item(&self, seq: u64, id: EnvelopeId) -> Item {
+        let seq = match self.space {
+            Space::Numbered => seq,
+            Space::Shared => shared_place(&id),
+        };
+        Item { seq, id }
+    }
+
+    fn add_there(&mut self, item: Item) {
+        if self.len() < self.room {
+            // The one number that a set refuses is no envelope's.
+            let _ = self.only_there.insert(item);
+        }
+    }
+
+    fn add_here(&mut self, entry: &Entry) {
+        if self.len() < self.room {
+            let _ = self.only_here.insert(self.item(entry.seq, entry.id));
+        }
+    }
+}
+
+impl Progress {
+    /// The followed host pushed the envelope of this number.
+    pub(super) fn pushed(&mut self, seq: u64, done: bool) {
+        match done {
+            true => self.covered_below = self.covered_below.max(seq.saturating_add(1)),
+            false => self.lowest_refused = Some(self.lowest_refused.map_or(seq, |it| it.min(seq))),
+        }
+    }
+
+    /// The peer acknowledged an envelope. Others may have been numbered before it, in a range that was already settled.
+    pub(super) fn acknowledged(&mut self, space: Space, id: EnvelopeId, seq: u64) {
+        if space == Space::Numbered && seq == self.covered_below {
+            self.covered_below = seq.saturating_add(1);
+        }
+        if self.acknowledged.len() < MISSING_TRACKED_MAX {
+            self.acknowledged.insert(id);
+        }
+    }
+}
+
+impl<S: LogStore, R: Rules> Logs<S, R> {
+    /// The last settled reconciliation with `with` covered every number of this node's below the result: a follower
+    /// received what its host had there, and any other node offered what it had there.
+    pub fn settled_below(&self, log: &LogId, with: &Did) -> Option<u64> {
+        let difference = self.differences.get(&(*log, *with));
+        difference.map(|it| it.settled_below)
+    }
+
+    /// Forgets how the copies of a log differ at the peers that `keep` rejects. Nothing is lost: the next reconciliation
+    /// with such a peer transfers the difference once more.
+    pub fn retain_differences(&mut self, mut keep: impl FnMut(&LogId, &Did) -> bool) {
+        let running = &self.exchanges;
+        self.differences
+            .retain(|key, _| running.contains_key(key) || keep(&key.0, &key.1));
+    }
+
+    /// Turns the log's own set into the set that the peer is expected to hold.
+    pub(super) fn expect_at_peer(
+        &mut self,
+        (log, with): (LogId, Did),
+        space: Space,
+        set: &mut ItemSet,
+    ) -> Closing<Progress, S> {
+        let book = self.book(&log)?;
+        let (passed, evicted) = (book.evictions.passed(), book.evictions.any());
+        let mut progress = Progress {
+            covered_below: book.next_seq,
+            ..Progress::default()
+        };
+        if !self.remembers(&log) {
+            return Ok(progress);
+        }
+        let known = self.differences.remove(&(log, with));
+        let known = known.filter(|it| it.space == space);
+        let is_new = known.is_none();
+        let mut difference = known.unwrap_or_else(|| Difference::new(space));
+        let elsewhere: usize = self.differences.values().map(Difference::len).sum();
+        difference.room = DIFFERENCES_MAX.saturating_sub(elsewhere);
+        difference.unconfirmed = 0;
+        if is_new && evicted {
+            for (id, tombstone) in self.tombstones(&log)? {
+                difference.add_there(difference.item(tombstone.seq, id));
+            }
+        }
+        let still_here = difference.only_here.iter().filter(|it| set.remove(it));
+        difference.only_here = still_here.collect();
+        // The newest passed number is compared too: a host that lacks it may have renumbered its log.
+        let from = passed.saturating_sub(1);
+        let newest = set.last().max(difference.only_there.last());
+        let anchored = newest.is_some_and(|it| it.seq >= from);
+        if space == Space::Numbered && anchored && !difference.compares_all {
+            progress.from = from;
+            set.remove_before(from);
+            difference.only_there.remove_before(from);
+        }
+        for item in difference.only_there.iter() {
+            let _ = set.insert(item);
+        }
+        progress.opened_with = set.len();
+        self.differences.insert((log, with), difference);
+        Ok(progress)
+    }
+
+    /// Presumes that every peer still holds what is evicted here.
+    pub(super) fn note_eviction(&mut self, log: &LogId, entry: &Entry) {
+        let peers = (*log, Did([0; 20]))..=(*log, Did([u8::MAX; 20]));
+        for (key, difference) in self.differences.range_mut(peers) {
+            let item = difference.item(entry.seq, entry.id);
+            // A peer that stays offline must not make this grow.
+            let follows = difference.unconfirmed < TOMBSTONES_KEPT
+                || self.exchanges.get(key).is_some_and(|it| it.is_open());
+            if !difference.only_here.remove(&item) && follows {
+                difference.unconfirmed += 1;
+                difference.add_there(item);
+            }
+        }
+    }
+
+    /// The peer pushed an item that is now held here, or that was evicted here.
+    pub(super) fn note_pushed(&mut self, key: (LogId, Did), item: Item, held: bool) {
+        match self.differences.get_mut(&key) {
+            Some(difference) if held => drop(difference.only_here.remove(&item)),
+            Some(difference) => difference.add_there(item),
+            None => {}
+        }
+    }
+
+    /// The peer lacks an item, which is held here as `entry`. Returns whether there is nothing to send.
+    pub(super) fn note_lacked(
+        &mut self,
+        key: (LogId, Did),
+        item: &Item,
+        entry: Option<&Entry>,
+        foreign: bool,
+    ) -> bool {
+        let progress = self.exchanges.get_mut(&key).map(|it| &mut it.progress);
+        let Some((progress, difference)) = progress.zip(self.differences.get_mut(&key)) else {
+            return false;
+        };
+        progress.lacked += 1;
+        let Some(entry) = entry else {
+            difference.only_there.remove(item);
+            return true;
+        };
+        progress.foreign += usize::from(foreign);
+        // A few are probably on their way to the peer, and naming them is cheaper than having them pushed back.
+        if foreign && progress.foreign > FEW_ITEMS {
+            difference.add_here(entry);
+        }
+        // The peer evicted it after acknowledging it. One without tombstones would accept it again without end.
+        progress.acknowledged.contains(&item.id)
+    }
+
+    /// The peer refused an envelope. One that it will never accept is left out of later reconciliations.
+    pub(super) fn note_refused(
+        &mut self,
+        key: (LogId, Did),
+        id: &EnvelopeId,
+        code: &str,
+        now_ms: u64,
+    ) -> Closing<(), S> {
+        let too_old = code == "log/too_old";
+        if !(too_old || is_evicted(code)) || !self.differences.contains_key(&key) {
+            return Ok(());
+        }
+        let is_final =
+            |it: &Entry| !too_old || now_ms.saturating_sub(it.stored_ms) > DATED_AHEAD_MAX_MS;
+        let entry = self.entry_of(&key.0, id)?.filter(is_final);
+        if let Some((entry, difference)) = entry.zip(self.differences.get_mut(&key)) {
+            difference.add_here(&entry);
+        }
+        Ok(())
+    }
+
+    /// A reconciliation has ended.
+    pub(super) fn note_end(&mut self, key: (LogId, Did), progress: &Progress, report: &Report) {
+        let settled = report.end == Some(End::Settled);
+        let Some(difference) = self.differences.get_mut(&key).filter(|_| settled) else {
+            return;
+        };
+        difference.settled_below = progress.covered_below;
+        difference.compares_all = progress.from > 0 && progress.lacked >= progress.opened_with;
+        let below = progress.lowest_refused.unwrap_or(u64::MAX);
+        if difference.space == Space::Numbered
+            && let Some(book) = self.books.get_mut(&key.0)
+            && book.evictions.settle(progress.covered_below.min(below))
+        {
+            self.stage.books.insert(key.0);
+        }
+    }
+}
