@@ -389,7 +389,7 @@ fn what_the_environment_and_flags_say_wrongly_is_told_with_their_names() {
     let of =
         |name: &str, value: &str| Sources::of_environment([(name.to_owned(), value.to_owned())]);
     for (name, value, words) in [
-        ("OVERLANE_NETWORK", "one", "no number"),
+        ("OVERLANE_NETWORK", "one", "whole number"),
         ("OVERLANE_LINKS_MAX", "0", "1 to 328 links"),
         ("OVERLANE_PEERS", "http://127.0.0.1:1,x", "http://"),
         ("OVERLANE_ICE_SERVERS", "[{ url = 1 }]", "expected text"),
