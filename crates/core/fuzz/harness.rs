@@ -3,6 +3,8 @@
 use overlane_core::identity::{Delegation, VerifyContext};
 use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
+use overlane_core::replay::Fence;
+use overlane_core::replay::marker::Marker;
 use overlane_core::signal::{Answer, Offer, OfferDigest};
 use overlane_core::transaction::{ForkEvidence, Payload, SignedHeader, Transaction};
 use overlane_core::tunnel::{FRAGMENT_MAX_BYTES, PeerKey, Reassembler};
@@ -19,6 +21,11 @@ const CONTEXT: VerifyContext = VerifyContext {
 /// Bytes are the one form of a value, or refused.
 pub(crate) fn cbor(bytes: &[u8]) {
     let _: Option<Value> = one_form(bytes);
+    one_form::<Fence>(bytes);
+    // Most inputs lack the header, and would not reach the entries.
+    if let Ok(mut marker) = Marker::decode(&[b"overlane replay marker 1\n", bytes].concat()) {
+        assert_eq!(Marker::decode(&marker.encode()), Ok(marker));
+    }
 }
 
 /// Tunnel records are rejected, or are the one encoding of their message. Each pair of input bytes

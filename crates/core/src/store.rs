@@ -303,6 +303,16 @@ pub enum StoreError {
         /// The name asked for.
         name: RecordName,
     },
+    /// The replay store lacks records that it once made durable.
+    #[error(
+        "the replay store {path} was lost or rolled back ({cause}), so the node could admit messages twice"
+    )]
+    RolledBack {
+        /// The store's directory.
+        path: String,
+        /// What the rollback marker shows.
+        cause: String,
+    },
 }
 
 fn holder(pid: Option<u32>) -> String {
@@ -328,6 +338,7 @@ impl Coded for StoreError {
             Self::BadRecord { .. } => "store/bad_record",
             Self::RecordTooLarge { .. } => "store/record_too_large",
             Self::Damaged { .. } => "store/damaged",
+            Self::RolledBack { .. } => "store/rolled_back",
             Self::UnknownRecord { .. } => "store/unknown_record",
         }
     }

@@ -235,6 +235,7 @@ impl Peer {
         let bytes = place_bytes(&payload);
         self.quota
             .charge(lane, payload.origin(), bytes, now.steady_ms);
+        self.read_clock(&payload, now);
         let ticket = self.engine.stage_admission(payload, introducer, now);
         self.staged
             .insert(ticket, Staged::Admission(link, lane, bytes));
@@ -277,6 +278,9 @@ impl Peer {
             Outcome::Refused { refusal, item } => {
                 if let replay::Refusal::Quota { stream, .. } = refusal {
                     self.quota.observe(stream, lane.0, true, now);
+                }
+                if let replay::Refusal::Fenced { stream, .. } = refusal {
+                    self.challenge(stream.origin, now);
                 }
                 if let (replay::Refusal::Fork(forked), Some(offered)) = (&refusal, &item) {
                     self.keep_evidence(forked, offered, now);

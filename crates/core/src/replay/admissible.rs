@@ -51,4 +51,8 @@ impl Candidate for Verified<Payload> {
     fn signed_header(&self) -> Vec<u8> {
         to_vec(&self.header())
     }
+
+    fn is_first_hand(&self) -> bool {
+        self.hop() == self.origin() && self.hop_proof().life() == self.transaction().proof().life()
+    }
 }

@@ -165,6 +165,7 @@ impl Counters {
             Refusal::PendingFull => &mut self.pending_full,
             Refusal::StorageUnavailable
             | Refusal::StoreFailed { .. }
+            | Refusal::Fenced { .. }
             | Refusal::ReservationSize { .. }
             | Refusal::EvidenceTooLarge { .. } => &mut self.other_refusal,
         }

@@ -29,7 +29,7 @@ mod table;
 pub use judge::{LEASE_LIFE_MS, SIGN_WITHIN_MS};
 pub use restore::restored;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use self::batch::Touched;
@@ -39,6 +39,7 @@ use self::table::Tables;
 use super::bounds::Levels;
 use super::clock::{Now, Witness};
 use super::counters::{Counters, add, bump};
+use super::fence::{CLOCK_READINGS_MAX, Fence};
 use super::forks::{FORK_LOG_CAPACITY, HeaderRing};
 use super::outcome::{Candidate, Custodial, Outcome, Staged, Ticket};
 use super::quota::{Quota, QuotaLimits, RelayedLimits};
@@ -143,6 +144,7 @@ impl<T: Candidate> Engine<T> {
                 quota: Quota::new(config.quota),
                 volatile: Volatile::default(),
                 witness: Witness::default(),
+                clock_readings: BTreeMap::new(),
                 open: Touched::default(),
             },
             authority: Authority::Absent,
@@ -213,6 +215,25 @@ impl<T: Candidate> Engine<T> {
     /// A peer proved, freshly (over a nonce of ours), that it signed at `issued_ms` by its clock.
     pub fn handle_witness(&mut self, issued_ms: u64, now: Now) {
         self.state.witness.hear(issued_ms, now);
+    }
+
+    /// What the store refuses because it has lost history.
+    pub const fn fence(&self) -> &Fence {
+        &self.state.tables.fence
+    }
+
+    /// Whether [`handle_clock_reading`](Self::handle_clock_reading) would have an effect.
+    pub fn wants_clock_reading(&self, origin: Did) -> bool {
+        let readings = &self.state.clock_readings;
+        readings.len() < CLOCK_READINGS_MAX && !readings.contains_key(&origin)
+    }
+
+    /// `origin` signed over a nonce of this process at `issued_ms` on its own clock. Transactions
+    /// that it issues from then on pass the fence.
+    pub fn handle_clock_reading(&mut self, origin: Did, issued_ms: u64) {
+        if self.wants_clock_reading(origin) {
+            self.state.clock_readings.insert(origin, issued_ms);
+        }
     }
 
     /// Stages the admission of a verified transaction whose final destination is this node.

@@ -17,12 +17,14 @@ mod custody;
 mod engine;
 #[cfg(test)]
 mod explore;
+mod fence;
 mod forks;
 mod gaps;
 mod gather;
 #[cfg(feature = "inspect")]
 pub mod inspect;
 mod lease;
+pub mod marker;
 mod outcome;
 mod quota;
 pub mod record;
@@ -42,6 +44,7 @@ pub use custody::{CUSTODY_CAPACITY, CustodyEntry};
 pub use engine::{
     Batch, BatchId, Engine, EngineConfig, LEASE_LIFE_MS, NotInFlight, SIGN_WITHIN_MS, restored,
 };
+pub use fence::{CLOCK_READINGS_MAX, FENCED_RECORDS_MAX, Fence};
 pub use forks::{FORK_LOG_CAPACITY, HEADER_MAX_BYTES, HEADER_RING_CAPACITY};
 pub use gaps::{GAPS_MAX, GAPS_MAX_BYTES, Gaps};
 pub use gather::{GATHER_RESULTS, Gather};

@@ -33,6 +33,11 @@ pub trait Candidate {
     /// Everything its signature covers but the data itself, encoded: one half of the evidence,
     /// should its origin sign another transaction under the same sequence.
     fn signed_header(&self) -> Vec<u8>;
+    /// Whether its origin signed it together with the hop proof that it arrived under. A
+    /// transaction that is forwarded or offered again gets a new hop proof.
+    fn is_first_hand(&self) -> bool {
+        false
+    }
 }
 
 /// One call's place among all calls of an engine.

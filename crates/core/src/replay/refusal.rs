@@ -179,6 +179,19 @@ pub enum Refusal {
     /// As many transitions wait for the store as may.
     #[error("{PENDING_MAX} transitions wait for the replay store")]
     PendingFull,
+    /// The store has lost history, so the transaction may have been admitted before.
+    #[error(
+        "sequence {sequence} of stream {stream} may be a replay: it was signed before this node's \
+         replay store was recovered"
+    )]
+    Fenced {
+        /// The stream.
+        stream: StreamKey,
+        /// The sequence.
+        sequence: u64,
+        /// The last issue time that is refused, in Unix milliseconds.
+        until_ms: u64,
+    },
 }
 
 /// A sequence that its origin signed twice.
@@ -211,6 +224,7 @@ impl Refusal {
                 | Self::Stale { .. }
                 | Self::NotInCustody { .. }
                 | Self::SpentMail { .. }
+                | Self::Fenced { .. }
                 | Self::Expired { .. }
         )
     }
@@ -243,6 +257,7 @@ impl Coded for Refusal {
             Self::ReservationSize { .. } => "replay/reservation_size",
             Self::ForkLogFull => "replay/fork_log_full",
             Self::EvidenceTooLarge { .. } => "replay/evidence_too_large",
+            Self::Fenced { .. } => "replay/fenced",
             Self::PendingFull => "replay/pending_full",
         }
     }
@@ -264,6 +279,7 @@ impl Coded for Refusal {
             | Self::ClockSuspect { .. }
             | Self::LinkLocalStreamsFull { .. }
             | Self::SequencesExhausted { .. }
+            | Self::Fenced { .. }
             | Self::ForkLogFull
             | Self::PendingFull => Fault::RefusedByBound,
         }

@@ -1,6 +1,8 @@
 //! What a peer tells its replay engine beside the messages: whose clock was witnessed, which
 //! namespaces guard themselves, which links ended.
 
+mod fence;
+
 use overlane_core::identity::{Life, Signer};
 use overlane_core::replay::{RIPE_MS, WITNESS_LIFE_MS};
 use overlane_core::transaction::{Payload, RelayFields};

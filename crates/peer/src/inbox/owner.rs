@@ -374,8 +374,8 @@ impl Peer {
         }
     }
 
-    /// Whether a mail that was refused so came before: over a link, or as mail that was taken. Below the floor that is
-    /// not known: it may have left custody untaken, as when a home is put back.
+    /// Whether a mail that was refused so came before: over a link, or as mail that was taken. Below the floor or the
+    /// fence that is not known: it may have left custody untaken, as when a home is put back.
     fn had_before(&self, mail: &impl Candidate, refusal: &replay::Refusal) -> bool {
         let stream = mail.stream();
         let admitted = match refusal {
@@ -386,7 +386,9 @@ impl Peer {
             }
             _ => false,
         };
-        admitted && replay::spent_ms(stream.class, mail.last_ms()) >= self.engine.floor().mail_ms
+        admitted
+            && mail.issued_ms() > self.engine.fence().until_ms(&stream)
+            && replay::spent_ms(stream.class, mail.last_ms()) >= self.engine.floor().mail_ms
     }
 
     fn mail_refused(
@@ -412,6 +414,7 @@ impl Peer {
             replay::Refusal::Replay { .. }
             | replay::Refusal::Stale { .. }
             | replay::Refusal::Fork(_)
+            | replay::Refusal::Fenced { .. }
             | replay::Refusal::SpentMail { .. } => {
                 self.keep(Job::Lost(digest), false, now);
                 count(&mut self.mail.counters.lost, code);

@@ -198,6 +198,9 @@ impl Peer {
         {
             return self.take_report(from, digest, destination, why, now);
         }
+        if self.answers_challenge(from, &message) {
+            return Ok(());
+        }
         let via = relay.reply_via;
         if let RingMessage::Offer { id, offer } = message {
             self.take_offer((from, via, id), offer, carrier);

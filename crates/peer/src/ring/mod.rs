@@ -8,6 +8,7 @@
 //! Source: protocol decisions 6 and 7.
 
 mod asks;
+mod challenge;
 mod control;
 mod forward;
 mod reports;
@@ -29,6 +30,7 @@ pub use reports::{RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS};
 pub use slots::{LINKS_DEFAULT_MAX, RING_RESERVE};
 
 use asks::Asks;
+use challenge::Challenges;
 use control::Controls;
 use reports::Reports;
 
@@ -45,6 +47,7 @@ pub(super) struct RingPart {
     /// None until the peer is told to join.
     pub(super) ring: Option<Ring>,
     controls: Controls,
+    challenges: Challenges,
     asks: Asks,
     reports: Reports,
     links_max: usize,
@@ -60,6 +63,7 @@ impl RingPart {
             linked_high_water: 0,
             ring: None,
             controls: Controls::new([0; 32]),
+            challenges: Challenges::default(),
             asks: Asks::default(),
             reports: Reports::new(steady_ms),
             links_max: LINKS_DEFAULT_MAX,
@@ -145,6 +149,7 @@ impl Peer {
         }
         self.ring.ring = Some(ring);
         self.ring.controls = Controls::new(seed);
+        self.ring.challenges = Challenges::new(&seed);
         self.seed_mail(&seed);
         self.settle(now);
     }
@@ -193,6 +198,7 @@ impl Peer {
             self.ring.failures.remove(&peer);
             ring.handle_linked(peer, now.steady_ms);
             self.make_room(peer, now);
+            self.challenge(peer, now);
         } else {
             ring.handle_unlinked(peer, now.steady_ms);
         }

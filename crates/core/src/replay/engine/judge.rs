@@ -80,6 +80,7 @@ impl State {
         }
         let verdict = receiver.record.classify(sequence, digest, mail);
         refuse_verdict(verdict, item)?;
+        self.check_fence(item, introducer)?;
         self.check_floor(item, introducer, verdict, now)?;
         let used = self.charge(item, introducer, now)?;
         let op = Op::Admit {
@@ -174,10 +175,31 @@ impl State {
     ) -> Result<(), Refusal> {
         let stream = item.stream();
         self.check_available(Table::Receiver, &stream)?;
+        self.check_fence(item, introducer)?;
         self.check_floor(item, introducer, Verdict::First, now)?;
         let used = self.tables.receivers_used();
         let share = self.tables.slots.check(introducer, used);
         share.map_err(|full| Refusal::StreamShareFull { stream, full })
+    }
+
+    /// Refuses a transaction that may have been admitted in history that the store has lost.
+    fn check_fence(&self, item: &impl Candidate, introducer: Introducer) -> Result<(), Refusal> {
+        let (stream, issued_ms) = (item.stream(), item.issued_ms());
+        let until_ms = self.tables.fence.until_ms(&stream);
+        if until_ms == 0 || issued_ms > until_ms {
+            return Ok(());
+        }
+        let direct = matches!(introducer, Introducer::Slot(slot)
+            if self.tables.slots.peer(slot) == Some(stream.origin));
+        let reading = self.clock_readings.get(&stream.origin);
+        if (direct && item.is_first_hand()) || reading.is_some_and(|at_ms| issued_ms >= *at_ms) {
+            return Ok(());
+        }
+        Err(Refusal::Fenced {
+            stream,
+            sequence: item.sequence(),
+            until_ms,
+        })
     }
 
     /// Refuses what a stream that was retired may have admitted: a live transaction whose proof has

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::state::State;
 use super::table::{Receiver, Sender, Tables};
 use crate::replay::clock::Now;
+use crate::replay::fence::{Fence, bytes_of};
 use crate::replay::lease::Lease;
 use crate::replay::record::Record;
 use crate::replay::unrestorable::Bad;
@@ -18,12 +19,28 @@ impl State {
     pub(super) fn restore(&mut self, scan: Scan, now: Now) {
         self.tables = Tables::new(self.tables.slots.without_charges());
         self.open = Default::default();
+        let fence = Fence::name();
         for (name, found) in scan.records {
+            if name == fence {
+                self.put_fence(found, now);
+                continue;
+            }
             match restored(name, found) {
                 Ok(record) => self.put(name, record, now),
                 Err(bad) => {
                     self.tables.unrestorable.insert(name, bad);
                 }
+            }
+        }
+    }
+
+    /// A damaged fence is replaced by the highest one that it can have been.
+    fn put_fence(&mut self, found: Found, now: Now) {
+        match Fence::restored(found) {
+            Ok(fence) => self.tables.fence = fence,
+            Err(bad) => {
+                self.tables.fence.raise(now.wall_ms);
+                self.tables.unrestorable.insert(Fence::name(), bad);
             }
         }
     }
@@ -63,16 +80,11 @@ impl State {
     }
 }
 
-/// The record that a store holds under `name`, or why it does not restore.
+/// The record that a store holds under `name`, or why it does not restore. The record under
+/// [`Fence::name`] has its own decoder.
 ///
 /// # Errors
 /// What is wrong with it.
 pub fn restored(name: RecordName, found: Found) -> Result<Record, Bad> {
-    match found {
-        Found::Bytes(bytes) => Record::decode_filed(&bytes, name).map_err(Bad::from),
-        Found::Torn(cause) => Err(Bad::Torn(cause)),
-        Found::Foreign(own) => Err(Bad::Foreign(own)),
-        Found::Unreadable(cause) => Err(Bad::Unreadable(cause)),
-        Found::Missing => Err(Bad::Missing),
-    }
+    Record::decode_filed(&bytes_of(found)?, name).map_err(Bad::from)
 }

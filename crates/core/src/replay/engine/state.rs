@@ -3,12 +3,13 @@
 //! Nothing here judges; what is called has been judged. Every method first notes what the thing
 //! it changes was, so that [`Touched::undo`](super::batch::Touched::undo) is exact.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::batch::Touched;
 use super::schedule::{Due, ripe_ms};
 use super::table::{Receiver, Sender, Tables};
-use crate::ids::StreamKey;
+use crate::ids::{Did, StreamKey};
 use crate::replay::clock::{Now, Witness};
 use crate::replay::lease::Lease;
 use crate::replay::quota::{Bucket, Quota};
@@ -26,6 +27,8 @@ pub(super) struct State {
     pub(super) quota: Quota,
     pub(super) volatile: Volatile,
     pub(super) witness: Witness,
+    /// For each origin that answered a challenge, the issue time of its answer.
+    pub(super) clock_readings: BTreeMap<Did, u64>,
     pub(super) open: Touched,
 }
 

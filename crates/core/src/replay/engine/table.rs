@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::schedule::{Schedule, ripe_ms};
 use crate::ids::StreamKey;
+use crate::replay::fence::Fence;
 use crate::replay::lease::Lease;
 use crate::replay::record::{FloorRecord, ForkRecord, ReceiverRecord, SenderRecord};
 use crate::replay::slots::Slots;
@@ -41,6 +42,7 @@ pub(super) struct Tables {
     pub(super) receivers: BTreeMap<StreamKey, Receiver>,
     pub(super) senders: BTreeMap<StreamKey, Sender>,
     pub(super) floor: Arc<FloorRecord>,
+    pub(super) fence: Fence,
     pub(super) forks: BTreeMap<StreamKey, Arc<ForkRecord>>,
     pub(super) unrestorable: Unrestorable,
     pub(super) slots: Slots,
@@ -56,6 +58,7 @@ impl Tables {
             receivers: BTreeMap::new(),
             senders: BTreeMap::new(),
             floor: Arc::default(),
+            fence: Fence::default(),
             forks: BTreeMap::new(),
             unrestorable: Unrestorable::new(),
             slots,

@@ -1,0 +1,108 @@
+//! Lets new traffic through the replay fence of a recovered store.
+//!
+//! The fence refuses everything issued up to σ after the recovery, because an origin's clock may be
+//! that far ahead. A ping with an unpredictable id asks for the origin's own clock: its answer was
+//! signed after this node started, and so is everything that it issues from then on.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Did;
+use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
+use overlane_core::replay::Candidate;
+use overlane_core::ring::{RequestId, RingMessage};
+use overlane_core::transaction::{Message, Payload};
+
+use crate::{Now, Peer};
+
+/// The least time between two challenges to one origin.
+const SPACING_MS: u64 = 1_000;
+
+/// Origins that are challenged within that time. Others are challenged at a later refusal.
+const CHALLENGES_MAX: usize = 64;
+
+/// The challenges of one process.
+#[derive(Debug, Default)]
+pub(super) struct Challenges {
+    /// Derives the ids; `None` until the node joins the ring.
+    key: Option<[u8; 32]>,
+    /// When each origin was last challenged, on the monotonic clock.
+    sent: BTreeMap<Did, u64>,
+}
+
+impl Challenges {
+    /// `seed` must be random.
+    pub(super) fn new(seed: &[u8; 32]) -> Self {
+        Self {
+            key: Some(blake3::derive_key("overlane fence challenge", seed)),
+            sent: BTreeMap::new(),
+        }
+    }
+
+    fn id(&self, origin: Did) -> Option<RequestId> {
+        let hash = blake3::keyed_hash(self.key.as_ref()?, &origin.0);
+        Some(RequestId(u64::from_le_bytes(
+            *hash.as_bytes().first_chunk()?,
+        )))
+    }
+
+    fn may_send(&mut self, origin: Did, steady_ms: u64) -> bool {
+        self.sent
+            .retain(|_, at_ms| steady_ms.saturating_sub(*at_ms) < SPACING_MS);
+        let free = self.sent.len() < CHALLENGES_MAX && !self.sent.contains_key(&origin);
+        if free {
+            self.sent.insert(origin, steady_ms);
+        }
+        free
+    }
+}
+
+impl Peer {
+    /// Whether a transaction that is signed now by a slow clock could be fenced.
+    fn fence_is_near(&self, now: Now) -> bool {
+        let latest_ms = self.engine.fence().latest_ms();
+        latest_ms > 0 && now.wall_ms <= latest_ms.saturating_add(CLOCK_SKEW_MS)
+    }
+
+    /// Asks for the clock of `origin`, if the fence could refuse its new transactions.
+    pub(crate) fn challenge(&mut self, origin: Did, now: Now) {
+        if origin != self.did
+            && self.fence_is_near(now)
+            && self.engine.wants_clock_reading(origin)
+            && let Some(id) = self.ring.challenges.id(origin)
+            && self.ring.challenges.may_send(origin, now.steady_ms)
+        {
+            self.send_control(origin, (None, None), &RingMessage::Ping { id }, now);
+        }
+    }
+
+    /// Looks for the answer to a challenge. This precedes admission, which the fence would refuse.
+    pub(crate) fn read_clock(&mut self, payload: &Verified<Payload>, now: Now) {
+        if self.fence_is_near(now)
+            && let Message::Control(body) = payload.message()
+            && RingMessage::from_body(body)
+                .is_ok_and(|it| self.answers_challenge(payload.origin(), &it))
+        {
+            self.engine
+                .handle_clock_reading(payload.origin(), payload.issued_ms());
+        }
+    }
+
+    pub(super) fn answers_challenge(&self, from: Did, message: &RingMessage) -> bool {
+        matches!(message, RingMessage::Pong { id, .. } if self.ring.challenges.id(from) == Some(*id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn challenges_are_rate_limited_for_each_origin_and_in_total() {
+        let mut challenges = Challenges::new(&[1; 32]);
+        assert!(challenges.may_send(Did([0; 20]), 0));
+        assert!(!challenges.may_send(Did([0; 20]), SPACING_MS - 1));
+        let sent = (0..=255).filter(|it| challenges.may_send(Did([*it; 20]), SPACING_MS));
+        assert_eq!(sent.count(), CHALLENGES_MAX);
+        assert!(challenges.may_send(Did([255; 20]), 2 * SPACING_MS));
+    }
+}
