@@ -236,11 +236,7 @@ fn kind_text(vfs: &dyn Vfs, path: &Path) -> Result<Option<(String, String)>, Sto
 pub(crate) fn kind_lost(path: &Path, found: &str) -> StoreError {
     StoreError::Damaged {
         path: path.display().to_string(),
-        cause: format!(
-            "{found} is there, and the file `{KIND_FILE}`, which says what store it is of, is gone: \
-             put the folder back whole, or move it away to start with a new store, which resets \
-             every stream"
-        ),
+        cause: format!("it contains {found}, but its `{KIND_FILE}` file is missing"),
     }
 }
 

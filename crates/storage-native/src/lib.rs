@@ -14,6 +14,7 @@ pub mod files;
 mod folder;
 pub mod journal;
 mod logs;
+mod marked;
 mod mutant;
 mod queues;
 mod refs;
@@ -36,6 +37,7 @@ pub use logs::{
     DIRECTORIES_CACHED, FINGERPRINTS_KEPT, LARGE_LOG_ENVELOPES, LEAF_RECORDS, LOGS_CACHE_BYTES,
     LOGS_WARMED_BYTES, LogIndex, LogsStore, NAME_LEAF_RECORDS, RECENT_NAMES_MAX,
 };
+pub use marked::{MARKER_LOG_MAX_BYTES, MarkedStore, MarkerFile};
 pub use queues::{QUEUES_CACHE_BYTES, QueuesStore};
 pub use refs::{REFS_CACHE_BYTES, RefsStore};
 

@@ -8,6 +8,8 @@
     reason = "helpers of tests"
 )]
 
+mod marker;
+
 use std::path::{Path, PathBuf};
 
 use overlane_core::store::{Found, RecordName};
