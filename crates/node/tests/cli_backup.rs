@@ -7,6 +7,7 @@
     reason = "a test that cannot go on has failed, helpers' parts too"
 )]
 
+mod rollback;
 mod support;
 
 use std::fs;
@@ -20,11 +21,6 @@ use support::{Pair, Place};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("text")
-}
-
-/// Lets a home that was put back be ripe: as if its time had passed.
-fn ripen(home: &Path) {
-    fs::write(home.join("restored.json"), "{\"until_ms\": 1}").expect("written");
 }
 
 /// Sends so many messages; gives the last one's sequence.
@@ -69,7 +65,7 @@ fn cli_backup_of_a_running_node_is_put_back_and_signs_and_admits_nothing_twice()
         assert!(
             backup["cost"]
                 .as_str()
-                .is_some_and(|it| it.contains("115 minutes")),
+                .is_some_and(|it| it.contains("starts at once")),
             "{backup}"
         );
         pair.here
@@ -93,23 +89,21 @@ fn cli_backup_of_a_running_node_is_put_back_and_signs_and_admits_nothing_twice()
         };
         assert_eq!(of_home(&["restore", copy]).code, 0);
         of_home(&["restore", copy]).is_refused(2, "backup/there");
-        of_home(&["run"]).is_refused(3, "backup/not_ripe");
-        let doctor = of_home(&["doctor"]);
-        let start = doctor
-            .out
-            .lines()
-            .find(|line| line.contains("backup/not_ripe"));
-        assert!(doctor.code == 1 && start.is_some(), "{doctor:?}");
         let verified = of_home(&["replay", "verify"]);
         assert_eq!(verified.code, 0, "{verified:?}");
         let floor = of_home(&["replay", "floor"]);
+        assert_eq!(floor.code, 0, "{floor:?}");
+        assert!(floor.json()["fence_ms"].as_u64() > backup["taken_ms"].as_u64());
+        // A home that version 0.1.0 restored has no fence, and still waits.
+        let waits = home.join("restored.json");
+        fs::write(&waits, r#"{"until_ms": 99999999999999}"#).expect("written");
+        of_home(&["run"]).is_refused(3, "backup/not_ripe");
+        let doctor = of_home(&["doctor"]);
         assert!(
-            floor.json()["ahead_ms"]
-                .as_u64()
-                .is_some_and(|it| it > 7 * 24 * 3_600_000),
-            "{floor:?}"
+            doctor.code == 1 && doctor.out.contains("backup/not_ripe"),
+            "{doctor:?}"
         );
-        ripen(&home);
+        fs::write(&waits, r#"{"until_ms": 1}"#).expect("written");
         let mut running = pair.here.start(["--home", text(&home), "run", "--json"]);
         assert_eq!(running.line()["did"], pair.sender.did());
         let added = of_home(&["peer", "add", pair.receiver.url()]);
@@ -146,6 +140,10 @@ fn cli_backup_that_is_not_whole_is_not_put_back() {
     let list = fs::read(copy.join("backup.json")).expect("a list");
     fs::remove_file(copy.join("backup.json")).expect("removed");
     restore().is_refused(4, "backup/not_whole");
+    let mut future: serde_json::Value = serde_json::from_slice(&list).expect("JSON");
+    future["taken_ms"] = 99_999_999_999_999_u64.into();
+    fs::write(copy.join("backup.json"), future.to_string()).expect("changed");
+    restore().is_refused(2, "backup/clock_behind");
     fs::write(copy.join("backup.json"), list).expect("put back");
     assert!(!place.dir.path().join("again").join("account.key").exists());
     assert_eq!(restore().code, 0);

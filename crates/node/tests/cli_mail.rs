@@ -358,7 +358,6 @@ async fn cli_mail_that_was_taken_after_a_backup_does_not_come_again_when_that_is
     let home = receiver.place.home();
     std::fs::remove_dir_all(&home).expect("removed");
     says(&receiver, &["restore", "copy"]);
-    std::fs::write(home.join("restored.json"), r#"{"until_ms": 1}"#).expect("its time has passed");
     receiver.start().await;
     sender.start().await;
     says(&receiver, &["peer", "add", &sender.url()]);

@@ -228,7 +228,7 @@ fn cli_replay_a_store_that_lost_its_kind_file_is_damaged_and_no_new_one() {
             let refused = pair.there.overlane(["replay", command, "--json"]);
             refused.is_refused(code, "store/damaged");
             let words = refused.json()["message"].to_string();
-            assert!(words.contains("move it away"), "{words}");
+            assert!(words.contains("`kind` file is missing"), "{words}");
         }
         let refused = pair.there.overlane(["run", "--json"]);
         refused.is_refused(4, "store/damaged");
@@ -247,7 +247,7 @@ fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
         assert!(
             asked["cost"]
                 .as_str()
-                .is_some_and(|cost| cost.contains("can be admitted again")),
+                .is_some_and(|cost| cost.contains("signed before now")),
             "{asked}"
         );
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `backup` and `restore`: a copy of a home, and what putting it back costs.
+//! `backup` and `restore`.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use serde_json::json;
 use super::output::{Done, Failure, Output, Text};
 use super::{ask, only_if_running};
 
-/// Copies the home: the running node does, or this program where none runs.
+/// Asks the running node for a backup, or takes it here if the node is stopped.
 pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Failure> {
     let to = std::path::absolute(to).map_err(|cause| {
         let message = format!("{}: {cause}", to.display());
@@ -33,21 +33,23 @@ pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Fa
     };
     output.answer(&report, |report| {
         Text::page(&format!(
-            "{} replay records of {} are in {}\n{}\nto put it back: overlane --home DIR restore {}",
-            report.records, report.did, report.path, report.cost, report.path
+            "Backed up {} to {}\n{}\nTo restore it: overlane --home DIR restore {}",
+            report.did, report.path, report.cost, report.path
         ))
     })?;
     Ok(Done::Yes)
 }
 
-/// Puts a copy back.
 pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done, Failure> {
     let backup = home::restore(home, from)?;
     let cost = backup.cost();
     let dir = home.dir().display().to_string();
     let answer = json!({"did": backup.did, "taken_ms": backup.taken_ms, "home": dir, "cost": cost});
     output.answer(&answer, |_| {
-        Text::page(&format!("{} is in {dir} again\n{cost}", backup.did))
+        Text::page(&format!(
+            "Restored {} to {dir}\n{cost}\nStart the node: {} run",
+            backup.did, output.overlane
+        ))
     })?;
     Ok(Done::Yes)
 }

@@ -68,7 +68,7 @@ fn configured(setting: &str) -> Place {
     place
 }
 
-/// Replaces a stopped node's home with its backup, and skips the waiting period.
+/// Replaces a stopped node's home with its backup.
 fn restore(place: &Place) {
     // Inspecting a backup must leave it restorable.
     for command in ["doctor", "bounds", "replay verify"] {
@@ -77,7 +77,6 @@ fn restore(place: &Place) {
     }
     fs::remove_dir_all(place.home()).expect("removed");
     run(place, &["restore", "copy"]);
-    fs::write(place.home().join("restored.json"), r#"{"until_ms": 1}"#).expect("written");
 }
 
 #[test]

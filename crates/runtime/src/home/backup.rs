@@ -1,11 +1,9 @@
-//! Copies of a whole home, taken while its node runs, and what putting one back costs.
+//! Backs up a whole home, also while its node runs, and restores it.
 //!
-//! Law (one instant): while a copy is taken no store is written, so all of it is of one instant, as after
-//! a crash at that instant. Law (said): a copy is whole when its list of files is there, and is put back
-//! only if every file is as the list says. Law (nothing twice): what is put back signs no sequence again,
-//! since every stream goes on above everything that can have been signed before; and it admits nothing
-//! again, since it is not started before every proof from before has ended, and refuses mail of before. So
-//! no node is started in the copy itself.
+//! No store is written during a backup, so the backup shows one instant, as after a crash. It is
+//! complete once its list of files exists, and is restored only if every file matches that list.
+//! A restore fences the replay store, so the node neither admits a transaction nor signs a
+//! sequence twice. A backup itself has no such fence, so no node starts in it.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -13,12 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use overlane_core::replay::record::{FloorRecord, Record, RecordId};
-use overlane_core::replay::{Lease, MAIL_LIFE_MAX_MS, RIPE_MS, restored};
-use overlane_core::store::{Change, Effect, RecordStore, Scan, StoreError};
-use overlane_core::wire::cbor::to_vec;
+use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_core::store::{Change, RecordStore, Scan, StoreError};
 use overlane_core::{Coded, Fault};
-use overlane_delivery::{Changes, QueueStore, mark_restored};
+use overlane_delivery::{Changes, QueueStore};
 use overlane_relay::log::{Change as LogChange, Entry, EnvelopeId, LogId, LogStore};
 use overlane_relay::refs::store::{Row, Store};
 use overlane_relay::refs::table::Change as RowChange;
@@ -26,20 +22,22 @@ use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{StoreAdmin, kind_of};
 use serde::{Deserialize, Serialize};
 
-use super::{Home, HomeError, HomeLock, files};
+use super::recovery::{Loss, recover_locked};
+use super::{Home, HomeError, HomeLock, files, store};
 use crate::words::instant;
 
 /// The list of files; there once the copy is whole.
 const LIST: &str = "backup.json";
 
-/// Says until when a home that was put back is not to be started.
+/// Written by the `restore` of version 0.1.0, which had no fence: when the home may start.
 const RESTORED: &str = "restored.json";
 
 /// Files and folders of a home that are copied.
-const COPIED: [&str; 8] = [
+const COPIED: &[&str] = &[
     "delegated.key",
     "account.key",
     "config.toml",
+    "contacts.json",
     "replay",
     "references",
     "groups",
@@ -50,13 +48,10 @@ const COPIED: [&str; 8] = [
 /// How often a copy that does not restore is taken again: a store may write its next snapshot meanwhile.
 const TRIES: u32 = 3;
 
-/// Records that are written at once when a copy is put back.
-const BATCH_RECORDS: usize = 64;
-
 /// The form of the list.
 const FORM: u32 = 1;
 
-/// Holds the stores of a running node still.
+/// Pauses writes to the stores of a running node during a backup.
 #[derive(Debug, Clone, Default)]
 pub struct Stillness(Arc<RwLock<Option<Arc<HomeLock>>>>);
 
@@ -66,7 +61,7 @@ impl Stillness {
         Self(Arc::new(RwLock::new(Some(lock))))
     }
 
-    /// The store, which is not written while something is copied.
+    /// Wraps a store so that its writes wait for a backup.
     pub fn keep<S>(&self, store: S) -> Kept<S> {
         Kept {
             store,
@@ -80,7 +75,7 @@ impl Stillness {
     }
 }
 
-/// A store that can be held still. Whoever writes it waits meanwhile.
+/// A store whose writes wait while a backup is taken.
 #[derive(Debug)]
 pub struct Kept<S> {
     store: S,
@@ -175,13 +170,13 @@ impl<S: QueueStore> QueueStore for Kept<S> {
     }
 }
 
-/// A copy.
+/// A complete backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     form: u32,
-    /// The account's place.
+    /// The node's DID.
     pub did: String,
-    /// Its instant, in milliseconds since the Unix epoch.
+    /// When it was taken, in milliseconds since the Unix epoch.
     pub taken_ms: u64,
     /// Replay records in it.
     pub records: usize,
@@ -195,42 +190,50 @@ struct Listed {
     blake3: String,
 }
 
-/// Why no copy was taken or put back.
+/// Why a backup, restore or recovery failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// There is something already.
-    #[error("{} is there already", .0.display())]
+    /// The destination exists.
+    #[error("{} already exists", .0.display())]
     There(PathBuf),
-    /// No folder can be made where the copy is to go.
-    #[error("nothing can be copied to {}: {cause}", path.display())]
+    /// The backup directory cannot be created.
+    #[error("cannot create the backup {}: {cause}", path.display())]
     NoPlace {
-        /// Where.
+        /// The directory.
         path: PathBuf,
-        /// Why not.
+        /// The operating system's error.
         cause: String,
     },
-    /// It is no whole copy.
-    #[error("{} is no whole copy: {cause}", path.display())]
+    /// The backup is incomplete or was modified.
+    #[error("{} is not a complete backup: {cause}", path.display())]
     NotWhole {
-        /// Where.
+        /// The directory.
         path: PathBuf,
         /// What is wrong with it.
         cause: String,
     },
-    /// It is a copy, and no home to start a node in.
-    #[error("{} is a copy of a home: started as it is, its node would sign sequences twice and admit messages twice", .0.display())]
+    /// The directory is a backup, and must be restored before a node can use it.
+    #[error("{} is a backup, not a home: a node started in it could admit messages twice", .0.display())]
     IsCopy(PathBuf),
-    /// The home was put back a short while ago.
+    /// Version 0.1.0 restored the home a short time ago.
     #[error(
-        "this home was put back from a copy: what was admitted since the copy could be admitted once more \
-         for another {} minutes, until {until_ms} ms of Unix time", left_ms.div_ceil(60_000)
+        "an earlier version restored this home, so it cannot start for another {} minutes, until {}",
+        left_ms.div_ceil(60_000), instant(*until_ms)
     )]
     NotRipe {
-        /// Until when.
+        /// When it may start, in Unix milliseconds.
         until_ms: u64,
-        /// How long that is from now.
+        /// The time until then.
         left_ms: u64,
+    },
+    /// The clock is behind the time of the backup, so a fence would be too low.
+    #[error("the backup was taken at {}, but this machine's clock shows {}", instant(*taken_ms), instant(*now_ms))]
+    ClockBehind {
+        /// When the backup was taken, in Unix milliseconds.
+        taken_ms: u64,
+        /// This machine's time.
+        now_ms: u64,
     },
     /// The home.
     #[error(transparent)]
@@ -248,6 +251,7 @@ impl Coded for BackupError {
             Self::NoPlace { .. } => "backup/no_place",
             Self::NotWhole { .. } => "backup/not_whole",
             Self::NotRipe { .. } => "backup/not_ripe",
+            Self::ClockBehind { .. } => "backup/clock_behind",
             Self::Home(error) => error.code(),
             Self::Store(error) => error.code(),
         }
@@ -255,7 +259,9 @@ impl Coded for BackupError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::There(_) | Self::IsCopy(_) | Self::NoPlace { .. } => Fault::Usage,
+            Self::There(_) | Self::IsCopy(_) | Self::NoPlace { .. } | Self::ClockBehind { .. } => {
+                Fault::Usage
+            }
             Self::NotWhole { .. } => Fault::StoreFailedClosed,
             Self::NotRipe { .. } => Fault::RefusedByBound,
             Self::Home(error) => error.fault(),
@@ -265,13 +271,13 @@ impl Coded for BackupError {
 }
 
 impl Backup {
-    /// What putting it back costs, in words.
+    /// Describes the consequences of restoring it.
     pub fn cost(&self) -> String {
         format!(
             "This is the state of {}. Stop the original node for good before you restore it.\n\
              - Later changes to peers, references and groups are lost.\n\
-             - The restored node cannot start for {} minutes and refuses mail that was sent earlier, \
-             so that it admits no transaction twice.\n\
+             - The restored node starts at once. It refuses mail and other transactions that were \
+             signed before the restore; senders' outboxes retransmit their messages.\n\
              - Messages in the backup's receive queue are redelivered with the same ids, even if a \
              consumer has acknowledged them since.\n\
              - Messages delivered to this node after the backup are lost. `doctor` reports a gap \
@@ -279,15 +285,14 @@ impl Backup {
              - Messages in the backup's outbox are retransmitted, and receivers discard duplicates. \
              Messages, cancellations and idempotency keys from after the backup are forgotten.",
             instant(self.taken_ms),
-            RIPE_MS.div_ceil(60_000),
         )
     }
 }
 
-/// Copies the home to `to`, which is not there yet, while whoever holds its stores keeps them still.
+/// Backs up the home to the new directory `to`. `still` pauses the stores of a running node.
 ///
 /// # Errors
-/// [`BackupError`]; what was copied by then is left there, without its list.
+/// [`BackupError`]. An incomplete backup is left in place, and cannot be restored.
 pub fn backup(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupError> {
     if files::exists(to).map_err(no_place(to))? {
         return Err(BackupError::There(to.to_owned()));
@@ -326,7 +331,10 @@ fn copied(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupErr
     // Opening it reads every record: what would not restore is no copy.
     let records = match kind_of(&RealVfs, &Home::at(to).store_path())? {
         None => 0,
-        Some(kind) => Home::at(to).open_store(kind)?.scan()?.records.len(),
+        Some(kind) => store::open(&Home::at(to).store_path(), kind)?
+            .scan()?
+            .records
+            .len(),
     };
     if files::exists(&Home::at(to).references_path())? {
         Home::at(to).open_references()?;
@@ -356,12 +364,16 @@ fn copied(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupErr
     Ok(backup)
 }
 
-/// Puts the copy at `from` back into a home without an account, and moves its floors.
+/// Restores the backup at `from` into a home without an account. The node can start at once.
 ///
 /// # Errors
-/// [`BackupError`]; a copy that is not as its list says is not touched.
+/// [`BackupError`]. Nothing is written if the backup is incomplete or was modified.
 pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
     let backup = checked(from)?;
+    let (taken_ms, now_ms) = (backup.taken_ms, wall_ms());
+    if taken_ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
+        return Err(BackupError::ClockBehind { taken_ms, now_ms });
+    }
     files::private_dir(home.dir())?;
     let _lock = home.lock()?;
     let names = COPIED.iter().map(|name| home.dir().join(name));
@@ -371,16 +383,9 @@ pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
         }
     }
     // The account comes last, or what signs for it: without them nothing starts here.
-    let now_ms = wall_ms();
     for name in COPIED.iter().rev() {
         if *name == "account.key" {
-            move_floors(home, now_ms)?;
-            if files::exists(&home.queues_path())? {
-                mark_restored(&mut home.open_queues()?)?;
-            }
-            let until_ms = now_ms.saturating_add(RIPE_MS);
-            let text = format!("{{\"until_ms\": {until_ms}}}\n");
-            files::replace(&home.dir().join(RESTORED), text.as_bytes(), 0o600)?;
+            recover_locked(home, Loss::WholeHome, wall_ms().max(taken_ms))?;
         }
         copy(&from.join(name), &home.dir().join(name))?;
     }
@@ -391,10 +396,11 @@ pub(super) fn is_backup(home: &Home) -> Result<bool, HomeError> {
     files::exists(&home.dir().join(LIST))
 }
 
-/// Whether a node may be started in a home: not in a copy, and not too soon in one that was put back.
+/// Checks that a node may start in this directory.
 ///
 /// # Errors
-/// [`BackupError::IsCopy`]; [`BackupError::NotRipe`]: not yet.
+/// [`BackupError::IsCopy`] for a backup; [`BackupError::NotRipe`] for a home that version 0.1.0
+/// has just restored.
 pub fn check_start(home: &Home) -> Result<(), BackupError> {
     #[derive(Deserialize)]
     struct Until {
@@ -421,7 +427,7 @@ pub fn check_start(home: &Home) -> Result<(), BackupError> {
     Ok(())
 }
 
-/// The same, before a start: one that was put back long enough ago is as any other from here on.
+/// Like [`check_start`], and ends a waiting period that is over.
 ///
 /// # Errors
 /// As [`check_start`], and what the file system refuses.
@@ -431,58 +437,6 @@ pub fn check_ripe(home: &Home) -> Result<(), BackupError> {
     if files::exists(&path)? {
         fs::remove_file(&path).map_err(HomeError::io("remove", &path))?;
     }
-    Ok(())
-}
-
-/// Lets every stream of this node go on above what it can have signed, and mail of before be refused.
-fn move_floors(home: &Home, now_ms: u64) -> Result<(), BackupError> {
-    let Some(kind) = kind_of(&RealVfs, &home.store_path())? else {
-        return Ok(());
-    };
-    let mut store = home.open_store(kind)?;
-    let exhausted = |_| BackupError::NotWhole {
-        path: home.store_path(),
-        cause: "this clock is beyond the last sequence".to_owned(),
-    };
-    let above = Lease::start(now_ms, 0).map_err(exhausted)?.end();
-    let mut floor = FloorRecord::default();
-    let mut changes = Vec::new();
-    let write = |record: &Record| Change {
-        name: record.id().name(),
-        effect: Effect::Write(Arc::new(to_vec(record))),
-    };
-    for (name, found) in store.scan()?.records {
-        match restored(name, found) {
-            Ok(Record::Sender(mut sender)) => {
-                sender.version = sender.version.saturating_add(1);
-                sender.end = sender.end.max(above);
-                changes.push(write(&Record::Sender(sender)));
-            }
-            // What was in custody may have been taken since, and custody asks no floor.
-            Ok(Record::Receiver(mut receiver)) if !receiver.custody.is_empty() => {
-                receiver.version = receiver.version.saturating_add(1);
-                receiver.custody.clear();
-                changes.push(write(&Record::Receiver(receiver)));
-            }
-            Ok(Record::Floor(found)) => floor = found,
-            // A record that does not restore refuses its own stream, here as before.
-            Ok(_) | Err(_) => {}
-        }
-    }
-    let mail_ms = now_ms
-        .saturating_add(RIPE_MS)
-        .saturating_add(MAIL_LIFE_MAX_MS);
-    let floor = Record::Floor(FloorRecord {
-        version: floor.version.saturating_add(1),
-        mail_ms: floor.mail_ms.max(mail_ms),
-        sender_end: floor.sender_end.max(above),
-    });
-    debug_assert_eq!(floor.id().name(), RecordId::Floor.name());
-    changes.push(write(&floor));
-    for batch in changes.chunks(BATCH_RECORDS) {
-        store.write(batch)?;
-    }
-    store.seal()?;
     Ok(())
 }
 
@@ -496,7 +450,10 @@ fn checked(from: &Path) -> Result<Backup, BackupError> {
     let backup = serde_json::from_slice::<Backup>(&text);
     let backup = backup.map_err(|cause| not_whole(format!("{LIST}: {cause}")))?;
     if backup.form != FORM {
-        return Err(not_whole(format!("its form is {}", backup.form)));
+        return Err(not_whole(format!(
+            "unsupported format version {}",
+            backup.form
+        )));
     }
     let mut there = Vec::new();
     for name in COPIED {
@@ -509,7 +466,7 @@ fn checked(from: &Path) -> Result<Backup, BackupError> {
     };
     let other = differs(&there, &backup.files).or_else(|| differs(&backup.files, &there));
     match other {
-        Some(path) => Err(not_whole(format!("{path} is not as {LIST} says"))),
+        Some(path) => Err(not_whole(format!("{path} does not match {LIST}"))),
         None => Ok(backup),
     }
 }

@@ -15,6 +15,7 @@
 //!   inbox/                   mail held for others who are away, in an embedded database
 //!   references/              what is kept of references, in an embedded database
 //!   replay/                  the authoritative replay store; never deleted by the node
+//!   replay.marker            detects a replay store that was lost or rolled back
 //! ```
 //!
 //! Everything here blocks: call it before the runtime starts, or off its workers.
@@ -29,6 +30,7 @@ mod lock;
 mod neighbours;
 mod open;
 mod queue_stats;
+mod recovery;
 mod sealed;
 mod secrets;
 mod store;
@@ -50,6 +52,7 @@ pub use delegated::DelegatedKey;
 pub use error::HomeError;
 pub use lock::HomeLock;
 pub use open::OpenHome;
+pub use recovery::{Loss, Recovered, clear_record, read_fence, recover};
 pub use sealed::{
     KEY_FILE_MAX_BYTES, KEY_FILE_MIN_BYTES, KeyLock, LockError, PASSPHRASE_MAX_BYTES,
     PASSPHRASE_MIN_BYTES,
@@ -382,7 +385,7 @@ impl Home {
     /// # Errors
     /// [`StoreError`]: without its store a node neither sends nor admits anything.
     pub fn open_store(&self, kind: StoreKind) -> Result<Box<dyn StoreAdmin>, StoreError> {
-        store::open(&self.store_path(), kind)
+        store::open_checked(self, kind)
     }
 
     /// Opens the store of references, and makes it if there is none.

@@ -82,7 +82,10 @@ impl Home {
 
     fn create_or_open(&self, key_lock: Option<KeyLock>) -> Result<NodeBuilder, NodeError> {
         // Stores without a key belong to an account whose key is missing. Never replace that account.
-        if !self.is_initialised()? && !files::exists(&self.store_path())? {
+        if !self.is_initialised()?
+            && !files::exists(&self.store_path())?
+            && !files::exists(&self.marker_path())?
+        {
             let config = Config {
                 // The daemon's fixed port would allow only one node per machine.
                 listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),

@@ -1,11 +1,50 @@
-//! Opens the replay store of a home.
+//! Opens the replay store of a home, and checks it against its rollback marker.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use overlane_core::store::StoreError;
-use overlane_storage_native::{FILES_BUDGET_BYTES, JOURNAL_BUDGET_BYTES, StoreAdmin, StoreKind};
+use overlane_storage_native::vfs::RealVfs;
+use overlane_storage_native::{
+    FILES_BUDGET_BYTES, JOURNAL_BUDGET_BYTES, MarkerFile, StoreAdmin, StoreKind, kind_of,
+};
 
-/// Opens the store in `path`, and makes it if there is none. It is held until dropped.
+use super::Home;
+
+impl Home {
+    /// The file that detects a lost or rolled-back replay store.
+    pub fn marker_path(&self) -> PathBuf {
+        self.dir().join("replay.marker")
+    }
+
+    /// The kind of the replay store; `None` if the node has never run.
+    ///
+    /// # Errors
+    /// [`StoreError::RolledBack`] if there was a store and it is gone.
+    pub fn store_kind(&self) -> Result<Option<StoreKind>, StoreError> {
+        let kind = kind_of(&RealVfs, &self.store_path())?;
+        if kind.is_none() {
+            self.marker().check_unused(&self.store_path())?;
+        }
+        Ok(kind)
+    }
+
+    pub(super) fn marker(&self) -> MarkerFile {
+        MarkerFile::at(Arc::new(RealVfs), self.marker_path())
+    }
+}
+
+/// Opens the home's store, or creates its first one.
+pub(super) fn open_checked(
+    home: &Home,
+    kind: StoreKind,
+) -> Result<Box<dyn StoreAdmin>, StoreError> {
+    home.store_kind()?;
+    let store = open(&home.store_path(), kind)?;
+    Ok(Box::new(home.marker().guard(store)?))
+}
+
+/// Opens or creates the store in `path`, without a marker. It is locked until dropped.
 pub(super) fn open(path: &Path, kind: StoreKind) -> Result<Box<dyn StoreAdmin>, StoreError> {
     let budget_bytes = match kind {
         StoreKind::Files => FILES_BUDGET_BYTES,

@@ -21,10 +21,20 @@ pub(in crate::cli) enum Replay {
     /// Check every record; exit code 1 if one is damaged
     #[command(after_help = "Example: overlane replay verify")]
     Verify,
-    /// Quarantine a record, which resets its stream
+    /// Make a lost, rolled-back or damaged replay store safe to start with
     ///
-    /// Prints what could then be replayed or lost, and changes nothing without --yes. The record is
-    /// kept in the store's directory.
+    /// The node then refuses transactions and mail that were signed earlier, because they could be
+    /// replays. Senders' outboxes retransmit their messages. Nothing is deleted.
+    #[command(after_help = "Example: overlane replay recover")]
+    Recover {
+        /// The whole home was reverted, for example to a disk snapshot; treat its queues as restored too
+        #[arg(long)]
+        whole_home: bool,
+    },
+    /// Quarantine a record, so that its stream accepts new messages again
+    ///
+    /// The stream then refuses transactions that were signed earlier. Changes nothing without --yes.
+    /// The record is kept in the store's directory.
     #[command(
         after_help = "Example: overlane replay clear 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c --yes"
     )]

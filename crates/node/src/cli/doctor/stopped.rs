@@ -3,11 +3,8 @@
 use std::net::{TcpListener, UdpSocket};
 use std::time::{Duration, SystemTime};
 
-use overlane_core::replay::restored;
 use overlane_node::home::{Config, Home, Settings, Sources, check_start};
 use overlane_node::link::http::{Client, NodeUrl};
-use overlane_storage_native::kind_of;
-use overlane_storage_native::vfs::RealVfs;
 
 use super::super::args::DAY_MS;
 use super::super::keys;
@@ -260,20 +257,18 @@ fn clock(home: &Home) -> Step {
 
 fn store(home: &Home, output: &Output) -> Step {
     let tried = format!("read every record in {}", home.store_path().display());
-    if matches!(kind_of(&RealVfs, &home.store_path()), Ok(None)) {
+    if matches!(home.store_kind(), Ok(None)) {
         return Step::good("store", tried, "there is none yet: the first run makes it");
     }
-    let scanned = Opened::of(home).and_then(|mut opened| Ok(opened.store.scan()?));
+    let scanned = Opened::of(home).and_then(|mut opened| opened.records());
     match scanned {
         Err(failure) => {
             let meaning = "nothing would be sent or admitted";
             Step::failed("store", tried, &failure, meaning, output)
         }
         Ok(scan) => {
-            let records = scan.records.len();
-            let all = scan.records.into_iter();
-            let bad = all.filter(|(name, found)| restored(*name, found.clone()).is_err());
-            let bad = bad.count();
+            let records = scan.len();
+            let bad = scan.iter().filter(|(_, record)| record.is_err()).count();
             let step = Step::good(
                 "store",
                 tried,

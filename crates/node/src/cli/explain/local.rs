@@ -140,9 +140,10 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "backup/not_ripe",
-        "This home was restored recently. Starting now could admit messages from after the backup \
-         a second time.",
-        "start the node after the time given in the error",
+        "Version 0.1.0 restored this home recently. Starting now could admit messages from after the \
+         backup a second time.",
+        "start the node after the time given in the error, or restore the backup again with this \
+         version, which needs no wait",
     ),
     entry(
         "backup/not_whole",

@@ -320,15 +320,15 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "replay/floor_unavailable",
         "The record of the replay floors is corrupt.",
-        "stop the node; `{overlane} replay verify` names the record, and `{overlane} replay clear \
-         NAME` explains the risk of resetting it",
+        "stop the node and run `{overlane} replay recover`",
     ),
     entry(
         "replay/fork",
         "The sender signed two different transactions with the same sequence number. The second \
          was refused.",
-        "if the account is yours, make sure that only one node uses its key and that its home was \
-         not rolled back; stop the node and run `{overlane} replay forks` to see the evidence",
+        "if the account is yours, make sure that only one node uses its key, and run \
+         `overlane replay recover --whole-home` there if its home was rolled back; \
+         `{overlane} replay forks` shows the evidence while this node is stopped",
     ),
     entry(
         "replay/fork_log_full",
@@ -436,7 +436,7 @@ pub(super) const ENTRIES: &[Entry] = &[
         "The stream's replay record is corrupt, so this stream cannot send or receive. Other \
          streams are not affected.",
         "stop the node; `{overlane} replay verify` names the record, and `{overlane} replay clear \
-         NAME` explains the risk of resetting it",
+         NAME --yes` unblocks its stream safely",
     ),
     entry(
         "send/not_signed",
@@ -517,9 +517,9 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "store/damaged",
-        "The replay store is too damaged to identify the affected records.",
-        "restore a backup with `overlane --home DIR restore BACKUP`; do not delete the store or \
-         copy an old one into place, because that allows replays",
+        "A store is too damaged to identify the affected records.",
+        "for the replay store, stop the node and run `{overlane} replay recover`; do not delete the \
+         store or copy an old one into place",
     ),
     entry(
         "store/full",

@@ -12,6 +12,7 @@ mod links;
 mod local;
 mod mail;
 mod messages;
+mod recovery;
 mod references;
 mod remedies;
 mod ring;
@@ -62,6 +63,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         links::ENTRIES,
         mail::ENTRIES,
         messages::ENTRIES,
+        recovery::ENTRIES,
         references::ENTRIES,
         ring::ENTRIES,
     ];

@@ -1,18 +1,22 @@
-//! `replay floor`: the mail floor, and a way down from one that a wrong clock left in the future.
+//! `replay floor`: shows the mail floor and the fence, and lowers them if a wrong clock left them in
+//! the future.
 //!
-//! The reset lowers the floor to this instant and no further, and leaves the floor of sequences
-//! alone: what was spent by now stays refused, and no sequence is signed twice. Source: protocol
-//! decision 4 (two-clock retirement).
+//! A reset fences everything up to now and keeps the floor of sequences. So earlier transactions
+//! stay refused, and no sequence is signed twice.
 
 use overlane_core::Fault;
+use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::replay::record::{FloorRecord, Record, RecordId};
 use overlane_core::replay::restored;
 use overlane_core::store::{Change, Effect, StoreError};
 use overlane_core::wire::cbor::to_vec;
+use overlane_node::api::instant;
+use overlane_node::home::read_fence;
 use serde::Serialize;
 use std::sync::Arc;
 
-use super::{Done, Failure, Opened, Output, now};
+use super::{Done, Failure, Opened, Output, Text, now};
+use crate::cli::output::span;
 
 #[derive(Serialize)]
 struct Floor {
@@ -21,6 +25,8 @@ struct Floor {
     mail_ms: u64,
     /// The largest end of a retired sender stream.
     sender_end: u64,
+    /// The last issue time that the fence refuses; zero without a fence.
+    fence_ms: u64,
     /// This instant, by the wall clock.
     now_ms: u64,
     /// By how much the floor lies in the future; zero where it does not.
@@ -31,35 +37,30 @@ struct Floor {
     reset: bool,
 }
 
-/// Shows the floor; lowers it to this instant if told so.
 pub(super) fn floor(opened: &mut Opened, reset: bool, output: &Output) -> Result<Done, Failure> {
-    let found = read(opened)?;
+    let (found, mut fence) = (read(opened)?, read_fence(opened.store.as_mut())?);
     let now_ms = now().wall_ms;
-    let ahead_ms = found.mail_ms.saturating_sub(now_ms);
-    let mut floor = Floor {
+    let fenced_at_ms = fence.latest_ms().saturating_sub(CLOCK_SKEW_MS);
+    let ahead_ms = found.mail_ms.max(fenced_at_ms).saturating_sub(now_ms);
+    let (reset, mut mail_ms) = (reset && ahead_ms > 0, found.mail_ms);
+    if reset {
+        fence.reset(now_ms);
+        opened.store.write(&[fence.to_change()])?;
+        mail_ms = mail_ms.min(now_ms);
+        lower(opened, found, mail_ms)?;
+    }
+    let floor = Floor {
         record: RecordId::Floor.name().to_string(),
-        mail_ms: found.mail_ms,
+        mail_ms,
         sender_end: found.sender_end,
+        fence_ms: fence.latest_ms(),
         now_ms,
         ahead_ms,
-        cost: (ahead_ms > 0).then(|| cost(found.mail_ms)),
-        reset: false,
+        cost: (ahead_ms > 0).then(|| COST.to_owned()),
+        reset,
     };
-    if !output.json {
-        output.page(&in_words(&floor))?;
-    }
-    if reset && ahead_ms > 0 {
-        lower(opened, found, now_ms)?;
-        floor.reset = true;
-        floor.mail_ms = now_ms;
-    }
-    let ended = ended(&floor, reset, output);
-    match (output.json, ended) {
-        (true, _) => output.answer(&floor, |_| String::new())?,
-        (false, Some(words)) => output.page(&words)?,
-        (false, None) => {}
-    }
-    Ok(if ahead_ms == 0 || floor.reset {
+    output.answer(&floor, |floor| describe(floor, output))?;
+    Ok(if ahead_ms == 0 || reset {
         Done::Yes
     } else {
         Done::No
@@ -75,10 +76,10 @@ fn read(opened: &mut Opened) -> Result<FloorRecord, Failure> {
     };
     let bad = match restored(name, found) {
         Ok(Record::Floor(floor)) => return Ok(floor),
-        Ok(_) => String::from("it is another's"),
+        Ok(_) => String::from("it holds another record"),
         Err(bad) => bad.to_string(),
     };
-    let message = format!("the record of the floors, {name}, does not restore: {bad}");
+    let message = format!("the floor record {name} is damaged: {bad}");
     Err(Failure::new(
         "replay/floor_unavailable",
         Fault::StoreFailedClosed,
@@ -86,10 +87,10 @@ fn read(opened: &mut Opened) -> Result<FloorRecord, Failure> {
     ))
 }
 
-fn lower(opened: &mut Opened, found: FloorRecord, now_ms: u64) -> Result<(), StoreError> {
+fn lower(opened: &mut Opened, found: FloorRecord, mail_ms: u64) -> Result<(), StoreError> {
     let lowered = Record::Floor(FloorRecord {
         version: found.version.saturating_add(1),
-        mail_ms: now_ms,
+        mail_ms,
         ..found
     });
     opened.store.write(&[Change {
@@ -98,40 +99,37 @@ fn lower(opened: &mut Opened, found: FloorRecord, now_ms: u64) -> Result<(), Sto
     }])
 }
 
-fn in_words(floor: &Floor) -> String {
-    let Floor {
-        mail_ms,
-        now_ms,
-        ahead_ms,
-        ..
-    } = floor;
-    match (mail_ms, ahead_ms) {
-        (0, _) => String::from("no stream has retired: there is no floor"),
-        (_, 0) => format!("the mail floor is {mail_ms} ms of Unix time, and past: as it should be"),
-        _ => format!(
-            "the mail floor is {mail_ms} ms of Unix time, {ahead_ms} ms after this clock's {now_ms}: a \
-             stream retired while a clock was ahead, or this clock is behind; set the clock right \
-             before anything else"
-        ),
-    }
-}
+const COST: &str = "A reset refuses everything that was signed before now. A transaction that was dated in \
+    the future and admitted while the clock was ahead could be admitted once more when that date comes. \
+    Without a reset, mail is refused until then.";
 
-fn cost(mail_ms: u64) -> String {
-    format!(
-        "Lowered to this instant, it forgets which streams retired early: what they admitted may be \
-         admitted once more, as mail and as live traffic, as long as its proof or its mail lives, \
-         which is until {mail_ms} ms of Unix time at the latest. Left as it is, it costs the mail \
-         that is spent before that instant, and nothing else once a fresh link confirms the clock."
-    )
-}
-
-fn ended(floor: &Floor, reset: bool, output: &Output) -> Option<String> {
-    let cost = floor.cost.as_deref()?;
-    let ended = if reset {
-        format!("lowered to {} ms of Unix time", floor.mail_ms)
-    } else {
-        let overlane = &output.overlane;
-        format!("nothing was changed; to do it: {overlane} replay floor --reset")
+fn describe(floor: &Floor, output: &Output) -> Text {
+    let time = |ms| {
+        if ms == 0 {
+            "none".to_owned()
+        } else {
+            instant(ms)
+        }
     };
-    Some(format!("{cost}\n{ended}"))
+    let first = match (floor.ahead_ms, floor.reset) {
+        (0, _) => "The cutoff times are consistent with the clock.".to_owned(),
+        (_, true) => "Lowered the cutoff times to now.".to_owned(),
+        (ahead_ms, false) => format!(
+            "A cutoff time is {} in the future: the clock was ahead earlier, or is behind now.",
+            span(ahead_ms)
+        ),
+    };
+    let mut text = Text::new(first);
+    text.field("mail floor", time(floor.mail_ms))
+        .field("fence", time(floor.fence_ms));
+    if floor.ahead_ms > 0 {
+        text.line(COST);
+    }
+    if floor.ahead_ms > 0 && !floor.reset {
+        let overlane = &output.overlane;
+        text.line(format!(
+            "Correct the clock first. If this remains, run: {overlane} replay floor --reset"
+        ));
+    }
+    text
 }

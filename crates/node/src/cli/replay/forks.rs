@@ -1,4 +1,4 @@
-//! `replay forks`: evidence that an origin signed twice, listed, exported, checked.
+//! `replay forks`: lists, exports and verifies evidence that an origin signed a sequence twice.
 
 use std::fs;
 use std::path::Path;
@@ -9,6 +9,7 @@ use overlane_core::replay::restored;
 use overlane_core::store::RecordName;
 use overlane_core::transaction::ForkEvidence;
 use overlane_core::wire::cbor::from_slice;
+use overlane_node::api::instant;
 use serde::Serialize;
 
 use super::{Done, Failure, Opened, Output};
@@ -53,7 +54,7 @@ pub(super) fn forks(
         output.answer(&line, ForkLine::in_words)?;
     }
     if none && !output.json {
-        output.line("the store keeps no evidence of a fork")?;
+        output.line("No forks are recorded.")?;
     }
     Ok(Done::Yes)
 }
@@ -63,11 +64,11 @@ pub(in crate::cli) fn verify_fork(file: &Path, output: &Output) -> Result<Done, 
     let line = checked(&read(file, EVIDENCE_MAX_BYTES)?)?;
     output.answer(&line, |line| {
         let proved = if line.both_signed {
-            "its origin signed both: whoever holds this file can show it"
+            "the origin signed both transactions"
         } else {
-            "its origin signed the offered one; that the other was accepted is the reporter's word"
+            "the origin signed the offered transaction; only the reporter vouches for the accepted one"
         };
-        format!("the evidence holds: {proved}\n{}", line.in_words())
+        format!("The evidence is valid: {proved}\n{}", line.in_words())
     })?;
     Ok(Done::Yes)
 }
@@ -105,11 +106,12 @@ impl ForkLine {
         let signed = if *both_signed {
             "both signed"
         } else {
-            "the offered one signed"
+            "only the offered one is signed"
         };
         let mut text = format!(
             "fork of {stream} at {sequence}, {signed}\n  accepted  {accepted}\n  offered   \
-             {offered}\n  reporter  {reporter}, at {reported_ms} ms of Unix time"
+             {offered}\n  reporter  {reporter}, at {}",
+            instant(*reported_ms)
         );
         if let Some(file) = file {
             text += &format!("\n  file      {file}");
@@ -125,6 +127,6 @@ fn write(folder: &Path, name: RecordName, evidence: &[u8]) -> Result<String, Fai
 }
 
 fn unwritable(path: &Path, cause: &std::io::Error) -> Failure {
-    let message = format!("write {}: {cause}", path.display());
+    let message = format!("cannot write {}: {cause}", path.display());
     Failure::new("cli/write", Fault::Usage, message)
 }

@@ -1,40 +1,42 @@
-//! `replay …`: what an operator asks of the replay store while the node is stopped.
+//! `replay …`: inspects and repairs the replay store of a stopped node.
 //!
-//! Each command holds the home's lock and the store's while it runs, so none runs beside a
-//! daemon; and each opens the store that is there, whichever kind it is. Nothing here destroys a
-//! record.
+//! Each command holds the home's lock, so none runs beside a daemon. None deletes a record.
 
 mod clear;
 mod floor;
 mod forks;
+mod recover;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use overlane_core::Fault;
 use overlane_core::replay::inspect::{self, Bound, Figures, RecordLine, Verified};
-use overlane_core::replay::{Now, restored};
+use overlane_core::replay::record::Record;
+use overlane_core::replay::{Bad, Fence, Now, restored};
 use overlane_core::store::RecordName;
-use overlane_node::home::{BackupError, Home, HomeLock, check_start};
-use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{StoreAdmin, StoreSummary, kind_of};
+use overlane_node::home::{BackupError, Home, HomeLock, check_start, read_fence};
+use overlane_storage_native::{StoreAdmin, StoreSummary};
 
 use super::args::Replay;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 
 pub(super) use forks::verify_fork;
 
-/// Does what was asked of the store.
 pub(super) fn replay(home: &Home, asked: &Replay, output: &Output) -> Result<Done, Failure> {
-    let mut opened = Opened::of(home)?;
+    let open = || Opened::of(home);
     match asked {
-        Replay::List => list(&mut opened, output),
-        Replay::Show { name } => show(&mut opened, *name, output),
-        Replay::Verify => verify(&mut opened, output),
-        Replay::Clear { name, yes } => clear::clear(&mut opened, *name, *yes, output),
-        Replay::Floor { reset } => floor::floor(&mut opened, *reset, output),
-        Replay::Forks(asked) => forks::forks(&mut opened, asked.export.as_deref(), output),
+        Replay::List => list(&mut open()?, output),
+        Replay::Show { name } => show(&mut open()?, *name, output),
+        Replay::Verify => verify(&mut open()?, output),
+        Replay::Recover { whole_home } => recover::recover(home, *whole_home, output),
+        Replay::Clear { name, yes } => clear::clear(&mut open()?, *name, *yes, output),
+        Replay::Floor { reset } => floor::floor(&mut open()?, *reset, output),
+        Replay::Forks(asked) => forks::forks(&mut open()?, asked.export.as_deref(), output),
     }
 }
+
+/// A record, or what is wrong with it.
+type Checked = (RecordName, Result<Record, Bad>);
 
 /// The store of a stopped node.
 pub(super) struct Opened {
@@ -53,14 +55,27 @@ impl Opened {
         }
         let lock = home.lock()?;
         let path = home.store_path();
-        let kind = kind_of(&RealVfs, &path)?.ok_or_else(|| {
-            let message = format!("there is no replay store in {} yet", path.display());
+        let kind = home.store_kind()?.ok_or_else(|| {
+            let message = format!(
+                "the node has never run, so {} does not exist yet",
+                path.display()
+            );
             Failure::new("replay/no_store", Fault::Usage, message)
         })?;
         Ok(Self {
             store: home.open_store(kind)?,
             _lock: lock,
         })
+    }
+
+    /// Every record but the fence, which `replay floor` shows. Fails if the fence is damaged.
+    pub(super) fn records(&mut self) -> Result<Vec<Checked>, Failure> {
+        read_fence(self.store.as_mut())?;
+        let (records, fence) = (self.store.scan()?.records.into_iter(), Fence::name());
+        let records = records.filter(|(name, _)| *name != fence);
+        Ok(records
+            .map(|(name, found)| (name, restored(name, found)))
+            .collect())
     }
 }
 
@@ -75,12 +90,12 @@ pub(super) fn now() -> Now {
 }
 
 fn list(opened: &mut Opened, output: &Output) -> Result<Done, Failure> {
-    let scan = opened.store.scan()?;
-    if scan.records.is_empty() && !output.json {
-        output.line("the store holds no records")?;
+    let records = opened.records()?;
+    if records.is_empty() && !output.json {
+        output.line("The replay store is empty.")?;
     }
-    for (name, found) in scan.records {
-        let line = RecordLine::of(name, &restored(name, found));
+    for (name, record) in records {
+        let line = RecordLine::of(name, &record);
         output.answer(&line, RecordLine::in_words)?;
     }
     Ok(Done::Yes)
@@ -96,10 +111,9 @@ fn show(opened: &mut Opened, name: RecordName, output: &Output) -> Result<Done, 
 }
 
 fn verify(opened: &mut Opened, output: &Output) -> Result<Done, Failure> {
-    let scan = opened.store.scan()?;
     let mut verified = Verified::new(figures(&opened.store.summary()));
-    for (name, found) in scan.records {
-        verified.count(name, &restored(name, found));
+    for (name, record) in opened.records()? {
+        verified.count(name, &record);
     }
     output.answer(&verified, |verified| {
         verified.in_words(&format!("{} replay clear NAME", output.overlane))

@@ -1,0 +1,163 @@
+//! A replay store that is lost or rolled back stops the node, and `replay recover` is safe.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use overlane_core::Coded;
+use overlane_node::Node;
+
+use crate::support::{Pair, Place, SINGLE, event};
+
+fn run(place: &Place, args: &[&str]) -> String {
+    let answer = place.overlane(args);
+    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
+    answer.out
+}
+
+fn store(place: &Place) -> PathBuf {
+    place.home().join("replay")
+}
+
+fn copy(from: &Path, to: &Path) {
+    let _ = fs::remove_dir_all(to);
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.expect("cp").success());
+}
+
+/// The receiver has a backup, then admitted the transaction in the sender's file `kept`, and was
+/// killed.
+fn admitted_after_a_backup(kind: &str) -> Pair {
+    let mut pair = Pair::of(Place::with_node(), Place::with_store(kind));
+    pair.send(&["before the backup", SINGLE]);
+    pair.take();
+    run(&pair.there, &["backup", "copy"]);
+    pair.send(&["once", "--keep", "kept"]);
+    assert_eq!(pair.take()["text"], "once");
+    pair.receiver.running.kill();
+    pair
+}
+
+/// The node starts at once, refuses the replay, and admits new messages of both kinds.
+fn assert_safe(pair: &mut Pair) {
+    pair.receiver = pair.there.daemon();
+    pair.link();
+    let mut watch = pair.watch();
+    run(&pair.here, &["send", "--signed", "kept"]);
+    assert_eq!(event(&mut watch, "refused")["error"], "replay/fenced");
+    watch.kill();
+    for args in [&["single", SINGLE][..], &["from the outbox"]] {
+        assert_eq!(pair.send(args)["arrived"]["state"], "delivered");
+        assert_eq!(pair.take()["text"], args[0]);
+    }
+    assert_eq!(pair.receiver.running.terminate(), Some(0));
+    run(&pair.there, &["replay", "verify"]);
+}
+
+fn assert_noticed(kind: &str, harm: impl FnOnce(&Place)) -> Pair {
+    let mut pair = admitted_after_a_backup(kind);
+    harm(&pair.there);
+    for command in ["run", "run", "replay verify", "bounds"] {
+        let refused = pair.there.overlane(command.split(' ').chain(["--json"]));
+        refused.is_refused(4, "store/rolled_back");
+    }
+    let refused = pair.there.overlane(["run"]);
+    assert!(
+        refused.err.contains("overlane replay recover"),
+        "{refused:?}"
+    );
+    let doctor = pair.there.overlane(["doctor"]);
+    assert!(
+        doctor.code == 1 && doctor.out.contains("replay recover"),
+        "{doctor:?}"
+    );
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let opened = runtime.block_on(Node::open(pair.there.home()));
+    assert_eq!(opened.err().map(|it| it.code()), Some("store/rolled_back"));
+
+    run(&pair.there, &["replay", "recover"]);
+    assert_safe(&mut pair);
+    pair
+}
+
+#[test]
+fn cli_a_deleted_replay_store_is_noticed() {
+    for kind in ["journal", "files"] {
+        let old = |place: &Place| place.dir.path().join("old");
+        let pair = assert_noticed(kind, |place| {
+            fs::rename(store(place), old(place)).expect("moved")
+        });
+        // The old store lacks what was admitted since the recovery.
+        copy(&old(&pair.there), &store(&pair.there));
+        pair.there
+            .overlane(["run", "--json"])
+            .is_refused(4, "store/rolled_back");
+    }
+}
+
+#[test]
+fn cli_a_replay_store_from_a_backup_is_noticed() {
+    for kind in ["journal", "files"] {
+        assert_noticed(kind, |place| {
+            copy(&place.dir.path().join("copy/replay"), &store(place))
+        });
+    }
+}
+
+#[test]
+fn cli_a_zeroed_journal_segment_is_noticed() {
+    assert_noticed("journal", |place| {
+        let segment = store(place).join("segment-0");
+        let bytes = fs::read(&segment).expect("a segment");
+        assert!(bytes.starts_with(b"OVJF"), "it is in use");
+        fs::write(segment, vec![0; bytes.len()]).expect("zeroed");
+    });
+}
+
+fn application_record(place: &Place) -> String {
+    let list = run(place, &["replay", "list"]);
+    let line = list
+        .lines()
+        .find(|it| it.contains("receiver") && it.ends_with("application"));
+    line.expect("a record")[..40].to_owned()
+}
+
+#[test]
+fn cli_a_record_deleted_with_its_presence_file_is_noticed() {
+    assert_noticed("files", |place| {
+        let name = application_record(place);
+        for file in [format!("{name}.p"), name] {
+            fs::remove_file(store(place).join(file)).expect("removed");
+        }
+    });
+}
+
+#[test]
+fn cli_a_restored_node_starts_at_once_and_refuses_only_replays() {
+    let mut pair = admitted_after_a_backup("journal");
+    let waiting = pair.send(&["while it was down", "--wait", "0"]);
+    fs::remove_dir_all(pair.there.home()).expect("removed");
+    run(&pair.there, &["restore", "copy"]);
+    pair.receiver = pair.there.daemon();
+    pair.link();
+    assert_eq!(pair.take()["id"], waiting["id"]);
+    assert_eq!(pair.receiver.running.terminate(), Some(0));
+    assert_safe(&mut pair);
+}
+
+#[test]
+fn cli_a_cleared_record_and_a_replaced_damaged_store_reopen_no_replay() {
+    let mut pair = admitted_after_a_backup("files");
+    let name = application_record(&pair.there);
+    run(&pair.there, &["replay", "clear", &name, "--yes"]);
+    assert_safe(&mut pair);
+
+    fs::remove_file(store(&pair.there).join("kind")).expect("removed");
+    let recovered = pair.there.overlane(["replay", "recover", "--json"]).json();
+    assert!(
+        Path::new(recovered["kept"].as_str().expect("a path"))
+            .join(name)
+            .exists()
+    );
+    assert_safe(&mut pair);
+}
