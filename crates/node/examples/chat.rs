@@ -1,8 +1,8 @@
-//! A room: whoever is linked to it says something, and everybody else hears it, each from the handler
-//! that served it.
+//! A chat room that forwards each guest's message to all guests.
 //!
-//! A handler answers with [`Node::post`], which never waits, so a guest that takes nothing holds up no
-//! other. Run it with `cargo run --release -p overlane-node --example chat`.
+//! The handler replies with [`Node::post`], which never blocks, so a slow guest cannot delay the others.
+//!
+//! Run it with `cargo run --example chat`.
 
 mod scratch;
 
@@ -18,7 +18,7 @@ const CHAT: &str = "chat";
 async fn main() -> Result<(), Box<dyn Error>> {
     let folder = scratch::Scratch::new()?;
     let room = Node::open(folder.path().join("room")).await?;
-    let url = room.url().ok_or("the room takes no offers")?.to_owned();
+    let url = room.url().ok_or("the room is not listening")?.to_owned();
     tokio::spawn(host(room.clone()));
 
     let mut guests = Vec::new();
@@ -26,7 +26,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let guest = Node::open(folder.path().join(name)).await?;
         guest.connect(&url).await?;
         say(&guest, room.did(), &format!("{name} is here")).await?;
-        // The room says so to everybody in it, the newcomer too: whoever hears of itself is in.
+        // The room echoes the greeting to the newcomer too, which confirms the join.
         hear(&guest).await?;
         guests.push((name, guest));
     }
@@ -41,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         {
             heard.insert(hear(guest).await?);
         }
-        println!("{name} heard {} lines", heard.len());
+        println!("{name} received {} lines", heard.len());
     }
     for (_, guest) in guests {
         guest.shutdown().await;
@@ -50,7 +50,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Passes on what each guest says, to every guest so far.
+/// Forwards each message to every known guest.
 async fn host(room: Node) {
     let guests: Arc<Mutex<BTreeSet<Did>>> = Arc::default();
     let serve = |delivery: overlane_node::Delivery| {
@@ -64,9 +64,9 @@ async fn host(room: Node) {
             };
             for guest in present {
                 let line = message(payload.message().body());
-                // Refused where this guest takes nothing: it misses a line, and nobody waits for it.
+                // This fails if the guest is not reading: it misses the line instead of blocking the room.
                 if let Ok(Err(refused)) = line.map(|line| room.post(guest, line).map(drop)) {
-                    println!("{guest} misses a line: {refused}");
+                    println!("{guest} missed a line: {refused}");
                 }
             }
         }

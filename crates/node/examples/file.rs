@@ -1,8 +1,8 @@
-//! A file by reference: ann shares one and gives a ticket, ben fetches it by that, then ann takes it
-//! back and ben hears why. Two nodes in one process, over a real WebRTC link, each on durable stores
-//! of its own.
+//! Shares a file and a service by reference, then revokes both.
 //!
-//! Run it with `cargo run --release -p overlane-node --example file`.
+//! Ann and Ben are two nodes in one process, linked over WebRTC, each with its own stores.
+//!
+//! Run it with `cargo run --example file`.
 
 mod scratch;
 
@@ -20,12 +20,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ann = Node::open(folder.path().join("ann")).await?;
     let ben = Node::open(folder.path().join("ben")).await?;
 
-    // A file: the ticket says who has it, and where.
+    // The ticket names the file's owner and its address.
     let path = folder.path().join("notes.txt");
     std::fs::write(&path, "to be fetched, not sent\n".repeat(10_000))?;
     let offer = share::share(&ann, &path).await?;
     println!(
-        "ann shares {} of {} bytes",
+        "ann shares {} ({} bytes)",
         offer.about.name, offer.about.size
     );
 
@@ -37,11 +37,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
         hasher.update(&part?.1);
     }
     println!(
-        "ben has it, and its hash is right: {}",
+        "ben fetched it; the hash matches: {}",
         *hasher.finalize().as_bytes() == hash
     );
 
-    // A service of one's own, passed on in a call: ann calls back what ben gave her.
+    // A call can carry references: ben passes his own service, and ann calls it back.
     let greeter = ann.export(|call: Call| async move {
         match call.refs.into_iter().next() {
             Some(Ok(back)) => match back.send("who are you?", &[]).await {
@@ -51,7 +51,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 },
                 Err(error) => Answer::refuse(&error.to_string()),
             },
-            _ => Answer::refuse("call with a reference to be called back"),
+            _ => Answer::refuse("the call needs a callback reference"),
         }
     });
     let greeter = greeter.await?;
@@ -59,23 +59,23 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let name = ben.export(|_: Call| async { Answer::bytes("ben") }).await?;
     let at_ben = ben.redeem(&ticket).await?;
     let reply = at_ben.send("", &[name]).await?.await?;
-    println!("ann says: {}", String::from_utf8_lossy(&reply.bytes));
+    println!("ann replies: {}", String::from_utf8_lossy(&reply.bytes));
 
-    // Ann takes both back. Ben is told, without asking.
+    // Ann revokes both. Ben is notified without polling.
     let shared = ann.restore(offer.token).await?;
     shared
         .revoke_soft(Reason::FIRST_FREE, "the notes are out of date")
         .await?;
     let file = ben.restore(token).await?;
     if let RefState::Revoked(why) = file.lost().await {
-        println!("ben hears of the file: {why}");
+        println!("the file was revoked: {why}");
     }
     greeter
         .revoke_hard(Reason::FIRST_FREE, "ann is asleep")
         .await?;
     at_ben.lost().await;
     if let Err(error) = at_ben.send("", &[]).await?.await {
-        println!("and of the greeter: {error} ({})", error.code());
+        println!("calling the greeter fails: {error} ({})", error.code());
     }
 
     ann.shutdown().await;

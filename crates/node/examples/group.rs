@@ -1,8 +1,8 @@
-//! A group log: ann makes a group, ben and eve join it by a ticket; ben is away while ann posts, comes
-//! back and has it all; eve is taken away, and what comes then is sealed without her. Three nodes in
-//! one process, over real WebRTC links, each on durable stores of its own.
+//! Creates a group, lets an offline member catch up, and removes another member.
 //!
-//! Run it with `cargo run --release -p overlane-node --example group`.
+//! Ann owns the group, and Ben and Eve join with tickets. All three nodes run in one process.
+//!
+//! Run it with `cargo run --example group`.
 
 mod scratch;
 
@@ -23,7 +23,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ben = Node::open(&ben_home).await?;
     let eve = Node::open(&eve_home).await?;
 
-    // Ann owns the group and hosts it. A ticket is no secret: the roster says who is in.
+    // Ann owns the group and hosts it. Tickets are not secret: only invited accounts can join.
     let hers = ann.create_group("plans", &[]).await?;
     let his = ben
         .join_group(&hers.invite(&ben.account(), false).await?, None)
@@ -39,26 +39,26 @@ async fn main() -> Result<(), Box<dyn Error>> {
         texts(&mut eves.follow(0), 2).await?.join(", ")
     );
 
-    // Ben is away for a thousand posts. What he wants to know first is what catching up costs.
+    // Ben misses a thousand posts while offline, and catches up when he reconnects.
     ben.shutdown().await;
     drop((ben, his));
     let bodies = (0..1_000).map(|number| format!("note {number}").into_bytes());
     hers.post(bodies.collect()).await?;
     let ben = Node::open(&ben_home).await?;
-    let url = ann.url().ok_or("ann listens")?;
+    let url = ann.url().ok_or("ann is not listening")?;
     ben.connect(url).await?;
     let his = ben.group(id);
     let behind = texts(&mut his.follow(3), 1_000).await?;
     println!(
-        "ben was away, and has {} more: from {:?} to {:?}",
+        "ben caught up on {} posts, from {:?} to {:?}",
         behind.len(),
         behind.first(),
         behind.last()
     );
     let plan = his.plan(None).await?;
-    println!("and now he lacks {} of {}", plan.receive, plan.there);
+    println!("he is now missing {} of {} posts", plan.receive, plan.there);
 
-    // Eve goes: what is posted from now on, she cannot read, and no host gives it to her.
+    // Removing eve changes the group key, and hosts stop serving her.
     let view = hers.remove(eve.did()).await?;
     hers.post(vec![b"a surprise for eve".to_vec()]).await?;
     println!(
@@ -68,7 +68,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     );
     let refused = eves.sync(None).await;
     println!(
-        "eve is told: {}",
+        "eve's sync is refused: {}",
         match refused {
             Ok((_, report)) => format!("{:?}", report.end),
             Err(error) => error.to_string(),
@@ -86,7 +86,7 @@ async fn texts(follow: &mut Follow, count: usize) -> Result<Vec<String>, Box<dyn
     let mut texts = Vec::new();
     for _ in 0..count {
         let post = follow.next().await?;
-        let body = post.body.ok_or("the key of its epoch is here")?;
+        let body = post.body.ok_or("the post's key is missing")?;
         texts.push(String::from_utf8(body)?);
     }
     Ok(texts)

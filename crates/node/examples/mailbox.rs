@@ -1,8 +1,8 @@
-//! Mail for one who is away: cem's node is off while ann writes; ben's node and ann's own hold the message, sealed,
-//! and cem takes it, once, when cem is back. Three nodes in one process, over real WebRTC links, each on durable
-//! stores of its own.
+//! Stores an encrypted message for an offline node, which collects it exactly once when it returns.
 //!
-//! Run it with `cargo run --release -p overlane-node --example mailbox`.
+//! Ann sends, Cem is offline, and Ann's and Ben's nodes hold the mail. All three run in one process.
+//!
+//! Run it with `cargo run --example mailbox`.
 
 mod scratch;
 
@@ -18,25 +18,26 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ann = Node::open(home("ann")).await?;
     let ben = Node::open(home("ben")).await?;
     let cem = Node::open(home("cem")).await?;
-    let bens = ben.url().ok_or("ben listens")?;
+    let bens = ben.url().ok_or("ben is not listening")?;
     ann.connect(bens).await?;
     cem.connect(bens).await?;
-    cem.connect(ann.url().ok_or("ann listens")?).await?;
+    cem.connect(ann.url().ok_or("ann is not listening")?)
+        .await?;
 
-    // While cem is there, ann's first word goes to cem, and cem's key stays with ann.
-    let whom = cem.did();
+    // The first message is delivered directly, and ann learns cem's encryption key.
+    let recipient = cem.did();
     println!(
-        "to one who is there: {}",
+        "while cem is online:  {}",
         put(&ann, &cem, "are you there?").await?
     );
     cem.shutdown().await;
     drop(cem);
     println!(
-        "to one who is away:  {}",
-        write(&ann, whom, "read this when you are back").await?
+        "while cem is offline: {}",
+        write(&ann, recipient, "read this when you are back").await?
     );
 
-    // Back again, cem asks those who hold mail for its place in the ring.
+    // After a restart, cem collects mail from its successors in the ring.
     let cem = Node::open(home("cem")).await?;
     let mut events = cem.events();
     cem.connect(bens).await?;
@@ -45,15 +46,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
             break digest;
         }
     };
-    // From this on it is spent, here and with whoever held it, whatever crashes.
+    // Once taken, the message is never delivered again, even after a crash.
     let mail = cem.take_mail(Some(digest)).await?;
     let data = cem.open_mail(&mail)?;
     println!(
-        "cem takes: {}",
+        "cem received: {}",
         String::from_utf8_lossy(data.message().body())
     );
     match cem.take_mail(None).await {
-        Err(InboxError::Empty) => println!("and nothing is left"),
+        Err(InboxError::Empty) => println!("the inbox is now empty"),
         other => return Err(format!("{other:?}").into()),
     }
     for node in [ann, ben, cem] {
@@ -62,14 +63,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Has a message delivered or held, while its destination takes what comes.
+/// Sends a message while the recipient reads it.
 async fn put(from: &Node, to: &Node, text: &str) -> Result<String, Box<dyn Error>> {
     let messages = to.messages();
-    let (said, _) = tokio::join!(write(from, to.did(), text), messages.next());
-    said
+    let (result, _) = tokio::join!(write(from, to.did(), text), messages.next());
+    result
 }
 
-/// Has a message delivered or held, and says which.
+/// Sends a message, and reports whether it was delivered or held.
 async fn write(from: &Node, to: Did, text: &str) -> Result<String, Box<dyn Error>> {
     let message = Message::Application {
         namespace: Namespace::new("letter")?,
@@ -77,6 +78,6 @@ async fn write(from: &Node, to: Did, text: &str) -> Result<String, Box<dyn Error
     };
     Ok(match from.send_or_hold(to, message).await?.arrived? {
         Arrived::Delivered => "delivered".to_owned(),
-        Arrived::Held(proofs) => format!("held, by the signed word of {} nodes", proofs.len()),
+        Arrived::Held(proofs) => format!("held, with receipts from {} nodes", proofs.len()),
     })
 }

@@ -1,10 +1,10 @@
-//! Presence, in a namespace that guards its own replay: "I am here" a hundred times, and no write for
-//! any of them.
+//! Sends heartbeats without a disk write for each, by letting the application handle replays.
 //!
-//! A namespace that **delegates its replay** promises to act on each of its payloads at most once by a key of
-//! its own. Presence can: a beat carries the instant it was made at, and one that is not newer than what is known says
-//! nothing new, whoever brings it, after a restart too. In return a link's own messages cost their
-//! destination no flush. Run it with `cargo run --release -p overlane-node --example presence`.
+//! With `delegate_replay`, the application promises to ignore duplicates in a namespace. Heartbeats
+//! are numbered, so any that is not newer than the last can be dropped. In return, the recipient does
+//! not sync to disk for messages that arrive over a direct link.
+//!
+//! Run it with `cargo run --example presence`.
 
 mod scratch;
 
@@ -17,12 +17,12 @@ use overlane_node::{Did, Message, Namespace, Node, NodeBuilder, Sealing};
 const PRESENCE: &str = "presence";
 const BEATS: u64 = 100;
 
-/// Who is here, as of which of its beats.
+/// The latest heartbeat number of each node.
 #[derive(Default)]
 struct Present(BTreeMap<Did, u64>);
 
 impl Present {
-    /// Takes a beat; `false` for one that says nothing new.
+    /// Records a heartbeat; returns `false` for a duplicate or an old one.
     fn beat(&mut self, of: Did, number: u64) -> bool {
         let known = self.0.entry(of).or_default();
         let is_new = number > *known;
@@ -37,12 +37,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let desk = node(folder.path().join("desk")).await?;
     let phone = node(folder.path().join("phone")).await?;
     phone
-        .connect(desk.url().ok_or("the desk takes no offers")?)
+        .connect(desk.url().ok_or("the desk is not listening")?)
         .await?;
 
     let mut present = Present::default();
     for number in 1..=BEATS {
-        // The second of each pair is the first once more, as an application's own retry may make it.
+        // Send each heartbeat twice, as an application's retry might.
         for _ in 0..2 {
             let body = number.to_be_bytes();
             let namespace = Namespace::new(PRESENCE)?;
@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                         namespace,
                         body: &body,
                     },
-                    // Sealed, the namespace would be inside, and not seen in time.
+                    // Encryption would hide the namespace from replay protection.
                     Sealing::Plain,
                 )
                 .await?;
@@ -73,19 +73,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let replay = desk.status().await?.replay;
     println!(
-        "{} beats came, {acted_on} said something new, {} were admitted without a write",
+        "received {} heartbeats: {acted_on} were new, and {} needed no disk write",
         2 * BEATS,
         replay.link_local
     );
     if acted_on != BEATS {
-        return Err("a beat was acted on twice, or not at all".into());
+        return Err("a heartbeat was processed twice or lost".into());
     }
     phone.shutdown().await;
     desk.shutdown().await;
     Ok(())
 }
 
-/// A node of a new account that lets presence guard itself, with its records in `folder`.
+/// Opens a node that leaves replay protection for heartbeats to the application.
 async fn node(folder: PathBuf) -> Result<Node, Box<dyn Error>> {
     let builder = NodeBuilder::open(folder).await?;
     let builder = builder.delegate_replay(Namespace::new(PRESENCE)?);

@@ -1,9 +1,9 @@
-//! A record store of one's own, checked by the conformance kit before a node trusts it: one that tells how many
-//! batches it was given, around the store of files. A node is at most as good as its store, so the kit
-//! crashes it at every effect, fails its flushes, damages its records, and judges it law by law; the same store
-//! with a write left out does not pass.
+//! Checks a custom record store with the conformance kit.
 //!
-//! Run it with `cargo run --release -p overlane-node --example record_store`.
+//! The store wraps the file store and counts batches. The kit crashes it at every write, fails its
+//! flushes and damages its records. A variant that skips writes must fail the same checks.
+//!
+//! Run it with `cargo run --example record_store`.
 
 use std::error::Error;
 
@@ -12,12 +12,12 @@ use overlane_storage_native::testkit::conformance::{self as kit, Checked};
 use overlane_storage_native::testkit::{Disk, FilesSubject, Image, Subject};
 use overlane_storage_native::{Cleared, StoreAdmin, StoreSummary};
 
-/// The store: what it is given goes through, and is counted.
+/// Forwards every batch to the inner store, and counts it.
 #[derive(Debug)]
 struct Counting {
     inner: Box<dyn StoreAdmin>,
     batches: u64,
-    /// Every third batch is said to be durable, and is not.
+    /// Reports every third batch as durable without writing it.
     forgets: bool,
 }
 
@@ -53,7 +53,7 @@ impl StoreAdmin for Counting {
     }
 }
 
-/// How the kit opens it, and how something outside it would harm it.
+/// Tells the kit how to open and damage the store.
 struct CountingSubject {
     forgets: bool,
 }
@@ -105,13 +105,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let good = CountingSubject { forgets: false };
     for (name, law) in LAWS {
         law(&good)?;
-        println!("{name:<12} holds");
+        println!("{name:<12} passed");
     }
     let broken = CountingSubject { forgets: true };
     let noticed = LAWS
         .iter()
         .find_map(|(name, law)| Some((name, law(&broken).err()?)));
-    let (law, why) = noticed.ok_or("a store that forgets has passed")?;
-    println!("with a write left out, {law} does not: {why}");
+    let (law, why) = noticed.ok_or("the kit missed a store that skips writes")?;
+    println!("a store that skips writes fails the {law} check: {why}");
     Ok(())
 }

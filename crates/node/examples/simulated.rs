@@ -1,8 +1,10 @@
-//! An application that is tested on the simulator: eight banks pay each other single coins by messages, while their
-//! nodes crash, lose power, are cut off, and signed bytes are offered again. No coin may ever be made out of nothing,
-//! which is what a message that counts more than once would do; banks that book each message tenfold are found out.
+//! Tests an application in the simulator.
 //!
-//! Run it with `cargo run --release -p overlane-node --example simulated`.
+//! Eight banks pay each other coins while their nodes crash, lose power, are partitioned and see
+//! replayed messages. A duplicate delivery would create a coin, so the total must never grow. Banks
+//! that credit each payment ten times must fail that check.
+//!
+//! Run it with `cargo run --example simulated`.
 
 use std::cell::RefCell;
 use std::error::Error;
@@ -14,7 +16,7 @@ use overlane_node::testkit::{Application, Faults, Outbox, Report, Sim, SimConfig
 const COINS: u64 = 1_000;
 const BANKS: usize = 8;
 
-/// What all banks hold, and what is on its way or lost.
+/// Totals over all banks.
 #[derive(Default)]
 struct Ledger {
     held: u64,
@@ -22,11 +24,11 @@ struct Ledger {
     got: u64,
 }
 
-/// One bank: it pays a coin whenever it may.
+/// A bank that pays one coin on every tick.
 struct Bank {
     coins: u64,
     turn: usize,
-    /// How often it books a coin that came.
+    /// How many coins it credits for each one received.
     books: u64,
     ledger: Rc<RefCell<Ledger>>,
 }
@@ -54,14 +56,14 @@ impl Application for Bank {
     }
 }
 
-/// A simulated minute with every fault, and its healing, and what the banks hold then.
+/// Simulates one minute with all faults, then the recovery, and returns the totals.
 fn run(seed: u64, books: u64) -> Result<(Report, Ledger), Box<dyn Error>> {
     let config = SimConfig {
         nodes: BANKS,
         minutes: 1,
         seed,
         faults: Faults::all(),
-        // What this application does alone: no mail, no groups, no references.
+        // Turn off the simulator's mail, group and reference traffic.
         mails_per_minute: 0,
         groups: 0,
         references_per_minute: 0,
@@ -86,7 +88,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (report, ledger) = run(7, 1)?;
     let counts = &report.counts;
     println!(
-        "{} crashes, {} messages offered again, {} laws broken: {} coins paid, {} got",
+        "{} crashes, {} replayed messages, {} violations: {} coins paid, {} received",
         counts.kills + counts.power_cuts,
         counts.offered_again,
         report.violations,
@@ -94,15 +96,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         ledger.got
     );
     if report.violations > 0 || ledger.got > ledger.paid || ledger.got == 0 {
-        return Err(format!("coins out of nothing, seed 7: {:?}", report.first).into());
+        return Err(format!("the check failed with seed 7: {:?}", report.first).into());
     }
     let (_, ledger) = run(7, 10)?;
     println!(
-        "booked tenfold: {} coins paid, {} got",
+        "with the tenfold bug: {} coins paid, {} received",
         ledger.paid, ledger.got
     );
     if ledger.got <= ledger.paid {
-        return Err("a bank that books tenfold was not noticed".into());
+        return Err("the check missed the tenfold bug".into());
     }
     Ok(())
 }
