@@ -151,14 +151,14 @@ fn cli_doctor_finds_a_bad_record_and_a_peer_that_is_away() {
     fs::write(record.expect("a record"), b"torn").expect("written");
     let bad = broken(&there);
     assert!(
-        bad["step"] == "store" && found(&bad, "1 of them bad"),
+        bad["step"] == "store" && found(&bad, ", 1 damaged"),
         "{bad}"
     );
     // The other has it among its peers, and says that it is away.
     let away = (0..2_000).find_map(|_| {
         let (steps, ..) = doctor(&here, &[]);
         let mut peers = steps.into_iter().filter(|it| it["step"] == "peers");
-        peers.find(|it| found(it, "the last dial"))
+        peers.find(|it| found(it, "last attempt"))
     });
     let away = away.expect("it is noticed");
     assert_eq!(away["finding"], "bad", "{away}");
@@ -205,7 +205,7 @@ fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
     let beyond = pair.here.overlane(["health", "--links", "2"]);
     assert_eq!(
         (beyond.code, beyond.out.trim()),
-        (1, "not healthy: 1 link, and 2 are asked for")
+        (1, "not healthy: 1 link; --links requires 2")
     );
     let there = pair.receiver.did();
     // Two that were linked this instant are a ring a moment later.
@@ -217,11 +217,11 @@ fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
     assert!(
         steps
             .iter()
-            .any(|it| it["step"] == "answer" && found(it, "hops away")),
+            .any(|it| it["step"] == "answer" && found(it, "1 hop away")),
         "{steps:?}"
     );
     let slot = steps.iter().find(|it| it["step"] == "slot").expect("there");
-    assert!(found(slot, "32 are its own"), "{slot}");
+    assert!(found(slot, "32 are reserved"), "{slot}");
     let status = pair.here.overlane(["status", "--json"]).json();
     let link = &status["links"][0];
     assert_eq!(

@@ -214,10 +214,10 @@ fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
     ]);
     let refusal = sent.is_refused(5, "route/destination_unreachable");
     let words = refusal["message"].as_str().expect("words");
-    assert!(words.starts_with("signed as sequence "), "{words}");
+    assert!(words.starts_with("not delivered: "), "{words}");
     assert!(
         ends.iter()
-            .any(|end| words.ends_with(&format!("its way ends at {end}"))),
+            .any(|end| words.contains(&format!("(the route ends at {end})"))),
         "{words}"
     );
     assert!(fs::metadata(&kept).expect("a file").len() > 0);
@@ -303,7 +303,7 @@ fn cli_five_daemons_reach_each_other_through_a_middle_that_alone_has_links() {
     let words = first.overlane(["send", second, "again", "--no-hold"]);
     assert_eq!(words.code, 0, "{words:?}");
     assert!(
-        words.out.contains("its destination is there, 2 hops away"),
+        words.out.contains("the recipient is online, 2 hops away"),
         "{words:?}"
     );
 }

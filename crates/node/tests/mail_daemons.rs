@@ -122,8 +122,8 @@ async fn says_until_when_mail_waits(node: &Node) {
     let spent = inbox.full_until_ms.expect("it is full");
     let run = |args: &[&str]| block_in_place(|| node.place.overlane(args));
     // Another holder may have given some since that are held not so long.
-    let waits = "wait there until some are taken; the first of them is held until ";
-    let spent = format!(" GMT; the first here is spent at {}", instant(spent));
+    let waits = "until you read some; the first of them expires on ";
+    let spent = format!(" GMT; a slot is freed on {} at the latest", instant(spent));
     let says = |text: &str| text.contains(waits) && text.contains(&spent);
     let list = run(&["inbox", "list"]);
     assert!(says(&list.out), "{list:?}");

@@ -6,7 +6,7 @@ use overlane_node::home::Home;
 use serde_json::json;
 
 use super::config::config;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 
 /// Prints the document of the API, which needs no node.
 pub(super) fn document(output: &Output) -> Result<Done, Failure> {
@@ -29,12 +29,14 @@ pub(super) fn api(home: &Home, output: &Output) -> Result<Done, Failure> {
     let socket = home.socket_path().display().to_string();
     let token = home.token_path().display().to_string();
     let answer = json!({"socket": socket, "url": url, "token_file": token});
-    output.answer(&answer, |_| match &url {
-        Some(url) => format!("  socket   {socket}\n  url      {url}\n  token    in {token}"),
-        None => format!(
-            "  socket   {socket}\n  url      none: {} run --set api.listen=127.0.0.1:7490",
-            output.overlane
-        ),
+    output.answer(&answer, |_| {
+        let mut text = Text::default();
+        text.field("socket", &socket);
+        match &url {
+            Some(url) => text.field("url", url).field("token file", &token),
+            None => text.field("url", "none; to serve the API over TCP, set `api.listen`"),
+        };
+        text
     })?;
     Ok(Done::Yes)
 }

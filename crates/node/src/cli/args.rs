@@ -380,10 +380,15 @@ pub(super) struct Manual {
 #[derive(Debug, Subcommand)]
 pub(super) enum Peer {
     /// Save a peer in the configuration and keep a link to it
+    ///
+    /// Reports whether the link came up. The exit code is 0 either way, because the node keeps retrying.
     #[command(after_help = "Example: overlane peer add http://127.0.0.1:7421")]
     Add {
         /// The URL that the peer's `overlane run` prints, or https://HOST/PATH behind a proxy
         url: String,
+        /// How long to wait for the link [default: 5s, or 0 with --json]
+        #[arg(long, value_name = "DURATION", value_parser = overlane_node::api::delivery::parse_duration)]
+        wait: Option<std::time::Duration>,
     },
     /// Ping a node through the network, and show the round-trip time and hop count
     #[command(after_help = "Example: overlane peer ping 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c")]
@@ -425,9 +430,12 @@ pub(super) enum Inbox {
     /// List unread mail, the nodes that hold mail for this one, and mail held for others
     #[command(after_help = "Example: overlane inbox list --json")]
     List {
-        /// Collect mail from the holders first
+        /// Collect mail from the holders first, and wait for their answers
         #[arg(long)]
         fetch: bool,
+        /// With --fetch, wait at most this long
+        #[arg(long, value_name = "DURATION", default_value = "20s", requires = "fetch", value_parser = overlane_node::api::delivery::parse_duration)]
+        wait: std::time::Duration,
     },
     /// Print a message that arrived as mail, and acknowledge it
     ///
@@ -447,6 +455,9 @@ pub(super) enum Inbox {
         /// Wait this long for each message
         #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=86_400))]
         wait: u32,
+        /// Save each body as DIR/DIGEST.body, and print the path
+        #[arg(long, value_name = "DIR")]
+        save: Option<PathBuf>,
     },
     /// Test each mail holder by storing and retrieving an encrypted item
     ///

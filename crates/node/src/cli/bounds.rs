@@ -6,7 +6,7 @@ use overlane_core::transaction::Payload;
 use overlane_node::api::{BoundReport, BoundsReport, Client, DeliveryReport};
 use overlane_node::home::Home;
 
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 use super::{ask, depths, only_if_running, replay};
 
 /// Shows it: the running node's, or what the store of a stopped one comes to.
@@ -24,10 +24,11 @@ pub(super) fn bounds(home: &Home, output: &Output) -> Result<Done, Failure> {
     if output.json {
         return show_all(&bounds, output);
     }
-    output.page(&table(&bounds))?;
+    let mut text = table(&bounds, output.verbose);
     if let Some(queues) = queues {
-        output.page(&format!("\n{}", depths::summary(&queues)))?;
+        text.line("").append(depths::summary(&queues));
     }
+    output.text(text)?;
     Ok(Done::Yes)
 }
 
@@ -46,23 +47,30 @@ fn of_store(home: &Home) -> Result<Vec<BoundReport>, Failure> {
     Ok(engine.bounds().map(BoundReport::from).collect())
 }
 
-fn table(bounds: &[BoundReport]) -> String {
-    let mut text = format!(
-        "{:<28} {:>10} {:>10} {:>10}  at the limit",
-        "bound", "limit", "current", "high water"
-    );
+/// A limit is reported as close from this share on.
+const CLOSE_PERCENT: u128 = 80;
+
+fn table(bounds: &[BoundReport], verbose: bool) -> Text {
+    let is_close = |it: &&BoundReport| {
+        it.current > 0 && it.current as u128 * 100 >= it.limit as u128 * CLOSE_PERCENT
+    };
+    let close: Vec<_> = bounds.iter().filter(is_close).map(|it| &*it.name).collect();
+    let mut text = Text::new(match close.is_empty() {
+        true => format!("every limit is less than {CLOSE_PERCENT}% used"),
+        false => format!("at least {CLOSE_PERCENT}% used: {}", close.join(", ")),
+    });
+    text.line("").line(format_args!(
+        "{:<28} {:>11} {:>11} {:>11}  unit",
+        "name", "used", "peak", "limit"
+    ));
     for bound in bounds {
-        let BoundReport {
-            name,
-            limit,
-            current,
-            high_water,
-            unit,
-            at_limit,
-        } = bound;
-        text += &format!(
-            "\n{name:<28} {limit:>10} {current:>10} {high_water:>10}  {at_limit}  [{unit}]"
-        );
+        text.line(format_args!(
+            "{:<28} {:>11} {:>11} {:>11}  {}",
+            bound.name, bound.current, bound.high_water, bound.limit, bound.unit
+        ));
+        if verbose || is_close(&bound) {
+            text.line(format_args!("  at the limit, {}", bound.at_limit));
+        }
     }
     text
 }

@@ -1,6 +1,7 @@
 //! `config`: what is wrong with it, what it comes to, what a key does.
 
 use overlane_core::Fault;
+use overlane_node::api::counted;
 use overlane_node::home::{
     Config, Home, HomeError, KEYS, KeySpec, Origin, Profile, Setting, Settings, Sources,
     config_page, key,
@@ -61,13 +62,13 @@ fn all_right(home: &Home, settings: &Settings, output: &Output) -> Result<Done, 
     let profile = settings.config.profile.name();
     let without = match home.config_path().exists() {
         true => String::new(),
-        false => format!("; there is no {path}"),
+        false => format!("; {path} does not exist"),
     };
     let answer = json!({"ok": true, "config": path, "profile": profile, "keys": said.count()});
     output.answer(&answer, |answer| {
         format!(
-            "nothing is wrong: {} keys are set, over profile {profile}{without}",
-            answer["keys"]
+            "the configuration is valid: profile {profile}, {} set{without}",
+            counted(&answer["keys"], "key")
         )
     })?;
     Ok(Done::Yes)
@@ -75,7 +76,10 @@ fn all_right(home: &Home, settings: &Settings, output: &Output) -> Result<Done, 
 
 fn stray((name, meant): (String, Option<String>)) -> HomeError {
     let meant = meant.map(|meant| format!("; did you mean {meant}?"));
-    let cause = format!("it is of no key{}", meant.unwrap_or_default());
+    let cause = format!(
+        "it matches no configuration key{}",
+        meant.unwrap_or_default()
+    );
     let origin = name;
     HomeError::Setting { origin, cause }
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use indicatif::{HumanBytes, HumanDuration};
+use indicatif::HumanDuration;
 use overlane_node::api::{
     BacklogReport, Client, DeliveryReport, DepthReport, FullStatusReport, counted,
 };
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
 
-use super::output::Failure;
+use super::output::{Failure, Text, size};
 use super::{ask, only_if_running};
 
 /// Peers in one human-readable list, at most. `status --json` has all of them.
@@ -37,7 +37,7 @@ fn messages(count: u64, oldest_age_ms: u64) -> String {
 }
 
 pub(super) fn depth(of: &DepthReport) -> String {
-    let (used, budget) = (HumanBytes(of.bytes), HumanBytes(of.max_bytes));
+    let (used, budget) = (size(of.bytes), size(of.max_bytes));
     format!(
         "{}, {used} of {budget}",
         messages(of.messages, of.oldest_age_ms)
@@ -48,38 +48,42 @@ pub(super) fn backlog(of: &BacklogReport) -> String {
     format!("to {}: {}", of.to, messages(of.messages, of.oldest_age_ms))
 }
 
-/// Joins the first few items, and counts the rest.
-pub(super) fn list(items: impl IntoIterator<Item = String>, separator: &str) -> String {
+/// The first few items, and a count of the rest.
+fn first_few(items: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut items = items.into_iter();
     let mut shown: Vec<_> = items.by_ref().take(LISTED_MAX).collect();
     let rest = items.count();
     shown.extend((rest > 0).then(|| format!("and {rest} more")));
-    shown.join(separator)
+    shown
+}
+
+/// Joins the first few items, and counts the rest.
+pub(super) fn list(items: impl IntoIterator<Item = String>, separator: &str) -> String {
+    first_few(items).join(separator)
 }
 
 /// Both queues, with everything that holds them up.
-pub(super) fn summary(report: &DeliveryReport) -> String {
+pub(super) fn summary(report: &DeliveryReport) -> Text {
     if let Some(cause) = &report.failed {
-        return format!("{} ({})", cause.message, cause.error);
+        return Text::new(format_args!("{} ({})", cause.message, cause.error));
     }
-    let mut text = format!("outbox: {}", depth(&report.outbox));
-    if !report.destinations.is_empty() {
-        let lines = report.destinations.iter().map(|it| match &it.problem {
-            Some(code) => format!("{} ({code})", backlog(it)),
-            None => backlog(it),
-        });
-        text += &format!("\n  {}", list(lines, "\n  "));
-    }
-    text += &format!("\nreceive queue: {}", depth(&report.queue));
+    let indented = |lines: Vec<String>| lines.iter().map(|line| format!("  {line}")).collect();
+    let backlogs = report.destinations.iter().map(|it| match &it.problem {
+        Some(code) => format!("{} ({code})", backlog(it)),
+        None => backlog(it),
+    });
+    let mut text = Text::new(format_args!("outbox: {}", depth(&report.outbox)));
+    text.append(indented(first_few(backlogs)))
+        .line(format_args!("receive queue: {}", depth(&report.queue)));
     if report.leased + report.parked > 0 {
-        text += &format!("\n  {} leased, {} parked", report.leased, report.parked);
+        text.line(format_args!(
+            "  {} leased, {} parked",
+            report.leased, report.parked
+        ));
     }
-    if !report.blocked_senders.is_empty() {
-        let lines = report
-            .blocked_senders
-            .iter()
-            .map(|it| format!("full for sender {it}"));
-        text += &format!("\n  {}", list(lines, "\n  "));
-    }
+    let blocked = report.blocked_senders.iter();
+    text.append(indented(first_few(
+        blocked.map(|it| format!("full for sender {it}")),
+    )));
     text
 }

@@ -1,25 +1,27 @@
-//! `group create | list | invite | remove | join | post | log | sync | plan | leave`: logs that
+//! `group create | list | invite | ticket | remove | join | post | log | sync | plan | leave`: logs that
 //! several accounts write and read.
 
-use std::io::{BufRead, BufReader, IsTerminal, Read, Write};
+use std::io::{BufRead, BufReader, IsTerminal, Read};
 
 use axum::http::Method;
-use overlane_core::Fault;
+use overlane_core::{Fault, NetworkId};
 use overlane_node::api::{
     Client, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, GroupsReport,
     InviteGroupRequest, InvitedReport, JoinGroupRequest, LeftReport, PageReport, PlanReport,
-    PostReport, PostRequest, PostedReport, ReadGroupRequest, RemoveGroupRequest, SyncedReport,
-    counted,
+    PostReport, PostRequest, PostedReport, ReadGroupRequest, RemoveGroupRequest, StatusReport,
+    SyncedReport, counted, instant,
 };
-use overlane_node::groups::POSTS_PER_ASK;
+use overlane_node::groups::{GroupId, GroupTicket, POSTS_PER_ASK};
 use overlane_node::home::Home;
+use overlane_node::peer::groups::GROUP_TICKET_URL_MAX_BYTES;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use super::args::{Groups, Post};
 use super::ask;
-use super::output::{Done, Failure, Output};
-use super::refs::quoted;
+use super::delivery::{interrupted, stopped};
+use super::output::{Done, Failure, Output, Text, notice, size};
 use super::shell_word;
 
 /// Bytes of the posts of one request.
@@ -32,23 +34,32 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
             let asked = CreateGroupRequest { name, hosts };
             let made: GroupReport = call(home, Method::POST, "/v1/groups", &asked)?;
             output.answer(&made, |made| {
-                let overlane = &output.overlane;
-                let name = shell_word(&made.name);
-                format!(
-                    "{}\nnext:\n  {overlane} group invite {name} DID_KEY    put a member on its \
-                     roster; prints a ticket\n  {overlane} group post {name} \"hello\"",
-                    in_full(made)
-                )
+                let (overlane, name) = (&output.overlane, shell_word(&made.name));
+                let mut text = Text::new(format_args!("created the group {}", made.name));
+                text.detail("id", &made.group)
+                    .line(format_args!(
+                        "to add a member: {overlane} group invite {name} DID_KEY"
+                    ))
+                    .line(format_args!(
+                        "to post:         {overlane} group post {name} \"hello\""
+                    ));
+                text
             })?;
         }
         Groups::List => {
             let report = listed(home)?;
             output.answer(&report, |report| {
+                let mut text = Text::default();
                 if report.groups.is_empty() {
-                    return format!("no groups; make one: {} group create NAME", output.overlane);
+                    text.line(format_args!(
+                        "no groups; to create one: {} group create NAME",
+                        output.overlane
+                    ));
                 }
-                let groups: Vec<_> = report.groups.iter().map(in_full).collect();
-                groups.join("\n\n")
+                for group in &report.groups {
+                    text.line(&group.name).append(fields(group));
+                }
+                text
             })?;
         }
         Groups::Invite {
@@ -63,30 +74,43 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                 member: !host_only,
                 host: host || host_only,
             };
-            let invited: InvitedReport = call(home, Method::POST, "/v1/groups/invite", &asked)?;
+            let invited = call::<InvitedReport>(home, Method::POST, "/v1/groups/invite", &asked);
+            let invited = invited.map_err(|failure| match failure.code() {
+                "group/in_already" => failure.and(format_args!(
+                    "to print the ticket again: {} group ticket {}",
+                    output.overlane,
+                    shell_word(&asked.group)
+                )),
+                _ => failure,
+            })?;
             output.answer(&invited, |invited| invited.ticket.clone())?;
         }
+        Groups::Ticket { group } => return ticket(home, &group, output),
         Groups::Remove { group, account } => {
             let asked = RemoveGroupRequest { group, account };
             let now: GroupReport = call(home, Method::POST, "/v1/groups/remove", &asked)?;
             output.answer(&now, |now| {
-                format!(
-                    "{}\nwhat is posted from now on is sealed under the key of epoch {}; what was \
-                     posted before can still be read by who was removed",
-                    in_full(now),
-                    now.epoch
-                )
+                let mut text = Text::new(format_args!(
+                    "removed {} from {}; it can still read earlier posts, but no new ones",
+                    asked.account, now.name
+                ));
+                text.append(fields(now));
+                text
             })?;
         }
         Groups::Join { ticket, name } => {
             let asked = JoinGroupRequest { ticket, name };
             let joined: GroupReport = call(home, Method::POST, "/v1/groups/join", &asked)?;
-            output.answer(&joined, |joined| match joined.revision {
-                0 => format!(
-                    "{}\nno host has answered yet: the node goes on asking",
-                    in_full(joined)
-                ),
-                _ => in_full(joined),
+            output.answer(&joined, |joined| {
+                let mut text = Text::new(match joined.revision {
+                    0 => format!(
+                        "joining {}; no host has answered yet, and the node keeps trying",
+                        joined.name
+                    ),
+                    _ => format!("joined {}", joined.name),
+                });
+                text.append(fields(joined));
+                text
             })?;
         }
         Groups::Post(asked) => return post(home, &asked, output),
@@ -109,6 +133,40 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
         }
         Groups::Leave { group, yes } => return leave(home, group, yes, output),
     }
+    Ok(Done::Yes)
+}
+
+/// Prints a group's current ticket. It names no invitee, so it serves every member.
+fn ticket(home: &Home, group: &str, output: &Output) -> Result<Done, Failure> {
+    let mut known = listed(home)?.groups.into_iter();
+    let Some(known) = known.find(|it| it.name == group || it.group == group) else {
+        let message = format!("this node has no group {group:?}");
+        return Err(Failure::new("api/no_such_group", Fault::Usage, message));
+    };
+    let status: StatusReport = ask(async {
+        let status = Client::of(home).get("/v1/status").await;
+        status.map_err(|error| Failure::of_daemon(&error))
+    })?;
+    let build = || {
+        let hosts = known.hosts.iter().map(|host| host.parse().ok());
+        let ticket = GroupTicket {
+            network: NetworkId(status.identity.network),
+            group: GroupId(hex::FromHex::from_hex(&known.group).ok()?),
+            owner: known.owner.parse().ok()?,
+            revision: known.revision,
+            hosts: hosts.collect::<Option<_>>()?,
+            name: known.name.clone(),
+            url: (status.url).filter(|url| url.len() <= GROUP_TICKET_URL_MAX_BYTES),
+        };
+        Some(ticket.to_string())
+    };
+    let ticket = build().ok_or_else(|| {
+        let message = "the node sent a malformed group";
+        Failure::new("api/broken", Fault::Unreachable, message)
+    })?;
+    output.answer(&json!({"group": known.group, "ticket": ticket}), |_| {
+        ticket.clone()
+    })?;
     Ok(Done::Yes)
 }
 
@@ -143,7 +201,7 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
             output.answer(&leaving, |leaving| {
                 let loses = &leaving.loses;
                 format!(
-                    "{loses}\nnothing was changed; to do it: {overlane} group leave {name} --yes"
+                    "{loses}\nnothing was changed; to confirm: {overlane} group leave {name} --yes"
                 )
             })?;
             return Ok(Done::No);
@@ -152,15 +210,12 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
     let asked = GroupRequest { group, host: None };
     let left: LeftReport = call(home, Method::POST, "/v1/groups/leave", &asked)?;
     output.answer(&left, |left| {
-        let told = if left.owned {
+        let notified = if left.owned {
             ""
         } else {
-            "its owner is told, and "
+            "; the owner will be notified"
         };
-        format!(
-            "left {}; {told}what was here of it is deleted",
-            quoted(&left.name)
-        )
+        format!("left {} and deleted its local data{notified}", left.name)
     })?;
     Ok(Done::Yes)
 }
@@ -169,27 +224,26 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
 fn loses(group: &GroupReport) -> Option<String> {
     let others = group.members.iter().chain(&group.hosts);
     let alone = others.into_iter().all(|it| *it == group.owner);
-    let name = quoted(&group.name);
+    let name = &group.name;
     match (group.owned, group.waiting) {
         (true, _) if alone => Some(format!(
-            "{name} is this node's own, and nobody else has it: its {} posts ({} bytes) and its keys are deleted for good. It \
-             cannot be handed on, as its name is made of its owner's: have somebody else make a group and invite from there, \
-             and keep what was posted with `group log --json`",
-            group.posts, group.bytes
+            "you own {name} and no other node has it: its keys and {} will be deleted permanently. Ownership \
+             cannot be transferred; to keep the posts, export them with `group log --json`",
+            counted(group.posts, "post")
         )),
         (false, waiting) if waiting > 0 => Some(format!(
-            "{waiting} posts of this node to {name} wait for a host, and are deleted with the rest"
+            "you have {} to {name} that no host has stored; leaving deletes them",
+            counted(waiting, "post")
         )),
         _ => None,
     }
 }
 
 fn agrees(name: &str, loses: &str) -> Result<bool, Failure> {
-    let mut asked = std::io::stderr();
+    notice(loses);
+    notice("To confirm, type the group's name:");
     let mut answer = String::new();
-    let read = write!(asked, "{loses}\nto do it, type the group's name: ")
-        .and_then(|()| asked.flush())
-        .and_then(|()| std::io::stdin().read_line(&mut answer));
+    let read = std::io::stdin().read_line(&mut answer);
     read.map_err(|cause| {
         let message = format!("cannot ask whether to leave: {cause}");
         Failure::new("cli/read", Fault::Usage, message)
@@ -233,14 +287,12 @@ fn post(home: &Home, asked: &Post, output: &Output) -> Result<Done, Failure> {
         }
     }
     output.answer(&posted, |posted| {
-        let what = match posted.posts {
-            1 => "posted".to_owned(),
-            posts => format!("{posts} posted"),
-        };
-        match posted.last_seq {
-            Some(seq) => format!("{what}; the last has number {seq}"),
-            None if posted.posts == 0 => "nothing posted".to_owned(),
-            None => format!("{what}: durable here, and waiting for the host's number"),
+        let posts = counted(posted.posts, "message");
+        match (posted.posts, posted.last_seq) {
+            (0, _) => "nothing posted".to_owned(),
+            (1, Some(seq)) => format!("posted as number {seq}"),
+            (_, Some(seq)) => format!("posted {posts}, up to number {seq}"),
+            (_, None) => format!("posted {posts}; saved locally until a host confirms"),
         }
     })?;
     Ok(Done::Yes)
@@ -303,7 +355,7 @@ impl Bodies {
 }
 
 fn unreadable(cause: &std::io::Error) -> Failure {
-    let message = format!("cannot read what is to be posted: {cause}");
+    let message = format!("cannot read the post: {cause}");
     Failure::new("cli/read", Fault::Usage, message)
 }
 
@@ -329,10 +381,10 @@ fn log(
             let lines = client.call_lines("/v1/groups/follow", &asked).await;
             let mut lines = lines.map_err(failed)?;
             while left > 0 {
-                match lines.next().await.map_err(failed)? {
+                match lines.next().await.map_err(interrupted)? {
                     Some(FollowLine::Post(post)) => output.answer(&post, in_a_line)?,
                     Some(FollowLine::Failed(refusal)) => return Err(Failure::of_refusal(&refusal)),
-                    None => return Ok(if count.is_some() { Done::No } else { Done::Yes }),
+                    None => return Err(stopped()),
                 }
                 left -= 1;
             }
@@ -370,90 +422,94 @@ fn call<T: DeserializeOwned>(
 }
 
 fn in_a_line(post: &PostReport) -> String {
-    let says = match (&post.text, &post.body) {
-        (Some(text), _) => quoted(text),
-        (None, Some(body)) => format!("{} bytes: {body}", body.len() / 2),
-        (None, None) => format!("sealed in epoch {}, whose key is not here", post.epoch),
+    let body = match (&post.text, &post.body) {
+        (Some(text), _) => text.clone(),
+        (None, Some(body)) => format!("0x{body}"),
+        (None, None) => format!("(encrypted; this node has no key for epoch {})", post.epoch),
     };
-    format!("{:>6}  {}  {says}", post.seq, post.author)
+    format!("{:>6}  {}  {body}", post.seq, post.author)
 }
 
-fn in_full(group: &GroupReport) -> String {
-    let what = match (group.member, group.host) {
+fn fields(group: &GroupReport) -> Text {
+    let role = match (group.member, group.host) {
+        _ if group.owned => "owner",
         (true, true) => "member and host",
         (true, false) => "member",
-        (false, true) => "host, no member",
-        (false, false) if group.revision == 0 => "joined, not on a roster yet",
-        (false, false) => "on its roster no more",
+        (false, true) => "host only; cannot read posts",
+        (false, false) if group.revision == 0 => "waiting for a host to confirm membership",
+        (false, false) => "no longer a member",
     };
-    let mut text = format!(
-        "{}\n  group    {}\n  here     {what}\n  owner    {}\n  roster   revision {}, epoch {}, {} \
-         members\n  posts    {} of {} bytes",
-        quoted(&group.name),
-        group.group,
-        group.owner,
-        group.revision,
-        group.epoch,
-        group.members.len(),
-        group.posts,
-        group.bytes,
-    );
+    let mut text = Text::default();
+    text.field("role", role)
+        .field("members", group.members.len())
+        .field(
+            "posts",
+            format_args!("{} ({})", group.posts, size(group.bytes)),
+        );
     if group.waiting > 0 {
-        text += &format!("\n  waiting  {} for the host's number", group.waiting);
+        text.field("unsent", counted(group.waiting, "post"));
     }
     for host in &group.hosts {
-        let course = group.courses.iter().find(|course| &course.with == host);
-        let follows = match &group.follows {
-            Some(follows) if follows == host => ", followed",
-            _ if group.asks.as_ref() == Some(host) => ", asked",
-            _ => "",
-        };
-        let stands = match course {
-            None if group.host => "this node".to_owned(),
-            None => "not asked while another answers".to_owned(),
-            Some(course) => match &course.error {
-                Some(error) => format!(
-                    "{}, failed {} times: {error}",
-                    course.stage, course.failures
-                ),
-                None => course.stage.clone(),
-            },
-        };
-        text += &format!("\n  host     {host}  {stands}{follows}");
+        text.field("host", format_args!("{host}  {}", host_state(group, host)));
+    }
+    text.detail("id", &group.group)
+        .detail("owner", &group.owner)
+        .detail("revision", group.revision)
+        .detail("key epoch", group.epoch);
+    if let Some(primary) = &group.follows {
+        text.detail("primary", primary);
     }
     text
 }
 
-fn synced_in_words(synced: &SyncedReport) -> String {
-    let mut text = format!(
-        "{} with {}: {} posts came, {} went, in {} rounds and {} bytes besides",
-        synced.words, synced.with, synced.received, synced.sent, synced.rounds, synced.bytes
-    );
+fn host_state(group: &GroupReport, host: &str) -> String {
+    let Some(course) = group.courses.iter().find(|course| course.with == host) else {
+        return if group.host { "this node" } else { "standby" }.to_owned();
+    };
+    match (&course.error, course.stage.as_str(), course.settled_ms) {
+        (Some(code), ..) => format!("{} ({code})", counted(course.failures, "failed attempt")),
+        (None, "asking" | "reconciling", _) => "synchronising".to_owned(),
+        (None, _, Some(ms)) => format!("last synchronised {}", instant(ms)),
+        (None, _, None) => "not synchronised yet".to_owned(),
+    }
+}
+
+fn synced_in_words(synced: &SyncedReport) -> Text {
+    let mut text = Text::new(match synced.settled {
+        true => format!("synchronised with {}", synced.with),
+        false => format!("not synchronised with {}: {}", synced.with, synced.words),
+    });
+    text.field("received", counted(synced.received, "post"))
+        .field("sent", counted(synced.sent, "post"));
     for (side, refused) in [
-        ("here", &synced.refused_here),
-        ("there", &synced.refused_there),
+        ("this node", &synced.refused_here),
+        ("the host", &synced.refused_there),
     ] {
-        for (why, posts) in refused {
-            text += &format!("\n  {posts} refused {side}: {}", quoted(why));
+        for (code, posts) in refused {
+            text.field(
+                "refused",
+                format_args!("{} by {side} ({code})", counted(posts, "post")),
+            );
         }
     }
+    text.detail("overhead", overhead(synced.rounds.into(), synced.bytes));
     text
 }
 
-fn plan_in_words(plan: &PlanReport) -> String {
-    let posts = |count| counted(count, "post");
+fn overhead(rounds: u64, bytes: u64) -> String {
+    format!("{}, {}", counted(rounds, "round trip"), size(bytes))
+}
+
+fn plan_in_words(plan: &PlanReport) -> Text {
     let least = if plan.exact { "" } else { "at least " };
-    format!(
-        "with {}: {} here, {} there\n  would come  {least}{}, {} bytes\n  would go    \
-         {least}{}, {} bytes\n  besides     {least}{} and {} bytes",
-        plan.with,
-        posts(plan.here),
-        plan.there,
-        posts(plan.receive),
-        plan.receive_bytes,
-        posts(plan.send),
-        plan.send_bytes,
-        counted(plan.rounds, "round"),
-        plan.bytes
-    )
+    let posts = |count, bytes| format!("{least}{} ({})", counted(count, "post"), size(bytes));
+    let mut text = Text::new(format_args!("a sync with {} would transfer:", plan.with));
+    text.field("receive", posts(plan.receive, plan.receive_bytes))
+        .field("send", posts(plan.send, plan.send_bytes))
+        .detail(
+            "stored",
+            format_args!("{} here, {} at the host", plan.here, plan.there),
+        )
+        .detail("overhead", overhead(plan.rounds.into(), plan.bytes));
+    text
 }

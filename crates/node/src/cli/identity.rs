@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::args::Init;
 use super::config;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 
 #[derive(Serialize)]
 struct Initialised {
@@ -55,16 +55,16 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
         config: home.config_path().display().to_string(),
     };
     let next = match &init.delegated_by {
-        Some(_) => "key request > request.txt, for `overlane key delegate` where the account is",
+        Some(_) => "key request, then `overlane key delegate` on the machine with the account key",
         None => "run",
     };
     output.answer(&made, |made| {
-        format!(
-            "a new node in {}\n\n{}\n\nnext: {} {next}",
-            made.home,
-            in_words(&made.identity),
-            output.overlane
-        )
+        let mut text = Text::new(format_args!("created a node in {}", made.home));
+        text.append(fields(&made.identity))
+            .detail("config", &made.config)
+            .line("")
+            .line(format_args!("next: {} {next}", output.overlane));
+        text
     })?;
     Ok(Done::Yes)
 }
@@ -83,7 +83,7 @@ fn seed() -> Result<Zeroizing<[u8; 32]>, Failure> {
 /// Fills `bytes` with what nobody can foresee.
 pub(super) fn random(bytes: &mut [u8]) -> Result<(), Failure> {
     getrandom::fill(bytes).map_err(|cause| {
-        let message = format!("the platform gives no randomness for a key: {cause}");
+        let message = format!("cannot get random bytes from the operating system: {cause}");
         Failure::new("cli/no_randomness", Fault::RefusedByBound, message)
     })
 }
@@ -95,12 +95,21 @@ pub(super) fn id(home: &Home, output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
-fn in_words(identity: &Identity) -> String {
-    let Identity {
-        did,
-        did_key,
-        peer_id,
-        network,
-    } = identity;
-    format!("  did      {did}\n  did:key  {did_key}\n  peer id  {peer_id}\n  network  {network}")
+fn in_words(identity: &Identity) -> Text {
+    let mut text = Text::default();
+    text.field("did", &identity.did)
+        .field("did:key", &identity.did_key)
+        .field("peer id", &identity.peer_id)
+        .field("network", identity.network);
+    text
+}
+
+/// The node's address, with its other forms as details.
+pub(super) fn fields(identity: &Identity) -> Text {
+    let mut text = Text::default();
+    text.field("did", &identity.did)
+        .detail("did:key", &identity.did_key)
+        .detail("peer id", &identity.peer_id)
+        .detail("network", identity.network);
+    text
 }

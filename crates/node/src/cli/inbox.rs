@@ -1,133 +1,183 @@
 //! `inbox list | take | probe`: mail that came while this node was away, and who holds it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_node::api::{
-    Call, Client, EndedReport, InboxReport, ProbeReport, ProbedReport, TakenMessage, counted,
-    instant,
+    Call, Client, ClientError, EndedReport, InboxReport, ProbeReport, ProbedReport, StatusReport,
+    counted, instant,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::args::Inbox;
-use super::ask;
-use super::delivery::{Consumer, require_printable};
-use super::output::{Done, Failure, Output};
-use super::refs::quoted;
+use super::delivery::{Consumer, SaveDir};
+use super::output::{Done, Failure, Output, Text, notice, size};
+use super::{ask, taken};
+
+const NO_MAIL: &str = "no unread mail";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A wait that lasts this long is announced on standard error.
+const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
+
+/// For this long after its start, a node without configured peers may still relink to old neighbours.
+const RELINK_MS: u64 = 5_000;
 
 /// Does what was asked about mail.
 pub(super) fn inbox(home: &Home, asked: &Inbox, output: &Output) -> Result<Done, Failure> {
     match asked {
-        Inbox::List { fetch } => list(home, *fetch, output),
+        Inbox::List { fetch, wait } => list(home, fetch.then_some(*wait), output),
         Inbox::Take {
             digest,
             all,
             count,
             wait,
+            save,
         } => {
             let wait = Duration::from_secs(u64::from(*wait));
             let most = if *all { None } else { Some(count.unwrap_or(1)) };
-            ask(take(home, digest.as_deref(), wait, most, output))
+            let save = save.as_deref().map(SaveDir::open).transpose()?;
+            ask(take(
+                home,
+                digest.as_deref(),
+                wait,
+                most,
+                save.as_ref(),
+                output,
+            ))
         }
         Inbox::Probe => probe(home, output),
     }
 }
 
-fn list(home: &Home, fetch: bool, output: &Output) -> Result<Done, Failure> {
-    let report: InboxReport = if fetch {
-        call(home, "/v1/inbox/fetch", &())?
-    } else {
-        let client = Client::of(home);
-        ask(async {
-            let report = client.get("/v1/inbox").await;
-            report.map_err(|error| Failure::of_daemon(&error))
-        })?
-    };
-    output.answer(&report, |report| in_words(report, &output.overlane))?;
+/// With `fetch`, collects mail first and waits that long for the holders.
+fn list(home: &Home, fetch: Option<Duration>, output: &Output) -> Result<Done, Failure> {
+    let client = Client::of(home);
+    let report = ask(async {
+        let report = match fetch {
+            Some(wait) => collect(&client, wait).await,
+            None => client.get("/v1/inbox").await,
+        };
+        report.map_err(|error| Failure::of_daemon(&error))
+    })?;
+    output.answer(&report, |report| in_words(report, output))?;
     Ok(Done::Yes)
 }
 
-fn in_words(report: &InboxReport, overlane: &str) -> String {
+/// Asks the holders, and polls until each has answered and the inbox has stopped changing.
+async fn collect(client: &Client, wait: Duration) -> Result<InboxReport, ClientError> {
+    let mut report: InboxReport = client.call(Method::POST, "/v1/inbox/fetch", &()).await?;
+    let (started, mut announced) = (Instant::now(), false);
+    while started.elapsed() < wait && report.has_store && report.failed.is_none() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let before = std::mem::replace(&mut report, client.get("/v1/inbox").await?);
+        let answered = match report.holders.is_empty() {
+            true => is_alone(&client.get("/v1/status").await?),
+            false => report.holders.iter().all(|holder| holder.drained),
+        };
+        let stored = report.fetched == 0 && report.waiting == before.waiting;
+        if report.full_until_ms.is_some() || (answered && stored) {
+            break;
+        }
+        if started.elapsed() >= ANNOUNCE_AFTER && !std::mem::replace(&mut announced, true) {
+            notice(format_args!(
+                "waiting up to {} s for the mail holders",
+                wait.as_secs()
+            ));
+        }
+    }
+    Ok(report)
+}
+
+/// Whether the node has no link and no prospect of one.
+fn is_alone(status: &StatusReport) -> bool {
+    status.links.is_empty() && status.peers.is_empty() && status.uptime_ms >= RELINK_MS
+}
+
+fn in_words(report: &InboxReport, output: &Output) -> Text {
     if !report.has_store {
-        return "this node keeps no mail".to_owned();
+        return Text::new("this node has no mail store");
     }
-    let mut lines = Vec::new();
+    let (overlane, mut text) = (&output.overlane, Text::default());
     if let Some(cause) = &report.failed {
-        lines.push(format!("the store of mail failed: {cause}"));
+        text.line(format_args!("the mail store failed: {cause}"));
     }
-    let (waiting, custody) = (report.waiting.len(), report.custody);
-    match (waiting, custody) {
-        (0, 0) => lines.push("no mail waits".to_owned()),
-        (0, _) => {}
-        (1, _) => lines.push(format!("1 mail waits: {overlane} inbox take")),
-        _ => lines.push(format!("{waiting} mails wait: {overlane} inbox take")),
-    }
-    if custody > waiting {
-        let missing = custody - waiting;
-        lines.push(format!(
-            "{missing} more are in custody here and are fetched again from their holders"
-        ));
-    }
+    match report.waiting.len() {
+        0 => text.line(NO_MAIL),
+        count => text.line(format_args!(
+            "{}; to read: {overlane} recv",
+            counted(count, "unread message")
+        )),
+    };
     for mail in &report.waiting {
-        let (digest, origin, bytes) = (&mail.digest, &mail.origin, mail.bytes);
-        lines.push(format!("  {digest}  of {origin}  {bytes} bytes"));
+        let (digest, origin, size) = (&mail.digest, &mail.origin, size(mail.bytes as u64));
+        text.line(format_args!("  {digest}  from {origin}  {size}"));
     }
-    if report.fetched > 0 || report.full_until_ms.is_some() {
-        let (fetched, most) = (counted(report.fetched, "more mail"), report.custody_max);
-        lines.push(format!(
-            "custody is full ({custody} of {most}): {fetched}, and what else is with the holders, wait there until some are taken{}",
-            until_when(report)
+    if report.custody > report.waiting.len() {
+        let missing = counted(report.custody - report.waiting.len(), "more message");
+        text.line(format_args!(
+            "{missing} will be collected again from the holders"
         ));
     }
-    lines.push(match report.holders.len() {
+    if report.full_until_ms.is_some() {
+        text.line(mailbox_full(report));
+    } else if report.fetched > 0 {
+        text.line(format_args!(
+            "collecting {}",
+            counted(report.fetched, "more message")
+        ));
+    }
+    text.line(match report.holders.len() {
         0 => no_holders(overlane),
-        1 => "1 node holds mail for this one while it is away".to_owned(),
-        holders => format!("{holders} nodes hold mail for this one while it is away"),
+        holders => format!("mail for this node is held by {}", counted(holders, "node")),
     });
     for holder in &report.holders {
-        let drained = if holder.drained {
-            "gave all it holds"
-        } else {
-            "did not answer yet; that proves nothing of what it holds"
+        let state = match holder.drained {
+            true => "all mail collected",
+            false => "no answer yet; it may have more",
         };
-        lines.push(format!("  {}  {drained}", holder.did));
+        text.line(format_args!("  {}  {state}", holder.did));
     }
     for mail in &report.held {
         let until = mail.by.iter().map(|it| it.until_ms).max();
         let by = match mail.by.iter().all(|it| it.here) {
-            true => "here alone".to_owned(),
-            false => format!("by {}", mail.by.len()),
+            true => "this node only".to_owned(),
+            false => counted(mail.by.len(), "node"),
         };
-        lines.push(format!(
-            "held for {}: {} {by} until {}",
+        text.line(format_args!(
+            "held for {}: {} by {by} until {}",
             mail.destination,
             mail.digest,
             until.map_or_else(String::new, instant)
         ));
     }
-    lines.extend(report.ended.iter().map(ended));
+    let noteworthy = |mail: &&EndedReport| output.verbose || mail.outcome != "taken";
+    text.append(report.ended.iter().filter(noteworthy).map(ended).collect());
     for inbox in &report.inboxes {
-        lines.push(format!(
-            "holds {} for {}",
-            counted(inbox.mails, "mail"),
-            inbox.owner
-        ));
+        let messages = counted(inbox.mails, "message");
+        text.line(format_args!("holding {messages} for {}", inbox.owner));
     }
-    lines.join("\n")
+    text
 }
 
-/// Until when mail that waits for room in custody waits.
-pub(super) fn until_when(report: &InboxReport) -> String {
-    let waits = report.waits_until_ms.map_or_else(String::new, |ms| {
-        format!("; the first of them is held until {}", instant(ms))
-    });
-    let spent = report.full_until_ms.map_or_else(String::new, |ms| {
-        format!("; the first here is spent at {}", instant(ms))
-    });
-    waits + &spent
+/// Explains why mail stays with its holders.
+pub(super) fn mailbox_full(report: &InboxReport) -> String {
+    let mut text = format!(
+        "all {} mail slots are in use; at least {} will stay with the holders until you read some",
+        report.custody_max,
+        counted(report.fetched, "more message"),
+    );
+    if let Some(ms) = report.waits_until_ms {
+        text += &format!("; the first of them expires on {}", instant(ms));
+    }
+    if let Some(ms) = report.full_until_ms {
+        text += &format!("; a slot is freed on {} at the latest", instant(ms));
+    }
+    text
 }
 
 /// What became of a mail that others held.
@@ -135,13 +185,13 @@ fn ended(mail: &EndedReport) -> String {
     let (destination, digest) = (&mail.destination, &mail.digest);
     let (by, at) = (&mail.by, instant(mail.at_ms));
     match mail.outcome.as_str() {
-        "expired" => {
-            format!("expired: {destination} did not take {digest} in its time, says {by}, at {at}")
-        }
-        "evicted" => format!(
-            "evicted: {digest} for {destination} made room for mail of others, says {by}, at {at}; the outbox retransmits its own messages"
+        "expired" => format!(
+            "expired: {destination} did not collect {digest} in time (reported by {by}, {at})"
         ),
-        outcome => format!("{outcome} by {destination}: {digest}, says {by}, at {at}"),
+        "evicted" => format!(
+            "evicted: {digest} for {destination} was dropped from a full mailbox (reported by {by}, {at}); the outbox retransmits its own messages"
+        ),
+        outcome => format!("{outcome} by {destination}: {digest} (reported by {by}, {at})"),
     }
 }
 
@@ -151,47 +201,32 @@ async fn take(
     digest: Option<&str>,
     wait: Duration,
     most: Option<u64>,
+    save: Option<&SaveDir>,
     output: &Output,
 ) -> Result<Done, Failure> {
     let filter = |call: Call| call.param("mail", true).optional("digest", digest);
     let mut consumer = Consumer::at_most_once(&Client::of(home), filter).await?;
-    let show = |id: &str, message: TakenMessage| {
-        if !output.json && message.text.is_none() {
-            require_printable(id, message.body.len() as u64 / 2)?;
-        }
-        output.answer(&message, shown)
-    };
+    let show = |id: &str, message| taken::show(id, message, save, output);
     let mut taken = 0_u64;
     while most != Some(taken) && consumer.show_next(Some(wait), show).await? {
         taken += 1;
     }
     match (taken, digest) {
         (0, Some(digest)) => {
-            let message = format!("no mail {digest} waits to be taken here");
+            let message = format!("no unread mail has the digest {digest}");
             Err(Failure::new("inbox/not_waiting", Fault::Usage, message))
         }
         (0, None) => output
-            .line(if output.json { "{}" } else { "no mail waits" })
+            .line(if output.json { "{}" } else { NO_MAIL })
             .map(|()| Done::No),
         _ if most.is_some_and(|most| taken < most) => Ok(Done::No),
         _ => Ok(Done::Yes),
     }
 }
 
-fn shown(message: &TakenMessage) -> String {
-    let namespace = message.namespace.as_deref().unwrap_or_default();
-    let body = match &message.text {
-        Some(text) => quoted(text),
-        None => format!("{} bytes: {}", message.body.len() / 2, message.body),
-    };
-    format!("{} {}: {body}", message.origin, quoted(namespace))
-}
-
-/// Without a link nothing is known of what waits elsewhere.
 fn no_holders(overlane: &str) -> String {
     format!(
-        "it is not known yet who holds mail for this node: it has no successor in the ring; once a peer is linked, \
-         it asks by itself: {overlane} peer add URL"
+        "no mail holders yet: the node collects mail once it has a link; to check: {overlane} peer list"
     )
 }
 
@@ -201,10 +236,9 @@ fn probe(home: &Home, output: &Output) -> Result<Done, Failure> {
     let well = all && !report.holders.is_empty();
     output.answer(&report, |report| {
         if report.holders.is_empty() {
-            return no_holders(&output.overlane);
+            return Text::new(no_holders(&output.overlane));
         }
-        let lines: Vec<String> = report.holders.iter().map(probed).collect();
-        lines.join("\n")
+        report.holders.iter().map(probed).collect()
     })?;
     Ok(if well { Done::Yes } else { Done::No })
 }
@@ -212,8 +246,8 @@ fn probe(home: &Home, output: &Output) -> Result<Done, Failure> {
 fn probed(holder: &ProbedReport) -> String {
     let did = &holder.did;
     match holder.taken_ms {
-        Some(ms) => format!("{did}  stored a sealed item, and it was taken, in {ms} ms"),
-        None => format!("{did}  did not give back what was left with it"),
+        Some(ms) => format!("{did}  returned the test item in {ms} ms"),
+        None => format!("{did}  did not return the test item"),
     }
 }
 
@@ -244,10 +278,11 @@ mod tests {
                 at_ms: 0,
             })
         };
-        assert!(said("taken").starts_with("taken by to: d1, says holder, at "));
+        assert!(said("taken").starts_with("taken by to: d1 (reported by holder, "));
         assert!(
-            said("expired").starts_with("expired: to did not take d1 in its time, says holder")
+            said("expired")
+                .starts_with("expired: to did not collect d1 in time (reported by holder")
         );
-        assert!(said("evicted").starts_with("evicted: d1 for to made room"));
+        assert!(said("evicted").starts_with("evicted: d1 for to was dropped"));
     }
 }

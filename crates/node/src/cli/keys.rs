@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::args::{Key, Lock};
 use super::config::config;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 use super::{ask, replay};
 
 /// Does what was asked of the key.
@@ -37,35 +37,41 @@ fn show(home: &Home, output: &Output) -> Result<Done, Failure> {
     let identity = Identity::of(&key, config(home)?.network);
     let answer = json!({"did": identity.did, "did_key": identity.did_key, "sealed_under": under});
     output.answer(&answer, |_| {
-        format!(
-            "  did      {}\n  did:key  {}\n  sealed   {}",
-            identity.did,
-            identity.did_key,
-            match under {
-                "nothing" => "no: whoever can read the file is this account".to_owned(),
-                under => format!("under {under}"),
-            }
-        )
+        let mut text = Text::new(match under {
+            "nothing" => "the key is not encrypted; anyone who can read it can act as this account"
+                .to_owned(),
+            under => format!("the key is encrypted with {under}"),
+        });
+        text.field("did", &identity.did)
+            .field("did:key", &identity.did_key)
+            .field("file", home.key_path().display());
+        text
     })?;
     Ok(Done::Yes)
 }
 
-fn seal(home: &Home, lock: &Lock, output: &Output) -> Result<Done, Failure> {
+fn seal(home: &Home, asked: &Lock, output: &Output) -> Result<Done, Failure> {
     let with = opening(home, &config(home)?)?;
-    let lock = lock.given()?;
+    let lock = asked.given()?;
     if home.is_delegated()? {
-        home.keep_delegated(&home.delegated(&with)?, &lock)?;
+        home.keep_delegated(&home.delegated(&with).map_err(still_locked)?, &lock)?;
     } else {
-        home.seal_account(&home.account(&with)?, &lock)?;
+        home.seal_account(&home.account(&with).map_err(still_locked)?, &lock)?;
     }
-    output.answer(&json!({"sealed_under": lock.name()}), |_| {
-        match lock {
-            KeyLock::Open => format!(
-                "the key is not sealed: whoever can read {} is this account; to seal it, name --passphrase-file or --key-file",
-                home.key_path().display()
-            ),
-            _ => format!("the key is sealed under {} now", lock.name()),
-        }
+    output.answer(&json!({"sealed_under": lock.name()}), |_| match lock {
+        KeyLock::Open => format!(
+            "the key in {} is not encrypted; to encrypt it, give --passphrase-file or --key-file",
+            home.key_path().display()
+        ),
+        _ => format!(
+            "the key is now {}; to start the node unattended, set `{}` in config.toml",
+            sealed_under(&lock),
+            if asked.key_file.is_some() {
+                "key.file"
+            } else {
+                "key.passphrase_file"
+            }
+        ),
     })?;
     Ok(Done::Yes)
 }
@@ -79,15 +85,19 @@ fn export(
 ) -> Result<Done, Failure> {
     let sealed = lock.given()?;
     if matches!(sealed, KeyLock::Open) != open {
-        let message = "name a passphrase file or a key file, or --open, and not both";
+        let message = "give exactly one of --passphrase-file, --key-file and --open";
         return Err(Failure::new("cli/export_lock", Fault::Usage, message));
     }
-    let account = home.account(&opening(home, &config(home)?)?)?;
+    // The secret for the copy is often the one that protects the home's key too.
+    let account = match home.account(&sealed) {
+        Ok(account) => account,
+        Err(_) => (home.account(&opening(home, &config(home)?)?)).map_err(still_locked)?,
+    };
     Home::export_account(file, &account, &sealed)?;
     let answer = json!({"file": file.display().to_string(), "sealed_under": sealed.name()});
     output.answer(&answer, |_| {
         format!(
-            "the key is in {}, {}",
+            "exported the key to {}, {}",
             file.display(),
             sealed_under(&sealed)
         )
@@ -95,11 +105,22 @@ fn export(
     Ok(Done::Yes)
 }
 
-/// How a key lies, in words.
+/// `--passphrase-file` and `--key-file` name the new secret, so the current one needs another way in.
+fn still_locked(error: HomeError) -> Failure {
+    let failure = Failure::from(error);
+    match failure.code() {
+        "home/key_locked" => failure.and(
+            "set OVERLANE_KEY_PASSPHRASE_FILE or OVERLANE_KEY_FILE to the file with its current secret",
+        ),
+        _ => failure,
+    }
+}
+
+/// How a key is protected.
 pub(super) fn sealed_under(lock: &KeyLock) -> String {
     match lock {
-        KeyLock::Open => "not sealed".to_owned(),
-        _ => format!("sealed under {}", lock.name()),
+        KeyLock::Open => "not encrypted".to_owned(),
+        _ => format!("encrypted with {}", lock.name()),
     }
 }
 
@@ -110,7 +131,7 @@ fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done
     let identity = Identity::of(account.key(), config(home)?.network);
     output.answer(&identity, |identity| {
         format!(
-            "{} is at home in {} now, its key {}; no other node may run with it",
+            "imported {} into {}; the key is {}; never run another node with it",
             identity.did,
             home.dir().display(),
             sealed_under(&lock)
@@ -129,7 +150,7 @@ fn rotate(home: &Home, output: &Output) -> Result<Done, Failure> {
     })?;
     output.answer(&report, |report| {
         format!(
-            "signs with delegatee {} now, until {}",
+            "the node now signs with key {}, valid until {}",
             report.delegatee,
             instant(report.ends_ms)
         )
@@ -182,7 +203,7 @@ impl Lock {
 }
 
 fn typed() -> Result<KeyLock, Failure> {
-    let typed = rpassword::prompt_password("passphrase of the account's key: ");
+    let typed = rpassword::prompt_password("Passphrase for the account key: ");
     let typed = typed.map_err(|cause| read_failed(Path::new("the terminal"), &cause))?;
     locked(KeyLock::passphrase(Zeroizing::new(typed.into_bytes())))
 }
@@ -198,6 +219,6 @@ fn read_failed(file: &Path, cause: &std::io::Error) -> Failure {
     Failure::new(
         "cli/read",
         Fault::Usage,
-        format!("read {}: {cause}", file.display()),
+        format!("cannot read {}: {cause}", file.display()),
     )
 }

@@ -5,7 +5,7 @@ use overlane_node::api::{Client, LogReport, LogRequest};
 use overlane_node::home::Home;
 
 use super::ask;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 
 /// Shows it, or changes it first.
 pub(super) fn log(
@@ -30,11 +30,32 @@ pub(super) fn log(
         report.lines.clear();
     }
     output.answer(&report, |report| {
-        let mut text = format!("logs {}", report.filter);
-        for line in &report.lines {
-            text += &format!("\n{line}");
-        }
+        let mut text = Text::new(format_args!("log filter: {}", report.filter));
+        text.append(
+            report
+                .lines
+                .iter()
+                .map(|line| without_colours(line))
+                .collect(),
+        );
         text
     })?;
     Ok(Done::Yes)
+}
+
+/// A daemon that runs on a terminal keeps its lines with their colour codes.
+fn without_colours(line: &str) -> String {
+    let mut parts = line.split("\x1b[");
+    let first = parts.next();
+    let rest = parts.map(|part| part.split_once('m').map_or(part, |(_, text)| text));
+    first.into_iter().chain(rest).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn colour_codes_are_removed_from_kept_lines() {
+        let line = "\x1b[2m12:00\x1b[0m \x1b[33m WARN\x1b[0m message";
+        assert_eq!(super::without_colours(line), "12:00  WARN message");
+    }
 }

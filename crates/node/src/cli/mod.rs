@@ -18,6 +18,7 @@ mod groups;
 mod identity;
 mod inbox;
 mod join;
+mod keep;
 mod keys;
 mod log;
 mod metrics;
@@ -36,6 +37,7 @@ mod share;
 mod sim;
 mod status;
 mod support;
+mod taken;
 mod waits;
 mod watch;
 

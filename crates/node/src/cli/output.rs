@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 use super::explain::to_do;
 use text::Render;
 pub(super) use text::{Text, escape_around};
-#[allow(unused_imports, reason = "commands are moving to it")]
 pub(super) use units::{size, span};
 
 /// How results are printed.

@@ -3,10 +3,12 @@
 //! With a daemon these ask it; without one they edit the configuration, under the home's lock,
 //! for the next `run` to read.
 
+use std::time::Duration;
+
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_node::api::{
-    Client, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport,
+    Cause, Client, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport, counted,
 };
 use overlane_node::home::{Home, peer_url};
 use overlane_node::link::http::URL_SEPARATOR;
@@ -14,7 +16,8 @@ use serde::Serialize;
 
 use super::args::Peer;
 use super::config::config;
-use super::output::{Done, Failure, Output};
+use super::dials::{await_peers, has_failed, is_linked, remedy};
+use super::output::{Done, Failure, Output, Text};
 use super::{ask, only_if_running, overlay};
 
 #[derive(Serialize)]
@@ -24,10 +27,22 @@ struct Changed {
     running: bool,
 }
 
+#[derive(Serialize)]
+struct Added {
+    #[serde(flatten)]
+    changed: Changed,
+    /// Whether the link came up; null if the command did not wait for it.
+    linked: Option<bool>,
+    failure: Option<Cause>,
+}
+
+/// How long `peer add` waits for the first attempt, by default.
+const ADD_WAIT: Duration = Duration::from_secs(5);
+
 /// Does what was asked about peers.
 pub(super) fn peer(home: &Home, peer: Peer, output: &Output) -> Result<Done, Failure> {
     match peer {
-        Peer::Add { url } => add(home, named(&url)?, output),
+        Peer::Add { url, wait } => add(home, named(&url)?, wait, output),
         Peer::Drop { url } => drop_peer(home, configured_as(home, named(&url)?), output),
         Peer::List => list(home, output),
         Peer::Ping { did } => overlay::ping(home, did, output),
@@ -47,7 +62,7 @@ fn configured_as(home: &Home, url: String) -> String {
     matching.min_by_key(String::len).unwrap_or(url)
 }
 
-fn add(home: &Home, url: String, output: &Output) -> Result<Done, Failure> {
+fn add(home: &Home, url: String, wait: Option<Duration>, output: &Output) -> Result<Done, Failure> {
     let asked = PeerRequest { url: url.clone() };
     let running = change(home, Method::POST, &asked)?;
     let answer = match running {
@@ -57,20 +72,47 @@ fn add(home: &Home, url: String, output: &Output) -> Result<Done, Failure> {
         },
         None => without_daemon(home, &url, Home::add_peer)?,
     };
-    output.answer(&answer, |answer| {
-        match (answer.changed.changed, answer.running) {
-            (true, true) => format!(
-                "{url} is a peer now; see how its link is: {} peer list",
-                output.overlane
-            ),
-            (true, false) => format!(
-                "{url} is a peer now; it is dialled by: {} run",
-                output.overlane
-            ),
-            (false, _) => format!("{url} is a peer already"),
-        }
-    })?;
+    // Scripts that read JSON get an immediate answer unless they ask to wait.
+    let wait = wait.unwrap_or(if output.json {
+        Duration::ZERO
+    } else {
+        ADD_WAIT
+    });
+    let mut peer = None;
+    if answer.running && !wait.is_zero() {
+        let settled = |it: &PeerReport| it.url == url && (is_linked(it) || has_failed(it));
+        let peers = await_peers(home, wait, output, |peers| peers.iter().any(settled))?;
+        peer = peers.into_iter().find(|it| it.url == url);
+    }
+    let linked = peer.as_ref().map(is_linked);
+    let added = Added {
+        changed: answer,
+        linked,
+        failure: peer.filter(|it| !is_linked(it)).and_then(|it| it.error),
+    };
+    output.answer(&added, |added| added_in_words(added, &url, output))?;
     Ok(Done::Yes)
+}
+
+fn added_in_words(added: &Added, url: &str, output: &Output) -> Text {
+    let overlane = &output.overlane;
+    let saved = match added.changed.changed.changed {
+        true => format!("saved {url} as a peer"),
+        false => format!("{url} is already a peer"),
+    };
+    let mut text = Text::new(match (added.linked, added.changed.running) {
+        (Some(true), _) => format!("{saved}; the link is up"),
+        (Some(false), _) => format!("{saved}, but there is no link yet; the node keeps retrying"),
+        (None, true) => format!("{saved}; to check the link: {overlane} peer list"),
+        (None, false) => format!("{saved}; to connect, start the node: {overlane} run"),
+    });
+    if let Some(cause) = &added.failure {
+        text.field("cause", format_args!("{} ({})", cause.message, cause.error));
+        if let Some(remedy) = remedy(cause, output) {
+            text.field("to do", remedy);
+        }
+    }
+    text
 }
 
 fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure> {
@@ -84,10 +126,10 @@ fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure>
     };
     output.answer(&answer, |answer| {
         if answer.changed.changed {
-            format!("{url} is no peer any more")
+            format!("removed the peer {url}")
         } else {
             format!(
-                "{url} is no peer; see those that are: {} peer list",
+                "{url} is not a configured peer; to list them: {} peer list",
                 output.overlane
             )
         }
@@ -110,15 +152,24 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
         },
     };
     output.answer(&report, |report| {
-        let mut lines: Vec<String> = report.peers.iter().map(in_words).collect();
-        if report.peers.is_empty() {
-            lines.push(format!(
-                "no peers; add one: {} peer add URL",
+        let mut text = Text::default();
+        if !report.peers.is_empty() {
+            text.line("configured peers:");
+        }
+        for peer in &report.peers {
+            text.append(in_words(peer));
+        }
+        if !report.neighbours.is_empty() {
+            text.line("neighbours in the ring:");
+        }
+        text.append(report.neighbours.iter().map(neighbour_in_words).collect());
+        if report.peers.is_empty() && report.neighbours.is_empty() {
+            text.line(format_args!(
+                "no peers; to add one: {0} join TICKET, or {0} peer add URL",
                 output.overlane
             ));
         }
-        lines.extend(report.neighbours.iter().map(neighbour_in_words));
-        lines.join("\n")
+        text
     })?;
     Ok(Done::Yes)
 }
@@ -137,30 +188,30 @@ pub(super) fn neighbour_in_words(neighbour: &NeighbourReport) -> String {
     let via = via.as_deref().map(|via| format!(" {via}"));
     let why = error.as_deref().map(|code| format!("  ({code})"));
     format!(
-        "{did}  {role:<11}  {link}{}{}",
+        "  {did}  {role:<11}  {link}{}{}",
         via.unwrap_or_default(),
         why.unwrap_or_default()
     )
 }
 
-pub(super) fn in_words(peer: &PeerReport) -> String {
-    let who = peer.did.as_deref().unwrap_or("");
-    let why = peer
-        .error
-        .as_ref()
-        .map(|cause| format!("\n    {} ({})", cause.message, cause.error));
-    let next = peer.next_dial_ms.map_or_else(String::new, |in_ms| {
-        let dials = if peer.dials == 1 { "dial" } else { "dials" };
-        let (dialled, in_s) = (peer.dials, in_ms.div_ceil(1_000));
-        format!(" ({dialled} {dials}, the next in {in_s} s)")
-    });
-    let line = format!("{}  {}{next}  {who}", peer.url, peer.state);
-    let way = match (peer.path.as_deref(), peer.via.as_deref()) {
-        (Some("via"), Some(via)) => format!("  via {via}"),
-        (Some(path), _) => format!("  {path}"),
-        (None, _) => String::new(),
-    };
-    format!("{}{way}{}", line.trim_end(), why.unwrap_or_default())
+/// A configured peer, indented, with the cause of its last failure.
+pub(super) fn in_words(peer: &PeerReport) -> Text {
+    let mut line = format!("  {}  {}", peer.url, peer.state);
+    if let Some(in_ms) = peer.next_dial_ms {
+        let (attempts, in_s) = (counted(peer.dials, "attempt"), in_ms.div_ceil(1_000));
+        line += &format!(" ({attempts}; retrying in {in_s} s)");
+    }
+    line.extend(peer.did.iter().map(|did| format!("  {did}")));
+    match (peer.path.as_deref(), peer.via.as_deref()) {
+        (Some("via"), Some(via)) => line += &format!("  via {via}"),
+        (Some(path), _) => line += &format!("  {path}"),
+        (None, _) => {}
+    }
+    let mut text = Text::new(line);
+    if let Some(cause) = &peer.error {
+        text.line(format_args!("    {} ({})", cause.message, cause.error));
+    }
+    text
 }
 
 pub(super) fn change(

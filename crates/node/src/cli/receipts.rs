@@ -8,9 +8,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use overlane_core::Fault;
 use overlane_core::receipt::{self, AdmissionReceipt, RECEIPT_MAX_BYTES};
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_node::api::instant;
 use serde_json::{Value, json};
 
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text};
 
 /// Checks a receipt that was kept; needs no node and no network.
 pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
@@ -18,7 +19,7 @@ pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
         Failure::new(
             "cli/read",
             Fault::Usage,
-            format!("read {}: {cause}", file.display()),
+            format!("cannot read {}: {cause}", file.display()),
         )
     };
     let opened = File::open(file).map_err(failed)?;
@@ -30,7 +31,14 @@ pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
     let now_ms = since.map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
     let verified = receipt::verify(signed, now_ms)?;
     output.answer(&as_json(&verified), |_| {
-        format!("a receipt of {}", in_words(&verified))
+        let subject = verified.subject();
+        let mut text = Text::new(format_args!("valid receipt: {}", in_words(&verified)));
+        text.field("sender", subject.stream.origin)
+            .field("digest", subject.digest)
+            .detail("stream", subject.stream)
+            .detail("sequence", subject.sequence)
+            .detail("verdict", subject.entered.word());
+        text
     })?;
     Ok(Done::Yes)
 }
@@ -41,7 +49,7 @@ pub(super) fn write(file: &Path, receipt: &AdmissionReceipt) -> Result<(), Failu
         Failure::new(
             "cli/write",
             Fault::Usage,
-            format!("write {}: {cause}", file.display()),
+            format!("cannot write {}: {cause}", file.display()),
         )
     })
 }
@@ -53,7 +61,7 @@ pub(super) fn read_hex(text: &str) -> Result<AdmissionReceipt, Failure> {
 
 fn read(bytes: &[u8]) -> Result<AdmissionReceipt, Failure> {
     from_slice(bytes).map_err(|cause| {
-        let message = format!("this is no receipt: {cause}");
+        let message = format!("not a valid receipt: {cause}");
         Failure::new("receipt/form", Fault::PeerMisbehaved, message)
     })
 }
@@ -73,16 +81,8 @@ pub(super) fn as_json(receipt: &AdmissionReceipt) -> Value {
     })
 }
 
-/// The same, in a line.
+/// Who stored the message, and when.
 pub(super) fn in_words(receipt: &AdmissionReceipt) -> String {
-    let subject = receipt.subject();
-    format!(
-        "{}: admitted ({}) as sequence {} of {}, durable at {}, digest {}",
-        receipt.signer(),
-        subject.entered.word(),
-        subject.sequence,
-        subject.stream,
-        overlane_node::api::instant(subject.durable_ms),
-        subject.digest
-    )
+    let stored = instant(receipt.subject().durable_ms);
+    format!("{} stored the message on {stored}", receipt.signer())
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use overlane_core::{Fault, NetworkId};
-use overlane_node::api::{self, Gate, Identity, LocalApi, OpenedStore};
+use overlane_node::api::{self, Gate, Identity, LocalApi, OpenedStore, counted};
 use overlane_node::home::{Config, Home, OpenHome, Sources};
 use overlane_node::logs::Logs;
 use overlane_node::{Node, NodeError};
@@ -14,9 +14,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::args::Run;
 use super::config::sources_with;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text, size};
 use super::service::{self, Told};
-use super::{keys, no_runtime};
+use super::{identity, keys, no_runtime};
 
 /// What a daemon says once it is up.
 #[derive(Serialize)]
@@ -63,7 +63,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         tracing::warn!(
             name,
             ?meant,
-            "a variable of the environment that is no key of the configuration"
+            "ignoring an environment variable that matches no configuration key"
         );
     }
     let key_lock = keys::opening(home, &config)?;
@@ -155,7 +155,7 @@ fn require_loopback(address: SocketAddr) -> Result<(), Failure> {
     if address.ip().is_loopback() {
         return Ok(());
     }
-    let message = format!("--metrics takes an address of the loopback, not {address}");
+    let message = format!("--metrics needs a loopback address, not {address}");
     Err(Failure::new(
         "cli/metrics_not_loopback",
         Fault::Usage,
@@ -201,12 +201,12 @@ fn bound(address: SocketAddr) -> std::io::Result<std::net::TcpListener> {
 }
 
 fn no_api(cause: &std::io::Error) -> Failure {
-    let message = format!("the address of api.listen cannot be listened on: {cause}");
+    let message = format!("cannot listen on the api.listen address: {cause}");
     Failure::new("cli/api_listen", Fault::Usage, message)
 }
 
 fn no_metrics(cause: &std::io::Error) -> Failure {
-    let message = format!("the address of --metrics cannot be listened on: {cause}");
+    let message = format!("cannot listen on the metrics address: {cause}");
     Failure::new("cli/metrics_listen", Fault::Usage, message)
 }
 
@@ -248,77 +248,55 @@ impl Up {
         }
     }
 
-    fn in_words(&self, output: &Output) -> String {
-        let Self {
-            identity,
-            url,
-            metrics,
-            api,
-            home,
-            store,
-            peers,
-            ..
-        } = self;
-        let Identity {
-            did,
-            did_key,
-            peer_id,
-            network,
-        } = identity;
-        let url = url.as_deref().unwrap_or("takes no offers");
-        let peers = match peers.as_slice() {
-            [] => "none configured".to_owned(),
-            peers => peers.join(", "),
-        };
-        let metrics = metrics
-            .as_ref()
-            .map_or_else(String::new, |metrics| format!("\n  metrics  {metrics}"));
-        let api = api.as_ref().map_or_else(String::new, |api| {
-            format!("\n  api      {api}, with the token in {home}/api.token")
-        });
-        let overlane = &output.overlane;
-        let dashboard = match self.api {
-            Some(_) => {
-                format!("\n  {overlane} dashboard                 where a browser shows this node")
-            }
-            None => String::new(),
-        };
-        let bad = match store.unrestorable {
-            0 => String::new(),
-            bad => format!(
-                "\n           {bad} of them do not restore, and their streams are refused; stop the \
-                 node, then: {overlane} replay verify"
-            ),
-        };
-        let text = format!(
-            "node is up
-  did      {did}
-  did:key  {did_key}
-  peer id  {peer_id}
-  network  {network}
-  url      {url}
-  peers    {peers}
-  home     {home}{metrics}{api}
-  store    {} in {}: {} records, {} of {} bytes{bad}",
-            store.kind, store.path, store.records, store.held_bytes, store.budget_bytes
-        );
-        // A journal has no other terminals, and no Ctrl-C.
-        if service::is_managed() {
-            return text;
+    fn in_words(&self, output: &Output) -> Text {
+        let (overlane, store) = (&output.overlane, &self.store);
+        let mut text = Text::new("node is running");
+        text.append(identity::fields(&self.identity))
+            .field("url", self.url.as_deref().unwrap_or("not listening"))
+            .field("home", &self.home);
+        if !self.peers.is_empty() {
+            text.field("peers", self.peers.join(", "));
         }
-        format!(
-            "{text}
-
-next, in other terminals:
-  {overlane} recv                      receive messages
-  {overlane} peer add URL              stay linked to the node at URL
-  {overlane} send DID \"hello\"          to a linked node
-  {overlane} share FILE                a ticket, with which others fetch it
-  {overlane} group create NAME         a log that several write and read{dashboard}
-Ctrl-C ends it."
-        )
+        if let Some(metrics) = &self.metrics {
+            text.field("metrics", metrics);
+        }
+        if let Some(api) = &self.api {
+            text.field(
+                "api",
+                format_args!("{api} (token in {}/api.token)", self.home),
+            );
+        }
+        let (used, budget) = (size(store.held_bytes), size(store.budget_bytes));
+        let (kind, path, records) = (store.kind, &store.path, counted(store.records, "record"));
+        text.detail(
+            "store",
+            format_args!("{kind} in {path}: {records}, {used} of {budget}"),
+        );
+        if store.unrestorable > 0 {
+            text.line(format_args!(
+                "warning: {}, each blocking one stream; stop the node and run: {overlane} replay verify",
+                counted(store.unrestorable, "damaged replay record")
+            ));
+        }
+        // A service has no other terminals, and no Ctrl-C.
+        if !service::is_managed() {
+            text.line("")
+                .line("Press Ctrl-C to stop. In another terminal:");
+            for (command, purpose) in NEXT_STEPS {
+                text.line(format_args!("  {overlane} {command:<18} {purpose}"));
+            }
+        }
+        text
     }
 }
+
+const NEXT_STEPS: [(&str, &str); 5] = [
+    ("invite", "print a ticket for another node"),
+    ("join TICKET", "connect to another node"),
+    ("send DID \"hello\"", "send a message"),
+    ("recv", "receive messages"),
+    ("dashboard", "show this node in a browser"),
+];
 
 /// The signals that ask a daemon to end.
 struct Stop {
@@ -330,7 +308,7 @@ impl Stop {
     fn listen() -> Result<Self, Failure> {
         let listen = |kind| {
             signal(kind).map_err(|cause| {
-                let message = format!("the platform gives no signals: {cause}");
+                let message = format!("cannot install signal handlers: {cause}");
                 Failure::new("cli/no_signals", Fault::Usage, message)
             })
         };

@@ -1,7 +1,7 @@
 //! `send`: chooses between the outbox and a single transaction, and sends the latter.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 
 use axum::http::Method;
@@ -14,19 +14,18 @@ use overlane_core::wire::bounds::{
 };
 use overlane_node::api::{
     ArrivedReport, ClassName, Client, ClientError, OfferAgainRequest, SendOutcome, SendReceipt,
-    SendRequest, UploadLine, UploadRequest,
+    SendRequest, UploadLine, UploadRequest, counted, instant,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::args::Send;
-use super::ask;
-use super::delivery::{notice, send_durably, send_lines, sync_parent};
-use super::output::{Done, Failure, Output};
-use super::receipts;
+use super::delivery::{notice, send_durably, send_lines};
+use super::keep::{Keep, check_output_files};
+use super::output::{Done, Failure, Output, Text, size};
 use super::waits::Waits;
-use overlane_node::api::instant;
+use super::{ask, receipts, shell_word};
 
 #[derive(Serialize)]
 struct Sent {
@@ -47,17 +46,11 @@ struct Sent {
 /// What a message and sealing it add to its body at most.
 const BODY_HEAD_MAX_BYTES: usize = NAMESPACE_MAX_BYTES + 16 + SEALED_OVERHEAD_BYTES;
 
-const ARRIVAL: &str = "; that is not yet its arrival: what its destination says of it, shows there: \
-                       overlane watch --events";
-
-const UNANSWERED: &str = "\nA neighbour took it, but its destination does not answer, and nobody says why: it may be lost";
-
-const TOOK_IN_SILENCE: &str = "\nThe link took it, but nothing was heard of its peer for some seconds: it may be lost. Bytes \
-                               that --keep kept can be offered again (--signed)";
-
 /// Sends.
 pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
     warn_of_receipt_as_text(&send);
+    warn_of_plaintext(&send);
+    check_output_files(&send)?;
     if send.lines {
         return send_lines(home, &send, output);
     }
@@ -102,36 +95,30 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
             Failure::of_refusal(refusal).and(format_args!("its digest is {}", sent.digest));
         return Err(unconfirmed(failure, &send).with("digest", sent.digest));
     }
-    let done = if send.signed.is_some() {
-        "offered again"
-    } else {
-        "signed"
-    };
-    if let Some(failure) = undelivered(&sent, done) {
+    if let Some(failure) = undelivered(&sent) {
         return Err(failure);
     }
     output.answer(&sent, |sent| {
-        let mut text = format!(
-            "{done} as sequence {} of stream {}\n  digest  {}",
-            sent.sequence, sent.stream, sent.digest
-        );
-        if let Some(kept) = &sent.kept {
-            text += &format!("\n  kept    {kept}");
-        }
-        if let Some(receipt) = &signed {
-            text += &format!("\n  receipt {}", receipts::in_words(receipt));
-            if let Some(file) = &sent.receipt_file {
-                text += &format!("\n          kept in {file}");
-            }
-            return text;
-        }
-        text += &match &sent.arrived {
-            Some(arrived) => arrived_in_words(arrived),
-            None => in_words(sent),
+        let mut text = match (&signed, &sent.arrived) {
+            (Some(_), _) => Text::new("delivered"),
+            (None, Some(arrived)) => arrived_in_words(arrived),
+            (None, None) => Text::new(unconfirmed_in_words(sent)),
         };
-        if missing {
-            text += &format!("\nNo receipt came within {:?}", send.wait);
+        if let Some(receipt) = &signed {
+            text.field("receipt", receipts::in_words(receipt));
         }
+        if missing {
+            text.field("receipt", format_args!("none came within {:?}", send.wait));
+        }
+        if let Some(file) = &sent.receipt_file {
+            text.field("saved", format_args!("the receipt in {file}"));
+        }
+        if let Some(file) = &sent.kept {
+            text.field("saved", format_args!("the signed message in {file}"));
+        }
+        text.detail("digest", &sent.digest)
+            .detail("stream", &sent.stream)
+            .detail("sequence", sent.sequence);
         text
     })?;
     Ok(if missing { Done::No } else { Done::Yes })
@@ -160,28 +147,40 @@ fn unconfirmed(failure: Failure, send: &Send) -> Failure {
     }
 }
 
+/// `--plain` says what it does; these classes do not.
+fn warn_of_plaintext(send: &Send) {
+    if let Some(class) = send
+        .class
+        .filter(|it| *it != ClassName::Application && !send.plain)
+    {
+        notice(format_args!(
+            "warning: --class {class} sends plaintext, which every node on the route can read; omit \
+             --class to encrypt, or add --plain to silence this warning"
+        ));
+    }
+}
+
 /// Where the message is.
-fn arrived_in_words(arrived: &ArrivedReport) -> String {
+fn arrived_in_words(arrived: &ArrivedReport) -> Text {
     match arrived {
-        ArrivedReport::Delivered => "\ndelivered: its destination has admitted it".to_owned(),
+        ArrivedReport::Delivered => Text::new("delivered"),
         ArrivedReport::Held { by } => {
-            if let [hold] = &by[..]
-                && hold.here
-            {
-                return format!(
-                    "\nheld here until {}: its destination does not answer, and no other node is there to hold \
-                     it.\nIt is handed over when its destination comes and this node runs: keep it running",
-                    instant(hold.until_ms)
-                );
-            }
-            let mut text = String::from("\nheld: its destination does not answer");
+            let mut text = Text::new(match by.iter().all(|hold| hold.here) {
+                true => {
+                    "held: the recipient is offline and only this node has a copy; keep it running"
+                }
+                false => "held: the recipient is offline",
+            });
             for hold in by {
-                let whose = if hold.here { "this node" } else { &hold.did };
-                text += &format!("\n  by {whose} until {}", instant(hold.until_ms));
+                let holder = if hold.here { "this node" } else { &hold.did };
+                text.line(format_args!(
+                    "  by {holder} until {}",
+                    instant(hold.until_ms)
+                ));
             }
             text
         }
-        ArrivedReport::Refused(refusal) => format!("\nrefused: {}", refusal.message),
+        ArrivedReport::Refused(refusal) => Text::new(format_args!("refused: {}", refusal.message)),
     }
 }
 
@@ -193,32 +192,41 @@ fn hold(send: &Send, bytes: usize) -> bool {
     sealed && fits && !send.no_hold
 }
 
-/// What became of a message that is not known not to arrive.
-fn in_words(sent: &Sent) -> String {
+/// The result of a message whose recipient has not confirmed it.
+fn unconfirmed_in_words(sent: &Sent) -> String {
     match &sent.outcome {
-        Some(SendOutcome::PassedOn { hops }) => {
-            format!(
-                "\nA neighbour took it, and its destination is there, {hops} hops away{ARRIVAL}"
-            )
+        Some(SendOutcome::PassedOn { hops }) => format!(
+            "sent; the recipient is online, {} away, but delivery is not confirmed",
+            counted(hops, "hop")
+        ),
+        Some(SendOutcome::Unanswered) => {
+            "sent, but the recipient does not answer; the message may be lost".to_owned()
         }
-        Some(SendOutcome::Unanswered) => format!("{UNANSWERED}{ARRIVAL}"),
-        _ if sent.disturbed => TOOK_IN_SILENCE.to_owned(),
-        _ => format!("\nThe link took it{ARRIVAL}"),
+        _ if sent.disturbed => {
+            "sent, but the link is unresponsive; the message may be lost".to_owned()
+        }
+        _ => "sent; delivery is not confirmed (--receipt waits for confirmation)".to_owned(),
     }
 }
 
-/// The failure of a message that a node on its way says does not arrive.
-fn undelivered(sent: &Sent, done: &str) -> Option<Failure> {
+/// The failure of a message that a forwarding node could not deliver.
+fn undelivered(sent: &Sent) -> Option<Failure> {
     let Some(SendOutcome::Unreachable { error, reporter }) = &sent.outcome else {
         return None;
     };
-    let kept = sent.kept.as_deref();
-    let kept = kept.map_or_else(String::new, |kept| format!(", kept in {kept}"));
-    let message = format!(
-        "{done} as sequence {} of stream {} (digest {}{kept}), and it does not arrive: its way ends at {reporter}",
-        sent.sequence, sent.stream, sent.digest
+    let failure = Failure::reported(
+        error,
+        Fault::Unreachable,
+        format!("not delivered: the recipient is unreachable (the route ends at {reporter})"),
     );
-    Some(Failure::reported(error, Fault::Unreachable, message))
+    let failure = failure.with("digest", sent.digest.as_str()).and(format_args!(
+        "a message that bypasses the outbox is not retried, and only encrypted ones up to {} are held as mail",
+        size(MAIL_DATA_MAX_BYTES as u64)
+    ));
+    Some(match &sent.kept {
+        Some(kept) => failure.and(format_args!("to retry: send --signed {}", shell_word(kept))),
+        None => failure,
+    })
 }
 
 /// The body that the arguments name.
@@ -247,7 +255,7 @@ fn sign(home: &Home, send: &Send, output: &Output) -> Result<SendReceipt, Failur
         wait_ms: wait_ms(send),
         receipt_ms: receipt_ms(send),
     };
-    let answered = || format!("{} says that it admitted the message", asked.destination);
+    let answered = || format!("{} confirms delivery", asked.destination);
     let awaited = holds.then(answered);
     let Some(path) = &send.keep else {
         return call(home, "/v1/send", &asked, Waits::of(send, awaited));
@@ -272,7 +280,7 @@ fn sign(home: &Home, send: &Send, output: &Output) -> Result<SendReceipt, Failur
 fn upload(home: &Home, send: &Send, body: &[u8], output: &Output) -> Result<SendReceipt, Failure> {
     if send.keep.is_some() {
         let message = format!(
-            "--keep keeps messages of one frame: at most {} bytes of body",
+            "--keep works only for bodies of up to {} bytes",
             DATA_MAX_BYTES - BODY_HEAD_MAX_BYTES
         );
         return Err(Failure::new("cli/keep_too_large", Fault::Usage, message));
@@ -322,7 +330,7 @@ fn upload(home: &Home, send: &Send, body: &[u8], output: &Output) -> Result<Send
 }
 
 pub(super) fn bar_style() -> ProgressStyle {
-    let style = ProgressStyle::with_template("{bytes} of {total_bytes}, {eta} to go {wide_bar}");
+    let style = ProgressStyle::with_template("{bytes} of {total_bytes}, {eta} left {wide_bar}");
     style.unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
@@ -372,8 +380,7 @@ fn read_body() -> Result<Vec<u8>, Failure> {
     let name = Path::new("standard input");
     let body = read_from(io::stdin().lock(), name, MESSAGE_MAX_BYTES)?;
     if body.is_empty() {
-        let message = "there is no TEXT, no --file, and nothing on standard input; for an empty \
-                       message, TEXT is \"\"";
+        let message = "nothing to send: give TEXT, --file or standard input; to send an empty message, use \"\"";
         return Err(Failure::new("cli/no_body", Fault::Usage, message));
     }
     Ok(body)
@@ -385,7 +392,10 @@ fn read_from(from: impl Read, name: &Path, max_bytes: usize) -> Result<Vec<u8>, 
     let mut from = from.take(limit.saturating_add(1));
     from.read_to_end(&mut bytes).map_err(unreadable(name))?;
     if bytes.len() > max_bytes {
-        let message = format!("{} holds more than {max_bytes} bytes", name.display());
+        let message = format!(
+            "{} is larger than the limit of {max_bytes} bytes; use `overlane share` for large files",
+            name.display()
+        );
         return Err(Failure::new(
             "cli/too_large",
             Fault::RefusedByBound,
@@ -397,52 +407,7 @@ fn read_from(from: impl Read, name: &Path, max_bytes: usize) -> Result<Vec<u8>, 
 
 fn unreadable(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |cause| {
-        let message = format!("read {}: {cause}", path.display());
+        let message = format!("cannot read {}: {cause}", path.display());
         Failure::new("cli/read", Fault::Usage, message)
     }
-}
-
-/// The file of `--keep`. It is on disk before the message leaves. If signing fails, an existing
-/// file stays unchanged.
-struct Keep<'a> {
-    path: &'a Path,
-    file: File,
-    was_there: bool,
-}
-
-impl<'a> Keep<'a> {
-    fn open(path: &'a Path) -> Result<Self, Failure> {
-        let was_there = fs::symlink_metadata(path).is_ok();
-        let mut options = File::options();
-        let file = options.write(true).create(true).truncate(false).open(path);
-        let file = file.map_err(|cause| unwritable(path, &cause))?;
-        Ok(Self {
-            path,
-            file,
-            was_there,
-        })
-    }
-
-    fn write(&mut self, receipt: &SendReceipt) -> Result<(), Failure> {
-        let bytes = hex::decode(&receipt.signed).map_err(io::Error::other);
-        let written = bytes.and_then(|bytes| {
-            self.file.set_len(0)?;
-            self.file.write_all(&bytes)?;
-            self.file.sync_all()?;
-            sync_parent(self.path)
-        });
-        written.map_err(|cause| unwritable(self.path, &cause))
-    }
-
-    fn forget(self) {
-        if !self.was_there {
-            // An empty file that stays harms nobody.
-            let _ = fs::remove_file(self.path);
-        }
-    }
-}
-
-fn unwritable(path: &Path, cause: &io::Error) -> Failure {
-    let message = format!("write {}: {cause}; nothing was sent", path.display());
-    Failure::new("cli/write", Fault::Usage, message)
 }

@@ -4,6 +4,7 @@ use std::io::{IsTerminal, Write};
 use std::time::Instant;
 
 use overlane_core::Fault as Whose;
+use overlane_node::api::counted;
 use overlane_node::sim::{
     Broken, BrokenDelivery, Deliveries, DeliveryCounts, GroupCounts, MailCounts, Minute,
     ReferenceCounts, Report, Sim, SimConfig,
@@ -11,7 +12,7 @@ use overlane_node::sim::{
 use serde_json::{Value, json};
 
 use super::args;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text, span};
 
 /// Violations that are shown in words of a run; all are counted, and more are in its JSON.
 const VIOLATIONS_SHOWN: usize = 5;
@@ -108,8 +109,8 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     progress.clear();
     shown?;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    output.answer(&report_json(&report, &delivery, &command), |_| {
-        report_lines(&report, &delivery, &command, took_ms, many)
+    output.answer(&report_json(&report, &delivery, &command), |json| {
+        report_lines(&report, json, &command, took_ms, !many, output.verbose)
     })?;
     Ok(report)
 }
@@ -173,10 +174,10 @@ fn minute_line(minute: &Minute) -> String {
     } = minute;
     let refused: u64 = counts.refused.values().sum();
     format!(
-        "minute {at:>4}  {:<8} {nodes_up:>4} nodes up, {links:>5} link ends; so far {:>7} signed, \
-         {:>7} dispatched, {refused:>5} refused, {:>4} starts, {:>4} power cuts, {violations} \
-         violations",
+        "minute {at:>4}  {:<8} {nodes_up:>4} nodes up, {:>5} links; total {:>7} sent, {:>7} delivered, \
+         {refused:>5} refused, {:>4} starts, {:>4} power cuts, {violations} violations",
         phase.name(),
+        links / 2,
         counts.signed,
         counts.dispatched,
         counts.starts,
@@ -245,24 +246,6 @@ fn deliveries_json(counts: &DeliveryCounts) -> Value {
     })
 }
 
-fn deliveries_line(counts: &DeliveryCounts) -> String {
-    let DeliveryCounts {
-        accepted,
-        ended,
-        refused,
-        deduplicated,
-        redelivered,
-        mailed,
-        interrupted_commits,
-        ..
-    } = counts;
-    format!(
-        "\n  deliveries: {accepted} accepted, ended {ended:?}, requests refused {refused:?}; \
-         {deduplicated} deduplicated, {redelivered} redelivered, {mailed} frames by mail, \
-         {interrupted_commits} interrupted commits"
-    )
-}
-
 fn mail_json(mail: &MailCounts) -> Value {
     json!({
         "sent": mail.sent,
@@ -313,138 +296,95 @@ fn references_json(references: &ReferenceCounts) -> Value {
     })
 }
 
-fn references_line(references: &ReferenceCounts) -> String {
-    let ReferenceCounts {
-        shared,
-        fetched,
-        calls,
-        served,
-        answered,
-        heard_back,
-        let_go,
-        taken_back,
-        heard,
-        broken,
-        ended,
-        refused,
-    } = references;
-    format!(
-        "\n  references: {shared} shared, {fetched} fetched, {let_go} let go of, {taken_back} taken back, of which \
-         {heard} holders heard; {calls} calls, {served} handed over, {answered} answered, {heard_back} answers came; \
-         broken by reason {broken:?}, lost {ended:?}, requests refused {refused:?}"
-    )
-}
-
-fn groups_line(groups: &GroupCounts) -> String {
-    let GroupCounts {
-        groups,
-        joined,
-        removed,
-        posts,
-        came,
-        caught_up,
-        lies,
-        not_taken,
-        posts_refused,
-        refused,
-    } = groups;
-    format!(
-        "\n  {groups} groups: {joined} joined, {removed} removed, {posts} posts, {came} came to \
-         others, {caught_up} of them after a restart, refused {posts_refused:?}, requests refused \
-         {refused:?}; {lies} lies of hosts, {not_taken} envelopes not taken"
-    )
-}
-
-fn mail_line(mail: &MailCounts) -> String {
-    let MailCounts {
-        sent,
-        delivered,
-        held,
-        not_held,
-        waited,
-        taken,
-        left_alone,
-        let_go,
-        handed_on,
-        lost,
-        dropped,
-        brought,
-        refused,
-    } = mail;
-    format!(
-        "\n  mail: {sent} sent, {delivered} delivered at once, {held} held, neither {not_held:?}; \
-         {waited} waited, {taken} taken, {left_alone} left alone, lost {lost:?}; holders let go of \
-         {let_go}, handed {handed_on} on, dropped {dropped}, brought {brought} \
-         again, refused {refused:?}"
-    )
-}
-
+/// The result of one run, then its totals; `--verbose` adds every counter of `json`.
 fn report_lines(
     report: &Report,
-    delivery: &DeliveryCounts,
+    json: &Value,
     command: &str,
     took_ms: u64,
-    many: bool,
-) -> String {
-    let counts = &report.counts;
-    let minutes = report.simulated_ms / 60_000;
-    let healed = report.healed_after_ms.map_or_else(
-        || "did not heal".to_owned(),
-        |ms| format!("healed after {} s", ms / 1_000),
+    totals: bool,
+    verbose: bool,
+) -> Text {
+    let (counts, seed) = (&report.counts, report.config.seed);
+    let result = if report.violations == 0 {
+        "passed"
+    } else {
+        "FAILED"
+    };
+    let recovery = report.healed_after_ms.map_or_else(
+        || "did not recover".to_owned(),
+        |ms| format!("recovered after {}", span(ms)),
     );
-    let seed = report.config.seed;
-    let mut text = format!(
-        "seed {seed}: {minutes} simulated minutes in {took_ms} ms, {healed}, {} dispatched, trace \
-         {}, {} violations",
-        counts.dispatched, report.trace, report.violations
-    );
-    if !many {
-        text += &format!(
-            "\n  {} signed, {} offered again, {} passed on, refused {:?}, sends refused {:?}, \
-             unreachable {:?}, {} sent in their place\n  {} links offered by the ring, {:?} of them failed; the ring was \
-             looked at {} times; {} hostile acts, links cut for {:?}\n  {} starts, {} stops, {} kills, {} power cuts, {} failed stores, {} partitions, {} wrong clocks, {} \
-             links up, {} down",
-            counts.signed,
-            counts.offered_again,
-            counts.forwarded,
-            counts.refused,
-            counts.sends_refused,
-            counts.unreachable,
-            counts.sent_in_place,
-            counts.offers_answered,
-            counts.offers_failed,
-            counts.rings_checked,
-            counts.hostile_acts,
-            counts.cut,
-            counts.starts,
-            counts.stops,
-            counts.kills,
-            counts.power_cuts,
-            counts.stores_failed,
-            counts.partitions,
-            counts.clocks_set,
-            counts.links_up,
-            counts.links_down,
-        );
-        if counts.mail.sent > 0 {
-            text += &mail_line(&counts.mail);
-        }
-        if delivery.accepted > 0 {
-            text += &deliveries_line(delivery);
-        }
-        if counts.groups.groups > 0 {
-            text += &groups_line(&counts.groups);
-        }
-        if counts.references.shared > 0 {
-            text += &references_line(&counts.references);
-        }
-    }
+    let mut text = Text::new(format_args!(
+        "seed {seed} {result}: {}; {} simulated in {}; {recovery}; trace {}",
+        counted(report.violations, "violation"),
+        span(report.simulated_ms),
+        span(took_ms),
+        report.trace,
+    ));
     for violation in report.first.iter().take(VIOLATIONS_SHOWN) {
-        let (at_ms, law, words) = (violation.at_ms, violation.law, &violation.words);
-        text += &format!("\n  at {at_ms} ms, law “{law}”: {words}");
+        let (at_ms, invariant, words) = (violation.at_ms, violation.law, &violation.words);
+        text.field(
+            "violated",
+            format_args!("\"{invariant}\" at {at_ms} ms: {words}"),
+        );
     }
     if report.violations > 0 {
-        text += &format!("\n  again: {command}");
+        text.field("reproduce", command);
+    }
+    if totals {
+        let (mail, groups, references) = (&counts.mail, &counts.groups, &counts.references);
+        text.field(
+            "messages",
+            format_args!(
+                "{} sent, {} delivered, {} replayed, {} forwarded",
+                counts.signed, counts.dispatched, counts.offered_again, counts.forwarded
+            ),
+        );
+        text.field(
+            "mail",
+            format_args!(
+                "{} sent, {} held, {} collected",
+                mail.sent, mail.held, mail.taken
+            ),
+        );
+        text.field(
+            "groups",
+            format_args!(
+                "{} posts, {} joins, {} removals",
+                groups.posts, groups.joined, groups.removed
+            ),
+        );
+        text.field(
+            "references",
+            format_args!(
+                "{} shared, {} fetched, {} revoked",
+                references.shared, references.fetched, references.taken_back
+            ),
+        );
+        text.field("faults", format_args!("{} kills, {} power cuts, {} store failures, {} partitions, {} clock jumps, {} attacks", counts.kills, counts.power_cuts, counts.stores_failed, counts.partitions, counts.clocks_set, counts.hostile_acts));
+    }
+    if verbose {
+        list_counters("", json, &mut text);
     }
     text
+}
+
+/// Adds each number in `value` that is not zero, under its dotted path.
+fn list_counters(path: &str, value: &Value, text: &mut Text) {
+    match value {
+        Value::Object(fields) => {
+            for (name, value) in fields {
+                list_counters(
+                    format!("{path}.{name}").trim_start_matches('.'),
+                    value,
+                    text,
+                );
+            }
+        }
+        Value::Number(number) if number.as_u64() != Some(0) => {
+            text.line(format_args!("  {path:<52} {number:>10}"));
+        }
+        _ => {}
+    }
 }

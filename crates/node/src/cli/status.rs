@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{Client, FullStatusReport, StatusReport};
+use overlane_node::api::{Client, FullStatusReport, LinkReport, StatusReport};
 use overlane_node::home::Home;
 
-use super::output::{Done, Failure, Output};
-use super::{ask, depths, peers};
+use super::dials::is_linked;
+use super::output::{Done, Failure, Output, Text, span};
+use super::{ask, depths, identity, peers};
 
 /// Shows it.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
@@ -15,169 +16,187 @@ pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
         let report = client.get::<FullStatusReport>("/v1/status").await;
         report.map_err(|error| Failure::of_daemon(&error))
     })?;
-    output.answer(&report, in_words)?;
+    output.answer(&report, |report| in_words(report, output))?;
     Ok(Done::Yes)
 }
 
-fn in_words(report: &FullStatusReport) -> String {
-    let StatusReport {
-        identity,
-        home,
-        url,
-        uptime_ms,
-        store,
-        links,
-        ice_servers,
-        peers,
-        neighbours,
-        place_confirmed_ago_ms,
-        queues,
-        pending_sends,
-        counters,
-        refused,
-        sends_refused,
-        offers_refused,
-        links_not_opened,
-        references_failed,
-        references,
-        groups_failed,
-        groups,
-        mail_failed,
-        mail,
-        replay,
-        api,
-        api_refused,
-        ..
-    } = &report.node;
-    let mut text = format!(
-        "  did      {}\n  did:key  {}\n  peer id  {}\n  network  {}\n  url      {}\n  home     {home}\n  up       {} s\n  store    {} in {}: {}",
-        identity.did,
-        identity.did_key,
-        identity.peer_id,
-        identity.network,
-        url.as_deref().unwrap_or("takes no offers"),
-        uptime_ms / 1_000,
-        store.kind,
-        store.path,
-        store.state,
+fn in_words(report: &FullStatusReport, output: &Output) -> Text {
+    let node = &report.node;
+    let mut text = Text::new(format_args!("running for {}", span(node.uptime_ms)));
+    text.append(identity::fields(&node.identity))
+        .field("url", node.url.as_deref().unwrap_or("not listening"))
+        .field("home", &node.home);
+    if let Some(api) = &node.api {
+        text.field("api", api);
+    }
+    let store = &node.store;
+    text.detail(
+        "store",
+        format_args!("{} in {}: {}", store.kind, store.path, store.state),
     );
-    if let Some(api) = api {
-        text += &format!("\n  api      {api}");
+    let problems = problems(node);
+    for problem in &problems {
+        text.field("problem", problem);
     }
-    if let Some(cause) = &store.error {
-        text += &format!("\n           {} ({})", cause.message, cause.error);
-    }
-    if let Some(cause) = groups_failed {
-        text += &format!("\n  groups failed, and are refused: {cause}");
-    }
-    if let Some(cause) = references_failed {
-        text += &format!("\n  references failed, and are refused: {cause}");
-    }
-    if let Some(cause) = mail_failed {
-        text += &format!("\n  mail failed, and is refused: {cause}");
+    if !problems.is_empty() {
+        text.field("to do", format_args!("{} doctor", output.overlane));
     }
     if let Some(delivery) = &report.delivery {
-        text += &format!("\n\n{}", depths::summary(delivery));
+        text.line("").append(depths::summary(delivery));
     }
-    let up = links.iter().filter(|link| link.up).count();
-    text += &format!("\n\nlinks: {up}");
-    if links.len() > up {
-        text += &format!(", and {} not up", links.len() - up);
+    let up = node.links.iter().filter(|link| link.up).count();
+    text.line("").line(format_args!("links: {up}"));
+    for link in node.links.iter().filter(|link| link.up || output.verbose) {
+        text.line(format_args!("  {}", link_summary(link)));
+        if output.verbose {
+            text.append(link_details(link));
+        }
     }
-    for link in links {
-        let dialed = link.dialed_url.as_deref();
-        let way = dialed.map_or("dialled by it".to_owned(), |url| format!("at {url}"));
-        let quiet = match (link.up, link.disturbed) {
-            (false, _) => "  (not up: on its way, or ending)",
-            (true, true) => "  (nothing heard of it for some seconds)",
-            (true, false) => "",
+    let peers = node
+        .peers
+        .iter()
+        .filter(|peer| output.verbose || !is_linked(peer));
+    let peers: Vec<_> = peers.collect();
+    if !peers.is_empty() {
+        let title = if output.verbose {
+            "configured peers:"
+        } else {
+            "peers without a link:"
         };
-        text += &format!("\n  {} {way}{quiet}", link.peer);
-        if let Some(path) = &link.path {
-            text += &format!(", {path}");
-        }
-        if let Some(round_trip_ms) = link.round_trip_ms {
-            text += &format!(", {round_trip_ms} ms there and back");
-        }
-        let references = link.delegation_references.iter();
-        let references: Vec<_> = references
-            .filter(|(_, count)| **count > 0)
-            .map(|(name, count)| format!("{count} {name}"))
-            .collect();
-        if !references.is_empty() {
-            text += &format!("\n    delegation references: {}", references.join(", "));
-        }
-        text +=
-            "\n    lane         queued     bytes  in flight  credit     sent  received  untaken";
-        for lane in &link.lanes {
-            text += &format!(
-                "\n    {:<11} {:>7} {:>9} {:>10} {:>7} {:>8} {:>9} {:>8}",
-                lane.class,
-                lane.queued,
-                lane.queued_bytes,
-                lane.in_flight,
-                lane.credit,
-                lane.sent,
-                lane.received,
-                lane.untaken
-            );
+        text.line("").line(title);
+        for peer in peers {
+            text.append(peers::in_words(peer));
         }
     }
-    for server in ice_servers {
-        let code = server.error.as_deref();
-        let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
-        text += &format!("\n\nice server {}: {}{code}", server.url, server.state);
-    }
-    text += &format!("\n\npeers: {}", peers.len());
-    for peer in peers {
-        text += &format!("\n  {}", peers::in_words(peer));
-    }
-    text += &format!("\n\nring neighbours: {}", neighbours.len());
-    text += &match place_confirmed_ago_ms {
-        Some(ago_ms) => format!(" (place confirmed by a lookup {} s ago)", ago_ms / 1_000),
-        None => " (no lookup has confirmed its place yet)".to_owned(),
-    };
-    for neighbour in neighbours {
-        text += &format!("\n  {}", peers::neighbour_in_words(neighbour));
-    }
-    text += match report.delivery {
-        Some(_) => "\n\nadmitted, waiting for the receive queue:",
-        None => "\n\nadmitted and not taken:",
-    };
-    for queue in queues {
-        text += &format!(
-            "\n  {:<16} {:>10}  (at most {})",
-            queue.class, queue.held, queue.high_water
-        );
-    }
-    text += &format!("\n\nsends under way: {pending_sends}");
-    if let Some(delivery) = &report.delivery {
-        text += &counts("delivery", &delivery.counters);
-    }
-    for (title, table) in [
-        ("counters", counters),
-        ("replay", replay),
-        ("refused frames", refused),
-        ("refused sends", sends_refused),
-        ("refused offers", offers_refused),
-        ("links not opened", links_not_opened),
-        ("references", references),
-        ("groups", groups),
-        ("mail", mail),
-        ("refused requests to the API on TCP", api_refused),
-    ] {
-        text += &counts(title, table);
+    if output.verbose {
+        text.append(details(report));
     }
     text
 }
 
-fn counts(title: &str, table: &BTreeMap<String, u64>) -> String {
-    let happened = table.iter().filter(|(_, count)| **count > 0);
-    let lines: String = happened
-        .map(|(name, count)| format!("\n  {name:<28} {count:>10}"))
-        .collect();
-    if lines.is_empty() {
-        return lines;
+fn problems(node: &StatusReport) -> Vec<String> {
+    let replay = node.store.error.as_ref();
+    let replay = replay.map(|cause| format!("{} ({})", cause.message, cause.error));
+    let stores = [
+        ("replay", &replay),
+        ("group", &node.groups_failed),
+        ("reference", &node.references_failed),
+        ("mail", &node.mail_failed),
+    ];
+    let stores = stores
+        .into_iter()
+        .filter_map(|(name, cause)| Some(format!("the {name} store failed: {}", cause.as_ref()?)));
+    let servers = node.ice_servers.iter().filter_map(|server| {
+        let code = server.error.as_ref()?;
+        Some(format!(
+            "ICE server {}: {} ({code})",
+            server.url, server.state
+        ))
+    });
+    stores.chain(servers).collect()
+}
+
+fn link_summary(link: &LinkReport) -> String {
+    let mut facts = vec![
+        link.dialed_url
+            .clone()
+            .unwrap_or_else(|| "incoming".to_owned()),
+    ];
+    facts.extend(link.path.clone());
+    facts.extend(link.round_trip_ms.map(|ms| format!("round trip {ms} ms")));
+    match (link.up, link.disturbed) {
+        (false, _) => facts.push("opening or closing".to_owned()),
+        (true, true) => facts.push("unresponsive".to_owned()),
+        (true, false) => {}
     }
-    format!("\n\n{title}:{lines}")
+    format!("{}  {}", link.peer, facts.join(", "))
+}
+
+fn link_details(link: &LinkReport) -> Text {
+    let mut text = Text::new(
+        "    lane         queued     bytes  in flight  credit     sent  received   unread",
+    );
+    for lane in &link.lanes {
+        text.line(format_args!(
+            "    {:<11} {:>7} {:>9} {:>10} {:>7} {:>8} {:>9} {:>8}",
+            lane.class,
+            lane.queued,
+            lane.queued_bytes,
+            lane.in_flight,
+            lane.credit,
+            lane.sent,
+            lane.received,
+            lane.untaken
+        ));
+    }
+    let references = link.delegation_references.iter();
+    let references: Vec<_> = references
+        .filter(|(_, count)| **count > 0)
+        .map(|(name, count)| format!("{count} {name}"))
+        .collect();
+    if !references.is_empty() {
+        text.line(format_args!(
+            "    delegation references: {}",
+            references.join(", ")
+        ));
+    }
+    text
+}
+
+/// The ring, memory buffers and counters.
+fn details(report: &FullStatusReport) -> Text {
+    let node = &report.node;
+    let mut text = Text::default();
+    for server in &node.ice_servers {
+        text.line("")
+            .line(format_args!("ICE server {}: {}", server.url, server.state));
+    }
+    let confirmed = match node.place_confirmed_ago_ms {
+        Some(ms) => format!("position confirmed {} ago", span(ms)),
+        None => "position not confirmed yet".to_owned(),
+    };
+    text.line("").line(format_args!(
+        "ring neighbours: {} ({confirmed})",
+        node.neighbours.len()
+    ));
+    for neighbour in &node.neighbours {
+        text.line(peers::neighbour_in_words(neighbour));
+    }
+    text.line("").line("received messages buffered in memory:");
+    for queue in &node.queues {
+        let (class, held, peak) = (queue.class, queue.held, queue.high_water);
+        text.line(format_args!("  {class:<28} {held:>10}  (peak {peak})"));
+    }
+    text.line("")
+        .line(format_args!("sends in progress: {}", node.pending_sends));
+    if let Some(delivery) = &report.delivery {
+        text.append(counts("delivery", &delivery.counters));
+    }
+    for (title, table) in [
+        ("counters", &node.counters),
+        ("replay protection", &node.replay),
+        ("refused frames", &node.refused),
+        ("refused sends", &node.sends_refused),
+        ("refused link offers", &node.offers_refused),
+        ("failed link attempts", &node.links_not_opened),
+        ("references", &node.references),
+        ("groups", &node.groups),
+        ("mail", &node.mail),
+        ("refused API requests over TCP", &node.api_refused),
+    ] {
+        text.append(counts(title, table));
+    }
+    text
+}
+
+/// The counters that are not zero, under a title.
+fn counts(title: &str, table: &BTreeMap<String, u64>) -> Text {
+    let mut text = Text::default();
+    if table.values().any(|count| *count > 0) {
+        text.line("").line(format_args!("{title}:"));
+    }
+    for (name, count) in table.iter().filter(|(_, count)| **count > 0) {
+        text.line(format_args!("  {name:<28} {count:>10}"));
+    }
+    text
 }

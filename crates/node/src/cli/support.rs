@@ -14,7 +14,7 @@ use overlane_node::logs::Redactor;
 use serde_json::{Value, json};
 
 use super::identity::random;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, size};
 use super::{ask, doctor, only_if_running};
 
 /// Writes it.
@@ -42,8 +42,8 @@ pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     let answer = json!({"file": name, "bytes": text.len()});
     output.answer(&answer, |_| {
         format!(
-            "{} bytes in {name}: text, to be read before it is given away",
-            text.len()
+            "wrote {name} ({}); it is plain text, so review it before you share it",
+            size(text.len() as u64)
         )
     })?;
     Ok(Done::Yes)

@@ -63,7 +63,7 @@ impl Waits {
             said = Some(linked);
             match (linked, &self.then) {
                 (false, _) => say(&format!(
-                    "waiting for a link, at most {} s: none is up",
+                    "no link is up; waiting up to {} s for one",
                     self.link_s
                 )),
                 (true, Some(then)) => say(&format!("waiting until {then}")),
@@ -109,7 +109,7 @@ mod tests {
             said.borrow().join("; ")
         };
         assert_eq!(until(0), "", "it may be a moment");
-        let link = "waiting for a link, at most 10 s: none is up";
+        let link = "no link is up; waiting up to 10 s for one";
         assert_eq!(until(4), link);
         assert_eq!(until(8), format!("{link}; waiting until it answers"));
     }

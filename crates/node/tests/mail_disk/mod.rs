@@ -178,9 +178,9 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
     let doctor = run(&holder, &["doctor", "mail"]);
     assert_eq!(doctor.code, 1, "{doctor:?}");
     for words in [
-        "nothing is held, fetched or taken",
+        "cannot store or collect mail",
         "no space left",
-        "start the node again",
+        "restart the node",
     ] {
         assert!(doctor.out.contains(words), "{words}: {doctor:?}");
     }

@@ -37,6 +37,14 @@ pub(in crate::cli) enum Groups {
         #[arg(long, conflicts_with = "host")]
         host_only: bool,
     },
+    /// Print a group's ticket again
+    ///
+    /// Prints only the ticket. It works for every account that the owner has invited.
+    #[command(after_help = "Example: overlane group ticket team")]
+    Ticket {
+        /// The group's local name or ID
+        group: String,
+    },
     /// Remove a member from a group that you own, and change the group's key
     ///
     /// The removed member can still read earlier posts, but no new ones.

@@ -85,6 +85,8 @@ pub(in crate::cli) struct Send {
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) receipt_file: Option<PathBuf>,
     /// Save the signed message in this file before sending it
+    ///
+    /// Replaces an earlier signed message, but refuses to overwrite any other file.
     #[arg(long, value_name = "FILE", conflicts_with = "signed")]
     pub(in crate::cli) keep: Option<PathBuf>,
     /// Resend a message saved with --keep; the recipient accepts it at most once

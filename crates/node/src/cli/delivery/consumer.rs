@@ -137,14 +137,15 @@ async fn settle(
     Ok(())
 }
 
-fn interrupted(error: ClientError) -> Failure {
+/// Reports a broken stream as the node having stopped.
+pub(in crate::cli) fn interrupted(error: ClientError) -> Failure {
     match error.code() {
         "api/stopping" | "api/broken" | "api/no_such_consumer" | "node/closed" => stopped(),
         _ => failed(error),
     }
 }
 
-fn stopped() -> Failure {
-    let message = "the node has stopped; unacknowledged messages stay in its queue";
+pub(in crate::cli) fn stopped() -> Failure {
+    let message = "the node has stopped; unread messages are kept";
     Failure::new("cli/node_stopped", Fault::Unreachable, message)
 }

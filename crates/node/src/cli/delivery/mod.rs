@@ -15,7 +15,7 @@ use overlane_node::api::{Call, ClientError};
 use super::args::Selection;
 use super::output::Failure;
 pub(super) use super::output::notice;
-pub(super) use consumer::Consumer;
+pub(super) use consumer::{Consumer, interrupted, stopped};
 pub(super) use lines::send_lines;
 pub(super) use outbox::outbox;
 pub(super) use queue::{ack, queue};

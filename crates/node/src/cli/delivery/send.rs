@@ -101,7 +101,7 @@ pub(in crate::cli) fn send_durably(
     let missing = args.wants_receipt() && receipt.is_none();
     match (file, &receipt) {
         (Some(file), _) => text += &format!("; receipt saved as {}", file.display()),
-        (None, Some(receipt)) => text += &format!("; receipt of {}", receipts::in_words(receipt)),
+        (None, Some(receipt)) => text += &format!("; receipt: {}", receipts::in_words(receipt)),
         _ if missing => text += &format!("; no receipt came within {:?}", args.wait),
         _ => {}
     }

@@ -101,7 +101,7 @@ impl Actor {
     /// application would.
     pub(super) async fn answer(&mut self) -> Result<Answer, Failure> {
         let stopped = self.stopped();
-        let silent = format!("{} gave no verdict within {ANSWER_WITHIN:?}", self.name);
+        let silent = format!("{} did not respond within {ANSWER_WITHIN:?}", self.name);
         let running = self.running.as_mut().ok_or(stopped)?;
         let answer = timeout(ANSWER_WITHIN, running.answer()).await;
         let silent = Failure::new("demo/no_verdict", Fault::Unreachable, silent);

@@ -32,7 +32,7 @@ const STALE_BELOW: u64 = 40;
 /// Tells the story.
 pub(super) fn demo(output: &Output) -> Result<Done, Failure> {
     let folder = tempfile::tempdir().map_err(|cause| {
-        let message = format!("make a temporary folder: {cause}");
+        let message = format!("cannot create a temporary directory: {cause}");
         Failure::new("demo/folder", Fault::StoreFailedClosed, message)
     })?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -69,14 +69,14 @@ impl Story {
         let alice = Actor::start("alice", folder).await?;
         let bob = Actor::start("bob", folder).await?;
         let carol = Actor::start("carol", folder).await?;
-        teller.say("three nodes, each with its own account and store:")?;
+        teller.say("started three nodes, each with its own account and store:")?;
         for actor in [&alice, &bob, &carol] {
             teller.say(&format!("  {:<6} {}", actor.name, actor.did()))?;
             teller.name(actor.did(), actor.name);
         }
         alice.link_to(&bob).await?;
         alice.link_to(&carol).await?;
-        teller.say("alice is linked to bob and to carol, over WebRTC on loopback\n")?;
+        teller.say("alice links to bob and carol over WebRTC on loopback\n")?;
         let forger = Forger::for_account(&alice.account, NETWORK)?;
         Ok(Self {
             alice,
@@ -95,23 +95,25 @@ impl Story {
     /// What an honest sender does, and what a network may do to it.
     async fn honest(&mut self, teller: &mut Teller<'_>) -> Result<Signed, Failure> {
         let first = self
-            .send("a first message", "hello", "First", teller)
+            .send("alice sends bob a message", "hello", "First", teller)
             .await?;
         let second = self
-            .send("a second", "how are you", "Advance", teller)
+            .send(
+                "alice sends a second message",
+                "how are you",
+                "Advance",
+                teller,
+            )
             .await?;
-        self.send("a third", "see you", "Advance", teller).await?;
-        let step = "the first one's signed bytes again";
+        self.send("alice sends a third message", "see you", "Advance", teller)
+            .await?;
+        let step = "the first message is replayed";
         let again = first.signed.to_vec();
         self.offer(step, again, Expected::verdict("Replay"), teller)
             .await?;
         let for_carol = send(&self.alice, self.carol.did(), "hello carol").await?;
         let answer = self.carol.answer().await?;
-        let line = Line::of(
-            "the same account to carol: another stream",
-            &for_carol,
-            answer,
-        );
+        let line = Line::of("alice sends carol a message", &for_carol, answer);
         teller.tell(line, Expected::verdict("First"))?;
         Ok(Signed {
             first,
@@ -125,20 +127,20 @@ impl Story {
         let bob = self.bob.did();
         let (first, used) = (signed.first.sequence, signed.second.sequence);
         let forged = self.forger.sign(bob, used, b"something else")?;
-        let step = "another transaction under the second one's sequence";
+        let step = "a different message reuses the second one's sequence number";
         self.offer(step, forged, Expected::verdict("Fork"), teller)
             .await?;
         let stale = self.forger.sign(bob, first - STALE_BELOW, b"long ago")?;
-        let step = "one from below the window";
+        let step = "a message is far older than the replay window";
         self.offer(step, stale, Expected::verdict("Stale"), teller)
             .await?;
         let late = self.forger.sign(bob, first - LATE_BELOW, b"sorry, late")?;
-        let step = "one that was never seen, inside the window";
+        let step = "a new message arrives out of order";
         self.offer(step, late, Expected::verdict("Late"), teller)
             .await?;
         let body = b"give bob one coin";
         let whole = self.forger.sign(bob, signed.second.sequence + 100, body)?;
-        let step = "a tampered one, refused before the window";
+        let step = "a message is altered in transit";
         let tampered = tampered(&whole, body);
         self.offer(
             step,
@@ -153,7 +155,7 @@ impl Story {
             .offer_via(bob, signed.for_carol.signed.clone());
         let astray = astray.await?;
         let line = Line::of(
-            "the one for carol, brought to bob",
+            "carol's message is redirected to bob",
             &astray,
             self.bob.answer().await?,
         );
@@ -163,13 +165,13 @@ impl Story {
     /// What a restart changes: nothing.
     async fn restart(&mut self, signed: &Signed, teller: &mut Teller<'_>) -> Result<(), Failure> {
         self.bob.stop().await;
-        teller.say("\nbob's node is stopped")?;
+        teller.say("\nbob stops his node")?;
         let line = self.evidence(signed)?;
         teller.tell(line, Expected::verdict("Fork"))?;
         let recovered = crash::survive(&mut self.alice, &mut self.bob, teller).await?;
         self.alice.link_to(&self.bob).await?;
-        teller.say("alice is back, and linked to bob\n")?;
-        let step = "after the restart, the first one's signed bytes again";
+        teller.say("alice restarts and links to bob\n")?;
+        let step = "the first message is replayed after the crash";
         let again = self
             .alice
             .node()?
@@ -186,7 +188,7 @@ impl Story {
         let evidence: ForkEvidence = from_slice(&record.evidence)?;
         let fork = evidence.verify()?;
         Ok(Line::of_evidence(
-            "the evidence of the fork, from bob's store",
+            "bob's store holds proof of the reused sequence number",
             &fork,
         ))
     }

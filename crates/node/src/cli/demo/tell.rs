@@ -51,6 +51,9 @@ pub(super) struct Line {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) recovered: Option<Recovered>,
     expected: bool,
+    /// The step checks stored evidence instead of sending a message.
+    #[serde(skip)]
+    from_store: bool,
 }
 
 /// Two transactions under one sequence.
@@ -80,6 +83,7 @@ impl Line {
             sequence: receipt.sequence,
             message,
             evidence,
+            from_store: false,
             recovered: None,
             expected: false,
         }
@@ -91,7 +95,7 @@ impl Line {
         let words = if fork.both_signed {
             "both are signed by"
         } else {
-            "the offered one is signed by"
+            "the second is signed by"
         };
         Self {
             step,
@@ -108,31 +112,30 @@ impl Line {
                 offered: offered.to_string(),
                 both_signed: fork.both_signed,
             }),
+            from_store: true,
             recovered: None,
             expected: false,
         }
     }
 
-    fn in_words(&self, number: usize) -> String {
-        let Self {
-            step,
-            verdict,
-            error,
-            sequence,
-            message,
-            evidence,
-            ..
-        } = self;
-        let came = verdict.or(*error).unwrap_or("?");
-        let mut text = format!("{number:>2}. {step}, as {sequence}\n    {came}: {message}");
-        if let Some(Evidence {
-            both_signed: true, ..
-        }) = evidence
-        {
-            text += "\n    the evidence holds both signatures";
+    fn in_words(&self, number: usize, verbose: bool) -> String {
+        let result = match (self.verdict, self.error) {
+            (Some("First" | "Advance" | "Late"), _) => "accepted",
+            (Some("Replay"), _) => "refused as a duplicate",
+            (Some("Stale"), _) => "refused as too old",
+            (Some("Fork"), _) if self.from_store => "the signatures verify",
+            (Some("Fork"), _) => "refused, and both are kept as evidence",
+            (_, Some("payload/bad_signature")) => "refused, because its signature is invalid",
+            (_, Some("payload/wrong_destination")) => "refused, because it is not addressed to him",
+            _ => &self.message,
+        };
+        let mut text = format!("{number:>2}. {}: {result}", self.step);
+        if verbose {
+            let code = self.verdict.or(self.error).unwrap_or("?");
+            text += &format!("\n    sequence {}, {code}: {}", self.sequence, self.message);
         }
         if !self.expected {
-            text += "\n    THIS IS NOT WHAT IT SHOULD BE";
+            text += "\n    UNEXPECTED RESULT";
         }
         text
     }
@@ -189,7 +192,7 @@ impl<'a> Teller<'a> {
         self.unexpected += usize::from(!line.expected);
         let number = self.told;
         self.output.answer(&line, |line| {
-            let words = line.in_words(number);
+            let words = line.in_words(number, self.output.verbose);
             let names = self.names.iter();
             names.fold(words, |words, (did, name)| words.replace(did, name))
         })
@@ -198,11 +201,11 @@ impl<'a> Teller<'a> {
     pub(super) fn end(self) -> Result<Done, Failure> {
         let (told, unexpected) = (self.told, self.unexpected);
         if unexpected == 0 {
-            self.say(&format!("\nall {told} steps came out as they should"))?;
+            self.say(&format!("\nall {told} steps gave the expected result"))?;
             return Ok(Done::Yes);
         }
         self.say(&format!(
-            "\n{unexpected} of {told} steps did not come out as they should"
+            "\n{unexpected} of {told} steps gave an unexpected result"
         ))?;
         Ok(Done::No)
     }

@@ -28,7 +28,7 @@ pub(super) fn of_stopped(home: &Home, output: &Output) -> Vec<Step> {
     match depths::of_stopped(home) {
         Ok(stats) => stats.map_or_else(Vec::new, |it| steps(&it.into(), &output.overlane)),
         Err(failure) => {
-            let meaning = "the daemon would not start";
+            let meaning = "the node cannot start";
             vec![Step::failed(
                 "queues",
                 CHECK_STORE,
@@ -55,7 +55,7 @@ pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Result<Vec<Ste
         let found = report
             .destinations
             .first()
-            .map_or("none".to_owned(), backlog);
+            .map_or("no pending messages".to_owned(), backlog);
         steps.push(Step::good("delivery", "check pending messages", found));
     }
     steps.extend(blocked(&report, &output.overlane));
@@ -155,8 +155,9 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
 
 fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     (!report.blocked_senders.is_empty()).then(|| {
-        let found = list(report.blocked_senders.iter().cloned(), ", ");
-        let meaning = "the receive queue is full for these senders, so their messages wait";
+        let senders = list(report.blocked_senders.iter().cloned(), ", ");
+        let found = format!("the receive queue is full for {senders}");
+        let meaning = "their messages wait in their outboxes";
         Step::good("senders", "look for blocked senders", found).but(
             Finding::Bad,
             meaning,
@@ -170,7 +171,7 @@ fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         let step = Step::good(
             "parked",
             "count parked messages",
-            counted(report.parked, "message"),
+            counted(report.parked, "parked message"),
         );
         let meaning = "consumers failed on them repeatedly, so they are not redelivered";
         let next = format!(
@@ -185,7 +186,7 @@ fn restore_gaps(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     let step = Step::good(
         "restore",
         "look for gaps left by a restore",
-        counted(gaps, "gap"),
+        format!("{} in received messages", counted(gaps, "gap")),
     );
     let meaning = "messages delivered after the backup are missing, and senders have deleted them";
     let next = format!(

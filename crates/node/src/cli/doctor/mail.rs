@@ -4,7 +4,7 @@ use axum::http::Method;
 use overlane_node::api::{Client, InboxReport, ProbeReport};
 use overlane_node::home::Home;
 
-use super::super::inbox::until_when;
+use super::super::inbox::mailbox_full;
 use super::super::output::{Failure, Output};
 use super::super::{ask, only_if_running};
 use super::{Finding, Step};
@@ -15,10 +15,8 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     let client = Client::of(home);
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
     let Some(report) = report else {
-        let step = Step::good("daemon", "ask it by its socket", "none runs here");
-        let meaning = "mail for this node waits with its holders, for a day by default";
-        let next = format!("{} run", output.overlane);
-        return Ok(vec![step.but(Finding::Bad, meaning, next)]);
+        let meaning = "other nodes hold its mail, for 24 hours by default";
+        return Ok(vec![Step::not_running(Finding::Bad, meaning, output)]);
     };
     let mut steps = vec![store(&report), holders(&report), custody(&report, output)];
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
@@ -41,15 +39,19 @@ pub(super) fn in_short(home: &Home, output: &Output) -> Result<Vec<Step>, Failur
 
 fn store(report: &InboxReport) -> Step {
     let mails: u64 = report.inboxes.iter().map(|it| it.mails).sum();
-    let found = format!("{mails} mails held for {} others", report.inboxes.len());
-    let step = Step::good("store", "ask how the store of mail is", found);
+    let found = format!(
+        "holding {} for {}",
+        counted(mails, "message"),
+        counted(report.inboxes.len(), "other node")
+    );
+    let step = Step::good("store", "check the mail store", found);
     match (&report.failed, report.has_store) {
         (Some(cause), _) => {
-            let meaning = format!("nothing is held, fetched or taken: {cause}");
-            let next = "mend the disk, then start the node again";
+            let meaning = format!("the node cannot store or collect mail: {cause}");
+            let next = "free space or repair the disk, then restart the node";
             step.but(Finding::Bad, meaning, next.to_owned())
         }
-        (None, false) => step.but(Finding::Bad, "this node keeps no mail", None),
+        (None, false) => step.but(Finding::Bad, "this node has no mail store", None),
         (None, true) => step,
     }
 }
@@ -57,18 +59,22 @@ fn store(report: &InboxReport) -> Step {
 fn holders(report: &InboxReport) -> Step {
     let all = report.holders.len();
     let drained = report.holders.iter().filter(|it| it.drained).count();
-    let found = format!("{all}, of which {drained} gave all they hold");
+    let found = format!(
+        "{}; collected all mail from {drained}",
+        counted(all, "mail holder")
+    );
     let step = Step::good(
         "holders",
-        "ask the ring who holds mail for this node",
+        "list the nodes that hold mail for this one",
         found,
     );
     if all == 0 {
-        let meaning = "nobody would hold mail for this node, and none is fetched";
+        let meaning = "no other node stores mail for this one while it is offline";
         return step.but(Finding::Warning, meaning, None);
     }
     if drained < all {
-        let meaning = "one that is silent or empty proves nothing: it is asked again every minute";
+        let meaning =
+            "a holder has not answered and may still have mail; the node retries every minute";
         return step.but(Finding::Warning, meaning, None);
     }
     step
@@ -77,22 +83,18 @@ fn holders(report: &InboxReport) -> Step {
 fn custody(report: &InboxReport, output: &Output) -> Step {
     let (held, most) = (report.custody, report.custody_max);
     let found = format!(
-        "{held} of {most}, {} of them wait to be taken",
+        "{held} of {most} mail slots in use, {} unread",
         report.waiting.len()
     );
     let step = Step::good(
         "custody",
-        "count the mail that is here and was not taken",
+        "count collected mail that is still unread",
         found,
     );
     let take = format!("{} inbox take --all", output.overlane);
     match report.full_until_ms {
         Some(_) => {
-            let fetched = counted(report.fetched, "more mail");
-            let meaning = format!(
-                "it is full: {fetched}, and what else is with the holders, wait there until some are taken{}",
-                until_when(report)
-            );
+            let meaning = mailbox_full(report);
             step.but(Finding::Warning, meaning, take)
         }
         None if held > 0 => Step {
@@ -104,7 +106,7 @@ fn custody(report: &InboxReport, output: &Output) -> Step {
 }
 
 fn probe(client: &Client, output: &Output) -> Step {
-    let tried = "leave a sealed item with each holder, and take it again";
+    let tried = "store a test item with each holder and retrieve it";
     let answer = ask(async {
         let answer = client.call(Method::POST, "/v1/inbox/probe", &()).await;
         answer.map_err(|error| Failure::of_daemon(&error))
@@ -112,17 +114,22 @@ fn probe(client: &Client, output: &Output) -> Step {
     let report: ProbeReport = match answer {
         Ok(report) => report,
         Err(failure) => {
-            let meaning = "the way of a mail could not be tried";
+            let meaning = "the mail holders could not be tested";
             return Step::failed("probe", tried, &failure, meaning, output);
         }
     };
     let back = report.holders.iter().filter(|it| it.taken_ms.is_some());
     let (back, all) = (back.count(), report.holders.len());
-    let step = Step::good("probe", tried, format!("{back} of {all} came back"));
+    let step = Step::good(
+        "probe",
+        tried,
+        format!("{back} of {all} holders returned a test item"),
+    );
     match back {
-        0 => step.but(Finding::Bad, "no mail for this node arrives now", None),
+        0 => step.but(Finding::Bad, "mail for this node is not arriving", None),
         _ if back < all => {
-            let meaning = "mail arrives by way of the others; that one may be leaving or full";
+            let meaning =
+                "mail still arrives through the other holders; the rest may be offline or full";
             step.but(Finding::Warning, meaning, None)
         }
         _ => step,

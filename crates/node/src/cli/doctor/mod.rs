@@ -21,7 +21,7 @@ use serde_json::json;
 use super::args::{Doctor, DoctorOf, Health};
 use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text, span};
 use super::{ask, only_if_running};
 
 /// How a step came out.
@@ -99,22 +99,39 @@ impl Step {
         Self::good(step, tried, found).but(Finding::Bad, meaning, next)
     }
 
-    fn in_words(&self) -> String {
-        let mut text = format!(
-            "{:<8} {:<11} {}: {}",
-            self.finding.word(),
-            self.step,
-            self.tried,
-            self.found
-        );
-        for (word, line) in [("means", &self.meaning), ("to do", &self.next)] {
-            if let Some(line) = line {
-                text += &format!("\n{:21}{word}  {line}", "");
+    /// `found` must make sense alone, because only `--verbose` shows `tried`.
+    fn in_words(&self, verbose: bool) -> Text {
+        let (finding, step, found) = (self.finding.word(), self.step, &self.found);
+        let mut text = Text::new(format_args!("{finding:<8} {step:<11} {found}"));
+        let notes = [
+            ("check", verbose.then_some(&self.tried)),
+            ("means", self.meaning.as_ref()),
+            ("to do", self.next.as_ref()),
+        ];
+        for (label, note) in notes {
+            if let Some(note) = note {
+                text.line(format_args!("{:21}{label}: {note}", ""));
             }
         }
         text
     }
+
+    /// The step for a node that is not running.
+    fn not_running(finding: Finding, meaning: &str, output: &Output) -> Self {
+        let step = Self::good("daemon", CHECK_DAEMON, "the node is not running");
+        step.but(finding, meaning, format!("{} run", output.overlane))
+    }
 }
+
+fn renew_delegation(output: &Output) -> String {
+    format!(
+        "run `{0} key request` here, `overlane key delegate` on the machine with the account key, \
+         then `{0} key accept` here",
+        output.overlane
+    )
+}
+
+const CHECK_DAEMON: &str = "connect to the node's socket";
 
 /// Looks at everything, or at the way to one node.
 pub(super) fn doctor(home: &Home, asked: &Doctor, output: &Output) -> Result<Done, Failure> {
@@ -124,15 +141,16 @@ pub(super) fn doctor(home: &Home, asked: &Doctor, output: &Output) -> Result<Don
         Some(DoctorOf::Mail) => mail::steps(home, output)?,
     };
     for step in &steps {
-        output.answer(step, Step::in_words)?;
+        output.answer(step, |step| step.in_words(output.verbose))?;
     }
     let count = |finding| steps.iter().filter(|step| step.finding == finding).count();
     let (warnings, bad) = (count(Finding::Warning), count(Finding::Bad));
     let sum = json!({"steps": steps.len(), "warnings": warnings, "bad": bad});
+    let warned = counted(warnings, "warning");
     output.answer(&sum, |_| match (warnings, bad) {
-        (0, 0) => "\nall is well".to_owned(),
-        (_, 0) => format!("\nit works; warnings: {warnings}"),
-        (_, _) => format!("\nbad: {bad}, warnings: {warnings}"),
+        (0, 0) => "\nall checks passed".to_owned(),
+        (_, 0) => format!("\nno check failed; {warned}"),
+        (_, _) => format!("\n{} failed; {warned}", counted(bad, "check")),
     })?;
     Ok(if bad == 0 { Done::Yes } else { Done::No })
 }
@@ -144,7 +162,7 @@ pub(super) fn steps_as_json(home: &Home, output: &Output) -> serde_json::Value {
         Ok(mut steps) => {
             let config = steps.iter_mut().filter(|step| step.step == "config");
             for step in config.filter(|step| step.finding == Finding::Bad) {
-                step.found = "it is mistaken; `overlane config check` says where".to_owned();
+                step.found = "the configuration is invalid; run `overlane config check`".to_owned();
             }
             json!(steps)
         }
@@ -160,17 +178,15 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     }
     match settled_status(home, output)? {
         Some(status) => {
-            let found = format!("it runs, for {} s", status.uptime_ms / 1_000);
-            steps.push(Step::good("daemon", "ask it by its socket", found));
+            let found = format!("running for {}", span(status.uptime_ms));
+            steps.push(Step::good("daemon", CHECK_DAEMON, found));
             steps.extend(running::steps(&status, &diagnosis(home), output));
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);
         }
         None => {
-            let step = Step::good("daemon", "ask it by its socket", "none runs here");
-            let next = format!("{} run", output.overlane);
-            let meaning = "nothing is sent or received; what follows is what it would meet";
-            steps.push(step.but(Finding::Warning, meaning, next));
+            let meaning = "nothing is sent or received; the checks below show whether it can start";
+            steps.push(Step::not_running(Finding::Warning, meaning, output));
             steps.extend(stopped::of_start(home, output));
             steps.extend(delivery::of_stopped(home, output));
         }
@@ -234,13 +250,13 @@ fn is_healthy(home: &Home, links: usize) -> Result<HealthReport, Failure> {
     let health = ask(async { only_if_running(client.get::<HealthReport>("/v1/health").await) })?;
     let mut health = health.unwrap_or_else(|| HealthReport {
         healthy: false,
-        why: "no daemon runs here".to_owned(),
+        why: "the node is not running".to_owned(),
         links: 0,
     });
     if health.healthy && health.links < links {
         health.healthy = false;
         health.why = format!(
-            "{}, and {links} are asked for",
+            "{}; --links requires {links}",
             counted(health.links, "link")
         );
     }

@@ -17,26 +17,27 @@ pub(super) fn unlinked(status: &StatusReport, output: &Output) -> Vec<Step> {
     let (finding, meaning) = match status.links.iter().any(|link| link.up) {
         true => (
             Finding::Warning,
-            "this peer is not linked, but others are; the node keeps dialling",
+            "this peer is not linked, but others are; the node keeps retrying",
         ),
         false => (
             Finding::Bad,
-            "the node has no link, so it can neither send nor receive; it keeps dialling",
+            "the node has no link, so it can neither send nor receive; it keeps retrying",
         ),
     };
     let step = |peer: &PeerReport| {
         let found = match &peer.error {
             Some(cause) => format!(
-                "{}; the last dial: {} ({})",
-                peer.state, cause.message, cause.error
+                "{} is not linked; last attempt: {} ({})",
+                peer.url, cause.message, cause.error
             ),
-            None => format!("{}; no dial has completed yet", peer.state),
+            None => format!("{} is not linked; still connecting", peer.url),
         };
         let next = peer.error.as_ref().and_then(|cause| remedy(cause, output));
         let next = next.unwrap_or_else(|| {
             "check that the peer runs and that no firewall drops traffic to it".to_owned()
         });
-        Step::good("peers", format!("ask for {}", peer.url), found).but(finding, meaning, next)
+        Step::good("peers", format!("check the link to {}", peer.url), found)
+            .but(finding, meaning, next)
     };
     status
         .peers

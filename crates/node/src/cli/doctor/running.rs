@@ -8,11 +8,11 @@ use overlane_node::api::{DiagnosisReport, IceServerReport, StatusReport};
 use overlane_node::link::tried::Nat;
 
 use super::super::explain::to_do;
-use super::super::output::Output;
+use super::super::output::{Output, span};
 use super::super::replay::now;
 use super::stopped::ending;
-use super::{Finding, Step, peers};
-use overlane_node::api::instant;
+use super::{Finding, Step, peers, renew_delegation};
+use overlane_node::api::{counted, instant};
 
 /// How long this machine may take to answer itself.
 const KNOCK_WITHIN: Duration = Duration::from_secs(2);
@@ -45,27 +45,28 @@ pub(super) fn steps(
 /// Until when what the node signs counts.
 fn delegation(status: &StatusReport, output: &Output) -> Step {
     let ends_ms = status.delegation_ends_ms;
-    let until = format!("until {}", instant(ends_ms));
-    let tried = "ask until when what it signs counts";
+    let until = format!("valid until {}", instant(ends_ms));
+    let tried = "check when the signing key expires";
     let now_ms = now().wall_ms;
     if status.renews_itself {
         let step = Step::good(
             "delegation",
             tried,
-            format!("{until}, and it renews that itself"),
+            format!("{until}; renewed automatically"),
         );
         return match ends_ms < now_ms {
             true => {
                 let next = format!("{} key rotate", output.overlane);
-                step.but(Finding::Bad, "that is over: nothing it signs counts", next)
+                step.but(
+                    Finding::Bad,
+                    "it has expired, so peers reject this node's messages",
+                    next,
+                )
             }
             false => step,
         };
     }
-    let next = format!(
-        "{0} key request, then key delegate where the account's key is, then {0} key accept here",
-        output.overlane
-    );
+    let next = renew_delegation(output);
     ending(
         Step::good("delegation", tried, until),
         ends_ms,
@@ -77,18 +78,23 @@ fn delegation(status: &StatusReport, output: &Output) -> Step {
 /// Whether offers come through to the node that runs, from this machine at least.
 fn listens(status: &StatusReport) -> Option<Step> {
     let url = status.url.as_ref()?;
-    let tried = format!("knock where it takes offers, {url}");
+    let tried = format!("connect to {url} from this machine");
     let place = url.trim_start_matches("http://").to_owned();
     let connected = place.to_socket_addrs().and_then(|mut addresses| {
         let address = addresses.next().ok_or(std::io::ErrorKind::NotFound)?;
         TcpStream::connect_timeout(&address, KNOCK_WITHIN)
     });
     Some(match connected {
-        Ok(_) => Step::good("signalling", tried, "it takes the connection"),
-        Err(cause) => Step::good("signalling", tried, cause.to_string()).but(
+        Ok(_) => Step::good("signalling", tried, format!("listening on {url}")),
+        Err(cause) => Step::good(
+            "signalling",
+            tried,
+            format!("cannot connect to {url}: {cause}"),
+        )
+        .but(
             Finding::Bad,
-            "nobody can dial this node, this machine included",
-            "see whether a firewall of this machine stands before that port".to_owned(),
+            "no node can connect to this one, even from this machine",
+            "check this machine's firewall for that port".to_owned(),
         ),
     })
 }
@@ -101,11 +107,8 @@ fn clocks(status: &StatusReport) -> Option<Step> {
         .filter_map(|it| it.clock_ahead_ms)
         .collect();
     let (first, last) = (skews.iter().min()?, skews.iter().max()?);
-    let (peers, tried) = (
-        skews.len(),
-        "compare the clock with those of the peers it dialled",
-    );
-    let found = format!("{peers} peers, from {first} to {last} ms ahead of it");
+    let (peers, tried) = (skews.len(), "compare with the peers' clocks");
+    let found = format!("offset to {}: {first} to {last} ms", counted(peers, "peer"));
     Some(against(Step::good("clocks", tried, found), &skews))
 }
 
@@ -116,16 +119,16 @@ fn against(step: Step, skews: &[i64]) -> Step {
     let off = |far: &dyn Fn(i64) -> bool| skews.iter().filter(|it| far(**it)).count();
     let (behind, ahead) = (off(&|it| it > most), off(&|it| it < -most));
     let half = skews.len() / 2;
-    let next = "set the clock of this machine by a time server".to_owned();
+    let next = "synchronise this machine's clock with NTP".to_owned();
     if behind > half || ahead > half {
         let word = if behind > half { "behind" } else { "ahead" };
         let meaning = format!(
-            "this machine's clock is {word}: others refuse what it signs, or it what they do"
+            "this machine's clock is {word}, so this node and its peers reject each other's messages"
         );
         return step.but(Finding::Bad, meaning, next);
     }
     if behind + ahead > 0 {
-        let meaning = "a peer's clock is off, and this one's agrees with the others";
+        let meaning = "a peer's clock is wrong; this one agrees with the other peers";
         return step.but(Finding::Warning, meaning, None);
     }
     step
@@ -133,13 +136,16 @@ fn against(step: Step, skews: &[i64]) -> Step {
 
 fn stores(status: &StatusReport, output: &Output) -> Vec<Step> {
     let store = &status.store;
-    let found = format!("{} in {}: {}", store.kind, store.path, store.state);
-    let mut steps = vec![Step::good("store", "ask how the replay store is", found)];
+    let found = format!(
+        "the replay store is {} ({} in {})",
+        store.state, store.kind, store.path
+    );
+    let mut steps = vec![Step::good("store", "check the replay store", found)];
     if store.state != "durable" {
         let cause = store.error.as_ref();
         let next = cause.and_then(|cause| to_do(&cause.error, &output.overlane));
         let cause = cause.map_or(String::new(), |cause| format!(": {}", cause.message));
-        let meaning = format!("every send and every admission is refused{cause}");
+        let meaning = format!("the node cannot send or receive{cause}");
         steps = vec![steps.remove(0).but(Finding::Bad, meaning, next)];
     }
     let bad = status
@@ -150,33 +156,29 @@ fn stores(status: &StatusReport, output: &Output) -> Vec<Step> {
     if bad > 0 {
         let step = Step::good(
             "records",
-            "ask for records that do not restore",
-            format!("{bad}"),
+            "count damaged replay records",
+            counted(bad, "damaged replay record"),
         );
-        let meaning = "each refuses its own stream, and no other";
+        let meaning = "each blocks one stream of messages; the others are unaffected";
         let next = format!("stop the node, then: {} replay verify", output.overlane);
         steps.push(step.but(Finding::Bad, meaning, next));
     }
     if let Some(cause) = &status.references_failed {
-        let step = Step::good(
-            "references",
-            "ask how the store of references is",
-            cause.clone(),
-        );
-        let meaning = "files by reference are neither given nor fetched";
-        let next = "mend the disk, then start the node again";
+        let step = Step::good("references", "check the reference store", cause.clone());
+        let meaning = "files cannot be shared or fetched";
+        let next = "free space or repair the disk, then restart the node";
         steps.push(step.but(Finding::Bad, meaning, next.to_owned()));
     }
     if let Some(cause) = &status.groups_failed {
-        let step = Step::good("groups", "ask how the store of logs is", cause.clone());
-        let meaning = "nothing is posted to groups, and nothing of them is served";
-        let next = "mend the disk, then start the node again";
+        let step = Step::good("groups", "check the group store", cause.clone());
+        let meaning = "groups cannot be read, posted to or hosted";
+        let next = "free space or repair the disk, then restart the node";
         steps.push(step.but(Finding::Bad, meaning, next.to_owned()));
     }
     if let Some(cause) = &status.mail_failed {
-        let step = Step::good("mail", "ask how the store of mail is", cause.clone());
-        let meaning = "nothing is held for others, fetched or taken";
-        let next = "mend the disk, then start the node again";
+        let step = Step::good("mail", "check the mail store", cause.clone());
+        let meaning = "the node cannot store or collect mail";
+        let next = "free space or repair the disk, then restart the node";
         steps.push(step.but(Finding::Bad, meaning, next.to_owned()));
     }
     steps
@@ -185,10 +187,13 @@ fn stores(status: &StatusReport, output: &Output) -> Vec<Step> {
 fn links(status: &StatusReport, output: &Output) -> Step {
     let up = status.links.iter().filter(|link| link.up);
     let (links, quiet) = (up.clone().count(), up.filter(|link| link.disturbed).count());
-    let found = format!("{links} up, {quiet} of them quiet for some seconds");
+    let found = match quiet {
+        0 => format!("{} up", counted(links, "link")),
+        _ => format!("{} up, {quiet} unresponsive", counted(links, "link")),
+    };
     let step = Step::good("links", "count the links", found);
     if links == 0 {
-        let meaning = "nothing leaves or comes now; what can be held is held here";
+        let meaning = "the node cannot send or receive; sent messages wait in the outbox";
         let next = format!("{0} peer add URL, or {0} join TICKET", output.overlane);
         return step.but(
             Finding::Warning,
@@ -197,7 +202,7 @@ fn links(status: &StatusReport, output: &Output) -> Step {
         );
     }
     if quiet > 0 {
-        let meaning = "what a quiet link took may be lost: its peer may be gone";
+        let meaning = "a peer has been silent for several seconds and may be offline";
         return step.but(Finding::Warning, meaning, None);
     }
     step
@@ -206,7 +211,7 @@ fn links(status: &StatusReport, output: &Output) -> Step {
 /// The addresses that were tried for the latest connection.
 fn ways(status: &StatusReport, output: &Output) -> Option<Step> {
     let last = status.attempts.last()?;
-    let tried = "look at the addresses tried for the latest link";
+    let tried = "list the addresses tried for the latest link";
     let ways = last.ways.iter().map(|way| {
         let answered = if way.answered { "answered" } else { "silent" };
         format!("{} {} {answered}", way.kind, way.address)
@@ -216,17 +221,21 @@ fn ways(status: &StatusReport, output: &Output) -> Option<Step> {
         .path
         .as_ref()
         .map_or(String::new(), |it| format!(", {it}"));
-    let (ago, end) = (last.ago_ms / 1_000, &last.end);
-    let step = Step::good("ways", tried, format!("{ago} s ago, {end}{path}: {ways}"));
+    let (ago, end) = (span(last.ago_ms), &last.end);
+    let step = Step::good(
+        "ways",
+        tried,
+        format!("latest link attempt, {ago} ago: {end}{path}: {ways}"),
+    );
     if last.connected {
         return Some(step);
     }
     let answered = last.ways.iter().any(|it| it.answered);
     let meaning = match answered {
         true => {
-            "datagrams come through, and the encrypted link does not: the peer ended, or something between changes them"
+            "UDP gets through, but the DTLS handshake fails: the peer stopped, or a middlebox alters packets"
         }
-        false => "no datagram comes through: a firewall, or NATs at both ends, stand between",
+        false => "no UDP gets through, because of a firewall or NATs at both ends",
     };
     let next = format!("{} config explain ice.servers", output.overlane);
     Some(step.but(Finding::Warning, meaning, next))
@@ -237,7 +246,7 @@ fn nat(status: &StatusReport, output: &Output) -> Option<Step> {
     let nat = status.nat.as_ref()?;
     let step = Step::good(
         "nat",
-        "compare what the STUN servers see of this node",
+        "compare the addresses that the STUN servers report",
         nat.clone(),
     );
     let strict = *nat == Nat::AddressEach.word();
@@ -245,19 +254,20 @@ fn nat(status: &StatusReport, output: &Output) -> Option<Step> {
     if !strict || status.ice_servers.iter().any(relays) {
         return Some(step);
     }
-    let meaning = "two nodes behind such NATs reach each other through a TURN server alone, or through other nodes";
+    let meaning =
+        "two nodes behind such NATs need a TURN server or a third node to reach each other";
     let next = format!("{} config explain ice.servers", output.overlane);
     Some(step.but(Finding::Warning, meaning, next))
 }
 
 fn ice_servers(status: &StatusReport, output: &Output) -> Vec<Step> {
     let step = |server: &IceServerReport| {
-        let tried = format!("ask how {} fared", server.url);
+        let tried = format!("check the last request to {}", server.url);
         let Some(code) = &server.error else {
-            return Step::good("ice", tried, server.state.clone());
+            return Step::good("ice", tried, format!("{}: {}", server.url, server.state));
         };
-        let found = format!("{} ({code})", server.state);
-        let meaning = "links go on without it; through NATs fewer of them come up";
+        let found = format!("{}: {} ({code})", server.url, server.state);
+        let meaning = "the node works without this server, but links through NATs may fail";
         let next = to_do(code, &output.overlane);
         Step::good("ice", tried, found).but(Finding::Warning, meaning, next)
     };
@@ -268,18 +278,18 @@ fn neighbours(status: &StatusReport, output: &Output) -> Step {
     let none = |it: &&overlane_node::api::NeighbourReport| it.link == "none";
     let known = status.neighbours.len();
     let unreached = status.neighbours.iter().filter(none).count();
-    let found = format!("{known} neighbours, {unreached} of them not reached");
-    let step = Step::good("ring", "ask for the neighbours in the ring", found);
+    let found = format!("{}, {unreached} unreachable", counted(known, "neighbour"));
+    let step = Step::good("ring", "list the ring neighbours", found);
     match (status.links.is_empty(), unreached) {
         (false, 0) => step,
         (true, _) => step.but(
             Finding::Warning,
-            "without a link there is no ring, and nobody is reached",
+            "without a link, no other node is reachable",
             None,
         ),
         (false, _) => step.but(
             Finding::Warning,
-            "the ring heals by itself, as a rule within a minute",
+            "the ring usually repairs itself within a minute",
             format!("{} peer list", output.overlane),
         ),
     }
@@ -289,13 +299,13 @@ fn queues(status: &StatusReport, output: &Output) -> Step {
     let full = status.queues.iter().filter(|queue| queue.held >= HELD_MANY);
     let full: Vec<_> = full.map(|queue| queue.class.to_string()).collect();
     let held: usize = status.queues.iter().map(|queue| queue.held).sum();
-    let found = format!("{held} admitted messages");
+    let found = format!("{} buffered in memory", counted(held, "received message"));
     let step = Step::good("application", "count messages that wait in memory", found);
     if full.is_empty() {
         return step;
     }
     let meaning = format!(
-        "nobody takes {}: its senders are held back",
+        "nothing reads {} messages, so their senders are blocked",
         full.join(" and ")
     );
     step.but(
@@ -311,18 +321,18 @@ fn refusals(status: &StatusReport, output: &Output) -> Step {
     codes.sort_by_key(|(code, count)| (std::cmp::Reverse(**count), (*code).clone()));
     let most = codes.iter().take(3);
     let most: Vec<_> = most
-        .map(|(code, count)| format!("{code} {count}"))
+        .map(|(code, count)| format!("{count} refused with {code}"))
         .collect();
-    let tried = "count the frames that were refused since the start";
+    let tried = "count the messages refused since startup";
     let Some((code, _)) = codes.first() else {
-        return Step::good("refusals", tried, "none");
+        return Step::good("refusals", tried, "no messages refused since startup");
     };
     let suspect = ["clock_suspect", "expired"];
     let clock: u64 = suspect.iter().filter_map(|it| status.replay.get(*it)).sum();
     let step = Step::good("refusals", tried, most.join(", "));
     if clock > 0 {
-        let meaning = "some were refused because of time: a clock here or there is wrong";
-        let next = "set the clock of this machine by a time server";
+        let meaning = "some had invalid timestamps, so this clock or a peer's is wrong";
+        let next = "synchronise this machine's clock with NTP";
         return step.but(Finding::Warning, meaning, next.to_owned());
     }
     Step {

@@ -2,7 +2,7 @@
 
 use axum::http::Method;
 use overlane_node::api::{
-    Client, DestinationRequest, LinkReport, PingReport, RouteReport, StatusReport,
+    Client, DestinationRequest, LinkReport, PingReport, RouteReport, StatusReport, counted,
 };
 use overlane_node::home::Home;
 use serde::de::DeserializeOwned;
@@ -16,10 +16,8 @@ use super::{Finding, Step, running_status};
 pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>, Failure> {
     home.require_account()?;
     let Some(status) = running_status(home)? else {
-        let step = Step::good("daemon", "ask it by its socket", "none runs here");
-        let meaning = "nothing can be asked of other nodes";
-        let next = format!("{} run", output.overlane);
-        return Ok(vec![step.but(Finding::Bad, meaning, next)]);
+        let meaning = "other nodes cannot be checked";
+        return Ok(vec![Step::not_running(Finding::Bad, meaning, output)]);
     };
     let route: RouteReport = ask_of(home, "/v1/route", did)?;
     let links = |peer: &str| {
@@ -29,30 +27,25 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
     };
     let link = links(&route.destination);
     let mut steps = Vec::new();
-    let tried = "look for a link of its own";
+    let tried = "look for a link to the node";
     steps.push(match link {
-        Some(link) if !link.up => Step::good("link", tried, "there is one that is not up").but(
+        Some(link) if !link.up => Step::good("link", tried, "the link is not up").but(
             Finding::Warning,
-            "it is on its way, or ends: in some seconds it is up or gone",
+            "it is opening or closing; check again in a few seconds",
             None,
         ),
-        Some(link) if link.disturbed => Step::good("link", tried, "there is one, and it is quiet")
-            .but(
-                Finding::Warning,
-                "the node may be gone: what the link takes may be lost",
-                None,
-            ),
+        Some(link) if link.disturbed => Step::good("link", tried, "the link is unresponsive").but(
+            Finding::Warning,
+            "the node may be offline",
+            None,
+        ),
         Some(link) => {
-            let round_trip = link.round_trip_ms;
-            let time = round_trip.map_or(String::new(), |ms| format!(", {ms} ms there and back"));
-            let path = link
-                .path
-                .as_deref()
-                .unwrap_or("of a kind that is not known");
-            let found = format!("there is one, {path}{time}; its certificate was proved by DTLS");
+            let mut found = "linked".to_owned();
+            found.extend(link.path.iter().map(|path| format!(", {path}")));
+            found.extend(link.round_trip_ms.map(|ms| format!(", round trip {ms} ms")));
             Step::good("link", tried, found)
         }
-        None => Step::good("link", tried, "there is none: messages go by way of others"),
+        None => Step::good("link", tried, "no link; other nodes forward the messages"),
     });
     let first = route.hops.first().and_then(|hop| links(hop));
     if let Some(link) = link.or(first) {
@@ -63,20 +56,15 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
     steps.push(match pong {
         Ok(pong) => {
             let found = format!(
-                "it answers in {} ms, {} hops away",
-                pong.round_trip_ms, pong.hops
+                "ping answered in {} ms, {} away",
+                pong.round_trip_ms,
+                counted(pong.hops, "hop")
             );
-            Step::good("answer", "ask it whether it is there", found)
+            Step::good("answer", "ping the node", found)
         }
         Err(failure) => {
-            let meaning = "it is away, or nobody who knows it can be reached";
-            Step::failed(
-                "answer",
-                "ask it whether it is there",
-                &failure,
-                meaning,
-                output,
-            )
+            let meaning = "the node is offline or unreachable, or the DID is wrong";
+            Step::failed("answer", "ping the node", &failure, meaning, output)
         }
     });
     steps.extend(super::delivery::of_peer(home, &route.destination, output)?);
@@ -85,20 +73,26 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
 
 /// The place of the link in the accounts of replay protection.
 fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
-    let tried = format!("look what the slot of the link to {} is charged", link.peer);
+    let tried = format!(
+        "check the replay-protection quota of the link to {}",
+        link.peer
+    );
     let Some(slot) = &link.slot else {
         let without = status.counters.get("links_without_slot").copied();
         let found = match without.unwrap_or_default() {
-            0 => "it has none yet".to_owned(),
-            closed => format!("it has none yet; {closed} links found none and were closed"),
+            0 => "the link has no replay slot yet".to_owned(),
+            closed => {
+                format!("the link has no replay slot yet; links closed for lack of one: {closed}")
+            }
         };
-        let meaning = "a link has a slot once it is up; where all are taken it is closed again";
+        let meaning = "a link gets a slot when it comes up, and is closed if none is free";
         let next = format!("{} bounds", output.overlane);
         return Step::good("slot", tried, found).but(Finding::Warning, meaning, next);
     };
     let found = format!(
-        "slot {}: {} streams, {} are its own whatever others do",
-        slot.number, slot.streams, slot.floor
+        "replay protection tracks {} for this link; {} are reserved for it",
+        counted(slot.streams, "stream"),
+        slot.floor
     );
     let step = Step::good("slot", tried, found);
     let refused = status.refused.get(SHARE_FULL).copied().unwrap_or_default();
@@ -106,7 +100,7 @@ fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
         return step;
     }
     let meaning = format!(
-        "it is past its own and shares a pool; {refused} messages of new streams were refused, which ends as streams are spent"
+        "the link has used its reserve, and messages from new senders were refused ({refused}); this ends as old streams expire"
     );
     step.but(
         Finding::Warning,
@@ -120,22 +114,31 @@ const SHARE_FULL: &str = "replay/stream_share_full";
 
 fn of_route(route: &RouteReport, output: &Output) -> Step {
     let hops = route.hops.len();
-    let tried = "follow the way of a message, hop by hop";
+    let tried = "trace the route";
     match route.end.as_str() {
-        "arrives" => Step::good("route", tried, format!("it arrives after {hops} hops")),
+        "arrives" => Step::good(
+            "route",
+            tried,
+            format!("reachable in {}", counted(hops, "hop")),
+        ),
         "silent" => Step::good("route", tried, format!("hop {hops} does not answer")).but(
             Finding::Warning,
-            "the ring finds another way by itself, as a rule within a minute",
+            "the ring usually finds another route within a minute",
             None,
         ),
-        "hop_budget" => Step::good("route", tried, "it takes more hops than a message may").but(
+        "hop_budget" => Step::good("route", tried, "the route exceeds the hop limit").but(
             Finding::Bad,
-            "the ring is not in order around that node",
+            "routing tables near that node are inconsistent",
             None,
         ),
-        _ => Step::good("route", tried, format!("it ends after {hops} hops")).but(
+        _ => Step::good(
+            "route",
+            tried,
+            format!("no route; the search ended after {}", counted(hops, "hop")),
+        )
+        .but(
             Finding::Bad,
-            "nobody there knows a node nearer to it: it is in no ring with this one, or the Did is wrong",
+            "the node is offline or in another network, or the DID is wrong",
             format!("{} peer list", output.overlane),
         ),
     }

@@ -67,7 +67,7 @@ pub(super) fn delegate(
     let asked = request.life().ttl_ms;
     if asked > days.saturating_mul(DAY_MS) {
         let message = format!(
-            "it asks for {} days, and {days} are allowed: ask for less, or allow it with --days",
+            "the request is for {} days, but the limit is {days}; request a shorter period or raise --days",
             asked.div_ceil(DAY_MS)
         );
         return Err(Failure::new("key/too_long", Fault::RefusedByBound, message));
@@ -104,13 +104,13 @@ pub(super) fn accept(home: &Home, delegation: &str, output: &Output) -> Result<D
     shown.live = renewed.as_ref().map(Result::is_ok);
     output.answer(&shown, |shown| {
         let node = match &renewed {
-            Some(Ok(())) => "the running node does so now".to_owned(),
-            Some(Err(why)) => format!("the running node does so from its next start on: {why}"),
-            None => format!("now: {} run", output.overlane),
+            Some(Ok(())) => "the running node already uses it".to_owned(),
+            Some(Err(why)) => format!("restart the node to use it ({why})"),
+            None => format!("next: {} run", output.overlane),
         };
         let until = instant(ends_ms);
         format!(
-            "this home signs for {} until {until}; {node}",
+            "installed a delegation from {}, valid until {until}; {node}",
             shown.account
         )
     })?;

@@ -17,7 +17,6 @@ pub(in crate::cli) struct Text {
     lines: Vec<(String, bool)>,
 }
 
-#[allow(dead_code, reason = "commands are moving to it")]
 impl Text {
     /// Starts with the result itself.
     pub(in crate::cli) fn new(first: impl Display) -> Self {

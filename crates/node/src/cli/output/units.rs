@@ -1,7 +1,5 @@
 //! Sizes and durations as people read them.
 
-#![allow(dead_code, reason = "commands are moving to it")]
-
 use indicatif::HumanBytes;
 use overlane_node::api::counted;
 

@@ -1,0 +1,88 @@
+//! Prints or saves one message for `watch` and `inbox take`.
+
+use overlane_core::Fault;
+use overlane_node::api::TakenMessage;
+use serde::Serialize;
+
+use super::delivery::{SaveDir, require_printable};
+use super::output::{Failure, Output, Text, size};
+
+/// A longer body is left out of the JSON once it is saved.
+const SHORT_BODY_BYTES: usize = 4 * 1024;
+
+#[derive(Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    message: TakenMessage,
+    body_bytes: usize,
+    /// The file that holds the body.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    saved: Option<String>,
+}
+
+/// Whether a body is short text.
+pub(super) fn is_readable(message: &TakenMessage) -> bool {
+    let text = message.text.as_ref();
+    text.is_some_and(|text| text.len() <= SHORT_BODY_BYTES)
+}
+
+/// Prints a message; with `save`, its body goes into a file there first.
+pub(super) fn show(
+    id: &str,
+    mut message: TakenMessage,
+    save: Option<&SaveDir>,
+    output: &Output,
+) -> Result<(), Failure> {
+    // Two digits a byte.
+    let body_bytes = message.body.len() / 2;
+    let saved = save.map(|dir| save_body(id, &message, dir)).transpose()?;
+    if saved.is_some() && body_bytes > SHORT_BODY_BYTES {
+        (message.body, message.text) = (String::new(), None);
+    }
+    if !output.json && saved.is_none() && message.text.is_none() {
+        require_printable(id, body_bytes as u64)?;
+    }
+    let shown = Shown {
+        message,
+        body_bytes,
+        saved,
+    };
+    output.answer(&shown, in_words)
+}
+
+/// Names the file after the digest, which the sender cannot choose.
+fn save_body(id: &str, message: &TakenMessage, dir: &SaveDir) -> Result<String, Failure> {
+    let body = hex::decode(&message.body)
+        .map_err(|cause| Failure::new("api/broken", Fault::Unreachable, cause.to_string()))?;
+    // The messages of one bundle share a digest.
+    let name = if dir.contains(&message.digest) {
+        id
+    } else {
+        &message.digest
+    };
+    dir.write(name, &body)
+}
+
+fn in_words(shown: &Shown) -> Text {
+    let message = &shown.message;
+    let body = match (&shown.saved, &message.text) {
+        (Some(path), _) => format!("saved {} as {path}", size(shown.body_bytes as u64)),
+        (None, Some(text)) => text.clone(),
+        (None, None) => format!("0x{}", message.body),
+    };
+    // Before the namespace, so that a sender cannot hide it.
+    let plaintext = if message.sealed { "" } else { " (plaintext)" };
+    let namespace = match message.namespace.as_deref() {
+        None | Some("" | "text") => String::new(),
+        Some(namespace) => format!(" [{namespace}]"),
+    };
+    let mut text = Text::new(format_args!(
+        "{}{plaintext}{namespace}: {body}",
+        message.origin
+    ));
+    text.detail("digest", &message.digest)
+        .detail("class", message.class)
+        .detail("sequence", message.sequence)
+        .detail("verdict", &message.verdict);
+    text
+}
