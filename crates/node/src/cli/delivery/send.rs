@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::failed;
 use super::outbox::summary;
 use crate::cli::args::Send;
-use crate::cli::output::{Done, Failure, Output};
+use crate::cli::output::{Done, Failure, Output, Text};
 use crate::cli::send::{bar_style, body};
 use crate::cli::{ask, receipts};
 
@@ -115,7 +115,13 @@ pub(in crate::cli) fn send_durably(
         receipt_file: file.map(|file| file.display().to_string()),
     };
     output
-        .answer(&sent, |_| text.clone())
+        .answer(&sent, |sent| {
+            let mut lines = Text::new(&text);
+            if let Some(digest) = &sent.status.digest {
+                lines.detail("digest", digest);
+            }
+            lines
+        })
         .map_err(|failure| failure.and(format_args!("the result was: {text}")))?;
     Ok(if succeeded { Done::Yes } else { Done::No })
 }

@@ -2,14 +2,14 @@
 
 use axum::http::Method;
 use overlane_core::{Did, TransactionDigest};
-use overlane_node::api::{Client, ExplainRequest, StepReport, StoryReport, TransactionReport};
+use overlane_node::api::{Client, ExplainRequest, FactReport, StoryReport, TransactionReport};
 use overlane_node::home::Home;
 
 use super::super::args::Explain;
 use super::super::ask;
-use super::super::output::{Done, Failure, Output};
+use super::super::output::{Done, Failure, Output, Text, span};
 use super::to_do;
-use overlane_node::api::instant;
+use overlane_node::api::{counted, instant};
 
 /// Which transaction is meant, if one is.
 pub(super) fn asked(asked: &Explain) -> Option<ExplainRequest> {
@@ -43,66 +43,67 @@ pub(super) fn explain(
         let answer = client.call(Method::POST, "/v1/explain", asked).await;
         answer.map_err(|error| Failure::of_daemon(&error))
     })?;
-    output.answer(&report, |report| in_words(report, &output.overlane))?;
+    output.answer(&report, |report| in_words(report, output))?;
     let known = !report.stories.is_empty() || !report.stores.is_empty();
     Ok(if known { Done::Yes } else { Done::No })
 }
 
-fn in_words(report: &TransactionReport, overlane: &str) -> String {
-    let mut lines = Vec::new();
-    for story in &report.stories {
-        told(story, overlane, &mut lines);
-    }
-    if !report.stores.is_empty() {
-        lines.push("stored on this node:".to_owned());
-    }
-    for fact in &report.stores {
-        let of = match &fact.stream {
-            Some(stream) => format!("  (stream {stream})"),
-            None => String::new(),
-        };
-        lines.push(format!("  {:<8} {}{of}", fact.store, fact.says));
-    }
+fn in_words(report: &TransactionReport, output: &Output) -> Text {
+    let mut text = Text::default();
     if report.stories.is_empty() && report.stores.is_empty() {
-        lines.push("this node has no record of the transaction".to_owned());
+        text.line("this node has no record of the transaction");
+    }
+    for story in &report.stories {
+        text.append(trace(story, &output.overlane));
+    }
+    // Sequence leases matter only when there is no trace, or to someone debugging the protocol.
+    let relevant =
+        |it: &&FactReport| output.verbose || report.stories.is_empty() || it.store != "lease";
+    let facts: Vec<_> = report.stores.iter().filter(relevant).collect();
+    if !facts.is_empty() {
+        text.line("on disk:");
+    }
+    for fact in facts {
+        text.line(format_args!("  {}", fact.says));
+        if let Some(stream) = &fact.stream {
+            text.detail("  stream", stream);
+        }
     }
     if !report.not_known.is_empty() {
-        lines.push("unknown to this node:".to_owned());
+        text.line("unknown to this node:");
     }
-    for not_known in &report.not_known {
-        lines.push(format!("  {not_known}"));
+    for unknown in &report.not_known {
+        text.line(format_args!("  {unknown}"));
     }
-    if report.forgotten > 0 {
-        let forgotten = report.forgotten;
-        lines.push(format!(
-            "traces evicted from memory since the node started: {forgotten}"
-        ));
+    if report.forgotten > 0 && (output.verbose || report.stories.is_empty()) {
+        let traces = counted(report.forgotten, "older trace");
+        text.line(format_args!("{traces} evicted from memory since startup"));
     }
-    lines.join("\n")
+    text
 }
 
-fn told(story: &StoryReport, overlane: &str, lines: &mut Vec<String>) {
-    lines.push(story.digest.clone());
-    lines.push(format!(
-        "  sequence {} of stream {}",
-        story.sequence, story.stream
-    ));
+fn trace(story: &StoryReport, overlane: &str) -> Text {
     let began_ms = story.steps.first().map_or(0, |it| it.at_ms);
-    lines.push(format!("  first seen {}", instant(began_ms)));
+    let mut text = Text::new(format_args!(
+        "message {}, first seen {}",
+        story.digest,
+        instant(began_ms)
+    ));
+    text.detail("stream", &story.stream)
+        .detail("sequence", story.sequence);
     let last = story.steps.len().saturating_sub(1);
     for (at, step) in story.steps.iter().enumerate() {
         if at == last && story.left_out > 0 {
-            lines.push(format!("  … {} steps omitted", story.left_out));
+            text.line(format_args!(
+                "  … {} omitted",
+                counted(story.left_out, "step")
+            ));
         }
-        let StepReport {
-            at_ms, says, code, ..
-        } = step;
-        lines.push(format!(
-            "  +{:>7} ms  {says}",
-            at_ms.saturating_sub(began_ms)
-        ));
-        if let Some(to_do) = code.as_deref().and_then(|code| to_do(code, overlane)) {
-            lines.push(format!("    to do: {to_do}"));
+        let after = format!("+{}", span(step.at_ms.saturating_sub(began_ms)));
+        text.line(format_args!("  {after:>8}  {}", step.says));
+        if let Some(to_do) = step.code.as_deref().and_then(|code| to_do(code, overlane)) {
+            text.line(format_args!("{:12}to do: {to_do}", ""));
         }
     }
+    text
 }
