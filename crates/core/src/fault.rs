@@ -1,19 +1,18 @@
 //! Errors are values with an address: who is at fault is part of the type.
 
-/// Whose fault an error is. The three kinds are never mixed: a peer that misbehaved is no
-/// reason to stop, a bound that refused is no reason to blame, a store that failed closed is
-/// no reason to retry.
+/// The category of an error. It tells the caller whether to blame the peer, retry later, fix the
+/// request or stop the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fault {
-    /// The other side sent what no honest peer sends.
+    /// The peer violated the protocol.
     PeerMisbehaved,
-    /// A named bound, lifetime or policy of this node refused.
+    /// A limit, expiry or policy refused the operation.
     RefusedByBound,
-    /// This node's own store could not make something durable, or cannot be trusted.
+    /// This node's store failed or is corrupt, and refuses further operations.
     StoreFailedClosed,
-    /// The caller asked for something that cannot be done as asked.
+    /// The request is invalid.
     Usage,
-    /// The other side could not be reached.
+    /// The peer is unreachable.
     Unreachable,
 }
 
@@ -22,6 +21,6 @@ pub enum Fault {
 pub trait Coded {
     /// The stable code. It never changes once released.
     fn code(&self) -> &'static str;
-    /// Whose fault this is.
+    /// The error's category.
     fn fault(&self) -> Fault;
 }

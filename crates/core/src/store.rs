@@ -208,13 +208,13 @@ pub enum StoreError {
         cause: String,
     },
     /// The disk or a quota is full.
-    #[error("no space left while writing {path}: free space, then restart the node")]
+    #[error("no space left while writing {path}: free some space, then restart the node")]
     Full {
         /// The file or folder.
         path: String,
     },
     /// A write would pass the store's budget. Nothing is evicted to make room.
-    #[error("the store's budget of {budget_bytes} bytes is used up ({needed_bytes} needed)")]
+    #[error("store budget exceeded: {needed_bytes} bytes needed (limit {budget_bytes})")]
     BudgetExhausted {
         /// The budget.
         budget_bytes: u64,
@@ -222,7 +222,7 @@ pub enum StoreError {
         needed_bytes: u64,
     },
     /// A batch would make more records than the store takes. Nothing is evicted to make room.
-    #[error("the store takes {capacity} records and no more ({needed} needed)")]
+    #[error("store capacity exceeded: {needed} records needed (limit {capacity})")]
     CapacityExhausted {
         /// How many records it takes.
         capacity: u64,
@@ -230,7 +230,7 @@ pub enum StoreError {
         needed: u64,
     },
     /// The platform keeps nothing here, or nothing for long.
-    #[error("{path} cannot be kept: {cause}")]
+    #[error("no persistent storage for {path}: {cause}")]
     NoStorage {
         /// The store.
         path: String,
@@ -238,13 +238,13 @@ pub enum StoreError {
         cause: String,
     },
     /// The platform commits when it likes: it was asked for a strict commit and did not take it.
-    #[error("{path} is on a platform that promises no durable commit: use another one")]
+    #[error("cannot use {path}: this platform does not support durable commits")]
     NotStrict {
         /// The store.
         path: String,
     },
     /// A page of an older version has the store open, and does not let go of it.
-    #[error("{path} is held open by a page of an older version: close that page")]
+    #[error("{path} is open in a page with an older version: close that page")]
     Blocked {
         /// The store.
         path: String,
@@ -258,15 +258,13 @@ pub enum StoreError {
         pid: Option<u32>,
     },
     /// An earlier write did not become durable; the store must be opened again.
-    #[error(
-        "an earlier write did not become durable ({cause}): restart the node to scan the store"
-    )]
+    #[error("an earlier write failed ({cause}): restart the node to recover the store")]
     Poisoned {
         /// The first failure.
         cause: String,
     },
     /// The folder holds something that is not this kind of store.
-    #[error("{path} is not a store of this kind: {cause}")]
+    #[error("{path} has the wrong store type: {cause}")]
     WrongKind {
         /// The store's folder.
         path: String,
@@ -274,13 +272,13 @@ pub enum StoreError {
         cause: String,
     },
     /// A batch would overwrite a record that is kept as bad.
-    #[error("record {name} is kept as bad: stop the node and clear it before its stream goes on")]
+    #[error("record {name} is marked as damaged: stop the node and clear it to unblock its stream")]
     BadRecord {
         /// The record.
         name: RecordName,
     },
     /// A record is longer than any store takes.
-    #[error("record {name} of {bytes} bytes is longer than the {bytes_max} a record may have")]
+    #[error("record {name} is too large: {bytes} bytes (limit {bytes_max})")]
     RecordTooLarge {
         /// The record.
         name: RecordName,
@@ -298,7 +296,7 @@ pub enum StoreError {
         cause: String,
     },
     /// The store holds no record of this name.
-    #[error("the store holds no record named {name}")]
+    #[error("the store has no record named {name}")]
     UnknownRecord {
         /// The name asked for.
         name: RecordName,

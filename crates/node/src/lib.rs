@@ -73,8 +73,8 @@ pub use {
 };
 pub use {overlane_core, overlane_recon, overlane_relay, overlane_storage_native};
 
-/// For tests of applications: many nodes of the production code on a virtual clock, network and disk, each with an
-/// application of yours ([`Application`](testkit::Application)), under faults that a seed draws.
+/// Tests an [`Application`](testkit::Application) on many simulated nodes. They run the production
+/// code with a virtual clock, network and disk, and with seeded faults.
 #[cfg(feature = "sim")]
 pub mod testkit {
     pub use crate::sim::{Application, ConfigError, Faults, Outbox, Report, Sim, SimConfig};

@@ -402,11 +402,11 @@ async fn cli_mail_below_the_window_is_explained_as_admitted_or_in_a_gap() {
     // Custody ends, and the holder drops its copy, once the mail is in the receive queue.
     let waits = explained(mail);
     assert!(
-        waits.contains("was admitted") && waits.contains("handed to the application's queue"),
+        waits.contains("was admitted") && waits.contains("added to the receive queue"),
         "{waits}"
     );
     words(&receiver, &["inbox", "take"]);
-    assert!(explained(mail).contains("was admitted under this sequence"));
+    assert!(explained(mail).contains("was admitted with this sequence number"));
     assert!(explained(mail + 1).contains("in a gap"));
 }
 

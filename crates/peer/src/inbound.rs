@@ -144,7 +144,7 @@ impl Peer {
             return;
         }
         let Some((lane, bytes)) = self.dispatched.remove(&place) else {
-            return tracing::error!(?place, "a place was given back twice");
+            return tracing::error!(?place, "internal error: a slot was released twice");
         };
         self.note_taken(place, now);
         self.counters.dispatched = self.counters.dispatched.saturating_add(1);
@@ -296,7 +296,7 @@ impl Peer {
             // A live copy of a mail that is in custody already.
             Outcome::InCustody(_) => self.free_place(lane, bytes, now),
             // Nothing else answers an admission from a link.
-            other => tracing::error!(?other, "an admission was answered by something else"),
+            other => tracing::error!(?other, "internal error: unexpected result for an admission"),
         }
     }
 
@@ -377,7 +377,9 @@ impl Peer {
             Ok(evidence) => {
                 self.engine.stage_evidence(&evidence);
             }
-            Err(error) => tracing::error!(%error, stream = %forked.stream, "no evidence of a fork"),
+            Err(error) => {
+                tracing::error!(%error, stream = %forked.stream, "cannot create evidence of a fork")
+            }
         }
     }
 

@@ -168,9 +168,9 @@ impl Folder {
             .map(|copy| format!("{name}{CLEARED_INFIX}{copy}"))
             .find(|kept| !entries.iter().any(|entry| entry.name == *kept))
             .ok_or_else(|| StoreError::Io {
-                action: "set aside",
+                action: "archive",
                 path: self.path.join(name.to_string()).display().to_string(),
-                cause: format!("{CLEARED_COPIES_MAX} copies of it are kept already"),
+                cause: format!("{CLEARED_COPIES_MAX} archived copies already exist"),
             })
     }
 
@@ -210,7 +210,7 @@ fn read_kind(vfs: &dyn Vfs, path: &Path, wanted: &str) -> Result<Option<String>,
     match kind_text(vfs, path)? {
         Some((kind, _)) if kind != wanted => Err(StoreError::WrongKind {
             path: path.display().to_string(),
-            cause: format!("it is a {kind} store, and {wanted} is asked for"),
+            cause: format!("it is a {kind} store, but {wanted} was requested"),
         }),
         found => Ok(found.map(|(_, settings)| settings)),
     }
@@ -243,7 +243,7 @@ pub(crate) fn kind_lost(path: &Path, found: &str) -> StoreError {
 fn no_known_store(path: &Path) -> StoreError {
     StoreError::WrongKind {
         path: path.display().to_string(),
-        cause: format!("its file `{KIND_FILE}` names no known store"),
+        cause: format!("the file `{KIND_FILE}` names an unknown store type"),
     }
 }
 

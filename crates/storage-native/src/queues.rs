@@ -102,7 +102,7 @@ impl QueueStore for QueuesStore {
             Some((value, sum)) if *sum == checksum(key, value) => {
                 Ok(Some((key.to_vec(), value.to_vec())))
             }
-            _ => Err(database.damaged(&"a row does not match its checksum")),
+            _ => Err(database.damaged(&"checksum mismatch in a row")),
         }
     }
 

@@ -239,7 +239,7 @@ fn not_opened(path: &str, request: &IdbOpenDbRequest, event: &JsValue) -> StoreE
         "QuotaExceededError" => StoreError::Full { path },
         "VersionError" => StoreError::WrongKind {
             path,
-            cause: "a newer version made it".into(),
+            cause: "it was created by a newer version".into(),
         },
         "InvalidStateError" | "SecurityError" | "NotAllowedError" => {
             StoreError::NoStorage { path, cause }

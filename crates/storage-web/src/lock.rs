@@ -33,7 +33,10 @@ impl Held {
             cause,
         };
         let locks = locks().ok_or_else(|| {
-            no_storage("the page has no Web Locks, so it cannot be its store's one owner".into())
+            no_storage(
+                "Web Locks are unavailable, so the page cannot get exclusive access to the store"
+                    .into(),
+            )
         })?;
         let (told, granted) = oneshot::channel();
         let told = Rc::new(RefCell::new(Some(told)));
@@ -65,7 +68,7 @@ impl Held {
                 let name = error.dyn_ref().map(DomException::name).unwrap_or_default();
                 let too_late = ["AbortError", "TimeoutError"].contains(&name.as_str());
                 tell(&told, Err((!too_late).then(|| words(&error))));
-                health.fail(format!("its lock was taken away: {}", words(&error)));
+                health.fail(format!("the store's lock was lost: {}", words(&error)));
             }
         });
         match (granted.await, release) {

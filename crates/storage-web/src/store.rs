@@ -321,7 +321,7 @@ impl WebStore {
     ) -> Result<T, StoreError> {
         let health = std::mem::take(&mut self.health);
         self.health
-            .fail("a write was given up before it ended".into());
+            .fail("a write was abandoned before it finished".into());
         let changed = self.idb.change(change).await;
         if let Err(error) = &changed {
             health.fail(error.to_string());

@@ -173,7 +173,7 @@ impl<T: Candidate> Engine<T> {
         match scan {
             Ok(scan) => {
                 if self.pending() > 0 {
-                    let cause = String::from("the store was opened again");
+                    let cause = String::from("the store was reopened");
                     self.fail_pending(&Arc::new(StoreError::Poisoned { cause }));
                 }
                 self.state.restore(scan, now);
@@ -457,7 +457,7 @@ impl<T: Candidate> Engine<T> {
         match &*cause {
             StoreError::BudgetExhausted { .. } | StoreError::CapacityExhausted { .. } => {}
             StoreError::BadRecord { name } => {
-                let bad = Bad::Unreadable(String::from("the store keeps it as bad"));
+                let bad = Bad::Unreadable(String::from("the store has marked it as corrupt"));
                 self.state.tables.unrestorable.insert(*name, bad);
             }
             _ if mutant!(GoesOnAfterAFailure) => {}

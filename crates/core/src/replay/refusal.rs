@@ -22,18 +22,18 @@ pub const PENDING_MAX: usize = 65_536;
 #[non_exhaustive]
 pub enum Refusal {
     /// The node runs without an authoritative store.
-    #[error("the node has no replay store, so it neither sends nor admits: configure one")]
+    #[error("the node has no replay store, so it cannot send or admit messages")]
     StorageUnavailable,
     /// A batch did not become durable, or an earlier one did not and the store was not scanned
     /// since.
-    #[error("the replay store failed, nothing was admitted or reserved: {cause}")]
+    #[error("replay store failed; nothing was admitted or reserved: {cause}")]
     StoreFailed {
         /// The store's first failure.
         cause: Arc<StoreError>,
     },
     /// The stream's record does not restore.
     #[error(
-        "the {} record {record} of stream {stream} does not restore ({bad}): stop the node, look \
+        "the {} record {record} of stream {stream} is damaged ({bad}): stop the node, inspect it \
          with `overlane replay show {record}` and clear it with `overlane replay clear {record}`",
         table.name()
     )]
@@ -48,7 +48,7 @@ pub enum Refusal {
         bad: Bad,
     },
     /// The very transaction was admitted before.
-    #[error("sequence {sequence} of stream {stream} was admitted before")]
+    #[error("sequence {sequence} of stream {stream} was already admitted")]
     Replay {
         /// The stream.
         stream: StreamKey,
@@ -59,7 +59,9 @@ pub enum Refusal {
     #[error(transparent)]
     Fork(Box<Forked>),
     /// The sequence is below the window.
-    #[error("sequence {sequence} of stream {stream} is below the window, which starts at {lowest}")]
+    #[error(
+        "sequence {sequence} of stream {stream} is below the replay window, which starts at {lowest}"
+    )]
     Stale {
         /// The stream.
         stream: StreamKey,
@@ -77,7 +79,7 @@ pub enum Refusal {
         quota: QuotaRefusal,
     },
     /// The introducer of a new stream has used up its share of the table.
-    #[error("new stream {stream}: {full}")]
+    #[error("cannot accept new stream {stream}: {full}")]
     StreamShareFull {
         /// The stream.
         stream: StreamKey,
@@ -85,18 +87,15 @@ pub enum Refusal {
         full: ShareFull,
     },
     /// This node sends on as many streams as it may.
-    #[error(
-        "new stream {stream}: this node holds {STREAM_CAPACITY} sending streams; it ends as they \
-         are spent"
-    )]
+    #[error("cannot open stream {stream}: too many outgoing streams (limit {STREAM_CAPACITY})")]
     SenderStreamsFull {
         /// The stream.
         stream: StreamKey,
     },
     /// As many mails as allowed wait for their applications.
     #[error(
-        "{CUSTODY_CAPACITY} mails wait to be taken; mail of stream {stream} stays with its holders \
-         until one is taken, or is spent at {earliest_ms} ms"
+        "too much unread mail (limit {CUSTODY_CAPACITY}); mail of stream {stream} stays with its \
+         holders until some is read or expires at {earliest_ms} ms"
     )]
     RelayCustodyFull {
         /// The stream.
@@ -114,8 +113,8 @@ pub enum Refusal {
     },
     /// The mail is spent as of the mail floor: its stream may have been retired.
     #[error(
-        "mail with sequence {sequence} of stream {stream} is spent: its stream may be one that \
-         was retired at {floor_ms} ms"
+        "mail with sequence {sequence} of stream {stream} is too old to check for replays: \
+         streams were retired at {floor_ms} ms"
     )]
     SpentMail {
         /// The stream.
@@ -127,8 +126,8 @@ pub enum Refusal {
     },
     /// The proof ended while the transaction waited for its turn.
     #[error(
-        "the proof of sequence {sequence} of stream {stream} ended at {last_ms} ms, while it \
-         waited: take messages sooner, or send with longer proofs"
+        "the signature of sequence {sequence} of stream {stream} expired at {last_ms} ms while it \
+         waited for admission"
     )]
     Expired {
         /// The stream.
@@ -140,8 +139,8 @@ pub enum Refusal {
     },
     /// The clock is behind an instant at which streams were retired, and no peer confirms it.
     #[error(
-        "new stream {stream}: this clock is behind {floor_ms} ms, when streams were retired, and \
-         no peer confirms it: check the clock"
+        "cannot accept new stream {stream}: the clock is behind {floor_ms} ms, when streams were \
+         last retired, and no peer confirms it; check the clock"
     )]
     ClockSuspect {
         /// The stream.
@@ -150,34 +149,36 @@ pub enum Refusal {
         floor_ms: u64,
     },
     /// The connection has as many link-local streams as it may.
-    #[error("new link-local stream {stream}: the connection holds {VOLATILE_STREAMS}")]
+    #[error(
+        "cannot accept link-local stream {stream}: too many on this connection (limit {VOLATILE_STREAMS})"
+    )]
     LinkLocalStreamsFull {
         /// The stream.
         stream: StreamKey,
     },
     /// The stream has no sequence left, or the clock is beyond what a start can hold.
-    #[error("stream {stream} has no sequence left to sign: check the clock")]
+    #[error("stream {stream} has run out of sequence numbers: check the clock")]
     SequencesExhausted {
         /// The stream.
         stream: StreamKey,
     },
     /// A reservation of none, or of too many.
-    #[error("{count} sequences at once; between 1 and {RESERVATION_MAX} can be reserved")]
+    #[error("cannot reserve {count} sequence numbers at once: the range is 1 to {RESERVATION_MAX}")]
     ReservationSize {
         /// How many were asked for.
         count: u64,
     },
     /// The fork log is full. Nothing is evicted from it.
-    #[error("the fork log holds {FORK_LOG_CAPACITY} evidences: export and clear some")]
+    #[error("the fork log is full (limit {FORK_LOG_CAPACITY} entries): export and clear some")]
     ForkLogFull,
     /// The evidence is over its bound.
-    #[error("an evidence of {evidence_bytes} bytes; at most {EVIDENCE_MAX_BYTES} are kept")]
+    #[error("fork evidence too large: {evidence_bytes} bytes (limit {EVIDENCE_MAX_BYTES})")]
     EvidenceTooLarge {
         /// Its size.
         evidence_bytes: usize,
     },
     /// As many transitions wait for the store as may.
-    #[error("{PENDING_MAX} transitions wait for the replay store")]
+    #[error("too many operations are waiting for the replay store (limit {PENDING_MAX})")]
     PendingFull,
     /// The store has lost history, so the transaction may have been admitted before.
     #[error(

@@ -130,7 +130,7 @@ impl<S: LogStore> Groups<S> {
 
     /// From here on this member asks that host, and numbers for itself.
     pub(super) fn go_over(&mut self, log: LogId, host: Did, now: Now) {
-        tracing::info!(group = %GroupId(log.0), %host, "another host of the group is asked from now on");
+        tracing::info!(group = %GroupId(log.0), %host, "switched to another host of the group");
         self.counters.went_over += 1;
         if let Some(group) = self.groups.get_mut(&log) {
             group.home = Some(host);

@@ -215,7 +215,7 @@ impl<S: LogStore> Groups<S> {
                 }
             }
             Err(error) => {
-                tracing::warn!(group = %GroupId(log.0), %error, "the group's key does not open");
+                tracing::warn!(group = %GroupId(log.0), %error, "cannot decrypt the group key");
             }
         }
     }
@@ -327,7 +327,7 @@ impl<S: LogStore> Groups<S> {
             // Told once that is durable; until then it asks again.
             Ok(()) => drop(self.say(from, &Said::NotHere(log))),
             Err(error) => {
-                tracing::warn!(%group, %from, %error, "one who leaves is not taken off the roster");
+                tracing::warn!(%group, %from, %error, "cannot remove a departing member from the roster");
             }
         }
     }
@@ -426,7 +426,7 @@ impl<S: LogStore> Groups<S> {
             if group.row.owner == self.did && again {
                 self.renew(log, now);
             } else if life.last_ms() < now.wall_ms && self.logs.rules().forget(&log) {
-                tracing::warn!(group = %GroupId(log.0), "the group's roster has ended: its owner signs another");
+                tracing::warn!(group = %GroupId(log.0), "the group's roster has expired; its owner must renew it");
             }
         }
     }
@@ -452,7 +452,7 @@ impl<S: LogStore> Groups<S> {
             .next_draft(group, None)
             .and_then(|draft| self.sign_roster(group, draft, now));
         if let Err(error) = renewed {
-            tracing::warn!(%group, %error, "the group's roster is not signed again");
+            tracing::warn!(%group, %error, "cannot renew the group's roster");
         }
     }
 }

@@ -370,7 +370,10 @@ impl Peer {
                 }
                 self.mail_refused(digest, &refusal, item, now);
             }
-            other => tracing::error!(?other, "a mail was answered by something else"),
+            other => tracing::error!(
+                ?other,
+                "internal error: unexpected result for a mail admission"
+            ),
         }
     }
 

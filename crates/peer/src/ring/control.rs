@@ -111,7 +111,10 @@ impl Peer {
     ) {
         let body = message.to_body();
         let Ok(data) = Data::parse(to_vec(&Message::Control(&body))) else {
-            tracing::error!(kind = message.name(), "a ring message is over its bound");
+            tracing::error!(
+                kind = message.name(),
+                "a ring message exceeds its size limit"
+            );
             return;
         };
         let mut outgoing = Outgoing::new(to, data, self.ring.controls.name());

@@ -52,13 +52,13 @@ pub struct DurableTables<S> {
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError<E> {
     /// The store failed.
-    #[error("the store of references failed: {0}")]
+    #[error("reference store failed: {0}")]
     Store(E),
     /// What was kept are no tables.
-    #[error("the store of references cannot be trusted: {0}")]
+    #[error("reference store is corrupt: {0}")]
     Load(LoadError),
     /// The store failed before.
-    #[error("the store of references failed before; open it again")]
+    #[error("reference store is closed after an earlier failure: reopen it")]
     Closed,
 }
 

@@ -178,7 +178,7 @@ pub struct Backup {
     pub did: String,
     /// When it was taken, in milliseconds since the Unix epoch.
     pub taken_ms: u64,
-    /// Replay records in it.
+    /// The number of replay records in it.
     pub records: usize,
     files: Vec<Listed>,
 }
@@ -210,7 +210,7 @@ pub enum BackupError {
     NotWhole {
         /// The directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason.
         cause: String,
     },
     /// The directory is a backup, and must be restored before a node can use it.
@@ -235,10 +235,10 @@ pub enum BackupError {
         /// This machine's time.
         now_ms: u64,
     },
-    /// The home.
+    /// The home cannot be used.
     #[error(transparent)]
     Home(#[from] HomeError),
-    /// Its replay store.
+    /// The replay store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -477,7 +477,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), HomeError> {
     if !files::exists(from)? {
         return Ok(());
     }
-    let about = fs::symlink_metadata(from).map_err(HomeError::io("look at", from))?;
+    let about = fs::symlink_metadata(from).map_err(HomeError::io("inspect", from))?;
     if about.is_dir() {
         files::private_dir(to)?;
         for entry in entries(from)? {

@@ -1,24 +1,24 @@
-//! A node's **home**: the one folder that holds its account key, its configuration, its replay
-//! store, its lock and the socket of its local API.
+//! A node's home directory, which contains its key, configuration, stores, lock and API socket.
 //!
 //! ```text
 //! <home>/              0700
 //!   account.key        0600  the account's key pair (protobuf, as libp2p writes it)
-//!   delegated.key      0600  or a delegatee's, with the word of an account that is kept elsewhere
-//!   api.token          0600  who has it drives the node on TCP, if api.listen is set
-//!   dashboard.html     0600  leads a browser to the dashboard, with that token
-//!   config.toml        0600  what the operator chose; it may hold credentials
+//!   delegated.key      0600  instead, a delegatee key and its delegation
+//!   api.token          0600  the token of the local API over TCP
+//!   dashboard.html     0600  redirects a browser to the dashboard; contains the token
+//!   config.toml        0600  the configuration; may contain credentials
 //!   groups/                  the logs of groups, in an embedded database
-//!   overlane.lock            held by the one daemon that runs here; names its process
+//!   overlane.lock            locked by the running node; contains its process id
 //!   overlane.sock      0600  the local API, while the daemon runs
-//!   neighbours         0600  where the neighbours of the last life took offers
-//!   inbox/                   mail held for others who are away, in an embedded database
-//!   references/              what is kept of references, in an embedded database
+//!   neighbours         0600  neighbour addresses from the last run
+//!   inbox/                   mail held for offline nodes, in an embedded database
+//!   queues/                  the outbox and the receive queue, in an embedded database
+//!   references/              stored references, in an embedded database
 //!   replay/                  the authoritative replay store; never deleted by the node
 //!   replay.marker            detects a replay store that was lost or rolled back
 //! ```
 //!
-//! Everything here blocks: call it before the runtime starts, or off its workers.
+//! All functions here block. Call them before the async runtime starts, or from a blocking task.
 
 mod backup;
 mod config;
@@ -58,14 +58,14 @@ pub use sealed::{
     PASSPHRASE_MIN_BYTES,
 };
 
-/// The folder of one node.
+/// A node's home directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Home {
     dir: PathBuf,
 }
 
 impl Home {
-    /// The home in `dir`; nothing is read or made yet.
+    /// Refers to the home in `dir`, without reading or creating anything.
     pub fn at(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into() }
     }
@@ -84,67 +84,67 @@ impl Home {
             .ok_or(HomeError::Nowhere)
     }
 
-    /// The folder itself.
+    /// The directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Where the account's key pair is.
+    /// The path of the account key.
     pub fn key_path(&self) -> PathBuf {
         self.dir.join("account.key")
     }
 
-    /// Where the delegatee's key is, if the account is kept elsewhere.
+    /// The path of the delegated key, used if the account key is kept elsewhere.
     pub fn delegated_path(&self) -> PathBuf {
         self.dir.join("delegated.key")
     }
 
-    /// Where the configuration is.
+    /// The path of the configuration file.
     pub fn config_path(&self) -> PathBuf {
         self.dir.join("config.toml")
     }
 
-    /// Where the replay store is.
+    /// The path of the replay store.
     pub fn store_path(&self) -> PathBuf {
         self.dir.join("replay")
     }
 
-    /// Where the store of references is.
+    /// The path of the reference store.
     pub fn references_path(&self) -> PathBuf {
         self.dir.join("references")
     }
 
-    /// Where the logs of groups are.
+    /// The path of the group log store.
     pub fn groups_path(&self) -> PathBuf {
         self.dir.join("groups")
     }
 
-    /// Where the store of mail is.
+    /// The path of the mail store.
     pub fn inbox_path(&self) -> PathBuf {
         self.dir.join("inbox")
     }
 
-    /// Where the outbox and the receive queue are.
+    /// The path of the store of the outbox and the receive queue.
     pub fn queues_path(&self) -> PathBuf {
         self.dir.join("queues")
     }
 
-    /// Where the local API listens.
+    /// The path of the local API's socket.
     pub fn socket_path(&self) -> PathBuf {
         self.dir.join("overlane.sock")
     }
 
-    /// Where the token of the local API on TCP is.
+    /// The path of the API token file.
     pub fn token_path(&self) -> PathBuf {
         self.dir.join("api.token")
     }
 
-    /// Where the page is that leads a browser to the dashboard.
+    /// The path of the page that redirects a browser to the dashboard.
     pub fn dashboard_path(&self) -> PathBuf {
         self.dir.join("dashboard.html")
     }
 
-    /// Writes that page, for its owner's eyes only: the token is in it.
+    /// Writes that page, readable only by its owner because it contains the API token.
     ///
     /// # Errors
     /// [`HomeError`]
@@ -159,17 +159,17 @@ impl Home {
         files::replace(&self.token_path(), line.as_bytes(), 0o600)
     }
 
-    /// Where the addresses of neighbours are.
+    /// The path of the saved neighbour addresses.
     pub fn neighbours_path(&self) -> PathBuf {
         self.dir.join("neighbours")
     }
 
-    /// Where the neighbours of the last life took offers; nobody where that is not known.
+    /// Loads the neighbours saved by the last run. Returns an empty list if they cannot be read.
     pub fn neighbours(&self) -> Vec<Neighbour> {
         neighbours::read(&self.neighbours_path())
     }
 
-    /// Keeps where neighbours take offers, for the next life.
+    /// Saves neighbour addresses for the next run.
     ///
     /// # Errors
     /// [`HomeError`]
@@ -177,17 +177,16 @@ impl Home {
         neighbours::write(&self.neighbours_path(), neighbours)
     }
 
-    /// Where the lock is.
+    /// The path of the lock file.
     pub fn lock_path(&self) -> PathBuf {
         self.dir.join("overlane.lock")
     }
 
-    /// Makes the folder, the configuration and the account's key file. The key comes last, so a
-    /// home that was half made by a crash can be made again; a key is never written over.
+    /// Creates the directory, the configuration and the key file. The key is written last, so an
+    /// interrupted call can be repeated. An existing key is never overwritten.
     ///
     /// # Errors
-    /// [`HomeError::AlreadyInitialised`] when there is a key, [`HomeError::InUse`] when a daemon
-    /// runs here, and what the file system refuses.
+    /// [`HomeError::AlreadyInitialised`], [`HomeError::InUse`] or an I/O error.
     pub fn init(
         &self,
         account: &Account,
@@ -197,10 +196,10 @@ impl Home {
         self.make(config, || key::write(&self.key_path(), account, key_lock))
     }
 
-    /// The same of a home whose account is kept elsewhere.
+    /// Like [`init`](Self::init), for a home whose account key is kept elsewhere.
     ///
     /// # Errors
-    /// As [`init`](Self::init).
+    /// Those of [`init`](Self::init).
     pub fn init_delegated(
         &self,
         key: &DelegatedKey,
@@ -234,27 +233,27 @@ impl Home {
         write_key()
     }
 
-    /// Whether there is an account here.
+    /// Whether the home has an account.
     ///
     /// # Errors
-    /// [`HomeError::Io`] when the folder cannot be looked into.
+    /// [`HomeError::Io`] if the directory cannot be read.
     pub fn is_initialised(&self) -> Result<bool, HomeError> {
         Ok(files::exists(&self.key_path())? || self.is_delegated()?)
     }
 
-    /// Whether the account is kept elsewhere, and a delegatee's key is here.
+    /// Whether the home has a delegated key instead of the account key.
     ///
     /// # Errors
-    /// [`HomeError::Io`] when the folder cannot be looked into.
+    /// [`HomeError::Io`] if the directory cannot be read.
     pub fn is_delegated(&self) -> Result<bool, HomeError> {
         Ok(!files::exists(&self.key_path())? && files::exists(&self.delegated_path())?)
     }
 
-    /// Reads the delegatee's key of a home whose account is kept elsewhere, opened with `key_lock` if it is
-    /// sealed.
+    /// Reads the delegated key, decrypting it with `key_lock` if it is sealed.
     ///
     /// # Errors
-    /// As [`account`](Self::account); [`HomeError::OwnAccount`] where the account is here.
+    /// Those of [`account`](Self::account), and [`HomeError::OwnAccount`] if the home has the
+    /// account key.
     pub fn delegated(&self, key_lock: &KeyLock) -> Result<DelegatedKey, HomeError> {
         self.require_account()?;
         if !self.is_delegated()? {
@@ -264,21 +263,21 @@ impl Home {
         delegated::read(&self.delegated_path(), key_lock)
     }
 
-    /// Writes it again, under this lock.
+    /// Rewrites the delegated key, protected by `key_lock`.
     ///
     /// # Errors
-    /// As [`account`](Self::account), and what the file system refuses.
+    /// Those of [`account`](Self::account), or an I/O error.
     pub fn keep_delegated(&self, key: &DelegatedKey, key_lock: &KeyLock) -> Result<(), HomeError> {
         self.require_account()?;
         delegated::write(&self.delegated_path(), key, key_lock)
     }
 
-    /// Reads the account's key pair, opened with `key_lock` if it is sealed.
+    /// Reads the account's key pair, decrypting it with `key_lock` if it is sealed.
     ///
     /// # Errors
-    /// [`HomeError::NotInitialised`] without one; [`HomeError::Delegated`]; [`HomeError::KeyMode`] and
-    /// [`HomeError::KeyOwner`] when others could have read or put it there;
-    /// [`HomeError::KeyLocked`] and [`HomeError::KeyWrongLock`].
+    /// - [`HomeError::NotInitialised`] or [`HomeError::Delegated`] if the home has no account key.
+    /// - [`HomeError::KeyMode`] or [`HomeError::KeyOwner`] if other users have access to it.
+    /// - [`HomeError::KeyLocked`] or [`HomeError::KeyWrongLock`] if it cannot be decrypted.
     pub fn account(&self, key_lock: &KeyLock) -> Result<Account, HomeError> {
         self.require_account()?;
         if self.is_delegated()? {
@@ -288,10 +287,10 @@ impl Home {
         key::read(&self.key_path(), key_lock)
     }
 
-    /// Reads who the account is, and what its key is sealed under, without opening it.
+    /// Reads the account's public key and the kind of secret that protects it, without decrypting.
     ///
     /// # Errors
-    /// As [`account`](Self::account), but for what opening it may meet.
+    /// Those of [`account`](Self::account), except for decryption errors.
     pub fn account_key(&self) -> Result<(AccountKey, &'static str), HomeError> {
         self.require_account()?;
         match self.is_delegated()? {
@@ -300,19 +299,19 @@ impl Home {
         }
     }
 
-    /// Writes the account's key pair again, under another lock.
+    /// Rewrites the account key, protected by `key_lock`.
     ///
     /// # Errors
-    /// As [`account`](Self::account), and what the file system refuses.
+    /// Those of [`account`](Self::account), or an I/O error.
     pub fn seal_account(&self, account: &Account, key_lock: &KeyLock) -> Result<(), HomeError> {
         self.require_account()?;
         key::write(&self.key_path(), account, key_lock)
     }
 
-    /// Writes a key pair to a file of its own, for its owner's eyes only; never over another.
+    /// Writes a key pair to a new file that only its owner can read.
     ///
     /// # Errors
-    /// [`HomeError::KeyThere`] where there is such a file; [`HomeError::Io`].
+    /// [`HomeError::KeyThere`] if the file exists, or [`HomeError::Io`].
     pub fn export_account(
         path: &Path,
         account: &Account,
@@ -325,27 +324,27 @@ impl Home {
         key::write(path, account, key_lock)
     }
 
-    /// Reads a key pair from a file that was exported.
+    /// Reads a key pair from an exported file.
     ///
     /// # Errors
-    /// As [`account`](Self::account).
+    /// Those of [`account`](Self::account).
     pub fn exported_account(path: &Path, key_lock: &KeyLock) -> Result<Account, HomeError> {
         key::read(path, key_lock)
     }
 
-    /// Reads the configuration from its file alone; a missing file is the defaults.
+    /// Reads the configuration file without overrides. A missing file gives the defaults.
     ///
     /// # Errors
-    /// [`HomeError::Config`] naming file and line; [`HomeError::ConfigMode`] when others could have
-    /// read a credential in it.
+    /// [`HomeError::Config`] with the file and line, or [`HomeError::ConfigMode`] if other users
+    /// can read a credential in it.
     pub fn config(&self) -> Result<Config, HomeError> {
         self.settings(&Sources::default()).map(|it| it.config)
     }
 
-    /// Reads the configuration: of its file, and of what else says something.
+    /// Reads the configuration file and applies `sources`.
     ///
     /// # Errors
-    /// The first of [`check`](Self::check)'s mistakes.
+    /// The first error of [`check`](Self::check).
     pub fn settings(&self, sources: &Sources) -> Result<Settings, HomeError> {
         self.check(sources).map_err(|mistakes| {
             let first = mistakes.into_iter().next();
@@ -353,42 +352,39 @@ impl Home {
         })
     }
 
-    /// Reads the configuration, or finds everything that is wrong with it.
+    /// Like [`settings`](Self::settings), but reports every error.
     ///
     /// # Errors
-    /// [`HomeError::Config`] naming file and line, [`HomeError::Setting`] naming a variable or a flag;
-    /// at least one.
+    /// One or more of [`HomeError::Config`] and [`HomeError::Setting`].
     pub fn check(&self, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
         Config::resolve(&self.config_path(), sources)
     }
 
-    /// Adds `url` to the configured peers, and leaves every other byte of the file as it is;
-    /// whether it was not there before.
+    /// Adds `url` to `peers`, keeping the rest of the file. Returns whether it was new.
     ///
     /// # Errors
-    /// As [`Home::config`], and what the file system refuses.
+    /// Those of [`Home::config`], or an I/O error.
     pub fn add_peer(&self, url: &str) -> Result<bool, HomeError> {
         self.edit_peers(|peers| peers.push(url.to_owned()), url, false)
     }
 
-    /// Takes `url` out of the configured peers, and leaves every other byte of the file as it
-    /// is; whether it was there before.
+    /// Removes `url` from `peers`, keeping the rest of the file. Returns whether it was present.
     ///
     /// # Errors
-    /// As [`Home::config`], and what the file system refuses.
+    /// Those of [`Home::config`], or an I/O error.
     pub fn drop_peer(&self, url: &str) -> Result<bool, HomeError> {
         self.edit_peers(|peers| peers.retain(|peer| peer != url), url, true)
     }
 
-    /// Opens the replay store, and makes it if there is none.
+    /// Opens the replay store, creating it if there is none.
     ///
     /// # Errors
-    /// [`StoreError`]: without its store a node neither sends nor admits anything.
+    /// [`StoreError`]. A node cannot send or admit messages without this store.
     pub fn open_store(&self, kind: StoreKind) -> Result<Box<dyn StoreAdmin>, StoreError> {
         store::open_checked(self, kind)
     }
 
-    /// Opens the store of references, and makes it if there is none.
+    /// Opens the reference store, creating it if there is none.
     ///
     /// # Errors
     /// [`StoreError`]
@@ -396,14 +392,14 @@ impl Home {
         RefsStore::open(&self.references_path())
     }
 
-    /// Bytes that the logs of groups take on the disk; zero where there are none.
+    /// The size of the group log store on disk; zero if there is none.
     pub fn groups_bytes(&self) -> u64 {
         let files = std::fs::read_dir(self.groups_path()).into_iter().flatten();
         let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
         sizes.sum()
     }
 
-    /// Opens the store of the logs of groups, and makes it if there is none.
+    /// Opens the group log store, creating it if there is none.
     ///
     /// # Errors
     /// [`StoreError`]
@@ -411,7 +407,7 @@ impl Home {
         LogsStore::open(&self.groups_path())
     }
 
-    /// Opens the store of mail, and makes it if there is none.
+    /// Opens the mail store, creating it if there is none.
     ///
     /// # Errors
     /// [`StoreError`]
@@ -427,11 +423,11 @@ impl Home {
         QueuesStore::open(&self.queues_path())
     }
 
-    /// Takes the home for this process. The lock lasts as long as the value.
+    /// Locks the home until the returned value is dropped.
     ///
     /// # Errors
-    /// [`HomeError::InUse`] naming the process that holds it, [`HomeError::NotInitialised`] when
-    /// there is no such folder, and as [`check_folder`](Self::check_folder).
+    /// [`HomeError::InUse`] if another process has the lock, [`HomeError::NotInitialised`] if the
+    /// directory does not exist, and those of [`check_folder`](Self::check_folder).
     pub fn lock(&self) -> Result<HomeLock, HomeError> {
         if !files::exists(&self.dir)? {
             return Err(self.not_initialised());
@@ -440,7 +436,7 @@ impl Home {
         HomeLock::take(&self.lock_path(), &self.dir)
     }
 
-    /// Checks that nobody else can put another store, configuration or socket into the home.
+    /// Checks that other users cannot replace files in the home.
     ///
     /// # Errors
     /// [`HomeError::FolderOpen`]
@@ -464,10 +460,10 @@ impl Home {
         Ok(true)
     }
 
-    /// Checks that there is an account here.
+    /// Checks that the home has an account.
     ///
     /// # Errors
-    /// [`HomeError::NotInitialised`] without one.
+    /// [`HomeError::NotInitialised`]
     pub fn require_account(&self) -> Result<(), HomeError> {
         let there = self.is_initialised()?;
         there.then_some(()).ok_or_else(|| self.not_initialised())

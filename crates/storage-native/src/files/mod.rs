@@ -190,12 +190,12 @@ impl FilesStore {
             .get(&name)
             .map_or(FileOf::Nothing, |held| held.file);
         if file == FileOf::NoPlainFile {
-            return Found::Unreadable("it is not a plain file".into());
+            return Found::Unreadable("not a regular file".into());
         }
         let path = self.folder.path.join(name.to_string());
         match read_whole(self.folder.vfs.as_ref(), &path, FILE_BYTES_MAX) {
             Ok(bytes) if bytes.len() > FILE_BYTES_MAX => {
-                Found::Torn("it is longer than any record".into())
+                Found::Torn("too long for a record".into())
             }
             Ok(bytes) => envelope::open(name, &bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Found::Missing,
@@ -315,7 +315,7 @@ impl FilesStore {
     }
 
     fn poison(&mut self, error: StoreError) -> StoreError {
-        tracing::error!(store = %self.folder.path.display(), %error, "the store failed closed");
+        tracing::error!(store = %self.folder.path.display(), %error, "the replay store failed and refuses further writes");
         self.poisoned.get_or_insert(error.to_string());
         error
     }

@@ -201,7 +201,7 @@ impl Running {
             Self::Steps(checkpoint, _) => checkpoint.run(),
             Self::Thread(thread) => thread.join().unwrap_or_else(|_| {
                 Err(StoreError::Poisoned {
-                    cause: "the checkpoint's thread ended early".into(),
+                    cause: "the checkpoint thread stopped unexpectedly".into(),
                 })
             }),
         }

@@ -87,7 +87,7 @@ impl Loaded {
         let record = self.records.entry(name).or_insert_with(|| Record {
             version: 0,
             value: Value::Bad(Bad::torn(
-                "the journal does not hold its beginning",
+                "the journal lacks the record's first version",
                 Vec::new(),
             )),
             stamp: None,
@@ -115,7 +115,7 @@ impl Loaded {
 
     /// A frame that is lost changed this record.
     fn lose(&mut self, apply: ApplyDeltas, name: RecordName, number: u64) {
-        let reason = format!("frame {number} of the journal is damaged where it holds it");
+        let reason = format!("its entry in journal frame {number} is damaged");
         let record = self.records.entry(name).or_insert_with(|| Record {
             version: 0,
             value: Value::Whole(Vec::new()),
@@ -152,7 +152,7 @@ impl Record {
             return;
         }
         let reason = format!(
-            "the journal goes on from version {} and the store holds {}",
+            "the journal continues from version {}, but the store has version {}",
             cell.old, self.version
         );
         self.value = Value::Bad(Bad::torn(reason, std::mem::take(whole)));

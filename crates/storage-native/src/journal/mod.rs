@@ -306,7 +306,7 @@ impl JournalStore {
     }
 
     fn poison(&mut self, error: StoreError) -> StoreError {
-        tracing::error!(store = %self.folder.path.display(), %error, "the store failed closed");
+        tracing::error!(store = %self.folder.path.display(), %error, "the replay store failed and refuses further writes");
         self.poisoned.get_or_insert(error.to_string());
         error
     }

@@ -33,7 +33,7 @@ pub(super) fn open(
     let made = match &folder.settings {
         Some(settings) => Made::from_settings(settings).ok_or_else(|| StoreError::WrongKind {
             path: path.display().to_string(),
-            cause: format!("its file `{KIND_FILE}` does not say how it was made"),
+            cause: format!("the file `{KIND_FILE}` has no valid journal settings"),
         })?,
         None => {
             make::refuse_used(folder.vfs.as_ref(), path, &entries)?;
@@ -103,7 +103,7 @@ impl Listing {
         let newest = snapshots.iter().max().copied();
         let (covered, file_bytes) = newest.ok_or_else(|| StoreError::Damaged {
             path: path.display().to_string(),
-            cause: "its snapshot is gone".into(),
+            cause: "the snapshot is missing".into(),
         })?;
         for (older, _) in snapshots.iter().filter(|(older, _)| *older < covered) {
             // The newer one is durable only once the folder is flushed.

@@ -134,7 +134,7 @@ impl Found {
         for number in covered.saturating_add(1)..=last {
             if let Some((_, frame)) = accepted.remove(&number) {
                 if previous.0 == number.checked_sub(1) && previous.1 != frame.head.previous {
-                    return Err(format!("frame {number} does not follow the one before it"));
+                    return Err(format!("frame {number} is out of sequence"));
                 }
                 previous = (Some(number), frame.hash);
                 recovered.frames.push(Logged::Whole(frame));
@@ -158,7 +158,7 @@ impl Found {
                 at,
                 cells: cells.ok_or_else(|| {
                     format!(
-                        "frame {number} is lost, and so is what says which records it concerned"
+                        "frame {number} is lost, along with the list of records that it changed"
                     )
                 })?,
             });
@@ -218,7 +218,7 @@ fn refuse_unreadable(
         .find(|(segment, block)| *block == 0 || Some((*segment, *block)) == next);
     at_next.map_or(Ok(()), |(segment, block)| {
         Err(format!(
-            "block {block} of segment {segment} cannot be read, and may hold the last frame"
+            "block {block} of segment {segment} is unreadable and may contain the last frame"
         ))
     })
 }

@@ -86,7 +86,7 @@ impl Segments {
             if bytes.bytes.len() != blocks.saturating_mul(BLOCK_BYTES) {
                 return Err(StoreError::Damaged {
                     path: path.display().to_string(),
-                    cause: "it is shorter than when it was made".into(),
+                    cause: "the segment is truncated".into(),
                 });
             }
             read(index, bytes);

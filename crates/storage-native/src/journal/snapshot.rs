@@ -271,7 +271,7 @@ impl BlockReader {
         let ends = read_ends(self.file.as_mut(), &self.keys, self.file_bytes);
         ends.ok_or_else(|| StoreError::Damaged {
             path: path.display().to_string(),
-            cause: "neither its head nor its tail says which records it holds".into(),
+            cause: "both copies of the snapshot's index are damaged".into(),
         })
     }
 
@@ -326,7 +326,7 @@ fn open_block(keys: &Keys, listed: &Listed, bytes: &[u8]) -> Block {
             } else {
                 BadKind::Torn
             },
-            reason: "its block of the snapshot does not match its checksum".into(),
+            reason: "checksum mismatch in its snapshot block".into(),
             kept: bytes.to_vec(),
         })
     })

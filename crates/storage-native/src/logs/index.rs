@@ -60,7 +60,7 @@ impl<'s> LogIndex<'s> {
         self.rows_read += 1;
         let leaf = self.leaves.get(&self.order.key(&self.log, lower)[..]);
         let leaf = leaf.map_err(|error| self.database.named(&error.into()))?;
-        let leaf = leaf.ok_or_else(|| self.damaged(lower, "is gone"))?;
+        let leaf = leaf.ok_or_else(|| self.damaged(lower, "is missing"))?;
         Ok(read(leaf.value().as_chunks().0, self.unfiled))
     }
 
@@ -121,7 +121,7 @@ impl Storage for LogIndex<'_> {
                 });
             })?;
             if read == 0 {
-                return Err(self.damaged(&span.leaf, "has fewer records than its directory says"));
+                return Err(self.damaged(&span.leaf, "has fewer records than its directory lists"));
             }
             position += read;
         }

@@ -173,7 +173,10 @@ impl LogsStore {
         let entries = self.entries(log, 0, usize::MAX)?;
         for entry in &entries {
             if self.seq_of(log, &entry.id)? != Some(entry.seq) {
-                return Err(self.damaged(format!("{} has no name in log {log}", entry.id)));
+                return Err(self.damaged(format!(
+                    "{} is missing from the index of log {log}",
+                    entry.id
+                )));
             }
         }
         for order in Order::BOTH {
@@ -186,7 +189,7 @@ impl LogsStore {
             index.visit(0..count, &mut |records| held.extend_from_slice(records))?;
             if items != held {
                 return Err(self.damaged(format!(
-                    "the index of log {log}, by {order:?}, is not that of its envelopes"
+                    "the {order:?} index of log {log} does not match its envelopes"
                 )));
             }
         }
@@ -241,7 +244,7 @@ impl LogsStore {
         self.let_directories_go(Some(key));
         let leaves = self.database.begin(order.leaves())?;
         let gone = StoreError::Poisoned {
-            cause: "a directory is gone".into(),
+            cause: "an index directory is missing".into(),
         };
         let directory = self.directories.get_mut(&key).ok_or(gone)?;
         let unfiled = match order {
@@ -277,7 +280,7 @@ impl LogsStore {
             let row = tables.envelopes.get(&numbered(log, seq)[..])?;
             Ok(row.map(|row| read(seq, row.value())))
         })?;
-        let bad = || self.damaged(format!("envelope {seq} of log {log} does not read"));
+        let bad = || self.damaged(format!("cannot decode envelope {seq} of log {log}"));
         found.map(|read| read.ok_or_else(bad)).transpose()
     }
 }
@@ -329,7 +332,7 @@ impl LogStore for LogsStore {
                 });
             rows.collect::<Result<Option<Vec<Entry>>, redb::Error>>()
         })?;
-        entries.ok_or_else(|| self.damaged(format!("an envelope of log {log} does not read")))
+        entries.ok_or_else(|| self.damaged(format!("cannot decode an envelope of log {log}")))
     }
 
     fn rows(&mut self, prefix: &[u8]) -> Result<Vec<Row>, StoreError> {

@@ -72,7 +72,9 @@ impl Recent {
             let (key, value) = row?;
             let log = key.value().first_chunk().copied().map(LogId);
             let (Some(log), (records, [])) = (log, value.value().as_chunks()) else {
-                return Err(redb::Error::Corrupted("recent names do not read".into()));
+                return Err(redb::Error::Corrupted(
+                    "cannot decode the recent index entries".into(),
+                ));
             };
             let seq = |record| Some(record_seq(record)).filter(|seq| *seq != GONE);
             let namings = records.iter().map(|it| (Id(*record_id(it)), seq(it)));

@@ -46,7 +46,7 @@ fn index_the_numbers(transaction: &WriteTransaction) -> Result<(), redb::Error> 
         let read = log.zip(entry_in(number_of(key), value));
         let Some((log, entry)) = read else {
             let (log, seq) = (log.map(LogId), number_of(key));
-            let cause = format!("envelope {seq} of log {log:?} does not read");
+            let cause = format!("cannot decode envelope {seq} of log {log:?}");
             return Err(redb::Error::Corrupted(cause));
         };
         made.add(LogId(log), entry.seq, entry.id)?;
@@ -61,7 +61,7 @@ fn index_the_names(transaction: &WriteTransaction) -> Result<(), redb::Error> {
         let key = key.value();
         let (log, id) = key.split_at_checked(32).unwrap_or_default();
         let (Ok(log), Ok(id)) = (log.try_into(), id.try_into()) else {
-            return Err(redb::Error::Corrupted("a name is none".into()));
+            return Err(redb::Error::Corrupted("invalid index entry".into()));
         };
         made.add(LogId(log), number_of(seq.value()), overlane_recon::Id(id))?;
     }

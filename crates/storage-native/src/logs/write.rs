@@ -55,7 +55,9 @@ impl LogsStore {
             for (key, change) in &plan.leaves {
                 // All of them were loaded, and none is let go of in between.
                 let Some(directory) = directories.get(key) else {
-                    return Err(redb::Error::Corrupted("a directory is gone".into()));
+                    return Err(redb::Error::Corrupted(
+                        "an index directory is missing".into(),
+                    ));
                 };
                 changed.push((*key, write_index(transaction, *key, directory, change)?));
             }

@@ -75,7 +75,7 @@ pub fn load(path: &str, rows: Vec<Row>, apply: ApplyDeltas) -> Result<Loaded, St
         .directories
         .drain(..)
         .max_by_key(|it| it.frames_from)
-        .ok_or_else(|| damaged("both copies of its directory are gone or damaged".into()))?;
+        .ok_or_else(|| damaged("both copies of its directory are missing or damaged".into()))?;
     let mut records = sorted.base(&directory);
     let mut loaded = Loaded {
         foreign_rows: sorted.foreign,
@@ -176,7 +176,8 @@ impl Sorted {
 /// What a `bad/NAME` row says.
 fn cause_of(row: Option<&[u8]>) -> String {
     let said = row.and_then(|row| Reader::new(row).text().ok());
-    said.unwrap_or("it was found bad before").to_owned()
+    said.unwrap_or("it was already marked as damaged")
+        .to_owned()
 }
 
 /// The frames since the last fold, each read or not.
@@ -275,7 +276,7 @@ fn whose(
         None => seal.map(|(_, names)| names),
     };
     said.cloned().ok_or_else(|| {
-        format!("frame {number} is gone or damaged, and nothing says whose changes it held")
+        format!("frame {number} is missing or damaged, and the records that it changed are unknown")
     })
 }
 
@@ -290,7 +291,7 @@ fn follow_frame(
         for name in whose {
             let record = records.entry(*name).or_insert_with(Folding::nothing);
             record.lose(format!(
-                "frame {number}, which changed it, is gone or damaged"
+                "frame {number}, which changed it, is missing or damaged"
             ));
         }
         return true;
@@ -351,7 +352,9 @@ impl Folding {
                 self.deltas.clear();
             }
             Change::Delta(bytes) if self.value.is_some() => self.deltas.push(bytes.clone()),
-            Change::Delta(_) => self.lose(format!("frame {number} changes what is not there")),
+            Change::Delta(_) => self.lose(format!(
+                "frame {number} changes a record that does not exist"
+            )),
             Change::Remove => {
                 self.value = None;
                 self.deltas.clear();
