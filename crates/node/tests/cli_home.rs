@@ -10,6 +10,7 @@
 mod embedded;
 mod embedded_delivery;
 mod support;
+mod typed_input;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};

@@ -138,21 +138,6 @@ fn cli_a_store_of_another_kind_is_not_opened() {
 }
 
 #[test]
-fn cli_a_home_too_deep_for_a_socket_is_named() {
-    let place = Place::new();
-    let deep = place.dir.path().join("d".repeat(100));
-    let home = deep.to_str().expect("text");
-    assert_eq!(
-        place
-            .overlane(["--home", home, "init", "--listen", "127.0.0.1:0"])
-            .code,
-        0
-    );
-    let refused = place.overlane(["--home", home, "run", "--json"]);
-    refused.is_refused(2, "home/socket_path_too_long");
-}
-
-#[test]
 fn cli_a_message_is_taken_once_and_its_bytes_again_are_a_replay() {
     let pair = Pair::linked();
     let kept = pair.here.dir.path().join("signed.bin");

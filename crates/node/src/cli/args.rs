@@ -6,20 +6,26 @@ mod keys;
 mod replay;
 mod run;
 mod send;
+mod values;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 use overlane_node::api::ClassName;
+use overlane_node::input::parse_duration;
 
 use delivery::RECV_HELP;
 pub(super) use delivery::{Outbox, Queue, Recv, Selection};
 pub(super) use groups::{Groups, Post};
-pub(super) use keys::{DAY_MS, Init, Key, Lock};
+pub(super) use keys::{Init, Key, Lock};
 pub(super) use replay::{CheckForks, Forks, Replay};
 pub(super) use run::{Config, Run, Set};
 pub(super) use send::{Receipt, Send};
 use send::{SEND_HELP, class_name};
+pub(super) use values::DAY_MS;
+use values::{number, real_path, seconds};
 
 const OVERVIEW: &str = "\
 Example: overlane init                 create an account and a configuration
@@ -33,7 +39,7 @@ Exit codes: 0 success, 1 negative answer or misbehaving peer, 2 usage error, 3 l
 
 /// Send signed, end-to-end encrypted messages between peers, with no broker.
 #[derive(Debug, Parser)]
-#[command(name = "overlane", version, after_help = OVERVIEW, disable_help_subcommand = true)]
+#[command(name = "overlane", version, after_help = OVERVIEW)]
 pub(super) struct Cli {
     #[command(flatten)]
     pub(super) global: Global,
@@ -70,6 +76,15 @@ pub(super) enum Command {
     /// Run the node in the foreground until SIGINT or SIGTERM
     #[command(after_help = "Example: overlane run --log info")]
     Run(Run),
+    /// Stop the running node and wait until it has shut down
+    ///
+    /// Queued messages stay on disk. Exits 0 also if the node is not running.
+    #[command(after_help = "Example: overlane stop")]
+    Stop {
+        /// How long to wait for the shutdown
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1m")]
+        wait: Duration,
+    },
     /// Show this node's address (DID) and public key
     #[command(after_help = "Example: overlane id --json")]
     Id,
@@ -94,10 +109,10 @@ pub(super) enum Command {
     /// waits for the link; exit code 1 if it fails.
     #[command(after_help = "Example: overlane join TICKET")]
     Join {
-        /// The ticket
+        /// The ticket, or - for standard input
         ticket: String,
         /// How long to wait for the link; 0 only saves the peer
-        #[arg(long, value_name = "SECONDS", default_value_t = 25)]
+        #[arg(long, value_name = "DURATION", default_value = "25s", value_parser = seconds::<u64, 86_400>)]
         wait: u64,
     },
     /// Send a message to any node, online or not
@@ -206,6 +221,7 @@ pub(super) enum Command {
     #[command(after_help = "Example: overlane backup /mnt/backup/monday")]
     Backup {
         /// The directory to create
+        #[arg(value_parser = PathBufValueParser::new().try_map(real_path))]
         to: PathBuf,
     },
     /// Restore a backup into a home that has no account
@@ -358,7 +374,7 @@ pub(super) struct Sim {
 #[derive(Debug, Args)]
 pub(super) struct Health {
     /// Wait this long for the node to become healthy
-    #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=3600))]
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = seconds::<u64, 3_600>)]
     pub(super) wait: u64,
     /// Require at least this many links
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
@@ -415,7 +431,7 @@ pub(super) struct Share {
 
 #[derive(Debug, Args)]
 pub(super) struct Fetch {
-    /// The ticket from `overlane share`
+    /// The ticket from `overlane share`, or - for standard input
     pub(super) ticket: String,
     /// Where to save it [default: its original name, in the current directory]
     #[arg(long, short, value_name = "FILE")]
@@ -453,7 +469,7 @@ pub(super) enum Inbox {
         #[arg(long, value_name = "N", conflicts_with_all = ["digest", "all"], value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
         /// Wait this long for each message
-        #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=86_400))]
+        #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = seconds::<u32, 86_400>)]
         wait: u32,
         /// Save each body as DIR/DIGEST.body, and print the path
         #[arg(long, value_name = "DIR")]
@@ -475,6 +491,7 @@ pub(super) enum Refs {
     #[command(after_help = "Example: overlane ref show 1")]
     Show {
         /// The reference number from `overlane ref list`
+        #[arg(value_parser = number)]
         number: u64,
     },
     /// Release a reference; its tickets stop working
@@ -483,12 +500,14 @@ pub(super) enum Refs {
     #[command(after_help = "Example: overlane ref drop 1")]
     Drop {
         /// The reference number from `overlane ref list`
+        #[arg(value_parser = number)]
         number: u64,
     },
     /// Revoke a reference that you shared, and notify its holders
     #[command(after_help = "Example: overlane ref revoke 1 --reason \"plan expired\"")]
     Revoke {
         /// The reference number from `overlane ref list`
+        #[arg(value_parser = number)]
         number: u64,
         /// Also erase its identity, leaving only the reason
         #[arg(long)]

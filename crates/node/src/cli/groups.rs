@@ -1,7 +1,7 @@
 //! `group create | list | invite | ticket | remove | join | post | log | sync | plan | leave`: logs that
 //! several accounts write and read.
 
-use std::io::{BufRead, BufReader, IsTerminal, Read};
+use std::io::{BufRead, IsTerminal, Read};
 
 use axum::http::Method;
 use overlane_core::{Fault, NetworkId};
@@ -21,6 +21,7 @@ use serde_json::json;
 use super::args::{Groups, Post};
 use super::ask;
 use super::delivery::{interrupted, stopped};
+use super::files;
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::shell_word;
 
@@ -315,19 +316,10 @@ enum Bodies {
 
 impl Bodies {
     fn of(asked: &Post) -> Result<Self, Failure> {
-        if let Some(text) = &asked.text {
+        if let Some(text) = asked.text.as_ref().filter(|text| *text != files::STANDARD) {
             return Ok(Self::One(Some(text.clone().into_bytes())));
         }
-        let mut reader: Box<dyn BufRead> = match &asked.file {
-            Some(path) => {
-                let file = std::fs::File::open(path).map_err(|cause| {
-                    let message = format!("cannot read {}: {cause}", path.display());
-                    Failure::new("cli/read", Fault::Usage, message)
-                })?;
-                Box::new(BufReader::new(file))
-            }
-            None => Box::new(BufReader::new(std::io::stdin())),
-        };
+        let mut reader = files::open(asked.file.as_deref().unwrap_or(files::STANDARD.as_ref()))?;
         if asked.lines {
             return Ok(Self::Lines(reader));
         }

@@ -14,6 +14,7 @@ mod depths;
 mod dials;
 mod doctor;
 mod explain;
+mod files;
 mod groups;
 mod identity;
 mod inbox;
@@ -36,8 +37,10 @@ mod share;
 #[cfg(feature = "sim")]
 mod sim;
 mod status;
+mod stop;
 mod support;
 mod taken;
+mod tickets;
 mod waits;
 mod watch;
 
@@ -65,10 +68,16 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-fn run(Cli { global, command }: Cli) -> ExitCode {
+fn run(
+    Cli {
+        global,
+        mut command,
+    }: Cli,
+) -> ExitCode {
     let mut output = Output {
         json: global.json,
         verbose: global.verbose,
+        to_stderr: writes_data_to_stdout(&command),
         overlane: "overlane".to_owned(),
     };
     // What needs no home does without one.
@@ -107,6 +116,9 @@ fn run(Cli { global, command }: Cli) -> ExitCode {
     {
         output.overlane = format!("overlane --home {}", shell_word(&dir.to_string_lossy()));
     }
+    if let Err(failure) = tickets::resolve(&mut command, &output) {
+        return output.end(Err(failure));
+    }
     let ended = match command {
         Command::Init(init) => identity::init(&home, &init, &output),
         Command::Id => identity::id(&home, &output),
@@ -117,6 +129,7 @@ fn run(Cli { global, command }: Cli) -> ExitCode {
         Command::SupportBundle { file } => support::bundle(&home, &file, &output),
         Command::Key(asked) => keys::key(&home, &asked, &output),
         Command::Run(run) => run::run(&home, run, &output),
+        Command::Stop { wait } => stop::stop(&home, wait, &output),
         Command::Status => status::status(&home, &output),
         Command::Peer(peer) => peers::peer(&home, peer, &output),
         Command::Invite { url } => overlay::invite(&home, &url, &output),
@@ -149,6 +162,14 @@ fn run(Cli { global, command }: Cli) -> ExitCode {
         Command::Sim(asked) => sim::sim(&asked, &output),
     };
     output.end(ended)
+}
+
+fn writes_data_to_stdout(command: &Command) -> bool {
+    match command {
+        Command::Send(send) => send.receipt_path().is_some_and(files::is_standard),
+        Command::SupportBundle { file } => files::is_standard(file),
+        _ => false,
+    }
 }
 
 fn home(global: &Global) -> Result<Home, HomeError> {
@@ -186,6 +207,7 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     let output = Output {
         json: typed.iter().any(|word| word == "--json"),
         verbose: false,
+        to_stderr: false,
         overlane: "overlane".to_owned(),
     };
     // The parser quotes the argument that it refused, which may be a ticket or name from a peer.

@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
 use overlane_core::{Coded, Fault};
-use overlane_node::api::{ClientError, Refusal};
+use overlane_node::api::{ClientError, Refusal, to_json};
 use overlane_node::home::Home;
 use overlane_node::logs::{escape_json, escape_line};
 use serde::Serialize;
@@ -30,6 +30,8 @@ pub(super) struct Output {
     pub(super) json: bool,
     /// Also print protocol details.
     pub(super) verbose: bool,
+    /// Standard output carries a file, so results go to standard error.
+    pub(super) to_stderr: bool,
     /// The command that selects this home: `overlane`, or `overlane --home DIR`.
     pub(super) overlane: String,
 }
@@ -37,13 +39,6 @@ pub(super) struct Output {
 /// Prints one escaped line on standard error, if that is open.
 pub(super) fn notice(text: impl Display) {
     drop(writeln!(io::stderr(), "{}", escape_line(&text.to_string())));
-}
-
-fn write_line(text: &str) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    writeln!(out, "{text}")
-        .and_then(|()| out.flush())
-        .map_err(|cause| Failure::of_output(&cause))
 }
 
 /// How a command ended that ended well.
@@ -55,6 +50,16 @@ pub(super) enum Done {
 }
 
 impl Output {
+    fn write_line(&self, text: &str) -> Result<(), Failure> {
+        let mut out: Box<dyn Write> = match self.to_stderr {
+            true => Box::new(io::stderr().lock()),
+            false => Box::new(io::stdout().lock()),
+        };
+        writeln!(out, "{text}")
+            .and_then(|()| out.flush())
+            .map_err(|cause| Failure::of_output(&cause))
+    }
+
     /// Prints one result: `value` as JSON, or the [`Text`] or `String` that `words` makes of it.
     pub(super) fn answer<T: Serialize, W: Render>(
         &self,
@@ -62,21 +67,21 @@ impl Output {
         words: impl FnOnce(&T) -> W,
     ) -> Result<(), Failure> {
         if !self.json {
-            return write_line(&words(value).render(value, self.verbose));
+            return self.write_line(&words(value).render(value, self.verbose));
         }
-        let json = serde_json::to_string(value);
+        let json = to_json(value);
         let json = json.map_err(|cause| Failure::of_output(&cause.into()))?;
-        write_line(&escape_json(&json))
+        self.write_line(&escape_json(&String::from_utf8_lossy(&json)))
     }
 
     /// Prints exactly one line; a line break in `text` is escaped.
     pub(super) fn line(&self, text: &str) -> Result<(), Failure> {
-        write_line(&escape_line(text))
+        self.write_line(&escape_line(text))
     }
 
     /// Prints several lines.
     pub(super) fn text(&self, text: Text) -> Result<(), Failure> {
-        write_line(&text.render(&(), self.verbose))
+        self.write_line(&text.render(&(), self.verbose))
     }
 
     /// Prints multi-line text that contains nothing from a peer, such as a reference page.
@@ -97,7 +102,8 @@ impl Output {
         if failure.code == READER_GONE {
             return ExitCode::SUCCESS;
         }
-        let next = to_do(&failure.code, &self.overlane);
+        let next = failure.remedy.clone();
+        let next = next.or_else(|| to_do(&failure.code, &self.overlane));
         // Nothing is left to tell about a failure to show a failure.
         let _ = if self.json {
             self.failure_as_json(failure, next.as_deref())
@@ -113,6 +119,7 @@ impl Output {
             message,
             exit,
             fields,
+            ..
         } = failure;
         let mut object = json!({"error": code, "message": message, "next": next, "exit": exit});
         if let Value::Object(object) = &mut object {
@@ -138,6 +145,8 @@ pub(super) struct Failure {
     code: Cow<'static, str>,
     message: String,
     exit: u8,
+    /// Replaces the remedy in the catalogue.
+    remedy: Option<String>,
     /// Further fields of the JSON form.
     fields: Vec<(String, Value)>,
 }
@@ -149,6 +158,7 @@ impl Failure {
             code: code.into(),
             message: message.into(),
             exit: exit_code(fault),
+            remedy: None,
             fields: Vec::new(),
         }
     }
@@ -159,6 +169,7 @@ impl Failure {
             code: code.to_owned().into(),
             message: message.into(),
             exit: exit_code(fault),
+            remedy: None,
             fields: Vec::new(),
         }
     }
@@ -166,6 +177,11 @@ impl Failure {
     /// Appends a clause to the message.
     pub(super) fn and(mut self, clause: impl Display) -> Self {
         self.message = format!("{}; {clause}", self.message);
+        self
+    }
+
+    pub(super) fn with_remedy(mut self, remedy: impl Into<String>) -> Self {
+        self.remedy = Some(remedy.into());
         self
     }
 
@@ -197,6 +213,7 @@ impl Failure {
             code: error.code().to_owned().into(),
             message: error.to_string(),
             exit: exit_code(error.fault()),
+            remedy: None,
             fields: Vec::new(),
         }
     }
@@ -207,6 +224,7 @@ impl Failure {
             code: refusal.error.clone().into(),
             message: refusal.message.clone(),
             exit: exit_code(refusal.fault.into()),
+            remedy: None,
             fields: Vec::new(),
         }
     }

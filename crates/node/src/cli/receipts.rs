@@ -1,7 +1,6 @@
 //! `receipt verify`, and what `send --receipt` shows.
 
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs::File;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,22 +10,16 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_node::api::instant;
 use serde_json::{Value, json};
 
+use super::files;
 use super::output::{Done, Failure, Output, Text};
 
 /// Checks a receipt that was kept; needs no node and no network.
 pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
-    let failed = |cause: std::io::Error| {
-        Failure::new(
-            "cli/read",
-            Fault::Usage,
-            format!("cannot read {}: {cause}", file.display()),
-        )
-    };
-    let opened = File::open(file).map_err(failed)?;
-    let mut bytes = Vec::new();
-    let most = RECEIPT_MAX_BYTES as u64 + 1;
-    opened.take(most).read_to_end(&mut bytes).map_err(failed)?;
-    let signed = read(&bytes)?;
+    let bytes = files::read_limited(file, RECEIPT_MAX_BYTES + "\r\n".len())?;
+    // An editor or `echo` may have added a line ending.
+    let trimmed = [&b"\n"[..], b"\r\n"].map(|ending| bytes.strip_suffix(ending));
+    let mut trimmed = trimmed.into_iter().flatten();
+    let signed = read(&bytes).or_else(|error| trimmed.find_map(|it| read(it).ok()).ok_or(error))?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = since.map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
     let verified = receipt::verify(signed, now_ms)?;
@@ -45,13 +38,7 @@ pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
 
 /// Keeps a receipt in a file.
 pub(super) fn write(file: &Path, receipt: &AdmissionReceipt) -> Result<(), Failure> {
-    fs::write(file, to_vec(receipt)).map_err(|cause| {
-        Failure::new(
-            "cli/write",
-            Fault::Usage,
-            format!("cannot write {}: {cause}", file.display()),
-        )
-    })
+    files::write(file, &to_vec(receipt), |path| File::create(path))
 }
 
 /// A receipt as the node gave it.

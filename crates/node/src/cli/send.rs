@@ -1,7 +1,6 @@
 //! `send`: chooses between the outbox and a single transaction, and sends the latter.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use axum::http::Method;
@@ -22,6 +21,7 @@ use serde_json::Value;
 
 use super::args::Send;
 use super::delivery::{notice, send_durably, send_lines};
+use super::files;
 use super::keep::{Keep, check_output_files};
 use super::output::{Done, Failure, Output, Text, size};
 use super::waits::Waits;
@@ -48,7 +48,7 @@ const BODY_HEAD_MAX_BYTES: usize = NAMESPACE_MAX_BYTES + 16 + SEALED_OVERHEAD_BY
 
 /// Sends.
 pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
-    warn_of_receipt_as_text(&send);
+    check_receipt_is_not_the_text(&send)?;
     warn_of_plaintext(&send);
     check_output_files(&send)?;
     if send.lines {
@@ -124,18 +124,41 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
     Ok(if missing { Done::No } else { Done::Yes })
 }
 
-/// `--receipt FILE` parses as a flag and a body, which is rarely what was meant.
-fn warn_of_receipt_as_text(send: &Send) {
-    let next = std::env::args_os()
-        .skip_while(|word| word != "--receipt")
-        .nth(1);
-    if let Some(text) = &send.text
-        && next.is_some_and(|word| word == text.as_str())
-    {
-        notice(format_args!(
-            "note: {text:?} is the message body; to save the receipt, use --receipt-file FILE"
+/// `--receipt FILE` parses as a flag and a body. With piped input, that is not what was meant.
+fn check_receipt_is_not_the_text(send: &Send) -> Result<(), Failure> {
+    let mut words = std::env::args_os().skip_while(|word| word != "--receipt");
+    let next = words.nth(1).filter(|word| word != files::STANDARD);
+    let Some(text) = send
+        .text
+        .as_deref()
+        .filter(|text| next.is_some_and(|word| word == *text))
+    else {
+        return Ok(());
+    };
+    if has_piped_input() {
+        let message =
+            format!("nothing was sent: {text:?} could be the message or the receipt's file");
+        return Err(Failure::new("cli/usage", Fault::Usage, message).with_remedy(
+            "use --receipt-file FILE to send standard input, or put the message before --receipt",
         ));
     }
+    notice(format_args!(
+        "note: {text:?} is the message body; to save the receipt, use --receipt-file FILE"
+    ));
+    Ok(())
+}
+
+/// Whether standard input is a file or pipe with data. A program that feeds a pipe gets a moment to start.
+fn has_piped_input() -> bool {
+    let stdin = io::stdin();
+    for _ in 0..20 {
+        match rustix::io::ioctl_fionread(&stdin) {
+            _ if stdin.is_terminal() => break,
+            Ok(0) => std::thread::sleep(std::time::Duration::from_millis(10)),
+            waiting => return waiting.is_ok(),
+        }
+    }
+    false
 }
 
 /// The failure of a transaction that may have left this node.
@@ -232,8 +255,8 @@ fn undelivered(sent: &Sent) -> Option<Failure> {
 /// The body that the arguments name.
 pub(super) fn body(send: &Send) -> Result<Vec<u8>, Failure> {
     match (&send.text, &send.file) {
-        (Some(text), _) if text != "-" => Ok(text.clone().into_bytes()),
-        (_, Some(file)) if file.as_os_str() != "-" => read(file, MESSAGE_MAX_BYTES),
+        (Some(text), _) if text != files::STANDARD => Ok(text.clone().into_bytes()),
+        (_, Some(file)) if !files::is_standard(file) => read(file, MESSAGE_MAX_BYTES),
         _ => read_body(),
     }
 }
@@ -369,16 +392,9 @@ fn wait_ms(send: &Send) -> u64 {
     u64::try_from(send.wait.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What the file holds, if it is no longer than that.
-pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
-    let file = File::open(path).map_err(unreadable(path))?;
-    read_from(file, path, max_bytes)
-}
-
 /// The body from standard input. Nothing there is more likely a closed input than a message.
 fn read_body() -> Result<Vec<u8>, Failure> {
-    let name = Path::new("standard input");
-    let body = read_from(io::stdin().lock(), name, MESSAGE_MAX_BYTES)?;
+    let body = read(files::STANDARD.as_ref(), MESSAGE_MAX_BYTES)?;
     if body.is_empty() {
         let message = "nothing to send: give TEXT, --file or standard input; to send an empty message, use \"\"";
         return Err(Failure::new("cli/no_body", Fault::Usage, message));
@@ -386,15 +402,13 @@ fn read_body() -> Result<Vec<u8>, Failure> {
     Ok(body)
 }
 
-fn read_from(from: impl Read, name: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    let limit = u64::try_from(max_bytes).unwrap_or(u64::MAX);
-    let mut from = from.take(limit.saturating_add(1));
-    from.read_to_end(&mut bytes).map_err(unreadable(name))?;
+/// Reads a file of at most `max_bytes`.
+pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
+    let bytes = files::read_limited(path, max_bytes)?;
     if bytes.len() > max_bytes {
         let message = format!(
             "{} is larger than the limit of {max_bytes} bytes; use `overlane share` for large files",
-            name.display()
+            files::input_name(path)
         );
         return Err(Failure::new(
             "cli/too_large",
@@ -403,11 +417,4 @@ fn read_from(from: impl Read, name: &Path, max_bytes: usize) -> Result<Vec<u8>, 
         ));
     }
     Ok(bytes)
-}
-
-fn unreadable(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |cause| {
-        let message = format!("cannot read {}: {cause}", path.display());
-        Failure::new("cli/read", Fault::Usage, message)
-    }
 }

@@ -3,7 +3,6 @@
 //! Law (no secret): nothing is read that is secret: no key, no token, no message; credentials of the
 //! configuration are left out. What names somebody or leads to a machine goes through the log's redactor.
 
-use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -13,6 +12,7 @@ use overlane_node::home::{Home, Sources};
 use overlane_node::logs::Redactor;
 use serde_json::{Value, json};
 
+use super::files;
 use super::identity::random;
 use super::output::{Done, Failure, Output, size};
 use super::{ask, doctor, only_if_running};
@@ -36,8 +36,7 @@ pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     // Whatever the umask: names and addresses are pseudonyms in it, and what a node does is still its owner's to give.
     let mut private = std::fs::OpenOptions::new();
     private.write(true).create_new(true).mode(0o600);
-    let mut written = private.open(file).map_err(failed)?;
-    written.write_all(text.as_bytes()).map_err(failed)?;
+    files::write(file, text.as_bytes(), |path| private.open(path))?;
     let name = file.display().to_string();
     let answer = json!({"file": name, "bytes": text.len()});
     output.answer(&answer, |_| {

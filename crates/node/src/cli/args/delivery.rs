@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, value_parser};
-use overlane_node::api::delivery::parse_duration;
 use overlane_node::delivery::BATCH_MAX;
+use overlane_node::input::parse_duration;
 
 pub(super) const RECV_HELP: &str = "\
 Example: overlane recv                            print messages until Ctrl-C

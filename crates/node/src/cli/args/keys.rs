@@ -3,19 +3,22 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use overlane_core::identity::{DELEGATION_TTL_DEFAULT_MS, DELEGATION_TTL_MAX_MS};
+use overlane_core::identity::DELEGATION_TTL_DEFAULT_MS;
 use overlane_node::home::Profile;
+use overlane_node::input::parse_listen_address;
 use overlane_storage_native::StoreKind;
+
+use super::values::{DAY_MS, days, file_or_stdin, real_path};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Init {
     /// The network number; only nodes with the same number can link [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) network: Option<u32>,
-    /// The address on which other nodes connect; use 0.0.0.0:7420 for other machines [default: 127.0.0.1:7420]
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    /// The address on which other nodes connect; use :7420 for other machines [default: 127.0.0.1:7420]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
     /// The format of the replay store [default: journal]
     #[arg(long, value_name = "KIND", value_parser = store_kind())]
@@ -41,21 +44,15 @@ pub(in crate::cli) struct Init {
 #[group(multiple = false)]
 pub(in crate::cli) struct Lock {
     /// The key is encrypted with the passphrase on the first line of this file (mode 600)
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = PathBufValueParser::new().map(file_or_stdin))]
     pub(in crate::cli) passphrase_file: Option<PathBuf>,
     /// The key is encrypted with the contents of this file: at least 32 random bytes (mode 600)
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = PathBufValueParser::new().map(file_or_stdin))]
     pub(in crate::cli) key_file: Option<PathBuf>,
 }
 
-pub(in crate::cli) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
-
 /// Days that a delegation lives unless asked otherwise.
 const DELEGATION_DAYS_DEFAULT: u64 = DELEGATION_TTL_DEFAULT_MS / DAY_MS;
-
-fn days() -> clap::builder::RangedU64ValueParser {
-    clap::value_parser!(u64).range(1..=DELEGATION_TTL_MAX_MS / DAY_MS)
-}
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Key {
@@ -77,6 +74,7 @@ pub(in crate::cli) enum Key {
     )]
     Export {
         /// The file to create; it must not exist
+        #[arg(value_parser = PathBufValueParser::new().try_map(real_path))]
         file: PathBuf,
         #[command(flatten)]
         lock: Lock,
@@ -92,7 +90,8 @@ pub(in crate::cli) enum Key {
         after_help = "Example: overlane key import account.sealed --passphrase-file secret.txt"
     )]
     Import {
-        /// The file from `overlane key export`
+        /// The file from `overlane key export`, or - for standard input
+        #[arg(value_parser = PathBufValueParser::new().map(file_or_stdin))]
         file: PathBuf,
         #[command(flatten)]
         lock: Lock,
@@ -109,7 +108,7 @@ pub(in crate::cli) enum Key {
     #[command(after_help = "Example: overlane --home node key request --days 30 > request.txt")]
     Request {
         /// How long the delegation should be valid; the account grants this period or refuses
-        #[arg(long, default_value_t = DELEGATION_DAYS_DEFAULT, value_parser = days())]
+        #[arg(long, default_value_t = DELEGATION_DAYS_DEFAULT, value_parser = days)]
         days: u64,
     },
     /// Sign a delegation that lets another home act for this account
@@ -123,7 +122,7 @@ pub(in crate::cli) enum Key {
         /// The request from `overlane key request`
         request: String,
         /// Refuse a request for a longer period than this
-        #[arg(long, default_value_t = DELEGATION_DAYS_DEFAULT, value_parser = days())]
+        #[arg(long, default_value_t = DELEGATION_DAYS_DEFAULT, value_parser = days)]
         days: u64,
     },
     /// Install a delegation signed by the account

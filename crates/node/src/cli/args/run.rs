@@ -4,14 +4,15 @@ use std::net::SocketAddr;
 
 use clap::{Args, Subcommand};
 use overlane_node::home::LogFilter;
+use overlane_node::input::{parse_listen_address, parse_local_address};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Run {
     /// Override the configured listen address
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
     /// Serve GET /metrics on this loopback address
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_local_address)]
     pub(in crate::cli) metrics: Option<SocketAddr>,
     /// Override the log filter: a level, or TARGET=LEVEL pairs separated by commas
     #[arg(long, value_name = "FILTER")]

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use overlane_core::Class;
 use overlane_node::api::ClassName;
-use overlane_node::api::delivery::parse_duration;
+use overlane_node::input::parse_duration;
 
 pub(super) const SEND_HELP: &str = "\
 Without TEXT or --file, the body is read from standard input.
@@ -81,13 +81,13 @@ pub(in crate::cli) struct Send {
         default_missing_value = "-"
     )]
     pub(in crate::cli) receipt: Option<PathBuf>,
-    /// Wait for a signed receipt and save it in this file
+    /// Wait for a signed receipt and save it in this file, or - for standard output
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) receipt_file: Option<PathBuf>,
     /// Save the signed message in this file before sending it
     ///
     /// Replaces an earlier signed message, but refuses to overwrite any other file.
-    #[arg(long, value_name = "FILE", conflicts_with = "signed")]
+    #[arg(long, value_name = "FILE", conflicts_with = "signed", value_parser = PathBufValueParser::new().try_map(super::values::real_path))]
     pub(in crate::cli) keep: Option<PathBuf>,
     /// Resend a message saved with --keep; the recipient accepts it at most once
     #[arg(
@@ -112,8 +112,12 @@ impl Send {
     }
 
     pub(in crate::cli) fn receipt_path(&self) -> Option<&Path> {
-        let file = self.receipt_file.as_deref().or(self.receipt.as_deref());
-        file.filter(|file| file.as_os_str() != "-")
+        // A bare `--receipt` has the value `-`.
+        let named = self
+            .receipt
+            .as_deref()
+            .filter(|file| file.as_os_str() != "-");
+        self.receipt_file.as_deref().or(named)
     }
 }
 

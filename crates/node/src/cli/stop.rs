@@ -1,0 +1,64 @@
+//! `stop`: shuts the running node down and waits until its home is free.
+
+use std::time::Duration;
+
+use overlane_core::Fault;
+use overlane_node::api::Client;
+use overlane_node::home::{Home, HomeError};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::output::{Done, Failure, Output};
+use super::{ask, only_if_running};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Succeeds if no node runs, so that scripts can call it unconditionally.
+pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done, Failure> {
+    let was_running = ask(async {
+        let Some(pid) = only_if_running(Client::of(home).process_id().await)? else {
+            // A node that is still starting holds the lock, but has no socket yet.
+            return Ok(home.lock().map(|_| false)?);
+        };
+        terminate(pid)?;
+        timeout(wait, released(home)).await.map_err(|_| {
+            let message = format!("the node is still shutting down after {wait:?}");
+            Failure::new("cli/stop_timeout", Fault::Unreachable, message)
+        })??;
+        Ok(true)
+    })?;
+    output.answer(&json!({"up": false, "was_running": was_running}), |_| {
+        let text = if was_running {
+            "stopped"
+        } else {
+            "not running"
+        };
+        text.to_owned()
+    })?;
+    Ok(Done::Yes)
+}
+
+fn terminate(pid: Option<i32>) -> Result<(), Failure> {
+    let cause = match pid
+        .and_then(Pid::from_raw)
+        .map(|pid| kill_process(pid, Signal::TERM))
+    {
+        Some(Ok(()) | Err(Errno::SRCH)) => return Ok(()),
+        Some(Err(errno)) => errno.to_string(),
+        None => "it runs in another container or PID namespace".to_owned(),
+    };
+    let message = format!("cannot signal the node: {cause}");
+    Err(Failure::new("cli/stop_refused", Fault::Usage, message))
+}
+
+async fn released(home: &Home) -> Result<(), Failure> {
+    loop {
+        match home.lock() {
+            Ok(_) => return Ok(()),
+            Err(HomeError::InUse { .. }) => sleep(POLL_INTERVAL).await,
+            Err(error) => return Err(error.into()),
+        }
+    }
+}

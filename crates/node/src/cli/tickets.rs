@@ -1,0 +1,86 @@
+//! Reads a command's ticket from standard input, and names the right command for a misplaced one.
+
+use overlane_core::Fault;
+
+use super::args::{Command, Groups, Key};
+use super::files;
+use super::output::{Failure, Output};
+
+/// Longer than any ticket.
+const TICKET_MAX_BYTES: usize = 16 * 1024;
+
+struct Kind {
+    prefix: &'static str,
+    name: &'static str,
+    /// The command that takes it.
+    command: &'static str,
+    /// That command's code for a bad ticket.
+    code: &'static str,
+}
+
+const NETWORK: Kind = Kind {
+    prefix: "overlane",
+    name: "an invitation to a network",
+    command: "join",
+    code: "ticket/malformed",
+};
+
+const GROUP: Kind = Kind {
+    prefix: "group:",
+    name: "a group ticket",
+    command: "group join",
+    code: "group/bad_ticket",
+};
+
+const SHARE: Kind = Kind {
+    prefix: "ref:",
+    name: "a ticket for a shared file",
+    command: "fetch",
+    code: "refs/bad_ticket",
+};
+
+const REQUEST: Kind = Kind {
+    prefix: "delegate:",
+    name: "a delegation request",
+    command: "key delegate",
+    code: "delegation/malformed",
+};
+
+const DELEGATION: Kind = Kind {
+    prefix: "delegation:",
+    name: "a delegation",
+    command: "key accept",
+    code: "delegation/malformed",
+};
+
+/// Replaces a ticket of `-` with standard input, and refuses a ticket of another command.
+pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Failure> {
+    let (text, expected) = match command {
+        Command::Join { ticket, .. } => (ticket, NETWORK),
+        Command::Group(Groups::Join { ticket, .. }) => (ticket, GROUP),
+        Command::Fetch(fetch) => (&mut fetch.ticket, SHARE),
+        Command::Key(Key::Delegate { request, .. }) => (request, REQUEST),
+        Command::Key(Key::Accept { delegation }) => (delegation, DELEGATION),
+        _ => return Ok(()),
+    };
+    if text == files::STANDARD {
+        let bytes = files::read_limited(files::STANDARD.as_ref(), TICKET_MAX_BYTES)?;
+        *text = String::from_utf8_lossy(&bytes).into_owned();
+    }
+    *text = text.trim_start_matches('\u{feff}').trim().to_owned();
+    let mut kinds = [NETWORK, GROUP, SHARE, REQUEST, DELEGATION].into_iter();
+    match kinds.find(|kind| text.starts_with(kind.prefix)) {
+        Some(Kind {
+            prefix,
+            name,
+            command,
+            ..
+        }) if prefix != expected.prefix => {
+            let overlane = &output.overlane;
+            let message = format!("this is {name}, not {}", expected.name);
+            let failure = Failure::new(expected.code, Fault::Usage, message);
+            Err(failure.with_remedy(format!("pass it to `{overlane} {command}`")))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,149 @@
+//! The program takes input as people type it.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use serde_json::Value;
+
+use crate::support::{Answer, Pair, Place, host};
+
+fn with_input(place: &Place, args: &[&str], input: &[u8]) -> std::process::Output {
+    let path = place.dir.path().join("input");
+    fs::write(&path, input).expect("written");
+    let mut command = place.command(args);
+    command.stdin(fs::File::open(path).expect("opened"));
+    command.output().expect("a process")
+}
+
+#[track_caller]
+fn succeeds(answer: Answer) -> Answer {
+    assert_eq!(answer.code, 0, "{answer:?}");
+    answer
+}
+
+#[test]
+fn cli_addresses_and_durations_are_taken_as_typed() {
+    let (here, there) = (Place::new(), Place::with_node());
+    succeeds(here.overlane(["init", "--listen", " localhost:0\r"]));
+    let (_sender, receiver) = (here.daemon(), there.daemon());
+    let port = receiver.url().rsplit(':').next().expect("a port");
+    succeeds(here.overlane(["peer", "add", &format!(":{port}\r\n")]));
+    succeeds(here.overlane(["health", "--links", "1", "--wait", "1m"]));
+    succeeds(here.overlane(["health", "--wait", "0.5"]));
+    let peers = here.overlane(["peer", "list", "--json"]).json();
+    assert_eq!(peers["peers"][0]["url"], receiver.url(), "{peers}");
+    succeeds(here.overlane(["peer", "drop", host(receiver.url())]));
+    let refused = here.overlane(["health", "--wait", "2h", "--json"]);
+    refused.is_refused(2, "cli/usage");
+}
+
+#[test]
+fn cli_a_ticket_for_another_command_names_that_command() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    let invitation = succeeds(place.overlane(["invite"])).out;
+    for (command, ticket, code, right) in [
+        ("join", "group:00", "ticket/malformed", "group join"),
+        ("join", " ref:00\r\n", "ticket/malformed", "fetch"),
+        ("fetch", &invitation, "refs/bad_ticket", "join"),
+        (
+            "group join",
+            "delegate:1",
+            "group/bad_ticket",
+            "key delegate",
+        ),
+    ] {
+        let refused = place.overlane(command.split(' ').chain([ticket, "--json"]));
+        let next = format!("pass it to `overlane {right}`");
+        assert_eq!(refused.is_refused(2, code)["next"], next);
+    }
+    let other = Place::with_node();
+    let piped = format!("\u{feff}{}\r\n", invitation.trim());
+    let joined = with_input(&other, &["join", "-"], piped.as_bytes());
+    assert!(joined.status.success(), "{joined:?}");
+}
+
+#[test]
+fn cli_a_receipts_file_name_is_never_sent_in_place_of_piped_input() {
+    let pair = Pair::linked();
+    let to = pair.receiver.did();
+    let refused = with_input(&pair.here, &["send", to, "--receipt", "r.bin"], b"body");
+    assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("--receipt-file"));
+
+    let args = ["send", to, "-", "--receipt-file", "-", "--wait", "1m"];
+    let sent = with_input(&pair.here, &args, b"body");
+    assert!(sent.status.success(), "{sent:?}");
+    let received = pair.there.overlane(["recv", "--timeout", "0"]);
+    assert_eq!(received.out, "body\n");
+    for ending in ["", "\n", "\r\n"] {
+        let receipt = [&sent.stdout, ending.as_bytes()].concat();
+        let verified = with_input(&pair.here, &["receipt", "verify", "-"], &receipt);
+        assert!(verified.status.success(), "{verified:?}");
+    }
+    assert!(!pair.here.dir.path().join("-").exists());
+}
+
+#[test]
+fn cli_sequence_numbers_have_an_exact_string_in_json() {
+    let pair = Pair::linked();
+    let exact = |value: &Value| {
+        let sequence = value["sequence"].as_u64().expect("a sequence");
+        assert!(sequence > 1 << 53);
+        assert_eq!(value["sequence_str"], sequence.to_string(), "{value}");
+    };
+    let sent = pair.send(&["hello", "--receipt", "--wait", "1m"]);
+    for value in [&sent, &sent["receipt"], &pair.take()] {
+        exact(value);
+    }
+    let document = pair.here.overlane(["api", "--openapi"]).json();
+    let fields = &document["components"]["schemas"]["SendReceipt"]["properties"];
+    assert_eq!(fields["sequence_str"]["type"], "string");
+}
+
+#[test]
+fn cli_a_passphrase_opens_its_key_in_either_unicode_form() {
+    let place = Place::new();
+    let file = |name: &str, text: &str| {
+        let path = place.dir.path().join(name);
+        fs::write(&path, text).expect("written");
+        fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("private");
+    };
+    file("nfd", "cafe\u{301} au lait \r\n");
+    file("nfc", "caf\u{e9} au lait");
+    succeeds(place.overlane([
+        "init",
+        "--listen",
+        "localhost:0",
+        "--passphrase-file",
+        "nfd",
+    ]));
+    let mut daemon = place.start(["run", "--json", "--set", "key.passphrase_file=nfc"]);
+    assert_eq!(daemon.line()["up"], true);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn cli_a_node_in_a_deep_home_runs_and_stops() {
+    let place = Place::new();
+    let deep = place.dir.path().join("d".repeat(200));
+    let at = |args: &[&'static str]| [&["--home", deep.to_str().expect("text")], args].concat();
+    succeeds(place.overlane(at(&["init", "--listen", "localhost:0"])));
+    let mut daemon = place.start(at(&["run", "--json"]));
+    assert_eq!(daemon.line()["up"], true);
+    succeeds(place.overlane(at(&["health"])));
+
+    assert_eq!(succeeds(place.overlane(at(&["stop"]))).out, "stopped\n");
+    succeeds(place.overlane(at(&["replay", "verify"])));
+    assert_eq!(daemon.child.wait().expect("its end").code(), Some(0));
+    let again = succeeds(place.overlane(at(&["stop", "--json"])));
+    assert_eq!(again.json()["was_running"], false);
+}
+
+#[test]
+fn cli_help_is_a_command() {
+    let place = Place::new();
+    let help = succeeds(place.overlane(["help", "group", "post"])).out;
+    assert_eq!(help, place.overlane(["group", "post", "--help"]).out);
+    assert!(succeeds(place.overlane(["help"])).out.contains("Commands:"));
+}
