@@ -14,8 +14,7 @@ impl fmt::Display for NetworkId {
     }
 }
 
-/// An account's place on the ring: 160 bits, big-endian, printed as 40 hex digits.
-/// Source: protocol decision 1 (identity).
+/// An account's address on the ring: 160 bits, big-endian, printed as 40 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Did(pub [u8; 20]);
 
@@ -23,15 +22,15 @@ pub struct Did(pub [u8; 20]);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TransactionDigest(pub [u8; 32]);
 
-/// A transaction's own 16-byte name, chosen by its origin.
+/// A transaction's 16-byte id, chosen by its sender.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxId(pub [u8; 16]);
 
-/// Text that is not the hexadecimal form of the value asked for.
+/// The text is not hexadecimal or has the wrong length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected {digits} hexadecimal digits")]
 pub struct NotHex {
-    /// How many digits the value has.
+    /// The expected number of digits.
     pub digits: usize,
 }
 
@@ -110,7 +109,7 @@ impl Class {
         self as u8
     }
 
-    /// The class's one name, in logs, metrics and on the command line.
+    /// The class's name in logs, in metrics and on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Control => "control",
@@ -127,7 +126,7 @@ impl fmt::Display for Class {
     }
 }
 
-/// What replay state is keyed by. Source: seed 1, "Stream and transcript".
+/// Identifies a stream, which is the unit of replay protection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct StreamKey {
     /// The network.

@@ -28,13 +28,13 @@ pub enum KeyKind {
     Secp256k1,
 }
 
-/// Why bytes or text are no account key.
+/// An error parsing an account key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// Not a key of a known kind in its one form.
+    /// The key is not canonical or has an unsupported type.
     #[error("not a canonical Ed25519 or secp256k1 public key")]
     Malformed,
-    /// A key of small order: a signature under it proves nothing.
+    /// The key is a low-order point, so its signatures could be forged.
     #[error("weak public key: it is a low-order point or is not canonical")]
     Weak,
     /// Text that does not begin `did:key:z`, or is not base58btc.
@@ -56,7 +56,7 @@ impl Coded for KeyError {
     }
 }
 
-/// An account's key pair. It signs delegations and nothing else.
+/// An account's key pair. It signs only delegations.
 #[derive(Clone)]
 pub struct Account {
     keypair: Keypair,
@@ -64,50 +64,50 @@ pub struct Account {
 }
 
 impl Account {
-    /// The Ed25519 account of 32 random bytes, which are wiped.
+    /// Creates an Ed25519 account from 32 random bytes, which are zeroised.
     ///
     /// # Errors
-    /// None for an Ed25519 seed in practice; the library's refusal otherwise.
+    /// None in practice, because every seed is valid.
     pub fn ed25519(mut seed: Zeroizing<[u8; 32]>) -> Result<Self, KeyError> {
         let secret = ed25519::SecretKey::try_from_bytes(seed.as_mut_slice());
         let secret = secret.map_err(|_| KeyError::Malformed)?;
         Self::from_keypair(ed25519::Keypair::from(secret).into())
     }
 
-    /// The secp256k1 account of 32 random bytes, which are wiped.
+    /// Creates a secp256k1 account from 32 random bytes, which are zeroised.
     ///
     /// # Errors
-    /// The bytes are zero or not below the group's order; draw others.
+    /// The bytes are zero or not below the group order. Retry with new ones.
     pub fn secp256k1(mut secret: Zeroizing<[u8; 32]>) -> Result<Self, KeyError> {
         let secret = secp256k1::SecretKey::try_from_bytes(secret.as_mut_slice());
         let secret = secret.map_err(|_| KeyError::Malformed)?;
         Self::from_keypair(secp256k1::Keypair::from(secret).into())
     }
 
-    /// The account whose libp2p protobuf form `bytes` is.
+    /// Decodes a key pair in libp2p's protobuf format.
     ///
     /// # Errors
-    /// Not such a form, or a key of another kind.
+    /// The encoding is invalid, or the key type is unsupported.
     pub fn from_protobuf(bytes: &Zeroizing<Vec<u8>>) -> Result<Self, KeyError> {
         let keypair = Keypair::from_protobuf_encoding(bytes).map_err(|_| KeyError::Malformed)?;
         Self::from_keypair(keypair)
     }
 
-    /// The libp2p protobuf form: the secret, wiped when dropped.
+    /// Encodes the key pair, including the secret, in libp2p's protobuf format.
     ///
     /// # Errors
-    /// None for the kinds an account has; the library's refusal otherwise.
+    /// None in practice for the supported key types.
     pub fn to_protobuf(&self) -> Result<Zeroizing<Vec<u8>>, KeyError> {
         let bytes = self.keypair.to_protobuf_encoding();
         bytes.map(Zeroizing::new).map_err(|_| KeyError::Malformed)
     }
 
-    /// The public half.
+    /// The public key.
     pub fn key(&self) -> &AccountKey {
         &self.key
     }
 
-    /// The account's place on the ring.
+    /// The account's DID, which is its address on the ring.
     pub fn did(&self) -> Did {
         self.key.did()
     }
@@ -145,7 +145,7 @@ impl fmt::Debug for Account {
     }
 }
 
-/// An account's public key, checked: of a kind in use, canonical, and not of small order.
+/// An account's validated public key: of a supported type, canonical, and not a low-order point.
 #[derive(Clone)]
 pub struct AccountKey {
     inner: Inner,
@@ -161,10 +161,10 @@ enum Inner {
 }
 
 impl AccountKey {
-    /// The key whose libp2p protobuf form `bytes` is.
+    /// Decodes a public key in libp2p's protobuf format.
     ///
     /// # Errors
-    /// Not the one form of a key of a kind in use, or a weak key.
+    /// The encoding is not canonical, or the key is weak or of an unsupported type.
     pub fn from_protobuf(bytes: &[u8]) -> Result<Self, KeyError> {
         let public = PublicKey::try_decode_protobuf(bytes).map_err(|_| KeyError::Malformed)?;
         let key = Self::from_public(public)?;
@@ -233,15 +233,15 @@ impl AccountKey {
         }
     }
 
-    /// The account's place on the ring: the first 20 bytes of the domain-separated BLAKE3 of the
-    /// protobuf form. Source: protocol decision 1.
+    /// The account's DID: the first 20 bytes of the domain-separated BLAKE3 hash of the protobuf
+    /// form.
     pub fn did(&self) -> Did {
         let [did @ .., _, _, _, _, _, _, _, _, _, _, _, _] =
             blake3::derive_key(DID_DOMAIN, &self.encoded);
         Did(did)
     }
 
-    /// The same key as libp2p names it.
+    /// The libp2p peer id of this key.
     pub fn peer_id(&self) -> PeerId {
         self.peer
     }

@@ -64,7 +64,7 @@ impl Life {
 pub enum LifeError {
     /// Issued more than σ after now.
     #[error(
-        "issued at {issued_ms}, in the future of {now_ms} by {} s; compare the two clocks",
+        "dated {} s in the future (issued at {issued_ms}, local time {now_ms}): check both clocks",
         issued_ms.abs_diff(*now_ms).div_ceil(1_000)
     )]
     FromTheFuture {

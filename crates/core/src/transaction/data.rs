@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Namespace<'a>(&'a str);
 
-/// A namespace over its bound.
+/// A namespace exceeds [`NAMESPACE_MAX_BYTES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("namespace too long: {size_bytes} bytes (limit {NAMESPACE_MAX_BYTES})")]
 pub struct NamespaceTooLong {
@@ -37,20 +37,20 @@ impl<'a> Namespace<'a> {
     }
 }
 
-/// What a transaction says, as `[tag, fields…]`. The tag is the class's number.
+/// The content of a transaction, encoded as `[tag, fields…]`. The tag is the class's number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Message<'a> {
     /// DHT control.
     Control(&'a [u8]),
     /// Storage.
     Storage(&'a [u8]),
-    /// An end-to-end session's.
+    /// A message of an end-to-end session.
     E2e(&'a [u8]),
-    /// An application's.
+    /// An application message.
     Application {
         /// The application protocol.
         namespace: Namespace<'a>,
-        /// What it says.
+        /// The body.
         body: &'a [u8],
     },
     /// A part of a message that is too large for one frame. It is reassembled, and never admitted
@@ -59,7 +59,7 @@ pub enum Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// What it says within its class, and for an application within its namespace.
+    /// The body, without the class tag and the namespace.
     pub fn body(&self) -> &'a [u8] {
         match self {
             Self::Control(body) | Self::Storage(body) | Self::E2e(body) => body,

@@ -76,16 +76,16 @@ use lines::Line;
 /// The longest name of a group, in bytes.
 pub const NAME_MAX_BYTES: usize = 64;
 
-/// Posts of one request.
+/// The maximum number of posts in one request.
 pub const POSTS_PER_ASK: usize = 1_024;
 
-/// Posts of this node's own that wait for the number of one group's host.
+/// The maximum number of this node's posts per group that wait for the host.
 pub const POSTS_WAITING_MAX: usize = 2_000;
 
-/// Posts of one page that is read.
+/// The maximum number of posts in one page.
 pub const PAGE_MAX: usize = 256;
 
-/// Requests that wait for other nodes.
+/// The maximum number of group requests that wait for other nodes.
 pub const ASKS_WAITING_MAX: usize = 64;
 
 /// Keys of earlier epochs that are kept of one group; beyond it the oldest is let go of.

@@ -5,59 +5,59 @@ use overlane_relay::log::{LogId, LogStore, Numbering};
 
 use super::{CourseView, GroupView, Groups, GroupsError};
 
-/// What groups did since the start.
+/// Group event counts since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupCounters {
-    /// Messages heard.
+    /// Messages received.
     pub heard: u64,
-    /// Messages, or frames in them, that are none.
+    /// Malformed messages and frames.
     pub malformed: u64,
-    /// Messages of nodes that are on no roster here.
+    /// Messages refused because their sender is on no roster.
     pub turned_away: u64,
-    /// Words that found no room.
+    /// Outgoing messages dropped because their queue was full.
     pub not_said: u64,
-    /// Posts kept.
+    /// Posts stored.
     pub kept: u64,
-    /// Posts let go of.
+    /// Posts evicted.
     pub let_go: u64,
-    /// Posts of this node's own that a host refused.
+    /// This node's posts that a host refused.
     pub posts_refused: u64,
-    /// Changes to another host, as the one that was asked is gone, numbered anew, or its user wanted it.
+    /// Switches to another host, after a failure, a renumbering or a user's request.
     pub went_over: u64,
-    /// Reconciliations that settled.
+    /// Completed syncs.
     pub settled: u64,
-    /// Greetings and reconciliations that failed.
+    /// Failed greetings and syncs.
     pub failed: u64,
-    /// Rosters taken.
+    /// Rosters accepted.
     pub rosters: u64,
     /// Rosters refused.
     pub rosters_refused: u64,
-    /// Rosters of epochs that are over asked for.
+    /// Requests for the rosters of earlier epochs.
     pub earlier_asked: u64,
-    /// Such rosters taken.
+    /// Earlier rosters received.
     pub earlier: u64,
-    /// Such rosters given.
+    /// Earlier rosters sent.
     pub earlier_given: u64,
-    /// Such rosters let go of, as there were more than a bound.
+    /// Earlier rosters evicted.
     pub earlier_let_go: u64,
-    /// News told to followers.
+    /// Notifications of new posts sent to followers.
     pub news: u64,
 }
 
-/// What the groups of a node come to, at one instant.
+/// A snapshot of the totals and counters of a node's groups.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupNumbers {
     /// Groups.
     pub groups: usize,
     /// Requests that wait for other nodes.
     pub asks_waiting: usize,
-    /// Nodes with something that waits to be said to them.
+    /// Nodes with queued outgoing messages.
     pub lines: usize,
-    /// Reconciliations that are driven.
+    /// Syncs in progress.
     pub syncing: usize,
     /// Counts since the start.
     pub counters: GroupCounters,
-    /// What the logs did since the start.
+    /// The log store's event counts.
     pub logs: overlane_relay::log::Counters,
 }
 

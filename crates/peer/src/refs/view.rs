@@ -7,65 +7,65 @@ use overlane_relay::refs::table::{LinkView, Local, ObjectState};
 
 use super::{RefState, References, Token};
 
-/// Counts since the node started. Each only rises.
+/// Reference event counts since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReferenceCounters {
     /// Commits that became durable.
     pub commits: u64,
-    /// Epochs that began.
+    /// Reference sessions (epochs) started.
     pub begins: u64,
-    /// Epochs that other nodes asked for, and did not get.
+    /// Session requests from other nodes that were refused.
     pub refused_begins: u64,
-    /// Calls that were taken.
+    /// Calls accepted.
     pub calls: u64,
-    /// Calls that were refused as too many of one sender.
+    /// Calls refused because their caller had too many pending.
     pub calls_refused: u64,
-    /// Answers that nobody waits for any more.
+    /// Responses that no caller was waiting for.
     pub answers_unwanted: u64,
-    /// Tickets that led to a reference.
+    /// Tickets redeemed.
     pub tickets_redeemed: u64,
-    /// Tickets that led nowhere.
+    /// Unknown tickets presented.
     pub tickets_unknown: u64,
-    /// Drops that freed a name.
+    /// Drops that freed a reference id.
     pub drops_executed: u64,
-    /// Drops that had not seen the newest mention, and were ignored.
+    /// Drops ignored because the reference had been sent again in the meantime.
     pub drops_uninformed: u64,
-    /// Names that a crossing mention brought back.
+    /// Reference ids revived because a message crossed their drop.
     pub resurrections: u64,
     /// Messages without a result that could not be answered.
     pub dead_letters: u64,
-    /// Messages that a bound kept from their target.
+    /// Messages dropped at a limit.
     pub undeliverable: u64,
-    /// Messages to what the peer knew takes none.
+    /// Messages to references that the peer knew were unusable.
     pub soft_violations: u64,
-    /// Frames that had been processed before.
+    /// Duplicate frames.
     pub duplicates: u64,
-    /// Frames that came before one that is missing.
+    /// Frames that arrived out of order.
     pub gaps: u64,
-    /// Frames of another epoch, or of none.
+    /// Frames from another session.
     pub stale: u64,
-    /// Epochs that ended, by code.
+    /// Sessions ended, by error code.
     pub ends: BTreeMap<&'static str, u64>,
 }
 
-/// A kept reference.
+/// A stored reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeptView {
-    /// Its number.
+    /// Its token.
     pub id: Token,
-    /// What it was kept with.
+    /// Its note.
     pub note: Vec<u8>,
-    /// Whether it is an object of this node's own.
+    /// Whether this node owns the target.
     pub own: bool,
-    /// The node whose object it is, as long as that is known.
+    /// The owner, if known.
     pub owner: Option<Did>,
-    /// The nodes that hold it, if it is this node's.
+    /// The nodes that hold it, if this node owns it.
     pub holders: Vec<Did>,
-    /// What it is worth.
+    /// Its state.
     pub state: RefState,
-    /// How many tickets lead to it.
+    /// The number of tickets issued for it.
     pub tickets: usize,
-    /// Whether its calls are answered now.
+    /// Whether a service is attached to it.
     pub attached: bool,
 }
 
@@ -74,9 +74,9 @@ pub struct KeptView {
 pub struct FarView {
     /// The node.
     pub did: Did,
-    /// Whether a link leads there.
+    /// Whether it is linked.
     pub linked: bool,
-    /// The numbers of the epoch that lasts, if one does.
+    /// The statistics of the current session, if there is one.
     pub link: Option<LinkView>,
 }
 

@@ -114,11 +114,14 @@ pub(super) fn shown_by_failed_dial(error: &LinkError) -> Option<u64> {
         // A refusal has no field for the time, but every release states it in the message.
         LinkError::RefusedByPeer { code, message, .. } => {
             let (_, rest) = match code.as_str() {
-                "signal/from_the_future" => message.split_once("in the future of ")?,
+                "signal/from_the_future" => message
+                    .split_once("local time ")
+                    // The wording of release 0.1.0.
+                    .or_else(|| message.split_once("in the future of "))?,
                 "signal/expired" => message.split_once("before ")?,
                 _ => return None,
             };
-            rest.split([' ', ';']).next()?.parse().ok()
+            rest.split([' ', ';', ')']).next()?.parse().ok()
         }
         _ => None,
     }

@@ -183,10 +183,11 @@ pub(crate) fn version_of(settings: &str) -> Option<u32> {
 fn of_another_form(path: &Path, settings: &str, form: Form) -> StoreError {
     let cause = match version_of(settings) {
         Some(rows) => format!(
-            "its rows are of form {rows}, and this program's are of form {}: use the program that wrote it",
+            "it has format version {rows}, but this program supports version {}: use the release \
+             that wrote it",
             form.rows
         ),
-        None => format!("its file `{KIND_FILE}` does not say what form its rows have"),
+        None => format!("the file `{KIND_FILE}` has no valid format version"),
     };
     StoreError::WrongKind {
         path: path.display().to_string(),

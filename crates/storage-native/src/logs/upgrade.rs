@@ -227,7 +227,7 @@ mod tests {
             drop(again);
             // The program before does not take what it would not keep up.
             let older = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap_err();
-            assert!(older.to_string().contains("form 3"), "{older}");
+            assert!(older.to_string().contains("version 3"), "{older}");
         }
     }
 
@@ -244,7 +244,7 @@ mod tests {
         check(&disk, [0, 3_000, 0]).unwrap();
         assert!(open(&disk).unwrap().recent_names() > 0);
         // The program before would not see them.
-        assert!(old().unwrap_err().to_string().contains("form 3"));
+        assert!(old().unwrap_err().to_string().contains("version 3"));
     }
 
     /// What the program before changed after a making that was cut short is in the index.

@@ -68,9 +68,9 @@ fn law_rows_of_a_newer_form_are_refused_and_stay_as_they_are() {
     let database = home.path().join("database");
     let before = std::fs::read(&database).unwrap();
     for (settings, says) in [
-        ("rows 2\n", "its rows are of form 2"),
-        ("", "does not say"),
-        ("rows 1\nmore\n", "does not say"),
+        ("rows 2\n", "it has format version 2"),
+        ("", "has no valid format version"),
+        ("rows 1\nmore\n", "has no valid format version"),
     ] {
         let kind = format!("overlane references\n{settings}");
         std::fs::write(home.path().join("kind"), kind).unwrap();
