@@ -313,6 +313,10 @@ impl Peer {
             self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
             return self.free_place(lane, bytes, now);
         }
+        let payload = admitted.item();
+        if let Some(refusal) = self.screen(payload.origin(), &payload.message()) {
+            return self.refuse_live((link, lane, bytes), &admitted, refusal, now);
+        }
         let inbound = Inbound {
             delivery: admitted,
             link,
@@ -337,7 +341,8 @@ impl Peer {
 
     /// With a receive queue, the sender gets its confirmation only once the body is stored.
     fn announce_admitted(&mut self, admitted: &Delivery, now: Now) {
-        let (payload, confirms) = (admitted.item(), !self.queue_port.attached);
+        let payload = admitted.item();
+        let confirms = !self.queue_port.attached && self.accepts(payload.origin()).is_ok();
         if confirms {
             self.note_admitted(payload.origin(), payload.digest(), now);
         }

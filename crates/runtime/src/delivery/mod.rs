@@ -18,8 +18,8 @@ pub use overlane_delivery::{
     BATCH_MAX, BATCH_MAX_BYTES, BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DeliveryError,
     Depth, DestinationStats, Disposition, Filter, Hold, KEY_MAX_BYTES, LEASES_MAX, MailInfo,
     MessageId, MessageInfo, NewMessage, QueueCounters, QueueLimits, QueueStats, QueueStore,
-    QueuedMessage, REMEMBERED_MS, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS,
-    Until, mark_restored,
+    QueuedMessage, REFUSED, REMEMBERED_MS, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS,
+    TTL_MAX_MS, Until, mark_restored,
 };
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};

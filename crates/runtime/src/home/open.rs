@@ -72,6 +72,7 @@ impl Home {
                 }
             });
         builder.restore_shares = true;
+        builder.contacts = self.contacts(settings.extended.accept)?;
         Ok(OpenHome {
             builder,
             lock,

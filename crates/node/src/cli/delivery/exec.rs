@@ -79,6 +79,10 @@ fn run(home: &Home, command: &str, message: &ReceivedMessage) -> Result<ExitStat
             .env("OVERLANE_MESSAGE_ID", &message.id)
             .env("OVERLANE_FROM", &message.from)
             .env(
+                "OVERLANE_FROM_NAME",
+                message.from_name.as_deref().unwrap_or_default(),
+            )
+            .env(
                 "OVERLANE_NAMESPACE",
                 message.namespace.replace('\0', "\u{fffd}"),
             )

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use overlane_node::api::delivery::{MessageStatus, OutboxList};
 use overlane_node::api::{Call, Client, counted, instant};
-use overlane_node::delivery::MessageId;
+use overlane_node::delivery::{MessageId, REFUSED};
 use overlane_node::home::Home;
 
 use super::{failed, notice};
@@ -96,6 +96,12 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "cancelled_unconfirmed" | "expired_unconfirmed" => {
             "it was sent or stored as mail, so it may have arrived or may still arrive".to_owned()
         }
+        "rejected" if status.problem.as_deref() == Some(REFUSED) => {
+            format!(
+                "{}; ask its operator to add you as a contact",
+                problem(REFUSED)
+            )
+        }
         "rejected" => "it is too large for the destination".to_owned(),
         _ => return None,
     })
@@ -103,6 +109,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
 
 fn problem(code: &str) -> &str {
     match code {
+        REFUSED => "the destination does not accept messages from this account",
         "delivery/offline" => "the destination is offline or unreachable",
         "delivery/receiver_full" => "the destination's queue is full",
         "delivery/receiver_conversations" => "the destination has too many senders",

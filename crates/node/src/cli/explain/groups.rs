@@ -15,8 +15,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "api/no_key",
-        "Inviting a member requires its public key, which a 40-digit DID does not contain.",
-        "use the member's did:key, which `overlane id` prints on that node",
+        "Inviting a member requires its public key. This node does not have it, and the account did not answer.",
+        "use the member's did:key or peer ID, which `overlane id` prints on that node",
     ),
     entry(
         "api/no_such_group",

@@ -19,8 +19,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "api/bad_destination",
-        "The destination is not a valid node address.",
-        "use the DID that `overlane id` prints on the other node",
+        "The text is not a contact name, a DID or a unique prefix of one, a did:key or a peer ID.",
+        "use a name from `{overlane} contact list`, or an identifier that `overlane id` prints on the other node",
     ),
     entry(
         "api/bad_log_filter",
@@ -207,7 +207,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "cli/no_dashboard",
-        "The dashboard needs a TCP port, but the node's API listens only on its Unix socket.",
+        "The node could not open a loopback port for the dashboard, or is an older release that needs `api.listen`.",
         "set `api.listen` in config.toml, or start the node with `{overlane} run --set \
          api.listen=127.0.0.1:7490`",
     ),

@@ -5,6 +5,7 @@
 //! catalogue has exactly the codes that the sources use.
 
 mod consumers;
+mod contacts;
 mod delivery;
 mod groups;
 mod inbox;
@@ -56,6 +57,7 @@ const COMMAND: &str = "{overlane}";
 fn entries() -> impl Iterator<Item = &'static Entry> {
     let areas = [
         consumers::ENTRIES,
+        contacts::ENTRIES,
         local::ENTRIES,
         delivery::ENTRIES,
         groups::ENTRIES,

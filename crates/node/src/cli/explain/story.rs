@@ -1,7 +1,7 @@
 //! `explain TRANSACTION`: what became of one transaction, as far as the running node knows.
 
 use axum::http::Method;
-use overlane_core::{Did, TransactionDigest};
+use overlane_core::TransactionDigest;
 use overlane_node::api::{Client, ExplainRequest, FactReport, StoryReport, TransactionReport};
 use overlane_node::home::Home;
 
@@ -22,7 +22,8 @@ pub(super) fn asked(asked: &Explain) -> Option<ExplainRequest> {
         (_, sequence) => (text, sequence),
     };
     let is_one = match sequence {
-        Some(_) => of.parse::<Did>().is_ok() || of.starts_with("did:key:"),
+        // The node resolves the peer.
+        Some(_) => true,
         None => of.parse::<TransactionDigest>().is_ok(),
     };
     is_one.then(|| ExplainRequest {
