@@ -384,7 +384,15 @@ impl Queues {
                 filter,
                 parked,
                 limit,
-            } => Some(Response::Messages(queue.list(cx, &filter, parked, limit)?)),
+            } => Some(Response::Messages(
+                queue.list(cx, &filter, parked, limit, false)?,
+            )),
+            Request::Peek(filter, limit) => {
+                let limit = limit.min(crate::BATCH_MAX_BYTES / crate::PART_BYTES);
+                Some(Response::Messages(
+                    queue.list(cx, &filter, false, limit, true)?,
+                ))
+            }
             Request::Abandon(other) => {
                 if queue.abandon(other) || outbox.abandon(other) {
                     cx.respond(other, Response::Done);

@@ -85,6 +85,8 @@ pub enum Request {
         /// The most to list.
         limit: usize,
     },
+    /// Like `ListQueue` for available messages, with the bodies of those that have one part.
+    Peek(Filter, usize),
     /// Stop waiting: answers that request, if it still waits, and this one with `Done`.
     Abandon(RequestId),
     /// Answered with `Stats`.

@@ -207,9 +207,16 @@ fn cli_dashboard_says_where_it_is_and_its_page_holds_no_secret() {
         .overlane(["dashboard", "--json"])
         .is_refused(5, "api/not_running");
     let daemon = place.daemon();
-    place
-        .overlane(["dashboard", "--json"])
-        .is_refused(2, "cli/no_dashboard");
+    // Without `api.listen` it opens one port, whose token is never stored.
+    let opened = place.overlane(["dashboard"]).out;
+    assert_eq!(place.overlane(["dashboard"]).out, opened);
+    let opened = opened.trim().trim_start_matches("http://");
+    let (address, token) = opened.split_once("/dashboard#").expect("a token");
+    let (host, bearer) = (("Host", address), format!("Bearer {token}"));
+    let status = |headers: &[_]| ask(address, "GET /v1/status", headers, "");
+    assert!(status(&[host]).starts_with("HTTP/1.1 401"));
+    assert!(status(&[host, ("Authorization", &bearer)]).starts_with("HTTP/1.1 200"));
+    assert!(address.starts_with("127.0.0.1:") && !place.home().join("api.token").exists());
     drop(daemon);
     let (_running, address, token) = on_tcp(&place);
     let url = place.overlane(["dashboard", "--json"]).json()["url"].clone();

@@ -136,6 +136,15 @@ pub enum ApiError {
         /// The group's network.
         found: NetworkId,
     },
+    /// No listener can be opened for the dashboard.
+    #[error("cannot open a loopback port for the dashboard: {cause}")]
+    NoDashboard {
+        /// The system's error.
+        cause: String,
+    },
+    /// The node has no address to put in a ticket.
+    #[error("this node does not listen, so it has no address for a ticket")]
+    NoUrl,
     /// A ticket for another network.
     #[error("the ticket is for network {found}, and this node is on network {wanted}")]
     TicketOfOtherNetwork {
@@ -202,6 +211,8 @@ impl Coded for ApiError {
             Self::NoKey { .. } => "api/no_key",
             Self::GroupOfOtherNetwork { .. } => "api/group_of_other_network",
             Self::Inbox(error) => error.code(),
+            Self::NoDashboard { .. } => "cli/no_dashboard",
+            Self::NoUrl => "ticket/no_url",
             Self::TicketOfOtherNetwork { .. } => "ticket/other_network",
             Self::Contact(error) => error.code(),
             Self::Ticket(_) => "refs/bad_ticket",
@@ -240,6 +251,8 @@ impl Coded for ApiError {
             Self::Share(error) => error.fault(),
             Self::Groups(error) => error.fault(),
             Self::Inbox(error) => error.fault(),
+            Self::NoDashboard { .. } => Fault::RefusedByBound,
+            Self::NoUrl => Fault::Usage,
             Self::TicketOfOtherNetwork { .. } => Fault::Usage,
             Self::Contact(error) => error.fault(),
             Self::Delivery(error) => error.fault(),

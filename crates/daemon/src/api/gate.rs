@@ -115,10 +115,28 @@ impl Gate {
         hosts: &[String],
         origins: &[String],
     ) -> Result<Self, GateError> {
+        Ok(Self::with_token(token(home)?, address, hosts, origins))
+    }
+
+    /// A gate with a new token that is never stored.
+    pub(super) fn temporary(address: SocketAddr) -> Result<Self, GateError> {
+        Ok(Self::with_token(new_token()?, address, &[], &[]))
+    }
+
+    pub(super) fn token(&self) -> &str {
+        &self.token
+    }
+
+    fn with_token(
+        token: Zeroizing<String>,
+        address: SocketAddr,
+        hosts: &[String],
+        origins: &[String],
+    ) -> Self {
         let port = address.port();
         let own = [address.to_string(), format!("localhost:{port}")];
         let pages = own.iter().map(|host| format!("http://{host}"));
-        Ok(Self {
+        Self {
             hosts: own
                 .iter()
                 .chain(hosts)
@@ -127,8 +145,8 @@ impl Gate {
             origins: pages
                 .chain(origins.iter().map(|it| it.to_lowercase()))
                 .collect(),
-            token: token(home)?,
-        })
+            token,
+        }
     }
 
     /// Whether a request may have what only the node's user may.
@@ -277,16 +295,20 @@ fn token(home: &Home) -> Result<Zeroizing<String>, GateError> {
     match read(&path) {
         Ok(Some(token)) => Ok(token),
         Ok(None) => {
-            let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
-            getrandom::fill(bytes.as_mut_slice()).map_err(|cause| GateError::NoRandomness {
-                cause: cause.to_string(),
-            })?;
-            let token = Zeroizing::new(hex::encode(bytes.as_slice()));
+            let token = new_token()?;
             home.write_token(&token)?;
             Ok(token)
         }
         Err(error) => Err(error),
     }
+}
+
+fn new_token() -> Result<Zeroizing<String>, GateError> {
+    let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
+    getrandom::fill(bytes.as_mut_slice()).map_err(|cause| GateError::NoRandomness {
+        cause: cause.to_string(),
+    })?;
+    Ok(Zeroizing::new(hex::encode(bytes.as_slice())))
 }
 
 fn read(path: &Path) -> Result<Option<Zeroizing<String>>, GateError> {

@@ -93,6 +93,7 @@ pub use client::{Call, Client, ClientError, Connection, Lines};
 pub use contact_names::{annotate, annotates};
 pub use contacts::{ContactChanged, ContactEdit, ContactReport, ContactsReport};
 pub use dashboard::DASHBOARD_PATH;
+pub use dashboard::routes::{DashboardReport, Problem, ProblemCheck};
 pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};
 pub use error::ApiError;
 pub use gate::{Gate, GateError, token_of};

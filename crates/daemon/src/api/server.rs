@@ -90,6 +90,7 @@ impl LocalApi {
             stopping: stopping.clone(),
             watching: streams::Watching::new(),
             consumers: Consumers::default(),
+            dashboard: Default::default(),
             editing: Mutex::new(()),
             tcp: OnceLock::new(),
             turned: Arc::default(),
@@ -134,30 +135,18 @@ impl LocalApi {
     ///
     /// Each connection serves one request. Slow clients are disconnected.
     pub fn serve_tcp(&self, listener: TcpListener, gate: Gate) {
-        let stopping = self.daemon.stopping.clone();
         if let Ok(address) = listener.local_addr() {
+            let page = dashboard::routes::page_url(&format!("http://{address}"), &gate);
+            let _ = self.daemon.dashboard.url.set(page);
             // Once for a daemon.
             let _ = self.daemon.tcp.set(format!("http://{address}"));
         }
-        let guard = Guard {
-            gate: Arc::new(gate),
-            turned: Arc::clone(&self.daemon.turned),
-        };
-        let guarded = middleware::from_fn_with_state(guard.clone(), gate::guard);
-        let for_all = middleware::from_fn_with_state(guard, gate::guard_page);
-        let router = router(Arc::clone(&self.daemon)).layer(guarded);
-        let (pages, _) = pages().split_for_parts();
-        let pages = pages
-            .method_not_allowed_fallback(|| async { ApiError::NoSuchRequest })
-            .layer(for_all);
-        let router = router
-            .merge(pages)
-            .layer(middleware::from_fn(dashboard::for_browsers));
-        let limits = ServerLimits {
-            connection_deadline: Duration::MAX,
-            ..ServerLimits::default()
-        };
-        tokio::spawn(serve(listener, router, limits, stopped(stopping)));
+        self.daemon.serve_tcp(listener, gate);
+    }
+
+    /// Uses `check` for `GET /v1/problems`, which otherwise reports only failed stores.
+    pub fn check_problems_by(&self, check: super::ProblemCheck) {
+        let _ = self.daemon.dashboard.check.set(check);
     }
 
     /// Sets the function with which `/v1/key/renew` reloads a delegated signer.
@@ -201,6 +190,7 @@ pub(super) struct Daemon {
     pub(super) stopping: watch::Receiver<bool>,
     pub(super) watching: streams::Watching,
     pub(super) consumers: Consumers,
+    pub(super) dashboard: dashboard::routes::Dashboard,
     /// Held while the configured peers are read, changed and written.
     pub(super) editing: Mutex<()>,
     /// Where the API is answered on TCP, if it is.
@@ -250,6 +240,9 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(contacts::list, contacts::add, contacts::remove))
         .routes(routes!(contacts::block))
         .routes(routes!(contacts::unblock))
+        .routes(routes!(dashboard::routes::open))
+        .routes(routes!(dashboard::routes::problems))
+        .routes(routes!(dashboard::routes::invite))
         .routes(routes!(references::list, references::drop))
         .routes(routes!(references::revoke))
         .routes(routes!(references::share))
@@ -320,6 +313,29 @@ pub(super) enum Edit {
 }
 
 impl Daemon {
+    pub(super) fn serve_tcp(self: &Arc<Self>, listener: TcpListener, gate: Gate) {
+        let stopping = self.stopping.clone();
+        let guard = Guard {
+            gate: Arc::new(gate),
+            turned: Arc::clone(&self.turned),
+        };
+        let guarded = middleware::from_fn_with_state(guard.clone(), gate::guard);
+        let for_all = middleware::from_fn_with_state(guard, gate::guard_page);
+        let router = router(Arc::clone(self)).layer(guarded);
+        let (pages, _) = pages().split_for_parts();
+        let pages = pages
+            .method_not_allowed_fallback(|| async { ApiError::NoSuchRequest })
+            .layer(for_all);
+        let router = router
+            .merge(pages)
+            .layer(middleware::from_fn(dashboard::for_browsers));
+        let limits = ServerLimits {
+            connection_deadline: Duration::MAX,
+            ..ServerLimits::default()
+        };
+        tokio::spawn(serve(listener, router, limits, stopped(stopping)));
+    }
+
     pub(super) async fn status(&self) -> Result<StatusReport, ApiError> {
         let status = self.node.status().await?;
         let store = StoreReport {

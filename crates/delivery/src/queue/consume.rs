@@ -5,8 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use bytes::Bytes;
-
 use super::ReceiveQueue;
 use super::pages::{Mark, Page};
 use crate::machine::Context;
@@ -324,6 +322,7 @@ impl ReceiveQueue {
         filter: &Filter,
         parked: bool,
         limit: usize,
+        bodies: bool,
     ) -> Stored<Vec<QueuedMessage>> {
         self.pages.write(cx)?;
         let (restored_to, mails) = (self.pages.totals.restored_to, self.pages.totals.mails);
@@ -343,8 +342,10 @@ impl ReceiveQueue {
             let Some(page) = self.pages.load(cx, from)? else {
                 break;
             };
-            let entries = select(page, filter, 0, restored_to)
-                .map(|(_, entry)| page.message(entry, Bytes::new()));
+            let entries = select(page, filter, 0, restored_to).map(|(_, entry)| {
+                let body = bodies.then(|| entry.0.body.clone());
+                page.message(entry, body.unwrap_or_default())
+            });
             listed.extend(
                 entries.filter(|it| {
                     it.parked == parked && !self.consumers.leases.contains_key(&it.id)

@@ -2,8 +2,11 @@
 
 use std::process::{Command, Stdio};
 
+use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{Client, DASHBOARD_PATH, StatusReport, token_of};
+use overlane_node::api::{
+    Client, DASHBOARD_PATH, DashboardReport, Nothing, StatusReport, token_of,
+};
 use overlane_node::home::Home;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -20,23 +23,33 @@ const OPENER: &str = if cfg!(target_os = "macos") {
 
 /// Prints the page's address, and opens it if that is asked for.
 pub(super) fn dashboard(home: &Home, open: bool, output: &Output) -> Result<Done, Failure> {
-    let client = Client::of(home);
-    let report = ask(async {
-        let report = client.get::<StatusReport>("/v1/status").await;
-        report.map_err(|error| Failure::of_daemon(&error))
-    })?;
-    let missing = || {
-        let message = "the running node answers on its Unix socket alone, which no browser can ask";
-        Failure::new("cli/no_dashboard", Fault::Usage, message)
-    };
-    let api = report.api.ok_or_else(missing)?;
-    let token = token_of(home)?.ok_or_else(missing)?;
-    let url = Zeroizing::new(format!("{api}{DASHBOARD_PATH}#{}", *token));
+    let url = Zeroizing::new(ask(address(home))?);
     if open {
         open_page(home, &url)?;
     }
     output.answer(&json!({ "url": *url, "opened": open }), |_| (*url).clone())?;
     Ok(Done::Yes)
+}
+
+async fn address(home: &Home) -> Result<String, Failure> {
+    let (client, failed) = (Client::of(home), |error| Failure::of_daemon(&error));
+    match client
+        .call(Method::POST, "/v1/dashboard", &Nothing {})
+        .await
+    {
+        Ok(DashboardReport { url, .. }) => Ok(url),
+        // A daemon of an older release serves the page only at `api.listen`.
+        Err(error) if error.code() == "api/no_such_request" => {
+            let status: StatusReport = client.get("/v1/status").await.map_err(failed)?;
+            let (api, token) = status.api.zip(token_of(home)?).ok_or_else(|| {
+                let message =
+                    "the running node is an older release, which cannot open a port on demand";
+                Failure::new("cli/no_dashboard", Fault::Usage, message)
+            })?;
+            Ok(format!("{api}{DASHBOARD_PATH}#{}", *token))
+        }
+        Err(error) => Err(failed(error)),
+    }
 }
 
 /// Everybody on the machine can read what a program was started with: so the browser is led there by a
@@ -49,7 +62,7 @@ fn open_page(home: &Home, url: &str) -> Result<(), Failure> {
     ));
     home.write_dashboard(&page)?;
     let failed = |cause: String| {
-        let message = format!("{OPENER} does not open the page: {cause}");
+        let message = format!("{OPENER} could not open the page: {cause}");
         Failure::new("cli/no_browser", Fault::Usage, message)
     };
     let opener = Command::new(OPENER)

@@ -110,6 +110,7 @@ async fn daemon(
     };
     let api = LocalApi::serve(listener, node.clone(), home.clone(), store, logs);
     api.renew_by(keys::renewal(home, &config));
+    api.check_problems_by(super::doctor::problem_check(home, output));
     if let Some((listener, gate)) = tcp.api.zip(gate) {
         let listener = tokio::net::TcpListener::from_std(listener);
         api.serve_tcp(listener.map_err(|cause| no_api(&cause))?, gate);

@@ -2,7 +2,7 @@
 //
 //   node drive.mjs FOLDER     # leaves pictures of it in FOLDER
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Browser, tests } from "../../../../scripts/browser.mjs";
 import { ADDRESS, Daemon } from "./nodes.mjs";
@@ -32,6 +32,13 @@ async function open(address, size = { width: 1280, height: 900 }) {
   });
   await page.setViewportSize(size);
   await page.goto(address);
+  return page;
+}
+
+async function diagnostics(address, size) {
+  const page = await open(address, size);
+  await page.getByRole("button", { name: "Diagnostics" }).click();
+  await says(page, "node", "DID");
   return page;
 }
 
@@ -67,7 +74,7 @@ const beyond = (page) => page.evaluate(() => [...document.querySelectorAll(".scr
 const narrow = (page) => page.evaluate(() => document.documentElement.scrollWidth);
 
 await test("the page shows who and where the node is, and keeps the token to itself", async () => {
-  const page = await open(url);
+  const page = await diagnostics(url);
   await state(page, "live");
   const token = new URL(url).hash.slice(1);
   assert.match(token, /^[0-9a-f]{64}$/);
@@ -87,7 +94,7 @@ await test("the page shows who and where the node is, and keeps the token to its
 });
 
 await test("what it shows moves with what happens", async () => {
-  const page = await open(url);
+  const page = await diagnostics(url);
   await state(page, "live");
   // Whatever the ring itself sends is among them: only more can come.
   const advanced = await sinceStart(page, "Advance");
@@ -107,9 +114,9 @@ await test("what it shows moves with what happens", async () => {
 });
 
 await test("the ring is a picture with a name, and a table that says the same", async () => {
-  const page = await open(url);
+  const page = await diagnostics(url);
   await state(page, "live");
-  const picture = page.getByRole("img", { name: /This node and 1 other that it knows, clockwise: 1 linked/ });
+  const picture = page.getByRole("img", { name: /This node and 1 neighbour, clockwise: 1 linked/ });
   await picture.waitFor();
   // In the picture, and in its legend.
   await page.waitForFunction(() => document.querySelectorAll("#ring .mark.successor").length === 2);
@@ -121,7 +128,8 @@ await test("the ring is a picture with a name, and a table that says the same", 
 });
 
 await test("it works by keyboard, with a focus that is seen, and landmarks", async () => {
-  const page = await open(url);
+  const page = await diagnostics(url);
+  await page.reload();
   await state(page, "live");
   const focused = () => page.evaluate(() => {
     const it = document.activeElement;
@@ -129,11 +137,11 @@ await test("it works by keyboard, with a focus that is seen, and landmarks", asy
     return { name: it.getAttribute("aria-label") ?? it.textContent, seen: outlineStyle !== "none" && outlineWidth !== "0px" };
   });
   const order = [];
-  for (let step = 0; step < 5; step++) {
+  for (let step = 0; step < 7; step++) {
     await page.keyboard.press("Tab");
     order.push(await focused());
   }
-  assert.deepEqual(order.map((it) => it.name), ["To the node", "Pause", "Table of nodes", "Table of lanes", "List of events"]);
+  assert.deepEqual(order.map((it) => it.name), ["Skip to content", "Overview", "Diagnostics", "Pause", "Table of nodes", "Table of lanes", "List of events"]);
   assert.ok(order.every((it) => it.seen), JSON.stringify(order));
   for (let step = 0; step < 3; step++) await page.keyboard.press("Shift+Tab");
   await page.keyboard.press("Space");
@@ -141,19 +149,19 @@ await test("it works by keyboard, with a focus that is seen, and landmarks", asy
   await page.waitForFunction(() => document.getElementById("state").textContent === "Paused");
   await page.keyboard.press("Space");
   await page.waitForFunction(() => document.getElementById("state").textContent === "1 link");
-  await page.keyboard.press("Shift+Tab");
+  for (let step = 0; step < 3; step++) await page.keyboard.press("Shift+Tab");
   await page.keyboard.press("Enter");
   assert.equal(await page.evaluate(() => document.activeElement.id), "main");
   await page.reload();
   await state(page, "live");
   for (const role of ["banner", "main", "contentinfo"]) assert.equal(await page.getByRole(role).count(), 1, role);
   const parts = await page.locator("main section[aria-labelledby]:visible h2").allTextContents();
-  assert.deepEqual(parts, ["Node", "Ring", "Links and lanes", "Latest events", "Queues", "Admissions", "Mail", "Bounds"]);
+  assert.deepEqual(parts, ["Node", "Ring", "Links and lanes", "Latest events", "Queues", "Replay protection", "Mail", "Limits"]);
   await page.close();
 });
 
 await test("light and dark, wide and narrow, it is readable and never wider than the screen", async () => {
-  const page = await open(url);
+  const page = await diagnostics(url);
   await state(page, "live");
   const background = () => page.evaluate(() => getComputedStyle(document.documentElement).backgroundColor);
   const seen = {};
@@ -206,6 +214,7 @@ await test("a page that nobody looks at gives its connection back, and has it ag
   const page = await browser.context.newPage();
   await page.clock.install();
   await page.goto(url);
+  await page.getByRole("button", { name: "Diagnostics" }).click();
   await state(page, "live");
   const look = (hidden) => page.evaluate((hidden) => {
     Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
@@ -220,30 +229,31 @@ await test("a page that nobody looks at gives its connection back, and has it ag
   await look(false);
   await again;
   await page.clock.runFor(3_000);
-  await says(page, "events", "Nobody looked");
+  await says(page, "events", "not recorded");
   await page.close();
 });
 
 await test("a link that is gone is gone from the page, and what then waits is told", async () => {
-  const page = await open(url);
+  const page = await diagnostics(url);
   await state(page, "live");
   await other.process.stop();
-  await page.waitForFunction(() => document.getElementById("state").textContent === "0 links");
-  await says(page, "events", "ended");
-  await says(page, "links", "No link.*is to be linked to, and is (waiting|dialing)");
+  await page.waitForFunction(() => document.getElementById("state").textContent.endsWith("0 links"));
+  await says(page, "events", "closed");
+  await says(page, "links", "No links.*(waiting to retry|being dialled)");
   await shot(page, "link-gone");
   assert.deepEqual(page.wrong, []);
   await page.close();
 });
 
 await test("a node that is gone is told, and found again", async () => {
-  const page = await open(url);
+  await here.overlane("peer", "drop", other.url);
+  const page = await diagnostics(url);
   await state(page, "live");
   await here.process.kill();
   await state(page, "gone");
-  assert.match(await text(page, "problem"), /does not answer.*Trying again in \d+ s/s);
+  assert.match(await text(page, "problem"), /not responding.*Retrying in \d+ s/s);
   assert.ok((await text(page, "node")).includes(here.did), "what was seen last stays");
-  assert.match(await page.title(), /does not answer/);
+  assert.match(await page.title(), /not responding/);
   await shot(page, "gone");
   await page.setViewportSize({ width: 360, height: 740 });
   assert.ok(await narrow(page) <= 360);
@@ -259,12 +269,12 @@ await test("a node that is gone is told, and found again", async () => {
 await test("a node that knows nobody says what to do", async () => {
   await here.process.stop();
   const alone = await (await new Daemon("alone", 7490).init()).run();
-  const page = await open(await alone.dashboard(), { width: 360, height: 740 });
+  const page = await diagnostics(await alone.dashboard(), { width: 360, height: 740 });
   await state(page, "live");
   assert.match(await text(page, "ring-caption"), /alone in its ring/);
   assert.match(await text(page, "ring-nodes"), /overlane join TICKET/);
   assert.match(await text(page, "links"), /overlane peer add URL/);
-  assert.match(await text(page, "mail"), /Nothing waits/);
+  assert.match(await text(page, "mail"), /No mail is waiting/);
   assert.match(await text(page, "events"), /Nothing has happened/);
   await accessible(page, "alone");
   await shot(page, "alone");
@@ -279,10 +289,10 @@ await test("both queues are shown, and a full one is flagged until it is consume
   await sender.overlane("peer", "add", small.url);
   for (let sent = 0; sent < 2; sent++) await sender.send(small, "x".repeat(13_000), "--wait", "0");
   await small.send({ did: other.did_key }, "for an offline peer", "--wait", "0");
-  const page = await open(await small.dashboard());
+  const page = await diagnostics(await small.dashboard());
   await state(page, "unwell");
   await says(page, "queues", `Outbox1\\d+ s.*Receive queue1\\d+ s.*full for ${sender.did.slice(0, 8)}.*delivery/offline`);
-  assert.doesNotMatch(await text(page, "bounds"), /None is near/);
+  assert.doesNotMatch(await text(page, "bounds"), /No limit has been approached/);
   await shot(page, "queue-full");
   await page.setViewportSize({ width: 320, height: 740 });
   assert.ok(await narrow(page) <= 320);
@@ -294,6 +304,149 @@ await test("both queues are shown, and a full one is flagged until it is consume
   assert.deepEqual(page.wrong, []);
   await page.close();
   for (const node of [small, sender]) await node.process.stop();
+});
+
+const press = (page, name) => page.getByRole("button", { name, exact: true }).click();
+const clipboard = (page) => page.evaluate(() => navigator.clipboard.readText());
+
+// Fills the open dialog's fields in order, and submits it with the keyboard.
+async function answer(page, ...values) {
+  await page.waitForSelector("dialog[open] form");
+  for (const [at, value] of values.entries()) await page.locator("dialog input").nth(at).fill(value);
+  await page.keyboard.press("Enter");
+}
+
+async function copyTicket(page) {
+  await press(page, "Copy ticket");
+  await says(page, "dialog", "Copied");
+  await page.keyboard.press("Escape");
+  return clipboard(page);
+}
+
+// Neither has `api.listen`, so their dashboards open on demand.
+const [ann, bob] = await Promise.all(["ann", "bob"].map(async (name) => (await new Daemon(name).init()).run()));
+const overview = await open(await ann.dashboard());
+await browser.context.grantPermissions(["clipboard-read", "clipboard-write"], { origin: new URL(overview.url()).origin });
+const HTML = '<img src=x onerror="document.title=1"><b>bold</b>';
+
+await test("overview: invite, add a contact, and send with the keyboard alone", async () => {
+  const page = overview;
+  await says(page, "contacts", "No contacts yet");
+  await shot(page, "overview-empty");
+  await press(page, "Invite someone");
+  await bob.overlane("contact", "add", "ann", await copyTicket(page));
+  await press(page, "Copy my DID to the clipboard");
+  await says(page, "contacts-result", "Copied");
+  assert.equal(await clipboard(page), ann.did);
+
+  await press(page, "Add contact");
+  await answer(page, "bob", bob.did.slice(0, 39));
+  await says(page, "dialog", "40 hexadecimal digits");
+  await accessible(page, "dialog with an error");
+  await shot(page, "overview-dialog");
+  await answer(page, "bob", ` ${bob.peer_id} `);
+  await says(page, "contacts", "bob.*linked");
+
+  await page.getByRole("button", { name: "Message bob" }).focus();
+  await page.keyboard.press("Enter");
+  await page.keyboard.type("héllo");
+  await page.keyboard.press("Tab");
+  await page.keyboard.press("Enter");
+  await says(page, "send-result", "to bob was delivered");
+  assert.equal(await page.inputValue("#send-text"), "");
+  const [received] = await bob.overlane("recv", "--count", "1");
+  assert.deepEqual([received.text, received.from_name], ["héllo", "ann"]);
+});
+
+await test("overview: a peer's HTML stays text, and looking at a message does not consume it", async () => {
+  const page = overview;
+  await bob.send(ann, `${HTML}\u202e${"w".repeat(200)}`, "--namespace", "<i>ns</i>");
+  await bob.overlane("group", "create", HTML);
+  const [{ ticket }] = await bob.overlane("group", "invite", HTML, "ann");
+  await press(page, "Join group");
+  await answer(page, ticket);
+  await says(page, "unread", "bold");
+  await says(page, "groups", "bold.*You, bob");
+  for (const id of ["unread", "groups"]) assert.ok((await text(page, id)).includes(HTML), id);
+  assert.match(await text(page, "unread"), /<i>ns<\/i>.*\\u\{202e\}/s);
+  assert.equal(await page.locator("main :is(img, b, i)").count(), 0);
+  assert.equal(await text(page, "unread-title"), "Unread messages (1)");
+  assert.equal((await ann.overlane("queue", "list"))[0].messages[0].attempt, 0);
+
+  // A redraw keeps the focus on its button.
+  await page.getByRole("button", { name: "Reply to bob" }).focus();
+  await bob.send(ann, "second");
+  await says(page, "unread", "second");
+  assert.equal(await page.evaluate(() => document.activeElement.textContent), "Reply");
+  await page.getByRole("button", { name: "Delete message from bob" }).last().click();
+  await answer(page);
+  await says(page, "unread-title", "1");
+  assert.doesNotMatch(await text(page, "unread"), /second/);
+});
+
+await test("overview: groups and shares are created, handed out and revoked", async () => {
+  const page = overview;
+  await press(page, "Create group");
+  await answer(page, "team");
+  await press(page, "Invite to team");
+  await answer(page, "bob");
+  await bob.overlane("group", "join", await copyTicket(page));
+  await press(page, "Post to team");
+  await answer(page, "agenda ✓");
+  assert.equal((await bob.overlane("group", "log", "team", "--follow", "--count", "1"))[0].text, "agenda ✓");
+  await press(page, "Remove member from team");
+  await answer(page, "bob");
+  await says(page, "groups-result", "Removed");
+
+  const file = join(ann.home, "<b>notes.txt");
+  writeFileSync(file, "notes");
+  await press(page, "Share a file");
+  await answer(page, file);
+  const ticket = await copyTicket(page);
+  await bob.overlane("fetch", ticket, "-o", join(bob.home, "first"));
+  assert.equal(readFileSync(join(bob.home, "first"), "utf8"), "notes");
+  await press(page, "Revoke <b>notes.txt");
+  await answer(page, "outdated");
+  await says(page, "shares", "<b>notes.txt.*Revoked.*outdated");
+  await assert.rejects(bob.overlane("fetch", ticket, "-o", join(bob.home, "second")), ({ stdout }) => stdout.includes("outdated"));
+});
+
+await test("overview: rejections, pending messages and problems say what to do, at every width", async () => {
+  const page = overview;
+  await press(page, "Block bob");
+  await answer(page);
+  await says(page, "contacts", "blocked");
+  await assert.rejects(bob.send(ann, "refused"), ({ stdout }) => stdout.includes("delivery/refused"));
+  await press(page, "Unblock bob");
+  await bob.overlane("contact", "block", "ann");
+  const send = async () => {
+    await page.fill("#send-text", "again");
+    await press(page, "Send");
+  };
+  await send();
+  await says(page, "send-result", "rejected; ask the recipient to add you");
+  assert.equal(await page.inputValue("#send-text"), "again", "the draft is kept");
+
+  await bob.process.stop();
+  await ann.overlane("peer", "add", bob.url);
+  await send();
+  await says(page, "pending", "To bob.*offline.*Not delivered.*rejected");
+  await state(page, "unwell");
+  await says(page, "problems", `Error:.*${bob.url}.*What to do:`);
+  for (const [colorScheme, width] of [["light", 1280], ["dark", 360], ["light", 320]]) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
+    assert.ok(await narrow(page) <= width, `${await narrow(page)} at ${width}`);
+    await accessible(page, `overview at ${width}`);
+    await shot(page, `overview-${width}`);
+  }
+  await press(page, "Cancel message to bob");
+  await answer(page);
+  await says(page, "pending", "No messages are waiting.*cancelled");
+  await press(page, "Remove bob");
+  await answer(page);
+  await says(page, "contacts", "No contacts yet");
+  assert.deepEqual(page.wrong, []);
 });
 
 await browser.end();

@@ -56,6 +56,16 @@ impl ReceiveQueue {
             .await
     }
 
+    /// Like [`waiting`](Self::waiting), with the bodies of up to 30 KiB and at most 136 messages.
+    /// Nothing is leased, and no attempt is counted.
+    pub async fn peek(
+        &self,
+        filter: Filter,
+        limit: usize,
+    ) -> Result<Vec<QueuedMessage>, DeliveryError> {
+        self.0.ask(Request::Peek(filter, limit)).await
+    }
+
     /// The oldest parked messages, without their bodies.
     pub async fn parked(
         &self,

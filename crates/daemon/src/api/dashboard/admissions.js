@@ -43,15 +43,15 @@ export function showAdmissions({ spans, span_ms, total }) {
     svg("svg", { viewBox: `0 0 ${slots} ${HEIGHT}`, preserveAspectRatio: "none", class: "bars", role: "img", "aria-labelledby": "admissions-caption" },
       columns, svg("line", { class: "line", x1: 0, x2: slots, y1: line.toFixed(2), y2: line.toFixed(2) })),
     el("p", { class: "axis", "aria-hidden": "true" },
-      el("span", {}, `${duration(slots * span_ms)} ago`), el("span", {}, `at most ${number(most)} in ${duration(span_ms)}`), el("span", {}, "now")));
-  show("admissions-caption", `In the last ${duration(oldest)}, ${number(admitted)} admitted (up) and ${number(refused)} not (down).`);
+      el("span", {}, `${duration(slots * span_ms)} ago`), el("span", {}, `peak ${number(most)} in ${duration(span_ms)}`), el("span", {}, "now")));
+  show("admissions-caption", `In the last ${duration(oldest)}, ${number(admitted)} transactions were admitted (up) and ${number(refused)} rejected (down).`);
 
   const last = spans.slice(-7);
   const since = (of, word) => of.reduce((all, span) => all + (span.verdicts[word] ?? 0), 0);
   const key = (word) => [svg("svg", { viewBox: "0 0 10 10", class: "key", "aria-hidden": "true" }, svg("rect", { class: word, width: 10, height: 10 })), NAMES[word]];
   const row = (word) => [key(word), number(since(last, word)), number(since(spans, word)), number(total[word] ?? 0)];
-  show("verdicts", grouped("Transactions by verdict", ["Verdict", "#Last minute", "#Half hour", "#Since start"],
-    [["Admitted", ADMITTED.map(row)], ["Not admitted", NOT.map(row)]]));
+  show("verdicts", grouped("Transactions by verdict", ["Verdict", "#Last minute", "#Last 30 min", "#Since start"],
+    [["Admitted", ADMITTED.map(row)], ["Rejected", NOT.map(row)]]));
 }
 
 export function showRefused(status) {
@@ -60,10 +60,10 @@ export function showRefused(status) {
   const rows = kinds.flatMap(([kind, counts]) => Object.entries(counts)
     .filter(([, count]) => count > 0).map(([name, count]) => [name, kind, count]));
   if (rows.length === 0) {
-    show("refused", empty("Nothing was refused since the start."));
+    show("refused", empty("Nothing was refused since the node started."));
     return;
   }
   rows.sort((a, b) => b[2] - a[2]);
-  show("refused", table("Refused since the start, by code", ["Code", "What", "#Count"],
+  show("refused", table("Refused since the start, by code", ["Code", "Kind", "#Count"],
     rows.map(([name, kind, count]) => [code(name), kind, number(count)])));
 }

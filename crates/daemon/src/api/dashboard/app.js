@@ -1,5 +1,6 @@
 // Keeps the page up to date: asks when something happened, and every two seconds; says what is wrong when
 // the node does not answer, and tries again, less and less often.
+import { handleActions } from "./actions.js";
 import { ask, events, forget, keep, Refused, token as tokenOfPage, Unanswered } from "./ask.js";
 import { byId, code, show } from "./dom.js";
 import { showAdmissions, showRefused } from "./admissions.js";
@@ -7,12 +8,15 @@ import { showBounds } from "./bounds.js";
 import { handleEvent, showEvents } from "./events.js";
 import { showLinks, showNode } from "./links.js";
 import { showMail } from "./mail.js";
+import { refreshOverview, showProblems } from "./overview.js";
 import { showQueues } from "./queues.js";
 import { showRing } from "./ring.js";
-import { clock, count, short } from "./words.js";
+import { clock, count, setNames, short } from "./words.js";
 
 const EVERY_MS = 2_000;
 const AT_MOST_EVERY_MS = 250;
+// The checks behind the problem list cost more than a refresh.
+const CHECK_EVERY_MS = 5_000;
 // A browser has few connections for all pages of one address: one that is not looked at gives its own back.
 const UNSEEN_MS = 60_000;
 const AGAIN_MS = [1_000, 2_000, 4_000, 8_000, 16_000, 30_000];
@@ -33,12 +37,13 @@ let paused = false;
 // What the node said of itself last, and when.
 let latest = null;
 let seen = 0;
+let problems = [];
 
 function state(name, words, problem) {
   document.body.dataset.state = name;
   if (byId("state").textContent !== words) show("state", words);
   byId("problem").hidden = !problem;
-  byId("parts").hidden = byId("pause").hidden = latest === null;
+  byId("parts").hidden = byId("views").hidden = byId("pause").hidden = latest === null;
   byId("token-form").hidden = !problem?.token;
   byId("again").hidden = !problem?.again;
   document.title = latest ? `Overlane ${short(latest.did)} – ${words}` : `Overlane – ${words}`;
@@ -51,18 +56,25 @@ function state(name, words, problem) {
 function live() {
   const { store, references_failed, groups_failed, mail_failed, links, delivery } = latest;
   const failed = store.state !== "durable" || references_failed || groups_failed || mail_failed || delivery?.failed;
-  const problem = failed ? "A store failed" : delivery?.blocked_senders.length > 0 && "Receive queue full";
+  const errors = problems.filter((it) => it.severity === "bad").length;
+  const full = delivery?.blocked_senders.length > 0;
+  const problem = failed ? "A store failed" : full ? "Receive queue full" : errors > 0 && count(errors, "error", "errors");
   const words = paused ? "Paused" : count(links.length, "link", "links");
   state(problem ? "unwell" : "live", problem ? `${problem}, ${words}` : words);
 }
 
 async function refresh(token, signal) {
-  const paths = ["status", "bounds", "inbox", "admissions"];
-  const [status, { bounds }, inbox, admissions] =
-    await Promise.all(paths.map((path) => ask(`/v1/${path}`, token, signal)));
+  const get = (...paths) => Promise.all(paths.map((path) => ask(`/v1/${path}`, token, signal)));
+  const [status, contacts] = await get("status", "contacts");
+  setNames(contacts.contacts);
+  if (byId("diagnostics").hidden) await refreshOverview(status, contacts, token, signal);
+  else showDiagnostics(status, await get("bounds", "inbox", "admissions"));
   latest = status;
   seen = Date.now();
   show("short", short(status.did));
+}
+
+function showDiagnostics(status, [{ bounds }, inbox, admissions]) {
   showNode(status);
   showRing(status);
   showLinks(status);
@@ -83,6 +95,34 @@ async function poll(token, signal) {
     await after(AT_MOST_EVERY_MS);
     await Promise.race([next, after(EVERY_MS)]);
   }
+}
+
+async function check(token, signal) {
+  for (;;) {
+    while (paused || document.hidden) await resumed.rung;
+    ({ problems } = await ask("/v1/problems", token, signal));
+    showProblems(problems);
+    happened.ring();
+    await after(CHECK_EVERY_MS);
+  }
+}
+
+function selectView(name) {
+  sessionStorage.setItem("overlane-view", name);
+  for (const button of byId("views").children) {
+    const selected = button.dataset.view === name;
+    button.setAttribute("aria-pressed", String(selected));
+    byId(button.dataset.view).hidden = !selected;
+  }
+  resume();
+}
+
+// What the user does must show at once, so it ends a pause.
+function resume() {
+  paused = false;
+  byId("pause").setAttribute("aria-pressed", "false");
+  resumed.ring();
+  happened.ring();
 }
 
 async function follow(token, signal) {
@@ -106,13 +146,13 @@ async function connected(token) {
   stop = new AbortController();
   renewed = false;
   try {
-    await Promise.all([follow(token, stop.signal), poll(token, stop.signal)]);
+    await Promise.all([follow(token, stop.signal), poll(token, stop.signal), check(token, stop.signal)]);
   } finally {
     stop.abort();
   }
 }
 
-const dashboard = () => ["Open what ", code("overlane dashboard"), " prints, or give the token here."];
+const dashboard = () => ["Open the address that ", code("overlane dashboard"), " prints, or enter the token here."];
 
 async function waitForToken(name, title, text) {
   const next = given.rung;
@@ -122,12 +162,13 @@ async function waitForToken(name, title, text) {
 
 // What is wrong, in a title and in words.
 function wrong(failed) {
-  if (failed instanceof Refused) return ["The node refuses", [failed.message, " (", code(failed.code), ")"]];
+  if (failed instanceof Refused) return ["The node refused a request", [failed.message, " (", code(failed.code), ")"]];
   if (failed instanceof Unanswered) {
-    return ["The node does not answer", ["It was stopped, or killed, or is too busy to answer. ", code("overlane run"), " starts it."]];
+    return ["The node is not responding", ["It has stopped or is overloaded. Start it with ", code("overlane run"),
+      ". Unless ", code("api.listen"), " is set, ", code("overlane dashboard"), " then prints a new address."]];
   }
   console.error(failed);
-  return ["This page failed", ["It met what it does not know: ", code(String(failed)), ". Load it again, as it may be of another version than the node."]];
+  return ["This page failed", ["Unexpected error: ", code(String(failed)), ". Reload the page; the node may have been upgraded."]];
 }
 
 async function waitToTryAgain(failed, tries) {
@@ -139,8 +180,8 @@ async function waitToTryAgain(failed, tries) {
   const [title, text] = wrong(failed);
   while (!tried && Date.now() < end) {
     const left = Math.ceil((end - Date.now()) / 1000);
-    const old = latest ? ["What is shown is of ", clock(seen), ". "] : [];
-    state("gone", title, { title, text, next: [old, `Trying again in ${left} s.`], again: true });
+    const old = latest ? ["The data below is from ", clock(seen), ". "] : [];
+    state("gone", title, { title, text, next: [old, `Retrying in ${left} s.`], again: true });
     await Promise.race([stopped, after(Math.min(1_000, end - Date.now()))]);
   }
 }
@@ -151,7 +192,7 @@ async function run() {
   for (;;) {
     const token = tokenOfPage();
     if (!token) {
-      await waitForToken("no-token", "No token", "This page shows a node to who has its token, and its address brought none.");
+      await waitForToken("no-token", "No token", "The dashboard needs a token, and this address has none.");
       continue;
     }
     while (document.hidden) await resumed.rung;
@@ -162,7 +203,7 @@ async function run() {
       if (renewed) continue;
       if (failed.status === 401) {
         forget();
-        await waitForToken("token-wrong", "The token is wrong", "The node has another token by now, or this is another node.");
+        await waitForToken("token-wrong", "The token is wrong", "The token has changed, or belongs to another node.");
         tries = 0;
         continue;
       }
@@ -184,7 +225,7 @@ byId("token-form").addEventListener("submit", (event) => {
   event.preventDefault();
   const field = byId("token");
   if (keep(field.value.trim())) given.ring();
-  else show("token-said", "A token has 64 digits, 0 to 9 and a to f.");
+  else show("token-said", "A token has 64 hexadecimal digits.");
   field.value = "";
 });
 let unseen = 0;
@@ -204,5 +245,8 @@ addEventListener("hashchange", () => {
   given.ring();
   again.ring();
 });
+for (const button of byId("views").children) button.addEventListener("click", () => selectView(button.dataset.view));
+handleActions(resume);
+selectView(sessionStorage.getItem("overlane-view") ?? "overview");
 
 run();

@@ -39,9 +39,9 @@ export class Unanswered extends Error {}
 
 const broken = (cause) => { throw new Unanswered(cause.message); };
 
-async function get(path, token, accept, signal) {
+async function get(path, token, accept, signal, { method, body, headers } = {}) {
   const answer = await fetch(path, {
-    headers: { authorization: `Bearer ${token}`, accept },
+    method, body, headers: { authorization: `Bearer ${token}`, accept, ...headers },
     credentials: "omit", cache: "no-store", redirect: "error", signal,
   }).catch(broken);
   if (answer.ok) return answer;
@@ -52,6 +52,13 @@ async function get(path, token, accept, signal) {
 export async function ask(path, token, signal) {
   const within = AbortSignal.any([signal, AbortSignal.timeout(ANSWER_WITHIN_MS)]);
   return (await get(path, token, "application/json", within)).json().catch(broken);
+}
+
+// Sends a request for the user. It has no timeout: sharing a large file hashes it first.
+export async function call(method, path, content, headers = {}) {
+  const isJson = typeof content === "object";
+  const request = { method, body: isJson ? JSON.stringify(content) : content, headers: { ...headers, ...(isJson && { "content-type": "application/json" }) } };
+  return (await get(path, token(), "application/json", undefined, request)).json().catch(broken);
 }
 
 // What happens in the node from now on, until it ends.

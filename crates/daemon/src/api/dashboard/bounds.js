@@ -21,9 +21,9 @@ function row(bound) {
   const near = part(current, limit) >= NEAR;
   const was = part(high_water, limit) >= NEAR;
   const words = `${mib(current, unit)} of ${mib(limit, unit)}${unit === "bytes" ? "" : ` ${unit}`}, ${percent(part(current, limit))}; `
-    + `at most ${percent(part(high_water, limit))} since the start`;
+    + `peak ${percent(part(high_water, limit))}`;
   return el("li", { class: near ? "near" : was && "was" }, code(name), bar(bound), el("p", {}, words),
-    (near || was) && el("p", {}, el("strong", {}, near ? "Near its limit. " : "Was near its limit. "), `There: ${at_limit}.`));
+    el("p", {}, (near || was) && el("strong", {}, near ? "Nearly full. " : "Was nearly full. "), `At the limit: ${at_limit}.`));
 }
 
 export function showBounds(bounds, delivery) {
@@ -36,7 +36,7 @@ export function showBounds(bounds, delivery) {
   const rest = sorted.length - shown.length;
   show("bounds",
     blocked && el("p", { class: "bad" }, "A sender has filled its share of ", code("queue.max_bytes"), "."),
-    (!blocked || near.length > 0) && el("p", {}, near.length === 0 ? "None is near its limit, or was since the start." : `${count(near.length, "bound is", "bounds are")} near the limit, or were.`),
+    (!blocked || near.length > 0) && el("p", {}, near.length === 0 ? "No limit has been approached since the node started." : `${count(near.length, "limit is or was", "limits are or were")} nearly reached.`),
     el("ul", { class: "bounds" }, shown.map(row)),
-    rest > 0 && el("p", { class: "empty" }, `${count(rest, "other is", "others are")} emptier: `, code("overlane bounds"), "."));
+    rest > 0 && el("p", { class: "empty" }, `${count(rest, "more limit", "more limits")}: `, code("overlane bounds"), "."));
 }

@@ -4,3 +4,4 @@ export function show(id: string, ...children: unknown[]): void;
 export function table(name: string, heads: string[], rows: unknown[][]): HTMLElement;
 export function empty(...children: unknown[]): HTMLElement;
 export function code(text: string): HTMLElement;
+export function byId(id: string): HTMLElement;

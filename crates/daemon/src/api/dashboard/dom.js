@@ -20,7 +20,13 @@ function made(node, attributes, children) {
 export function show(id, ...children) {
   const part = byId(id);
   const fresh = made(part.cloneNode(false), {}, children);
-  if (!part.isEqualNode(fresh)) part.replaceChildren(...fresh.childNodes);
+  if (part.isEqualNode(fresh)) return;
+  const focused = part.contains(document.activeElement) && part !== document.activeElement && document.activeElement.dataset;
+  part.replaceChildren(...fresh.childNodes);
+  if (!focused) return;
+  // Keep a keyboard user's position: on the same button, or else on the section's heading.
+  const same = [...part.querySelectorAll("button")].find(({ dataset }) => dataset.action === focused.action && dataset.argument === focused.argument);
+  (same ?? part.closest("section").querySelector("h2")).focus({ preventScroll: true });
 }
 
 // A table: its name for who hears it, heads, and rows of cells. A head that begins with # is of numbers;

@@ -14,18 +14,18 @@ function stream(text) {
 
 const WORDS = {
   link_up: (it) => ["Link to ", did(it.peer), " is up"],
-  link_down: (it) => ["Link to ", did(it.peer), ` ended: ${it.reason}`],
-  admitted: (it, times) => [`Admitted ${times > 1 ? `${number(times)} messages` : "a message"} as ${it.verdict}, `, stream(it.stream)],
-  refused: (it, times) => ["Refused ", times > 1 && `${number(times)} times `, "from ", did(it.peer), `, ${it.class}: `, code(it.error)],
-  unreachable: (it) => ["A message does not arrive: ", code(it.error), ", says ", did(it.reporter)],
-  session_lost: (it) => ["The session with ", did(it.with), " is lost on its side"],
-  send_progress: (it) => [`Send ${it.send}: ${bytes(it.placed_bytes)} of ${bytes(it.total_bytes)} in the lane`],
-  mail_waits: (it) => ["Mail from ", did(it.origin), " waits to be taken"],
-  mail_lost: (it) => ["Mail from ", did(it.origin), " can be admitted no more: ", code(it.error)],
-  mail_ended: (it) => ["Mail for ", did(it.destination), ` was ${it.outcome}, says `, did(it.by)],
+  link_down: (it) => ["Link to ", did(it.peer), ` closed: ${it.reason}`],
+  admitted: (it, times) => [`Admitted ${times > 1 ? `${number(times)} transactions` : "a transaction"} (${it.verdict}) `, stream(it.stream)],
+  refused: (it, times) => [`Refused ${count(times, "frame", "frames")} on the link to `, did(it.peer), ` (${it.class}): `, code(it.error)],
+  unreachable: (it) => [did(it.reporter), " could not forward a message: ", code(it.error)],
+  session_lost: (it) => [did(it.with), " lost its encrypted session with this node"],
+  send_progress: (it) => [`Send ${it.send}: ${bytes(it.placed_bytes)} of ${bytes(it.total_bytes)} sent`],
+  mail_waits: (it) => ["Mail from ", did(it.origin), " arrived"],
+  mail_lost: (it) => ["Mail from ", did(it.origin), " can no longer be admitted: ", code(it.error)],
+  mail_ended: (it) => ["Mail for ", did(it.destination), ` was ${it.outcome}, according to `, did(it.by)],
   store_failed: (it) => ["The store failed: ", code(it.error), ` ${it.message}`],
-  missed: (it) => [`${count(it.count, "event", "events")} came faster than this page took them`],
-  unseen: () => ["Nobody looked at this page: what happened until this instant is not in the list"],
+  missed: (it) => [`${count(it.count, "event", "events")} skipped, because they came too fast`],
+  unseen: () => ["Events were not recorded while this page was in the background"],
 };
 
 const BAD = new Set(["store_failed", "mail_lost", "unreachable"]);

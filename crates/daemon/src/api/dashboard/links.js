@@ -1,6 +1,6 @@
 // Who and where the node is, and its links with their lanes.
 import { code, el, empty, show } from "./dom.js";
-import { bytes, clock, count, did, duration, number } from "./words.js";
+import { bytes, clock, did, duration, number } from "./words.js";
 
 function tally(items, word) {
   const counts = new Map();
@@ -11,9 +11,9 @@ function tally(items, word) {
 function linksInWords({ links }) {
   const up = links.filter((link) => link.up);
   if (up.length === 0) return links.length === 0 ? "none" : "none yet";
-  const kinds = tally(up, (link) => link.path ?? "not known how").map(([path, of]) => `${of} ${path}`);
+  const kinds = tally(up, (link) => link.path ?? "of unknown type").map(([path, of]) => `${of} ${path}`);
   const quiet = up.filter((link) => link.disturbed).length;
-  return [...kinds, ...(quiet > 0 ? [`${quiet} of them not heard for a while`] : [])].join(", ");
+  return [...kinds, ...(quiet > 0 ? [`${quiet} of them silent`] : [])].join(", ");
 }
 
 function storeInWords({ store, references_failed, groups_failed, mail_failed, delivery }) {
@@ -27,17 +27,17 @@ function storeInWords({ store, references_failed, groups_failed, mail_failed, de
 export function showNode(status) {
   const refused = Object.values(status.api_refused).reduce((sum, of) => sum + of, 0);
   const said = [
-    ["Did", el("code", { class: "long" }, status.did)],
-    ["Account", el("code", { class: "long" }, status.did_key)],
+    ["DID", el("code", { class: "long" }, status.did)],
+    ["Public key", el("code", { class: "long" }, status.did_key)],
     ["Network", String(status.network)],
-    ["Takes offers at", status.url ? el("code", { class: "long" }, status.url) : "no address"],
-    ["Up", duration(status.uptime_ms)],
+    ["Listens at", status.url ? el("code", { class: "long" }, status.url) : "no address"],
+    ["Uptime", duration(status.uptime_ms)],
     ["Links", linksInWords(status)],
-    ["Store", storeInWords(status)],
-    ["Delegation until", clock(status.delegation_ends_ms)],
+    ["Replay store", storeInWords(status)],
+    ["Signing key valid until", clock(status.delegation_ends_ms)],
     ["Home", el("code", { class: "long" }, status.home)],
-    ...status.ice_servers.map((it) => ["ICE server", [code(it.url), ` ${it.state}`, it.error && ` (${it.error})`]]),
-    ["API refused", count(refused, "request", "requests")],
+    ...status.ice_servers.map((it) => ["STUN or TURN server", [code(it.url), ` ${it.state}`, it.error && ` (${it.error})`]]),
+    ["Refused API calls", number(refused)],
   ];
   show("node", said.map(([term, words]) => el("div", {}, el("dt", {}, term), el("dd", {}, words))));
 }
@@ -52,18 +52,18 @@ function lane(of) {
 }
 
 function link(of) {
-  const about = [of.up ? of.path ?? "way not known" : "not up: on its way, or ending", of.round_trip_ms !== null && `${of.round_trip_ms} ms there and back`,
-    of.dialed_url ? "dialled" : "accepted", of.disturbed && "nothing heard for a while"].filter(Boolean).join(", ");
+  const about = [of.up ? of.path ?? "unknown path" : "connecting or closing", of.round_trip_ms !== null && `round trip ${of.round_trip_ms} ms`,
+    of.dialed_url ? "outgoing" : "incoming", of.disturbed && "silent"].filter(Boolean).join(", ");
   return el("tbody", { class: of.disturbed && "disturbed" },
     el("tr", { class: "of" }, el("th", { scope: "rowgroup", colspan: 6 }, did(of.peer), ` ${about}`)), of.lanes.map(lane));
 }
 
 export function showLinks({ links, peers }) {
   const waiting = peers.filter((peer) => peer.state !== "linked");
-  const notLinked = waiting.map((peer) => el("p", { class: "missing" }, code(peer.url), ` is to be linked to, and is ${peer.state}`,
+  const notLinked = waiting.map((peer) => el("p", { class: "missing" }, code(peer.url), peer.state === "dialing" ? " is being dialled" : " is not linked; waiting to retry",
     peer.error && [": ", peer.error.message, " (", code(peer.error.error), ")"]));
   if (links.length === 0) {
-    show("links", empty("No link. ", code("overlane peer add URL"), " stays linked to a node."), notLinked);
+    show("links", empty("No links. Add a peer with ", code("overlane peer add URL"), "."), notLinked);
     return;
   }
   show("links", el("table", { class: "lanes" },

@@ -5,6 +5,8 @@
 //! send to nobody; it takes the token out of the address at once. Law (own code alone): the page may run,
 //! load and ask nothing that does not come from here ([`POLICY`]), and stands in no other page.
 
+pub(super) mod routes;
+
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
@@ -44,6 +46,9 @@ const FILES: &[(&str, &str, &str)] = &[
     ("mail.js", SCRIPT, include_str!("mail.js")),
     ("bounds.js", SCRIPT, include_str!("bounds.js")),
     ("events.js", SCRIPT, include_str!("events.js")),
+    ("overview.js", SCRIPT, include_str!("overview.js")),
+    ("actions.js", SCRIPT, include_str!("actions.js")),
+    ("controls.js", SCRIPT, include_str!("controls.js")),
 ];
 
 /// Returns the dashboard page. The page needs no token, but its API requests do.

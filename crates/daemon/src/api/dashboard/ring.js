@@ -1,7 +1,7 @@
 // The ring as a picture: this node on top, the others clockwise in the ring's order, each as far round as
 // it is, but never so near to the next that the two could not be told apart.
 import { code, el, empty, show, svg, table } from "./dom.js";
-import { count, did, short } from "./words.js";
+import { count, did, nameOf, short } from "./words.js";
 
 // Half the picture's width and height, with room for names beside the ring.
 const WIDE = 235;
@@ -75,7 +75,7 @@ function picture(own, nodes) {
   });
   const marks = nodes.map((node, index) => svg("g", { class: how(node) },
     svg("title", {}, `${node.did}, ${ROLES[node.role] ?? node.role}`),
-    mark(node.role, at(angles[index], RADIUS)), name(short(node.did), angles[index])));
+    mark(node.role, at(angles[index], RADIUS)), name(nameOf(node.did)?.slice(0, 10) ?? short(node.did), angles[index])));
   return svg("svg", { viewBox: `0 0 ${2 * WIDE} ${2 * HIGH}`, role: "img", "aria-labelledby": "ring-caption" },
     svg("circle", { class: "circle", cx: WIDE, cy: HIGH, r: RADIUS }),
     ways, marks,
@@ -86,10 +86,10 @@ const legend = (role) => el("li", {},
   svg("svg", { viewBox: "0 0 24 24", class: "key", "aria-hidden": "true" }, mark(role, [12, 12])), ROLES[role]);
 
 function reached(node) {
-  if (node.disturbed) return "direct, nothing heard for a while";
+  if (node.disturbed) return "direct, silent";
   if (node.direct) return node.path ?? "direct";
-  if (node.via) return ["by way of ", did(node.via)];
-  return node.error ? ["not at all: ", code(node.error)] : "not at all";
+  if (node.via) return ["via ", did(node.via)];
+  return node.error ? ["unreachable: ", code(node.error)] : "unreachable";
 }
 
 const share = (round) => (round < 0.0001 ? "< 0.01 %" : `${(round * 100).toFixed(2)} %`);
@@ -99,8 +99,7 @@ export function showRing(status) {
   if (nodes.length === 0) {
     show("ring", picture(status.did, []));
     show("ring-caption", "This node is alone in its ring.");
-    show("ring-nodes", empty("To join others: ", code("overlane join TICKET"), ", with what ",
-      code("overlane invite"), " prints there."));
+    show("ring-nodes", empty("Run ", code("overlane invite"), " on another node, then ", code("overlane join TICKET"), " here."));
     return;
   }
   show("ring", picture(status.did, nodes),
@@ -108,8 +107,8 @@ export function showRing(status) {
   const direct = nodes.filter((it) => it.direct).length;
   const via = nodes.filter((it) => how(it) === "via").length;
   const confirmed = status.place_confirmed_ago_ms;
-  show("ring-caption", `This node and ${count(nodes.length, "other", "others")} that it knows, clockwise: ${direct} linked, `
-    + `${via} by way of others. ${confirmed === null ? "No lookup has confirmed its place yet." : "A lookup has confirmed its place."}`);
-  show("ring-nodes", table("Nodes of the ring, clockwise", ["Node", "Is", "Reached", "#Round"],
+  show("ring-caption", `This node and ${count(nodes.length, "neighbour", "neighbours")}, clockwise: ${direct} linked, `
+    + `${via} via other nodes. ${confirmed === null ? "No lookup has confirmed its position yet." : "A lookup has confirmed its position."}`);
+  show("ring-nodes", table("Nodes of the ring, clockwise", ["Node", "Role", "Path", "#Distance"],
     nodes.map((node) => [did(node.did), ROLES[node.role] ?? node.role, reached(node), share(node.round)])));
 }

@@ -4,3 +4,7 @@ export function count(value: number, one: string, many: string): string;
 export function did(text: string): HTMLElement;
 export function bytes(value: number): string;
 export function duration(ms: number): string;
+export function clock(ms: number): HTMLElement;
+export function setNames(contacts: { did: string, name: string | null }[]): void;
+export function nameOf(did: string): string | undefined;
+export function short(did: string): string;

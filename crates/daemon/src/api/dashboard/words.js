@@ -7,8 +7,17 @@ export const number = (value) => plain.format(value);
 
 export const count = (value, one, many) => `${number(value)} ${value === 1 ? one : many}`;
 
-// The first digits of a Did, and the whole of it for who points at it.
-export const did = (text) => el("code", { class: "did", title: text }, short(text));
+let names = new Map();
+
+export function setNames(contacts) {
+  names = new Map(contacts.filter((it) => it.name !== null).map((it) => [it.did, it.name]));
+}
+
+export const nameOf = (text) => names.get(text);
+
+// A contact's name, or the first digits of a DID. The tooltip has the whole DID.
+export const did = (text) => (names.has(text) ? el("bdi", { class: "name", title: text }, names.get(text))
+  : el("code", { class: "did", title: text }, short(text)));
 
 export const short = (text) => text.slice(0, 8);
 

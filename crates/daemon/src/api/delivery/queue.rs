@@ -266,6 +266,8 @@ pub(super) async fn retry(
 pub(super) struct ListParams {
     /// List the parked messages instead.
     parked: Option<bool>,
+    /// Include UTF-8 bodies of up to 30 KiB, and list at most 136 messages. Ignored with `parked`.
+    text: Option<bool>,
     /// Only this sender's messages.
     from: Option<String>,
     /// Only messages in this namespace.
@@ -287,9 +289,13 @@ pub(super) async fn list_queue(
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let listed = match params.parked {
         Some(true) => daemon.node.queue().parked(filter, limit).await?,
+        _ if params.text == Some(true) => daemon.node.queue().peek(filter, limit).await?,
         _ => daemon.node.queue().waiting(filter, limit).await?,
     };
-    Ok(Json(MessageList {
-        messages: describe(&daemon, &listed),
-    }))
+    let mut messages = describe(&daemon, &listed);
+    for (message, queued) in messages.iter_mut().zip(&listed) {
+        let whole = params.text == Some(true) && queued.body.len() as u64 == queued.bytes;
+        message.text = queued.text().filter(|_| whole).map(str::to_owned);
+    }
+    Ok(Json(MessageList { messages }))
 }

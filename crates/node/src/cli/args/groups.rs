@@ -28,7 +28,7 @@ pub(in crate::cli) enum Groups {
     Invite {
         /// The group's local name or ID
         group: String,
-        /// The account: its did:key:z… from `overlane id`
+        /// The account: a contact name, or any identifier from `overlane id`
         account: String,
         /// Also let it host the group
         #[arg(long)]

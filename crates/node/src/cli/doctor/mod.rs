@@ -7,6 +7,7 @@
 mod delivery;
 mod mail;
 mod peers;
+mod problems;
 mod running;
 mod stopped;
 mod way;
@@ -23,6 +24,7 @@ use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, span};
 use super::{ask, only_if_running};
+pub(super) use problems::problem_check;
 
 /// How a step came out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

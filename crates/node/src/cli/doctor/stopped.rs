@@ -197,7 +197,7 @@ fn folder(home: &Home, output: &Output) -> Step {
     }
 }
 
-fn disk(home: &Home) -> Step {
+pub(super) fn disk(home: &Home) -> Step {
     let tried = format!("look at the disk of {}", home.dir().display());
     let free =
         rustix::fs::statvfs(home.dir()).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));

@@ -1,0 +1,128 @@
+// What the overview's buttons and forms do. An action returns the text for its section's status line.
+import { call } from "./ask.js";
+import { copy, failure, peerText, prompt, showTicket, valuesOf } from "./controls.js";
+import { byId, code, el } from "./dom.js";
+import { describe } from "./overview.js";
+import { did } from "./words.js";
+
+/** @typedef {import("./overview.js").Sent} Sent */
+/** @typedef {{ ticket: string }} Ticket */
+
+const PEER = { name: "account", label: "Contact name or DID", list: "contact-names" };
+
+/** @param {string} id */
+const field = (id) => /** @type {HTMLInputElement} */ (byId(id));
+
+// Submitting an unchanged draft again reuses its idempotency key, so a lost response causes no duplicate.
+let draft = { content: "", key: "" };
+
+/** @type {(text: string) => string} */
+const hex = (text) => Array.from(new TextEncoder().encode(text), (byte) => byte.toString(16).padStart(2, "0")).join("");
+
+/** @type {Record<string, (argument: string, values: Record<string, string>) => Promise<unknown>>} */
+const ACTIONS = {
+  copy,
+
+  async send(_, { to, text }) {
+    const content = JSON.stringify([to, text]);
+    if (draft.content !== content) draft = { content, key: crypto.randomUUID() };
+    const query = new URLSearchParams({ to, wait: "10s", until: "settled" });
+    /** @type {Sent} */
+    const sent = await call("POST", `/v1/messages?${query}`, text, { "idempotency-key": draft.key });
+    draft = { content: "", key: "" };
+    const rejected = sent.state === "rejected";
+    if (!rejected && field("send-text").value === text) field("send-text").value = "";
+    return el("span", { class: rejected && "bad" }, "The message to ", did(sent.to), ` ${describe(sent)}.`);
+  },
+
+  async compose(to) {
+    field("send-to").value = to;
+    field("send-text").focus();
+  },
+
+  acknowledge: (id) => prompt({ title: "Delete this message?", text: "It leaves the receive queue, and no program will receive it.", verb: "Delete" },
+    () => call("POST", "/v1/ack", { ids: [id] }).then(() => "Deleted.")),
+
+  cancel: (id) => prompt({ title: "Stop sending this message?", text: "A copy that was already sent or stored as mail may still arrive.", verb: "Stop sending" },
+    async () => `The message ${describe(await call("DELETE", `/v1/outbox/${id}`))}.`),
+
+  addContact: (peer) => prompt({
+    title: "Add contact", verb: "Add",
+    fields: [{ name: "name", label: "Name" }, { name: "peer", label: "DID or ticket", value: peer }],
+  }, (values) => call("POST", "/v1/contacts", values).then(() => `Added ${values.name}.`)),
+
+  removeContact: (peer) => prompt({ title: "Remove this contact?", text: did(peer), verb: "Remove" },
+    () => call("DELETE", "/v1/contacts", { peer }).then(() => "Removed.")),
+
+  block: (peer) => prompt({ title: "Block this account?", verb: "Block",
+    text: ["This node will refuse the messages and file fetches of ", did(peer), ", and hide its group posts."] },
+  () => call("POST", "/v1/contacts/block", { peer }).then(() => "Blocked.")),
+
+  unblock: (peer) => call("POST", "/v1/contacts/unblock", { peer }).then(() => "Unblocked."),
+
+  async invite() {
+    /** @type {Ticket} */
+    const { ticket } = await call("POST", "/v1/invite", {});
+    await showTicket("Invitation", ["The other person runs ", code("overlane contact add NAME TICKET"),
+      ", or pastes this into Add contact on their dashboard."], ticket);
+  },
+
+  createGroup: () => prompt({ title: "Create group", verb: "Create", fields: [{ name: "name", label: "Group name" }] },
+    (values) => call("POST", "/v1/groups", values).then(() => "Created.")),
+
+  joinGroup: () => prompt({ title: "Join group", verb: "Join", fields: [{ name: "ticket", label: "Group ticket" }] },
+    (values) => call("POST", "/v1/groups/join", values).then(() => "Joined.")),
+
+  post: (group) => prompt({ title: "Post to the group", verb: "Post", fields: [{ name: "text", label: "Text" }] },
+    ({ text }) => call("POST", "/v1/groups/post", { group, bodies: [hex(text)] }).then(() => "Posted.")),
+
+  async inviteMember(group) {
+    /** @type {Ticket | undefined} */
+    const invited = await prompt({ title: "Invite to the group", verb: "Invite", fields: [PEER] },
+      ({ account }) => call("POST", "/v1/groups/invite", { group, account, member: true, host: false }));
+    if (invited) await showTicket("Group ticket", ["The new member runs ", code("overlane group join TICKET"), "."], invited.ticket);
+  },
+
+  removeMember: (group) => prompt({ title: "Remove a member", text: "The member cannot read later posts.", verb: "Remove", fields: [PEER] },
+    ({ account }) => call("POST", "/v1/groups/remove", { group, account }).then(() => "Removed.")),
+
+  async share() {
+    /** @type {Ticket & { name: string } | undefined} */
+    const shared = await prompt({ title: "Share a file", verb: "Share", fields: [{ name: "path", label: "Absolute path on the node's machine" }] },
+      (values) => call("POST", "/v1/share", values));
+    if (shared) await showTicket("File ticket", ["Anyone with this ticket can fetch ", peerText(shared.name), " with ", code("overlane fetch TICKET"), "."], shared.ticket);
+  },
+
+  revoke: (number) => prompt({ title: "Revoke this share?", text: "Its tickets stop working for good. Copies that were already fetched remain.", verb: "Revoke",
+    fields: [{ name: "reason", label: "Reason, shown to ticket holders", value: "no longer shared" }] },
+  ({ reason }) => call("POST", "/v1/refs/revoke", { number: Number(number), reason }).then(() => "Revoked.")),
+};
+
+/**
+ * Runs the overview's actions from now on.
+ * @param {() => void} changed called after each action
+ */
+export function handleActions(changed) {
+  /** @type {WeakSet<HTMLElement>} */
+  const running = new WeakSet();
+  /** @type {(source: HTMLElement, values: Record<string, string>) => Promise<void>} */
+  const run = async (source, values) => {
+    const { action = "", argument = "" } = source.dataset;
+    const result = source.closest("section")?.querySelector(".result");
+    if (running.has(source)) return;
+    running.add(source);
+    result?.replaceChildren(action === "send" ? "Sending…" : "");
+    const text = await ACTIONS[action](argument, values).catch(failure);
+    result?.replaceChildren(...el("span", {}, text).childNodes);
+    running.delete(source);
+    changed();
+  };
+  byId("overview").addEventListener("click", ({ target }) => {
+    const source = /** @type {HTMLElement} */ (target).closest("button[data-action]");
+    if (source instanceof HTMLElement) run(source, {});
+  });
+  byId("overview").addEventListener("submit", (event) => {
+    event.preventDefault();
+    if (event.target instanceof HTMLFormElement) run(event.target, valuesOf(event.target));
+  });
+}

@@ -1,0 +1,194 @@
+// The overview: problems, messages, contacts, groups and shared files.
+import { ask, Refused } from "./ask.js";
+import { button, failure, peerText } from "./controls.js";
+import { code, el, empty, show } from "./dom.js";
+import { bytes, clock, count, did, nameOf, number, short } from "./words.js";
+
+/**
+ * @typedef {{ did: string, name: string | null, blocked: boolean }} Contact
+ * @typedef {{ accept: string, contacts: Contact[] }} Contacts
+ * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null }} Status
+ * @typedef {{ severity: string, summary: string, explanation: string | null, remedy: string | null }} Problem
+ * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null }} Received
+ * @typedef {{ id: string, to: string, state: string, problem: string | null, pending: { bytes: number, accepted_ms: number } | null }} Sent
+ * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, courses: { error: string | null }[] }} Group
+ * @typedef {{ number: number, kind: string, state: string, reason: { text: string } | null, holders: string[], file: { name: string, size: number } | null }} Share
+ */
+
+// Entries of a message list, and characters of a message.
+const LISTED = 10;
+const TEXT_SHOWN = 600;
+
+/** @type {Record<string, string>} */
+const STATES = {
+  delivered: "was delivered",
+  held: "is stored as mail, because the recipient is offline",
+  queued: "is waiting for confirmation",
+  rejected: "was rejected as too large for the recipient",
+  cancelled: "was cancelled before it was sent",
+  expired: "expired before it was sent",
+  cancelled_unconfirmed: "was cancelled, but may have arrived",
+  expired_unconfirmed: "expired, but may have arrived",
+};
+
+/** @type {Record<string, string>} */
+const PROBLEMS = {
+  "delivery/refused": "was rejected; ask the recipient to add you as a contact",
+  "delivery/offline": "is waiting, because the recipient is offline",
+  "delivery/receiver_full": "is waiting, because the recipient's queue is full",
+  "seal/no_key": "is waiting, because no node knows the recipient's key; check the DID",
+};
+
+/** @param {Sent} sent */
+export function describe({ state, problem }) {
+  if (problem === null || state === "held") return STATES[state] ?? state;
+  return PROBLEMS[problem] ?? `is waiting (${problem})`;
+}
+
+/** @type {(did: string) => string} */
+const label = (did) => nameOf(did) ?? short(did);
+
+/** @type {(content: unknown[], buttons?: unknown[]) => HTMLElement} */
+const item = (content, buttons = []) =>
+  el("li", {}, el("div", {}, content), buttons.some(Boolean) && el("p", { class: "buttons" }, buttons));
+
+/** @type {(...content: unknown[]) => HTMLElement} */
+const detail = (...content) => el("p", { class: "detail" }, content);
+
+/** @type {(items: HTMLElement[], ...none: unknown[]) => HTMLElement} */
+const list = (items, ...none) => (items.length > 0 ? el("ul", { class: "items" }, items) : empty(none));
+
+/**
+ * Text from `doctor`, with commands as code and names for DIDs.
+ * @param {string} text
+ */
+const prose = (text) => text.replace(/\b[0-9a-f]{40}\b/g, (it) => nameOf(it) ?? it)
+  .split("`").map((part, at) => (at % 2 === 1 || part.startsWith("overlane ") ? code(part) : peerText(part)));
+
+/** @param {Problem[]} problems */
+export function showProblems(problems) {
+  show("problems", list(problems.map(({ severity, summary, explanation, remedy }) => item([
+    el("p", {}, el("strong", { class: severity }, severity === "bad" ? "Error: " : "Warning: "), prose(summary)),
+    explanation && detail(prose(explanation)),
+    remedy && el("p", {}, el("strong", {}, "What to do: "), prose(remedy)),
+  ])), "No problems found."));
+}
+
+/** @param {Received} message */
+function unread({ id, from, namespace, bytes: size, received_ms, sealed, text }) {
+  const body = text === null ? detail("Binary or large; save it with ", code("overlane recv --save DIR"), ".")
+    : el("p", { class: "body" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…");
+  const subject = `message from ${label(from)}`;
+  return item([
+    el("p", {}, did(from), " ", el("span", { class: "detail" }, clock(received_ms), `, ${bytes(size)}`,
+      namespace !== "text" && namespace !== "" && [", ", peerText(namespace)], !sealed && ", not encrypted")),
+    body,
+  ], [
+    button("Reply", `to ${label(from)}`, "compose", nameOf(from) ?? from),
+    !nameOf(from) && [button("Add", `${label(from)} as a contact`, "addContact", from), button("Block", label(from), "block", from)],
+    button("Delete", subject, "acknowledge", id),
+  ]);
+}
+
+/** @param {Sent} sent */
+const pending = (sent) => item([
+  el("p", {}, "To ", did(sent.to), " ", sent.pending && el("span", { class: "detail" }, clock(sent.pending.accepted_ms), `, ${bytes(sent.pending.bytes)}`)),
+  detail(`It ${describe(sent)}.`),
+], [sent.pending && button("Cancel", `message to ${label(sent.to)}`, "cancel", sent.id)]);
+
+/** @type {(contact: Contact, linked: boolean) => HTMLElement} */
+function contact({ did: account, name, blocked }, linked) {
+  const who = name ?? short(account);
+  return item([
+    el("p", {}, el("strong", {}, name === null ? "No name" : peerText(name)), " ", blocked && el("span", { class: "bad" }, "blocked")),
+    detail(el("code", { title: account }, short(account)), linked && ", linked"),
+  ], [
+    !blocked && button("Message", who, "compose", name ?? account),
+    button("Copy DID", `of ${who}`, "copy", account),
+    blocked ? button("Unblock", who, "unblock", account) : button("Block", who, "block", account),
+    name !== null && button("Remove", who, "removeContact", account),
+  ]);
+}
+
+/** @type {(group: Group, own: string) => HTMLElement} */
+function group({ group: id, name, owned, member, members, posts, waiting, courses }, own) {
+  const others = members.filter((it) => it !== own);
+  const error = courses.find((it) => it.error)?.error;
+  return item([
+    el("p", {}, el("strong", {}, peerText(name)), " ", el("span", { class: "detail" }, count(posts, "post", "posts"), owned && ", owned by you")),
+    detail(member ? "You" : "You are not a member", others.slice(0, LISTED).map((it) => [", ", did(it)]),
+      others.length > LISTED && ` and ${number(others.length - LISTED)} more`),
+    waiting > 0 && detail(`${count(waiting, "post is", "posts are")} waiting for a host.`),
+    error && el("p", { class: "warning" }, "The last sync failed: ", code(error)),
+  ], [
+    member && button("Post", `to ${name}`, "post", id),
+    owned && button("Invite", `to ${name}`, "inviteMember", id),
+    owned && others.length > 0 && button("Remove member", `from ${name}`, "removeMember", id),
+  ]);
+}
+
+/** @param {Share} share */
+function share({ number: id, state, reason, holders, file }) {
+  const name = file?.name ?? `Reference ${id}`;
+  return item([
+    el("p", {}, el("strong", {}, peerText(name)), " ", file && el("span", { class: "detail" }, bytes(file.size))),
+    detail(state === "live" ? `Shared; ${count(holders.length, "node has", "nodes have")} opened it` : ["Revoked", reason && [": ", peerText(reason.text)]]),
+  ], [state === "live" && button("Revoke", name, "revoke", String(id))]);
+}
+
+/** @type {(total: number, shown: number, command: string) => HTMLElement | false} */
+const more = (total, shown, command) => total > shown && detail(`${number(total - shown)} more: `, code(command));
+
+/**
+ * @param {Status} status
+ * @param {Contacts} contacts
+ * @param {string} token
+ * @param {AbortSignal} signal
+ */
+export async function refreshOverview(status, { accept, contacts }, token, signal) {
+  /**
+   * Fills one section. A failed store affects only the sections that need it.
+   * @param {string} id
+   * @param {() => Promise<unknown>} content
+   */
+  const section = async (id, content) => show(id, await content().catch((error) => {
+    if (error instanceof Refused && error.status !== 401) return el("p", {}, failure(error));
+    throw error;
+  }));
+  /** @type {<T>(path: string) => Promise<T>} */
+  const get = (path) => ask(path, token, signal);
+  const [received, outbox] = [status.delivery?.queue.messages ?? 0, status.delivery?.outbox.messages ?? 0];
+  const linked = new Set(status.links.filter((it) => it.up).map((it) => it.peer));
+
+  show("own", button("Copy my DID", "to the clipboard", "copy", status.did));
+  show("contact-names", contacts.map((it) => it.name !== null && el("option", { value: it.name })));
+  show("contacts", accept === "contacts" && el("p", { class: "help" }, "This node accepts messages only from contacts."),
+    list(contacts.map((it) => contact(it, linked.has(it.did))), "No contacts yet. Invite someone, or add the ticket they gave you."));
+  show("unread-title", "Unread messages", received > 0 && ` (${number(received)})`);
+  show("pending-title", "Pending messages", outbox > 0 && ` (${number(outbox)})`);
+  await Promise.all([
+    section("unread", async () => {
+      /** @type {{ messages: Received[] }} */
+      const { messages } = await get(`/v1/queue?limit=${LISTED}&text=true`);
+      return [list(messages.map(unread), received > 0 ? "All are being processed or are parked." : "No unread messages."),
+        messages.length > 0 && more(received, messages.length, "overlane recv")];
+    }),
+    section("pending", async () => {
+      /** @type {{ messages: Sent[] }[]} */
+      const [{ messages }, failed] = await Promise.all([get(`/v1/outbox?limit=${LISTED}`), get(`/v1/outbox?limit=${LISTED}&failed=true`)]);
+      return [list(messages.map(pending), "No messages are waiting for delivery."), more(outbox, messages.length, "overlane outbox list"),
+        failed.messages.length > 0 && [el("h3", {}, "Not delivered in the last 7 days"), list(failed.messages.map(pending))],
+        failed.messages.length === LISTED && detail("Full list: ", code("overlane outbox list --failed"))];
+    }),
+    section("groups", async () => {
+      /** @type {{ groups: Group[] }} */
+      const { groups } = await get("/v1/groups");
+      return list(groups.map((it) => group(it, status.did)), "No groups.");
+    }),
+    section("shares", async () => {
+      /** @type {{ references: Share[] }} */
+      const { references } = await get("/v1/refs");
+      return list(references.filter((it) => it.kind === "shared").map(share), "No shared files.");
+    }),
+  ]);
+}

@@ -1,0 +1,144 @@
+//! Routes for the dashboard: its listener on demand, the problem list and invitations.
+
+use std::net::Ipv4Addr;
+use std::sync::{Arc, OnceLock};
+
+use axum::extract::State;
+use overlane_core::ring::Ticket;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpListener;
+use tokio::sync::OnceCell;
+use tokio::task::spawn_blocking;
+use utoipa::ToSchema;
+use zeroize::Zeroizing;
+
+use super::DASHBOARD_PATH;
+use crate::api::json::Json;
+use crate::api::object::Object;
+use crate::api::openapi::Refused;
+use crate::api::server::{Answer, Asked, Daemon, Shared};
+use crate::api::{ApiError, Gate, Nothing, report};
+
+/// Finds the problems of the running node. It may block, and may call the node's socket.
+pub type ProblemCheck = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
+
+#[derive(Default)]
+pub(in crate::api) struct Dashboard {
+    /// The page's address with its token, once a listener is open.
+    pub(in crate::api) url: OnceCell<Zeroizing<String>>,
+    pub(in crate::api) check: OnceLock<ProblemCheck>,
+}
+
+/// Where a browser on this machine shows the node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct DashboardReport {
+    /// The page's address. The token after `#` gives full control of the node.
+    pub url: String,
+}
+
+/// Something that needs the operator's attention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Problem {
+    /// `bad` if something does not work, otherwise `warning`.
+    pub severity: String,
+    /// What was found.
+    pub summary: String,
+    /// What it means.
+    pub explanation: Option<String>,
+    /// What to do.
+    pub remedy: Option<String>,
+}
+
+/// The node's current problems.
+#[derive(Serialize, ToSchema)]
+pub(in crate::api) struct ProblemsReport {
+    /// The most severe first.
+    problems: Vec<Problem>,
+}
+
+/// An invitation to this node's network.
+#[derive(Serialize, ToSchema)]
+pub(in crate::api) struct InviteReport {
+    /// For `overlane join` or `overlane contact add`.
+    ticket: String,
+}
+
+pub(in crate::api) fn page_url(api: &str, gate: &Gate) -> Zeroizing<String> {
+    Zeroizing::new(format!("{api}{DASHBOARD_PATH}#{}", gate.token()))
+}
+
+/// Returns the dashboard's address, opening a loopback listener if `api.listen` is not set.
+///
+/// That listener and its token last until the node stops.
+#[utoipa::path(post, path = "/v1/dashboard", operation_id = "open_dashboard", request_body = Nothing,
+    responses((status = 200, description = "the address", body = DashboardReport), Refused))]
+pub(in crate::api) async fn open(
+    State(daemon): Shared,
+    asked: Asked<Nothing>,
+) -> Answer<DashboardReport> {
+    let Json(Object(Nothing {})) = asked?;
+    let url = daemon
+        .dashboard
+        .url
+        .get_or_try_init(|| listen(&daemon))
+        .await?;
+    Ok(Json(DashboardReport {
+        url: url.to_string(),
+    }))
+}
+
+/// The token is not the home's: after the node stops, another user could bind this port and
+/// receive the token from an open page.
+async fn listen(daemon: &Arc<Daemon>) -> Result<Zeroizing<String>, ApiError> {
+    let failed = |cause: &dyn std::error::Error| ApiError::NoDashboard {
+        cause: cause.to_string(),
+    };
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+        .await
+        .map_err(|it| failed(&it))?;
+    let address = listener.local_addr().map_err(|it| failed(&it))?;
+    let gate = Gate::temporary(address).map_err(|it| failed(&it))?;
+    let url = page_url(&format!("http://{address}"), &gate);
+    daemon.serve_tcp(listener, gate);
+    Ok(url)
+}
+
+/// Lists the problems that `overlane doctor` finds in the running node, with their remedies.
+#[utoipa::path(get, path = "/v1/problems",
+    responses((status = 200, description = "the problems; none if all is well", body = ProblemsReport), Refused))]
+pub(in crate::api) async fn problems(State(daemon): Shared) -> Answer<ProblemsReport> {
+    let problems = match daemon.dashboard.check.get().cloned() {
+        Some(check) => spawn_blocking(move || check()).await.ok().flatten(),
+        None => None,
+    };
+    if let Some(problems) = problems {
+        return Ok(Json(ProblemsReport { problems }));
+    }
+    // Without the checks, a failed store is still reported.
+    let health = report::health(&daemon.full_status().await?);
+    let problems = Vec::from_iter((!health.healthy).then(|| Problem {
+        severity: "bad".to_owned(),
+        summary: health.why,
+        explanation: None,
+        remedy: Some("run `overlane doctor`".to_owned()),
+    }));
+    Ok(Json(ProblemsReport { problems }))
+}
+
+/// Creates a ticket with which another node joins this one's network.
+#[utoipa::path(post, path = "/v1/invite", operation_id = "invite_node", request_body = Nothing,
+    responses((status = 200, description = "the ticket", body = InviteReport), Refused))]
+pub(in crate::api) async fn invite(
+    State(daemon): Shared,
+    asked: Asked<Nothing>,
+) -> Answer<InviteReport> {
+    let Json(Object(Nothing {})) = asked?;
+    let (network, did, urls) = (daemon.node.network(), daemon.node.did(), daemon.node.urls());
+    if urls.is_empty() {
+        return Err(ApiError::NoUrl);
+    }
+    let ticket = Ticket { network, did, urls }.to_string();
+    Ok(Json(InviteReport { ticket }))
+}

@@ -1,0 +1,34 @@
+//! The checks of a running node, as the dashboard's problem list.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use overlane_node::api::{Problem, ProblemCheck};
+use overlane_node::home::Home;
+
+use super::{Finding, Step, delivery, diagnosis, mail, running, running_status, stopped};
+use crate::cli::output::Output;
+
+/// Leaves out the checks that wait, or that decrypt the key: the dashboard repeats this every few seconds.
+pub(in crate::cli) fn problem_check(home: &Home, output: &Output) -> ProblemCheck {
+    let (home, output) = (home.clone(), output.clone());
+    Arc::new(move || {
+        let status = running_status(&home).ok()??;
+        let mut steps = running::steps(&status, &diagnosis(&home), &output);
+        steps.push(stopped::disk(&home));
+        // A failed mail store is in the status, and must not hide the other problems.
+        steps.extend(mail::in_short(&home, &output).into_iter().flatten());
+        steps.extend(delivery::of_running(&home, &output).ok()?);
+        steps.retain(|step| step.finding != Finding::Good);
+        steps.sort_by_key(|step| Reverse(step.finding));
+        Some(steps.into_iter().map(problem).collect())
+    })
+}
+
+fn problem(step: Step) -> Problem {
+    let mut problem = Problem::default();
+    problem.severity = step.finding.word().to_owned();
+    problem.summary = format!("{}: {}", step.tried, step.found);
+    (problem.explanation, problem.remedy) = (step.meaning, step.next);
+    problem
+}
