@@ -276,7 +276,7 @@ impl World<'_> {
         };
         self.heed_registry(to);
         self.next_link += 1;
-        let end = End::new(id, jitter, now.steady_ms);
+        let end = End::new(id, jitter, now.steady_ms, self.limits_of(to).quota);
         let state = SimLink {
             ends: [None, Some(end)],
             ways: Default::default(),
@@ -328,10 +328,11 @@ impl World<'_> {
         answer: &Verified<Answer>,
     ) -> bool {
         let (now, jitter) = (self.now_at(node), self.chance.next_u64());
+        let quota = self.limits_of(node).quota;
         let Some(state) = self.links.get_mut(&link).filter(|it| it.node(0) == node) else {
             return false;
         };
-        let mut end = End::new(id, jitter, now.steady_ms);
+        let mut end = End::new(id, jitter, now.steady_ms, quota);
         end.witness = Some((answer.life().issued_ms, now.steady_ms));
         state.ends = [Some(end), state.ends.get_mut(1).and_then(Option::take)];
         self.attach((link, 0), node, id, answer.signer());

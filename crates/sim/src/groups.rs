@@ -14,7 +14,7 @@ use overlane_storage_native::LogsStore;
 use super::check::{Read, of_groups, of_rounds};
 use super::forged::Forged;
 use super::mailbox::OnDisk;
-use super::names::{Act, Broken};
+use super::names::{Act, Broken, BrokenRetention};
 use super::node::seed_of;
 use super::world::{Event, Life, World};
 
@@ -52,6 +52,7 @@ pub(super) enum Doing {
     Post(usize, Vec<Vec<u8>>),
     Look,
     Read(usize, Option<Did>),
+    Follow(usize),
 }
 
 /// What a keeper is to hear.
@@ -66,7 +67,7 @@ enum Input {
 /// What a node's process has of groups.
 #[derive(Debug)]
 pub(super) struct GroupRoom {
-    groups: Groups<LogsStore>,
+    pub(super) groups: Groups<LogsStore>,
     inputs: VecDeque<Input>,
     due: bool,
     wake_ms: Option<u64>,
@@ -242,6 +243,8 @@ impl World<'_> {
             self.is_broken(Broken::DeafKeeper),
             self.is_broken(Broken::AnyPost),
         );
+        let retention = self.limits_of(number).retention;
+        let forgets = self.breaks_retention(BrokenRetention::EvictedReturn);
         let (seed, names) = (seed_of(&mut self.chance), *seed_of(&mut self.chance));
         let now = self.now_at(number);
         let Some(node) = self.nodes.get_mut(number) else {
@@ -256,7 +259,11 @@ impl World<'_> {
             secret,
             seed,
         };
-        let groups = Groups::open(store, own, now).map_err(|error| error.to_string())?;
+        let mut groups = Groups::open(store, own, now).map_err(|error| error.to_string())?;
+        groups.set_retention(retention);
+        if forgets {
+            groups.logs().rules().forget_evictions();
+        }
         running.peer.attach_keeper(Keeper::Groups, names);
         running.groups = Some(GroupRoom {
             groups,
@@ -272,6 +279,9 @@ impl World<'_> {
             deaf: deaf && life > 1,
             forged: any_post.then(Forged::default),
         });
+        if !self.breaks_retention(BrokenRetention::SilentRefusal) {
+            self.read_refusals(number);
+        }
         self.keeper_soon(number);
         Ok(())
     }
@@ -314,6 +324,7 @@ impl World<'_> {
     pub(super) fn keeper_works(&mut self, life: Life) {
         let node = life.node;
         let now = self.now_at(node);
+        let forgets = self.breaks_retention(BrokenRetention::EndlessOffers);
         let Some(running) = self.living(life) else {
             return;
         };
@@ -322,6 +333,9 @@ impl World<'_> {
         };
         room.due = false;
         room.wake_ms = None;
+        if forgets {
+            room.groups.logs().retain_differences(|_, _| false);
+        }
         room.groups.sign_with(Arc::clone(&running.signer));
         let refused = room.groups.numbers().logs.refused;
         let effects = room.work(now);
@@ -405,6 +419,7 @@ impl World<'_> {
     }
 
     fn keeper_says(&mut self, node: usize, to: Did, data: Data, now: Now) {
+        self.note_group_traffic(node, &data);
         let data = self.misspoken(node, data);
         let watched = self.config.hostile.has(Act::Hosts) && !self.hostile.contains(&node);
         let Some(running) = self.running(node) else {

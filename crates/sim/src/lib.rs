@@ -43,6 +43,7 @@ mod refs;
 mod report;
 mod ring;
 mod store;
+mod tiny;
 mod trace;
 mod weather;
 mod world;
@@ -55,10 +56,12 @@ pub use config::{
 };
 pub use delivery::{DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError, DeliveryCounts};
 pub use names::{
-    Act, Acts, Broken, BrokenDelivery, Chosen, Fault, Faults, Named, Topology, UnknownAct,
-    UnknownBroken, UnknownBrokenDelivery, UnknownFault, UnknownTopology,
+    Act, Acts, Broken, BrokenDelivery, BrokenRetention, Chosen, Fault, Faults, Named, Topology,
+    UnknownAct, UnknownBroken, UnknownBrokenDelivery, UnknownBrokenRetention, UnknownFault,
+    UnknownTopology,
 };
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
+pub use tiny::TinyLimits;
 
 use trace::Trace;
 use world::World;
@@ -116,6 +119,13 @@ impl<'t> Sim<'t> {
         deliveries.check(&self.world.config)?;
         self.world.delivery.config = deliveries;
         Ok(self)
+    }
+
+    /// The same, with tiny limits for every store, drawn from the seed, and outages that last for months.
+    #[must_use]
+    pub fn with_tiny_limits(mut self, limits: TinyLimits) -> Self {
+        self.world.draw_tiny_limits(limits);
+        self
     }
 
     /// Runs it to its end; `minute` is told of each simulated minute.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use overlane_core::Class;
 use overlane_core::lane::{PerLane, Session, SessionConfig};
-use overlane_peer::LinkId;
+use overlane_peer::{LinkId, Quota};
 
 use super::node::NETWORK;
 
@@ -55,8 +55,9 @@ pub(super) struct Channel {
 }
 
 impl End {
-    pub(super) fn new(id: LinkId, jitter_seed: u64, steady_ms: u64) -> Self {
+    pub(super) fn new(id: LinkId, jitter_seed: u64, steady_ms: u64, quota: Option<Quota>) -> Self {
         let mut config = SessionConfig::new(NETWORK);
+        config.quota = quota.map_or(config.quota, Quota::direct_hint);
         config.jitter_seed = jitter_seed;
         Self {
             id,

@@ -84,6 +84,7 @@ impl World<'_> {
             self.broke("a record survives any crash", words);
         }
         self.dirty_nodes.insert(number);
+        self.limit_replay(number);
         self.begin_mail(number, mail);
         self.begin_references(number, references);
         if let Err(error) = self.begin_keeping(number, groups) {

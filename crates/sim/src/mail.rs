@@ -14,7 +14,6 @@ use overlane_relay::log::{Frame as LogFrame, LogId};
 use overlane_storage_native::LogsStore;
 
 use super::check::{Looked, Seen, Signed, Start, Stored};
-use super::clock::START_MS;
 use super::load::data;
 use super::mailbox::{Mailroom, OnDisk as _};
 use super::names::Broken;
@@ -37,11 +36,11 @@ impl World<'_> {
         if !self.config.has_mail() {
             return Ok(None);
         }
-        let now_ms = self.now_at(number).wall_ms;
+        let (now_ms, mails) = (self.now_at(number).wall_ms, self.limits_of(number).mails);
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(None);
         };
-        node.mail.open_mail(node.did, now_ms).map(Some)
+        node.mail.open_mail(node.did, mails, now_ms).map(Some)
     }
 
     /// A node that has just started keeps mail.
@@ -251,6 +250,7 @@ impl World<'_> {
             match told {
                 Told::Refused(_, _, code) => self.note_refused(code),
                 Told::SayLog(_, frame) => {
+                    self.note_log_frame(node, frame, "mail");
                     if let Ok(LogFrame::Refuse { code, .. }) = LogFrame::from_bytes(frame) {
                         self.note_refused(code);
                     }
@@ -283,7 +283,7 @@ impl World<'_> {
 
     /// The checker looks at what a node has stored.
     pub(super) fn look_at_store(&mut self, number: usize, at_start: bool) {
-        let (wall_ms, true_ms) = (self.now_at(number).wall_ms, START_MS + self.now_ms);
+        let (wall_ms, true_ms) = (self.now_at(number).wall_ms, self.true_ms());
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };

@@ -6,7 +6,6 @@ use std::path::Path;
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::SendId;
 use overlane_peer::inbox::{Keeper, TakeId, Told, Work};
-use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::log::{LogId, LogStore as _};
 use overlane_storage_native::disk::{Disk, Image, Seeded};
 use overlane_storage_native::{LogsStore, RefsStore};
@@ -159,8 +158,13 @@ impl LogsDisk {
     ///
     /// # Errors
     /// As the store says.
-    pub(super) fn open_mail(&mut self, own: Did, now_ms: u64) -> Result<Keeper<LogsStore>, String> {
-        let keeper = Keeper::open(self.open_store()?, NETWORK, own, INBOX_MAILS, now_ms);
+    pub(super) fn open_mail(
+        &mut self,
+        own: Did,
+        mails: u64,
+        now_ms: u64,
+    ) -> Result<Keeper<LogsStore>, String> {
+        let keeper = Keeper::open(self.open_store()?, NETWORK, own, mails, now_ms);
         keeper.map_err(|error| error.to_string())
     }
 

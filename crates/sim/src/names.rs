@@ -210,6 +210,19 @@ named! {
     }
 }
 
+named! {
+    /// A deliberate defect of logs at their limits.
+    #[non_exhaustive]
+    BrokenRetention, UnknownBrokenRetention, "broken variant of retention" {
+        /// Logs accept the posts that they evicted.
+        EvictedReturn = "evicted-return",
+        /// Nodes forget which posts a peer has evicted, and offer them in every reconciliation.
+        EndlessOffers = "endless-offers",
+        /// Authors are not told of refused posts.
+        SilentRefusal = "silent-refusal",
+    }
+}
+
 impl Broken {
     /// What of the ring's own code is broken, if it is that.
     pub(super) const fn of_ring(self) -> Option<RingMutant> {

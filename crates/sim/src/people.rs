@@ -9,9 +9,8 @@ use overlane_core::{Coded, Did};
 use overlane_peer::groups::{Ask, GroupEvent, GroupTicket, GroupsError, PAGE_MAX, PostView, Reply};
 
 use super::check::Read;
-use super::clock::START_MS;
 use super::groups::{Doing, SimGroup};
-use super::names::Broken;
+use super::names::{Broken, BrokenRetention};
 use super::report::Phase;
 use super::world::{Event, World};
 
@@ -30,6 +29,7 @@ impl World<'_> {
             return;
         }
         self.group_later(number);
+        self.follow_group(number);
         let Some(group) = self.groups.get(number) else {
             return;
         };
@@ -70,7 +70,7 @@ impl World<'_> {
         };
         let signer = node.running.as_ref().map(|it| &it.signer);
         let issued_ms = signer.map(|it| it.delegation().life().issued_ms);
-        let true_ms = START_MS + self.now_ms;
+        let true_ms = self.true_ms();
         let right = issued_ms.is_some_and(|it| it <= true_ms + CLOCK_SKEW_MS / 2);
         node.clock.wrong_by_ms == 0 && right
     }
@@ -195,7 +195,11 @@ impl World<'_> {
 
     /// What members lack of posts.
     pub(super) fn groups_lack(&self) -> Option<String> {
-        let wall_ms = START_MS.saturating_add(self.now_ms);
+        if self.tiny.is_some() {
+            // Logs evict, so `tiny_continues` judges what members must have had.
+            return None;
+        }
+        let wall_ms = self.true_ms();
         let mut groups = self.groups.iter().enumerate();
         groups.find_map(|(number, group)| {
             let joined =
@@ -288,6 +292,9 @@ impl World<'_> {
                         }
                     }
                 }
+            }
+            (Doing::Follow(number), Ok(Reply::Page(page))) => {
+                self.followed(node, number, &page.posts);
             }
             (Doing::Look, Ok(Reply::Groups(views))) => {
                 for view in views {
@@ -408,6 +415,8 @@ impl World<'_> {
                     }
                 }
             }
+            GroupEvent::PostRefused { .. }
+                if self.breaks_retention(BrokenRetention::SilentRefusal) => {}
             GroupEvent::PostRefused { group, id, code } => {
                 *self.counts.groups.posts_refused.entry(code).or_default() += 1;
                 let did = self.nodes.get(node).map(|it| it.did);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::{Coded, Did};
 use overlane_peer::refs::{
-    self, Ask, AskId, Call, CallId, Commit, Effect, RefState, References, Reply, Token, limits,
+    self, Ask, AskId, Call, CallId, Commit, Effect, RefState, References, Reply, Token,
     ticket_digest,
 };
 use overlane_relay::refs::store::Store as _;
@@ -100,13 +100,13 @@ impl World<'_> {
         if !self.config.has_references() {
             return Ok(None);
         }
-        let now = self.now_at(number);
+        let (now, limits) = (self.now_at(number), self.limits_of(number).references);
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(None);
         };
         let mut store = node.refs_disk.open_references()?;
         let rows = store.rows().map_err(|error| error.to_string())?;
-        let references = References::open(node.did, limits(), &rows, now);
+        let references = References::open(node.did, limits, &rows, now);
         let references = references.map_err(|error| error.to_string())?;
         Ok(Some((store, references)))
     }

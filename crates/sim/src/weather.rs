@@ -325,7 +325,7 @@ impl World<'_> {
                 let healed_ms = self.healed_after_ms.unwrap_or_default();
                 let for_ms = since_heal_ms - healed_ms;
                 self.note_settled();
-                if self.delivery_continues() {
+                if self.delivery_continues() || self.tiny_continues() {
                     return;
                 }
                 self.read_groups();

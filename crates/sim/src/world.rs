@@ -34,6 +34,7 @@ use super::node::{EndId, Running, SimNode};
 use super::queue::Queue;
 use super::report::{Counts, Phase};
 use super::ring::RingWatch;
+use super::tiny::Tiny;
 use super::trace::Trace;
 use super::weather::Weather;
 
@@ -113,6 +114,8 @@ pub(super) enum Event {
     Again(usize, Bytes),
     /// A step of the delivery workload.
     Delivery(Life, Step),
+    /// All nodes are switched off for months.
+    Outage,
     /// The weather changes.
     Weather(Weather),
     /// A few seconds are over: the bounds are looked at.
@@ -170,6 +173,7 @@ pub(super) struct World<'t> {
     pub(super) groups: Vec<SimGroup>,
     pub(super) group_watch: GroupWatch,
     pub(super) delivery: Workload,
+    pub(super) tiny: Option<Tiny>,
     pub(super) checks: Checks,
     pub(super) ring_watch: RingWatch,
     pub(super) trace: Trace<'t>,
@@ -226,6 +230,7 @@ impl<'t> World<'t> {
             groups: Vec::new(),
             group_watch: GroupWatch::default(),
             delivery: Workload::default(),
+            tiny: None,
             ring_watch: RingWatch::default(),
             trace,
             applications: Applications::default(),
@@ -317,6 +322,7 @@ impl<'t> World<'t> {
             Event::Again(carrier, signed) => self.again(carrier, &signed),
             Event::Delivery(life, step) => self.delivery_step(life, step),
             Event::Weather(weather) => self.weather(weather),
+            Event::Outage => self.outage(),
             Event::Look => self.look(),
             Event::Minute => {}
         }

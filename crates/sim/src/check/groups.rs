@@ -267,6 +267,17 @@ impl GroupWatch {
         None
     }
 
+    /// The posts of a group that were not refused and are not dated ahead of `wall_ms`.
+    pub(crate) fn due(&self, number: usize, wall_ms: u64) -> Vec<EnvelopeId> {
+        let posted = self
+            .groups
+            .get(&number)
+            .into_iter()
+            .flat_map(|it| &it.posted);
+        let due = posted.filter(|(_, it)| it.written_ms <= wall_ms.saturating_add(CLOCK_SKEW_MS));
+        due.map(|(id, _)| *id).collect()
+    }
+
     /// The law that a lack breaks.
     pub(crate) const fn law_of_lacks() -> &'static str {
         EVERY

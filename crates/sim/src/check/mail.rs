@@ -98,6 +98,8 @@ fn is_past(came: u64, looks: u64) -> bool {
 pub(crate) struct Mails {
     hostile: BTreeSet<Did>,
     stores: BTreeMap<Did, BTreeMap<TransactionDigest, Kept>>,
+    /// Mails in one inbox, at the nodes that keep fewer than the default.
+    capacities: BTreeMap<Did, u64>,
     /// Who has ever stored what.
     ever: BTreeSet<(Did, TransactionDigest)>,
     /// What anybody has ever stored.
@@ -122,6 +124,10 @@ impl Mails {
     /// Nobody speaks for these.
     pub(crate) fn hostile(&mut self, hostile: BTreeSet<Did>) {
         self.hostile = hostile;
+    }
+
+    pub(crate) fn set_capacity(&mut self, node: Did, mails: u64) {
+        self.capacities.insert(node, mails);
     }
 
     pub(crate) fn see(&mut self, seen: &Seen<'_>) {
@@ -229,10 +235,11 @@ impl Mails {
         if self.hostile.contains(node) {
             return looked;
         }
+        let capacity = self.capacities.get(node).copied().unwrap_or(INBOX_MAILS);
         let gone = before.iter().filter(|it| !mails.contains_key(it.0));
         for (&digest, mail) in gone {
             let full = before.values().filter(|it| it.owner == mail.owner).count();
-            let full = u64::try_from(full).is_ok_and(|mails| mails >= INBOX_MAILS);
+            let full = u64::try_from(full).is_ok_and(|mails| mails >= capacity);
             if self.gone.contains(&digest) {
                 looked.let_go += 1;
             } else if mail.until_ms < stored.wall_ms || full {

@@ -2,7 +2,6 @@
 
 use overlane_delivery::{Request, Until};
 
-use super::QUEUE_BYTES;
 use super::worker::Purpose;
 use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, Sent, Serial};
 use crate::world::World;
@@ -96,10 +95,8 @@ impl World<'_> {
         match stage {
             Stage::Drain => {}
             Stage::Flood => {
-                self.send_batch(vec![
-                    Sent::new(FLOODER, RECEIVER, true, QUEUE_BYTES / 10);
-                    12
-                ]);
+                let bytes = self.delivery.budgets.queue_bytes / 10;
+                self.send_batch(vec![Sent::new(FLOODER, RECEIVER, true, bytes); 12]);
             }
             Stage::Bypass => {
                 self.send_batch(vec![Sent::new(BYSTANDER, RECEIVER, true, 100)]);

@@ -29,9 +29,21 @@ const NODES_MIN: usize = 3;
 /// Every fifth node has no queues, like a node of an older release.
 const PLAIN_ONE_IN: usize = 5;
 
-/// The budgets are small, so that both queues fill up.
-pub(crate) const QUEUE_BYTES: u64 = 200_000;
-const OUTBOX_BYTES: u64 = 500_000;
+/// The budgets of every node. They are small, so that both queues fill up.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Budgets {
+    pub(crate) queue_bytes: u64,
+    pub(crate) outbox_bytes: u64,
+}
+
+impl Default for Budgets {
+    fn default() -> Self {
+        Self {
+            queue_bytes: 200_000,
+            outbox_bytes: 500_000,
+        }
+    }
+}
 
 /// Settings of the delivery workload. The default turns it off.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -130,6 +142,7 @@ pub(crate) enum Step {
 pub(crate) struct Workload {
     pub(crate) config: Deliveries,
     pub(crate) counts: DeliveryCounts,
+    budgets: Budgets,
     checks: QueueChecks,
     disks: BTreeMap<usize, disk::Disk>,
     /// The request without a definite answer, by sender and destination. With only one at a time,
@@ -143,6 +156,19 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
+    pub(crate) fn set_budgets(&mut self, budgets: Budgets) {
+        self.budgets = budgets;
+        self.checks = QueueChecks::new(budgets.queue_bytes);
+    }
+
+    /// Months pass: every message so far expires, and the outboxes forget its key.
+    pub(crate) fn outlive_all(&mut self) {
+        self.unanswered.clear();
+        for sent in self.checks.sent.values_mut() {
+            (sent.outlived, sent.keyed) = (true, false);
+        }
+    }
+
     pub(crate) fn has_queues(&self, node: usize) -> bool {
         self.config.per_minute > 0 && !(node + 1).is_multiple_of(PLAIN_ONE_IN)
     }

@@ -5,8 +5,8 @@ use overlane_delivery::{
     DeliveryError, NewMessage, PART_BYTES, Request, SendState, SendStatus, Until,
 };
 
+use super::Step;
 use super::worker::Purpose;
-use super::{QUEUE_BYTES, Step};
 use crate::check::queues::{Observed, Sent, Serial, body};
 use crate::world::World;
 use crate::{BrokenDelivery, Phase};
@@ -71,13 +71,20 @@ impl World<'_> {
             1
         };
         let keyed = self.permille(700);
+        let budget = self.delivery.budgets.queue_bytes;
         let batch = (0..count).map(|_| {
             let bytes = match self.chance.below(200) {
-                0 if queued => QUEUE_BYTES + 1,
+                0 if queued => budget + 1,
                 1 if queued => PART_BYTES as u64,
                 2..8 if queued => self.between(PART_BYTES as u64, 70_000),
                 8..24 if queued => self.between(2_000, 20_000),
                 _ => self.between(1, 300),
+            };
+            // Whether a message near the budget fits depends on its overhead.
+            let bytes = if bytes > budget {
+                bytes
+            } else {
+                bytes.min(budget * 2 / 5)
             };
             Sent {
                 keyed,

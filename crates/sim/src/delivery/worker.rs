@@ -8,7 +8,7 @@ use overlane_delivery::{
     Response,
 };
 
-use super::{OUTBOX_BYTES, QUEUE_BYTES, Step};
+use super::Step;
 use crate::check::queues::{Observed, PROGRESS, Serial};
 use crate::node::seed_of;
 use crate::world::World;
@@ -84,9 +84,9 @@ impl World<'_> {
         }
         disk.lock().roll_back();
         let mut limits = QueueLimits::default();
-        (limits.outbox_bytes, limits.failures_max) = (OUTBOX_BYTES, 2);
+        (limits.outbox_bytes, limits.failures_max) = (self.delivery.budgets.outbox_bytes, 2);
         if !self.delivery.is_broken(BrokenDelivery::UnboundedQueue) {
-            limits.queue_bytes = QUEUE_BYTES;
+            limits.queue_bytes = self.delivery.budgets.queue_bytes;
         }
         let now = self.now_at(node);
         let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.chance), now)

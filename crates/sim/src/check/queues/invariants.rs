@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_delivery::{DeliveryError, MessageId, Response, SendState};
 
 use super::{FULL_MEANS_WAIT, Invariant, Observed, Sent, Serial, body};
-use crate::delivery::QUEUE_BYTES;
 
-pub(super) fn all() -> [(&'static str, Box<dyn Invariant>); 7] {
+pub(super) fn all(budget: u64) -> [(&'static str, Box<dyn Invariant>); 7] {
     [
         ("accepted is durable", Box::<Durable>::default()),
         ("delivered is stored", Box::<Stored>::default()),
@@ -15,7 +14,13 @@ pub(super) fn all() -> [(&'static str, Box<dyn Invariant>); 7] {
         ("reading does not destroy", Box::<Redelivered>::default()),
         ("a retry is safe", Box::new(Idempotent)),
         ("a refusal is final", Box::<Final>::default()),
-        (FULL_MEANS_WAIT, Box::<Bounded>::default()),
+        (
+            FULL_MEANS_WAIT,
+            Box::new(Bounded {
+                budget,
+                ..Bounded::default()
+            }),
+        ),
     ]
 }
 
@@ -40,11 +45,13 @@ impl Invariant for Durable {
             Observed::Accepted(_, id) => {
                 (!self.ids.insert(id)).then(|| format!("{id} already names another message"))
             }
-            Observed::Unknown(_) => Some("the outbox has forgotten it".into()),
+            Observed::Unknown(_) if !sent.outlived => Some("the outbox has forgotten it".into()),
             Observed::State(_, state) => {
                 let justified = match state {
                     SendState::Cancelled | SendState::CancelledUnconfirmed => sent.cancelled,
-                    SendState::Expired | SendState::ExpiredUnconfirmed => sent.ttl_ms.is_some(),
+                    SendState::Expired | SendState::ExpiredUnconfirmed => {
+                        sent.ttl_ms.is_some() || sent.outlived
+                    }
                     _ => true,
                 };
                 match sent.ended {
@@ -218,6 +225,7 @@ impl Invariant for Final {
 /// check that both ends report a full queue and that other traffic passes it.
 #[derive(Debug, Default)]
 struct Bounded {
+    budget: u64,
     stored: BTreeSet<Serial>,
     /// The sizes of unacknowledged messages, by node.
     unacked: BTreeMap<usize, BTreeMap<Serial, u64>>,
@@ -231,8 +239,8 @@ impl Invariant for Bounded {
                 let unacked = self.unacked.entry(node).or_default();
                 unacked.insert(serial, sent?.1.bytes);
                 let bytes: u64 = unacked.values().sum();
-                (bytes > QUEUE_BYTES)
-                    .then(|| format!("the queue holds {bytes} of {QUEUE_BYTES} bytes"))
+                (bytes > self.budget)
+                    .then(|| format!("the queue holds {bytes} of {} bytes", self.budget))
             }
             Observed::Leased(node, message) => {
                 self.leased.insert(message.id, (node, sent?.0));
@@ -244,7 +252,7 @@ impl Invariant for Bounded {
                 None
             }
             Observed::State(_, SendState::Rejected) => {
-                (sent?.1.bytes < QUEUE_BYTES).then(|| "rejected although it fits the budget".into())
+                (sent?.1.bytes < self.budget).then(|| "rejected although it fits the budget".into())
             }
             _ => None,
         }

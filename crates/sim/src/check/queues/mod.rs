@@ -55,6 +55,8 @@ pub(crate) struct Sent {
     pub(crate) ttl_ms: Option<u64>,
     /// Whether the program asked to cancel it.
     pub(crate) cancelled: bool,
+    /// Whether more time has passed than the outbox remembers it.
+    pub(crate) outlived: bool,
     pub(crate) id: Option<MessageId>,
     /// The first final state that was reported.
     pub(crate) ended: Option<SendState>,
@@ -140,14 +142,18 @@ pub(crate) struct QueueChecks {
 
 impl Default for QueueChecks {
     fn default() -> Self {
-        Self {
-            sent: BTreeMap::new(),
-            invariants: invariants::all(),
-        }
+        Self::new(crate::delivery::Budgets::default().queue_bytes)
     }
 }
 
 impl QueueChecks {
+    pub(crate) fn new(queue_bytes: u64) -> Self {
+        Self {
+            sent: BTreeMap::new(),
+            invariants: invariants::all(queue_bytes),
+        }
+    }
+
     pub(crate) fn next_serial(&self) -> Serial {
         self.sent.len() as Serial
     }
@@ -177,6 +183,9 @@ impl QueueChecks {
             (&Observed::Accepted(_, id), Some(sent)) => sent.id = Some(id),
             (&Observed::State(_, state), Some(sent)) if state.is_final() => {
                 sent.ended = sent.ended.or(Some(state))
+            }
+            (Observed::Unknown(_), Some(sent)) if sent.outlived => {
+                sent.ended = sent.ended.or(Some(SendState::ExpiredUnconfirmed));
             }
             _ => {}
         }

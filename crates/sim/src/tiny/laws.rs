@@ -1,0 +1,219 @@
+//! The laws of logs at their limits: readers see each post once, no post is lost unnoticed, and traffic falls to idle.
+//!
+//! Each member has a reader that follows its groups and keeps its position over restarts. Whether a node has had a post is
+//! read from its store, because a crash can swallow the event.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use overlane_core::transaction::Data;
+use overlane_peer::groups::{Ask, EVERY_MS, PAGE_MAX, PostView, Said};
+use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore};
+
+use crate::groups::Doing;
+use crate::world::World;
+
+pub(super) const ONCE: &str = "readers see each post once";
+pub(super) const ACCEPTED: &str = "a post is accepted or refused by name";
+pub(super) const IDLE: &str = "traffic falls to idle";
+
+/// Two periodic reconciliations must pass without a transfer.
+const IDLE_MS: u64 = 2 * EVERY_MS + 10_000;
+
+/// How long the logs may take to converge and fall idle.
+const CONVERGE_WITHIN_MS: u64 = 8 * 60_000;
+
+type Violation = (&'static str, String);
+
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// By node and group.
+    readers: BTreeMap<(usize, usize), Reader>,
+    /// The last envelope on the wire: when, from which node, and of what.
+    transfer: (u64, usize, &'static str),
+    ending_since_ms: Option<u64>,
+    done: bool,
+}
+
+#[derive(Debug, Default)]
+struct Reader {
+    from: u64,
+    seen: BTreeSet<EnvelopeId>,
+}
+
+impl World<'_> {
+    /// The readers of a group ask for their next page.
+    pub(crate) fn follow_group(&mut self, number: usize) -> Option<()> {
+        self.tiny.as_ref()?;
+        let group = self.groups.get(number)?;
+        let (members, group) = (group.members.clone(), group.ticket.as_ref()?.group);
+        for node in members {
+            let readers = &mut self.tiny.as_mut()?.watch.readers;
+            let from = readers.entry((node, number)).or_default().from;
+            let reads = |it: &Doing| matches!(it, Doing::Follow(of) if *of == number);
+            let room = self.running(node).and_then(|it| it.groups.as_ref());
+            let ready = |room: &crate::groups::GroupRoom| !room.doing.values().any(reads);
+            if room.is_some_and(ready) && self.is_in_group(node, number) {
+                let ask = Ask::Read {
+                    group,
+                    from,
+                    most: PAGE_MAX,
+                    complete: true,
+                };
+                self.ask_groups(node, ask, Doing::Follow(number));
+            }
+        }
+        Some(())
+    }
+
+    pub(crate) fn followed(&mut self, node: usize, number: usize, posts: &[PostView]) {
+        // A host that lies may give a post a second number.
+        let honest = self
+            .groups
+            .get(number)
+            .is_some_and(|it| !self.hostile.contains(&it.host));
+        for PostView { seq, id, .. } in posts {
+            let Some(tiny) = &mut self.tiny else {
+                return;
+            };
+            let reader = tiny.watch.readers.entry((node, number)).or_default();
+            reader.from = seq.saturating_add(1);
+            if !reader.seen.insert(*id) && honest {
+                self.broke(
+                    ONCE,
+                    format!("node {node} reads post {id} again, as number {seq}"),
+                );
+            }
+        }
+    }
+
+    /// A node sends a message about groups.
+    pub(crate) fn note_group_traffic(&mut self, node: usize, data: &Data) {
+        if self.tiny.is_some()
+            && let Ok(Said::Frames(frames)) = Said::read(data.message().body())
+        {
+            for frame in frames {
+                self.note_log_frame(node, frame.0, "post");
+            }
+        }
+    }
+
+    pub(crate) fn note_log_frame(&mut self, node: usize, frame: &[u8], what: &'static str) {
+        if let Some(tiny) = &mut self.tiny
+            && let Ok(Frame::Send { .. } | Frame::Push { .. }) = Frame::from_bytes(frame)
+        {
+            tiny.watch.transfer = (self.now_ms, node, what);
+        }
+    }
+
+    /// An author looks up which of its posts were refused while it was not watching.
+    pub(crate) fn read_refusals(&mut self, node: usize) -> Option<()> {
+        self.tiny.as_ref()?;
+        let did = self.nodes.get(node)?.did;
+        for number in 0..self.groups.len() {
+            let Some(group) = self.groups.get(number)?.ticket.as_ref().map(|it| it.group) else {
+                continue;
+            };
+            let refused = self
+                .running(node)?
+                .groups
+                .as_mut()?
+                .groups
+                .refused_posts(group);
+            for post in refused.unwrap_or_default() {
+                self.group_watch.refused(number, did, post.id);
+            }
+        }
+        Some(())
+    }
+
+    /// After healing: says whether the run must go on until the logs have converged and are idle.
+    pub(crate) fn tiny_continues(&mut self) -> bool {
+        let now_ms = self.now_ms;
+        let Some(Watch {
+            transfer: (transfer_ms, node, what),
+            ending_since_ms,
+            done: false,
+            ..
+        }) = self.tiny.as_mut().map(|it| &mut it.watch)
+        else {
+            return false;
+        };
+        let since_ms = *ending_since_ms.get_or_insert(now_ms);
+        let busy = now_ms < *transfer_ms + IDLE_MS;
+        let busy = busy.then(|| (IDLE, format!("node {node} still sends {what} envelopes")));
+        self.read_groups();
+        for number in 0..self.groups.len() {
+            self.follow_group(number);
+        }
+        let obstacle = busy.or_else(|| (0..self.groups.len()).find_map(|it| self.unconverged(it)));
+        if obstacle.is_some() && now_ms < since_ms + CONVERGE_WITHIN_MS {
+            return true;
+        }
+        if let Some((law, text)) = obstacle {
+            self.broke(law, text);
+        }
+        if let Some(tiny) = &mut self.tiny {
+            tiny.watch.done = true;
+        }
+        true
+    }
+
+    fn is_in_group(&self, node: usize, number: usize) -> bool {
+        self.groups.get(number).is_some_and(|group| {
+            let removed = group.removed_at.is_some() && group.members.last() == Some(&node);
+            !removed && (group.members.first() == Some(&node) || group.joined.contains(&node))
+        })
+    }
+
+    /// A post that a node of the group should have had, or that a reader has missed.
+    fn unconverged(&mut self, number: usize) -> Option<Violation> {
+        let group = self.groups.get(number)?;
+        let log = LogId::group(group.ticket.as_ref()?.group);
+        let is_in = |node: &usize| self.is_in_group(*node, number);
+        let hosts = [*group.members.first()?, group.host];
+        let hosts: Vec<_> = hosts.into_iter().filter(is_in).collect();
+        let members: Vec<_> = group.members.iter().copied().filter(is_in).collect();
+        for id in self.group_watch.due(number, self.true_ms()) {
+            let states: Vec<_> = hosts
+                .iter()
+                .map(|&it| self.has_had(it, &log, &id))
+                .collect();
+            if states.iter().all(Option::is_none) {
+                return Some((
+                    ACCEPTED,
+                    format!("post {id} reached no host, and was not refused"),
+                ));
+            }
+            // What one host holds reaches the other, and what both hold reaches every member.
+            let reaches = match states.iter().filter(|it| **it == Some(true)).count() {
+                0 => &[][..],
+                holding if holding < hosts.len() => &hosts,
+                _ => &members,
+            };
+            if let Some(node) = reaches
+                .iter()
+                .find(|&&it| self.has_had(it, &log, &id).is_none())
+            {
+                return Some((ACCEPTED, format!("post {id} never reached node {node}")));
+            }
+            for &node in &members {
+                let reader = self.tiny.as_ref()?.watch.readers.get(&(node, number));
+                let unread = !reader.is_some_and(|it| it.seen.contains(&id));
+                if unread && self.has_had(node, &log, &id) == Some(true) {
+                    return Some((ONCE, format!("the reader at node {node} missed post {id}")));
+                }
+            }
+        }
+        None
+    }
+
+    /// True if the node holds the post, false if it has a tombstone for it.
+    fn has_had(&mut self, node: usize, log: &LogId, id: &EnvelopeId) -> Option<bool> {
+        let store = self.running(node)?.groups.as_mut()?.groups.logs().store();
+        if store.seq_of(log, id).ok()?.is_some() {
+            return Some(true);
+        }
+        let tombstone = store.rows(&[&b"E"[..], &log.0, &id.0].concat()).ok()?;
+        (!tombstone.is_empty()).then_some(false)
+    }
+}

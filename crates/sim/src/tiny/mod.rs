@@ -1,0 +1,176 @@
+//! Runs in which every store lives at its limits, and months pass.
+//!
+//! Without [`TinyLimits`], nothing here draws a random number or schedules an event.
+
+mod laws;
+#[cfg(test)]
+mod tests;
+
+use overlane_peer::refs;
+use overlane_peer::{Quota, Quotas};
+use overlane_relay::inbox::bounds::INBOX_MAILS;
+use overlane_relay::log::Retention;
+use overlane_relay::refs::limits::Limits;
+use overlane_storage_native::disk::Seeded;
+
+use crate::BrokenRetention;
+use crate::clock::START_MS;
+use crate::delivery::Budgets;
+use crate::world::{Event, World};
+
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
+
+/// How long the network is switched off: longer than mail, messages, delegations and unsent posts last.
+const OUTAGE_MS: (u64, u64) = (35 * DAY_MS, 150 * DAY_MS);
+
+/// Settings of a run with tiny limits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TinyLimits {
+    /// The defect that the checkers must find.
+    pub broken: Option<BrokenRetention>,
+}
+
+impl TinyLimits {
+    /// The flags that add this to the command of a run.
+    pub fn flags(&self) -> String {
+        match self.broken {
+            Some(broken) => format!(" --tiny-limits --broken {broken}"),
+            None => " --tiny-limits".to_owned(),
+        }
+    }
+}
+
+/// The limits of one node. They last over its restarts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NodeLimits {
+    pub(crate) retention: Retention,
+    pub(crate) mails: u64,
+    pub(crate) references: Limits,
+    pub(crate) quota: Option<Quota>,
+}
+
+impl Default for NodeLimits {
+    fn default() -> Self {
+        Self {
+            retention: Retention::GROUP,
+            mails: INBOX_MAILS,
+            references: refs::limits(),
+            quota: None,
+        }
+    }
+}
+
+impl NodeLimits {
+    /// Some limits keep their default, so that small stores meet large ones.
+    fn drawn(chance: &mut Seeded) -> Self {
+        let mut between = |low: u64, high: u64| low + chance.below(high - low + 1);
+        let mut limits = Self::default();
+        match between(0, 5) {
+            0..=2 => limits.retention.entries = between(3, 24),
+            3 => limits.retention.bytes = between(2_000, 10_000),
+            4 => limits.retention.age_ms = between(20_000, 90_000),
+            _ => {}
+        }
+        if between(0, 3) > 0 {
+            limits.mails = between(1, 3);
+        }
+        let mut few = |low, high| u32::try_from(between(low, high)).unwrap_or(u32::MAX);
+        limits.references = Limits {
+            exports: few(1, 3),
+            imports: few(1, 3),
+            promises: few(1, 4),
+            unacked_frames: few(1, 4),
+            queued_messages: few(1, 2),
+            ..limits.references
+        };
+        limits.quota = Some(Quota::per_second(few(4, 16), 0));
+        limits
+    }
+}
+
+/// The state of a run with tiny limits.
+#[derive(Debug)]
+pub(crate) struct Tiny {
+    config: TinyLimits,
+    nodes: Vec<NodeLimits>,
+    /// How far all wall clocks have jumped ahead.
+    skipped_ms: u64,
+    watch: laws::Watch,
+}
+
+impl World<'_> {
+    pub(crate) fn draw_tiny_limits(&mut self, config: TinyLimits) {
+        let chance = &mut self.chance;
+        let nodes: Vec<_> = self
+            .nodes
+            .iter()
+            .map(|_| NodeLimits::drawn(chance))
+            .collect();
+        if let Some(mails) = &mut self.checks.mail {
+            for (node, limits) in self.nodes.iter().zip(&nodes) {
+                mails.set_capacity(node.did, limits.mails);
+            }
+        }
+        let queue_bytes = self.between(20_000, 100_000);
+        self.delivery.set_budgets(Budgets {
+            queue_bytes,
+            outbox_bytes: 2 * queue_bytes,
+        });
+        let faults_ms = self.config.minutes * 60_000;
+        for _ in 0..self.between(1, 2) {
+            let at_ms = self.between(faults_ms / 3, faults_ms * 4 / 5);
+            self.after(at_ms, Event::Outage);
+        }
+        self.tiny = Some(Tiny {
+            config,
+            nodes,
+            skipped_ms: 0,
+            watch: laws::Watch::default(),
+        });
+    }
+
+    pub(crate) fn limits_of(&self, node: usize) -> NodeLimits {
+        let drawn = self.tiny.as_ref().and_then(|it| it.nodes.get(node));
+        drawn.copied().unwrap_or_default()
+    }
+
+    pub(crate) fn breaks_retention(&self, broken: BrokenRetention) -> bool {
+        let tiny = self.tiny.as_ref();
+        tiny.is_some_and(|it| it.config.broken == Some(broken))
+    }
+
+    /// What a wall clock shows that is exactly right.
+    pub(crate) fn true_ms(&self) -> u64 {
+        START_MS + self.now_ms + self.tiny.as_ref().map_or(0, |it| it.skipped_ms)
+    }
+
+    /// Applies the replay limits to a node that has just started.
+    pub(crate) fn limit_replay(&mut self, node: usize) {
+        let quota = self.limits_of(node).quota;
+        if let Some((quota, running)) = quota.zip(self.running(node)) {
+            let mut quotas = Quotas::default();
+            (quotas.direct, quotas.relayed) = (quota, quota);
+            running.peer.set_quotas(quotas);
+        }
+    }
+
+    /// Every node is killed, and starts again months later.
+    pub(crate) fn outage(&mut self) {
+        let for_ms = self.between(OUTAGE_MS.0, OUTAGE_MS.1);
+        let days = for_ms / DAY_MS;
+        self.note_fault("outage", || format!("all nodes are off for {days} days"));
+        for node in 0..self.nodes.len() {
+            self.kill(node);
+        }
+        for node in &mut self.nodes {
+            node.clock.ahead_ms += i64::try_from(for_ms).unwrap_or_default();
+        }
+        if let Some(tiny) = &mut self.tiny {
+            tiny.skipped_ms += for_ms;
+        }
+        // Messages that were signed before are offered again, and have expired.
+        self.clocks_wrong = true;
+        self.delivery.outlive_all();
+    }
+}
