@@ -31,3 +31,11 @@ impl Default for Limits {
         }
     }
 }
+
+impl crate::Peer {
+    /// Lowers the capacity of the replay table, so that a small simulation can fill it.
+    #[doc(hidden)]
+    pub fn limit_streams(&mut self, streams: usize) {
+        self.engine.limit_streams(streams);
+    }
+}

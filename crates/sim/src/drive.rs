@@ -333,7 +333,9 @@ impl World<'_> {
                     .note(self.now_ms, &[b"refused", &number, code.as_bytes()], || {
                         format!("node {node} refused a frame of {peer}: {refusal}")
                     });
-                if !self.is_of_hostile(node, peer, &refusal) {
+                if !self.is_of_hostile(node, peer, &refusal)
+                    && !self.is_of_tiny_table(node, &refusal)
+                {
                     let state = self.nodes.get(node);
                     let ring = state.and_then(|it| it.running.as_ref()?.peer.ring());
                     let gave_up = ring.map_or(0, |ring| {

@@ -283,6 +283,9 @@ impl World<'_> {
         for node in &mut self.nodes {
             let logs = node.mail.heal() | node.group_disk.heal() | node.refs_disk.heal();
             let fired = node.store.heal() | logs;
+            if let Some(running) = &mut node.running {
+                running.peer.limit_streams(usize::MAX);
+            }
             node.clock.wrong_by_ms = 0;
             node.stalled_until_ms = 0;
             node.idle_until_ms = 0;

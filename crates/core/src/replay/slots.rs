@@ -134,6 +134,8 @@ pub(super) struct Slots {
     pool: usize,
     connected: usize,
     fullest_ever: usize,
+    /// Streams that the table may hold.
+    pub(super) capacity: usize,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -153,6 +155,7 @@ impl Slots {
             pool: 0,
             connected: 0,
             fullest_ever: 0,
+            capacity: STREAM_CAPACITY,
         }
     }
 
@@ -164,6 +167,7 @@ impl Slots {
             to.peer = from.peer;
         }
         fresh.connected = self.connected;
+        fresh.capacity = self.capacity;
         fresh.fullest_ever = self.fullest_ever;
         fresh
     }
@@ -219,8 +223,8 @@ impl Slots {
             }
             Introducer::Inbox | Introducer::Own => {}
         }
-        if used >= STREAM_CAPACITY {
-            return refuse(Share::Table, used, STREAM_CAPACITY);
+        if used >= self.capacity {
+            return refuse(Share::Table, used, self.capacity);
         }
         Ok(())
     }

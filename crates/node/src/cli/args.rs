@@ -363,6 +363,9 @@ pub(super) struct Sim {
     /// Average outbox batches per node per simulated minute
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) deliveries: u64,
+    /// Draw tiny limits for every store from the seed, and skip months ahead
+    #[arg(long)]
+    pub(super) tiny_limits: bool,
     /// Inject a known bug; an unknown name lists the choices
     #[arg(long, value_name = "NAME")]
     pub(super) broken: Option<super::sim::Defect>,

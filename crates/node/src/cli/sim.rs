@@ -6,8 +6,8 @@ use std::time::Instant;
 use overlane_core::Fault as Whose;
 use overlane_node::api::counted;
 use overlane_node::sim::{
-    Broken, BrokenDelivery, Deliveries, DeliveryCounts, GroupCounts, MailCounts, Minute,
-    ReferenceCounts, Report, Sim, SimConfig,
+    Broken, BrokenDelivery, BrokenRetention, Deliveries, DeliveryCounts, GroupCounts, MailCounts,
+    Minute, ReferenceCounts, Report, Sim, SimConfig, TinyLimits,
 };
 use serde_json::{Value, json};
 
@@ -22,6 +22,7 @@ const VIOLATIONS_SHOWN: usize = 5;
 pub(super) enum Defect {
     Network(Broken),
     Delivery(BrokenDelivery),
+    Retention(BrokenRetention),
 }
 
 impl std::str::FromStr for Defect {
@@ -31,9 +32,14 @@ impl std::str::FromStr for Defect {
         if let Ok(broken) = name.parse() {
             return Ok(Self::Delivery(broken));
         }
+        if let Ok(broken) = name.parse() {
+            return Ok(Self::Retention(broken));
+        }
         name.parse().map(Self::Network).map_err(|unknown| {
             let names: Vec<_> = BrokenDelivery::ALL.iter().map(|it| it.name()).collect();
-            format!("{unknown}; with --deliveries also {}", names.join(", "))
+            let tiny: Vec<_> = BrokenRetention::ALL.iter().map(|it| it.name()).collect();
+            let (names, tiny) = (names.join(", "), tiny.join(", "));
+            format!("{unknown}; with --deliveries also {names}; with --tiny-limits also {tiny}")
         })
     }
 }
@@ -85,7 +91,16 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     if let Some(Defect::Delivery(broken)) = asked.broken {
         deliveries.broken = Some(broken);
     }
-    let command = deliveries.command(&config);
+    let mut tiny = asked.tiny_limits.then(TinyLimits::default);
+    if let Some(Defect::Retention(broken)) = asked.broken {
+        let off = || {
+            cannot(format!(
+                "{broken} only shows at the limits: add --tiny-limits"
+            ))
+        };
+        tiny.as_mut().ok_or_else(off)?.broken = Some(broken);
+    }
+    let command = deliveries.command(&config) + &tiny.map(|it| it.flags()).unwrap_or_default();
     let sim = match asked.trace {
         true => Sim::traced(config, |line| {
             let _ = writeln!(std::io::stderr().lock(), "{line}");
@@ -96,6 +111,10 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         .map_err(|error| cannot(error.to_string()))?
         .with_deliveries(deliveries)
         .map_err(|error| cannot(error.to_string()))?;
+    let sim = match tiny {
+        Some(limits) => sim.with_tiny_limits(limits),
+        None => sim,
+    };
     let began = Instant::now();
     let progress = Progress::new(output, many);
     // What cannot be shown any more is told at the end; the run goes on to its result.

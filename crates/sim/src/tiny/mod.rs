@@ -6,17 +6,18 @@ mod laws;
 #[cfg(test)]
 mod tests;
 
+use overlane_core::replay;
 use overlane_peer::refs;
-use overlane_peer::{Quota, Quotas};
+use overlane_peer::{Quota, Quotas, Refusal};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::log::Retention;
 use overlane_relay::refs::limits::Limits;
 use overlane_storage_native::disk::Seeded;
 
-use crate::BrokenRetention;
 use crate::clock::START_MS;
 use crate::delivery::Budgets;
 use crate::world::{Event, World};
+use crate::{BrokenRetention, Phase};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
@@ -48,6 +49,8 @@ pub(crate) struct NodeLimits {
     pub(crate) mails: u64,
     pub(crate) references: Limits,
     pub(crate) quota: Option<Quota>,
+    /// The capacity of the replay table while faults come. A full table refuses senders for good, so healing lifts it.
+    pub(crate) streams: Option<usize>,
 }
 
 impl Default for NodeLimits {
@@ -57,13 +60,14 @@ impl Default for NodeLimits {
             mails: INBOX_MAILS,
             references: refs::limits(),
             quota: None,
+            streams: None,
         }
     }
 }
 
 impl NodeLimits {
     /// Some limits keep their default, so that small stores meet large ones.
-    fn drawn(chance: &mut Seeded) -> Self {
+    fn drawn(nodes: usize, chance: &mut Seeded) -> Self {
         let mut between = |low: u64, high: u64| low + chance.below(high - low + 1);
         let mut limits = Self::default();
         match between(0, 5) {
@@ -85,6 +89,8 @@ impl NodeLimits {
             ..limits.references
         };
         limits.quota = Some(Quota::per_second(few(4, 16), 0));
+        let streams = between(nodes as u64, 2 * nodes as u64);
+        limits.streams = usize::try_from(streams).ok().filter(|_| between(0, 4) == 0);
         limits
     }
 }
@@ -105,7 +111,7 @@ impl World<'_> {
         let nodes: Vec<_> = self
             .nodes
             .iter()
-            .map(|_| NodeLimits::drawn(chance))
+            .map(|_| NodeLimits::drawn(self.nodes.len(), chance))
             .collect();
         if let Some(mails) = &mut self.checks.mail {
             for (node, limits) in self.nodes.iter().zip(&nodes) {
@@ -147,12 +153,25 @@ impl World<'_> {
 
     /// Applies the replay limits to a node that has just started.
     pub(crate) fn limit_replay(&mut self, node: usize) {
-        let quota = self.limits_of(node).quota;
+        let NodeLimits { quota, streams, .. } = self.limits_of(node);
+        let streams = streams.filter(|_| self.phase == Phase::Faults);
+        if let Some((streams, running)) = streams.zip(self.running(node)) {
+            running.peer.limit_streams(streams);
+        }
         if let Some((quota, running)) = quota.zip(self.running(node)) {
             let mut quotas = Quotas::default();
             (quotas.direct, quotas.relayed) = (quota, quota);
             running.peer.set_quotas(quotas);
         }
+    }
+
+    /// Whether a node refuses a stream only because its replay table was made tiny.
+    pub(crate) fn is_of_tiny_table(&self, node: usize, refusal: &Refusal) -> bool {
+        let full = matches!(
+            refusal,
+            Refusal::Replay(replay::Refusal::StreamShareFull { .. })
+        );
+        full && self.limits_of(node).streams.is_some()
     }
 
     /// Every node is killed, and starts again months later.

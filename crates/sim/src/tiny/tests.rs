@@ -1,6 +1,6 @@
 use super::laws::{ACCEPTED, IDLE, ONCE};
 use super::*;
-use crate::{Deliveries, Faults, Phase, Sim, SimConfig};
+use crate::{Deliveries, Faults, Sim, SimConfig};
 
 fn sim(seed: u64, faults: Faults, broken: Option<BrokenRetention>) -> Sim<'static> {
     let config = SimConfig {

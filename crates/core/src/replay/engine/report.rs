@@ -9,11 +9,18 @@ use crate::replay::counters::Counters;
 use crate::replay::outcome::Candidate;
 use crate::replay::quota::{Bucket, QuotaLimits};
 use crate::replay::record::{FloorRecord, ForkRecord, ReceiverRecord, SenderRecord};
-use crate::replay::slots::{Introducer, Slot};
+use crate::replay::slots::{Introducer, STREAM_CAPACITY, Slot};
 use crate::replay::unrestorable::Unrestorable;
 use crate::store::StoreError;
 
 impl<T: Candidate> Engine<T> {
+    /// Lowers the number of receiver streams below [`STREAM_CAPACITY`], so that a small simulation can fill the table.
+    /// Streams that exist are kept.
+    #[doc(hidden)]
+    pub fn limit_streams(&mut self, streams: usize) {
+        self.state.tables.slots.capacity = streams.min(STREAM_CAPACITY);
+    }
+
     /// How often each thing has happened.
     pub const fn counters(&self) -> &Counters {
         &self.counters

@@ -16,6 +16,7 @@ mod messages;
 mod recovery;
 mod references;
 mod remedies;
+mod retention;
 mod ring;
 mod story;
 #[cfg(test)]
@@ -67,6 +68,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         messages::ENTRIES,
         recovery::ENTRIES,
         references::ENTRIES,
+        retention::ENTRIES,
         ring::ENTRIES,
     ];
     areas.into_iter().flatten()
