@@ -189,7 +189,7 @@ impl LogsStore {
             index.visit(0..count, &mut |records| held.extend_from_slice(records))?;
             if items != held {
                 return Err(self.damaged(format!(
-                    "the {order:?} index of log {log} does not match its envelopes"
+                    "the index of log {log} by {order:?} does not match its envelopes"
                 )));
             }
         }
