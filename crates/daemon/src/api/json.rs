@@ -16,12 +16,10 @@ use serde::de::DeserializeOwned;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
 /// Fields that always get a string. Any other field gets one when its value is too large.
+/// No counter may have one of these names: clients read counters as maps of integers.
 pub(super) const WIDE_FIELDS: &[&str] = &[
-    "end",
-    "first",
     "gaps_known_from",
     "high",
-    "last",
     "leased_to",
     "lowest",
     "newest",
@@ -149,7 +147,8 @@ mod tests {
     #[test]
     fn other_values_are_unchanged() {
         let value = json!({
-            "first": [1, {"x": 1}, u64::MAX],
+            "high": [1, {"x": 1}, u64::MAX],
+            "verdicts": {"first": 0},
             "sequence": null,
             "text": "\"sequence\":1",
         });

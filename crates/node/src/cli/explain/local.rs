@@ -242,6 +242,16 @@ pub(super) const ENTRIES: &[Entry] = &[
         "check its path and permissions",
     ),
     entry(
+        "cli/stop_refused",
+        "The node's process cannot be signalled from here.",
+        "run `{overlane} stop` as the node's user and in its container, or use its service manager",
+    ),
+    entry(
+        "cli/stop_timeout",
+        "The node was asked to stop and is still shutting down.",
+        "wait and run `{overlane} stop` again; killing the process loses no accepted message",
+    ),
+    entry(
         "cli/too_large",
         "The input exceeds the size limit of one message.",
         "run `{overlane} share FILE` and send the ticket instead",
