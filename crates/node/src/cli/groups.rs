@@ -417,6 +417,9 @@ fn in_a_line(post: &PostReport) -> String {
     let body = match (&post.text, &post.body) {
         (Some(text), _) => text.clone(),
         (None, Some(body)) => format!("0x{body}"),
+        (None, None) if super::output::names::is_refused(&post.author) => {
+            "(hidden; the author is blocked or not a contact)".to_owned()
+        }
         (None, None) => format!("(encrypted; this node has no key for epoch {})", post.epoch),
     };
     format!("{:>6}  {}  {body}", post.seq, post.author)

@@ -3,6 +3,7 @@
 //! Everything written here is escaped, so commands pass text from peers as it is. The only other
 //! writer of such text is `recv`, whose output into a pipe is the message itself.
 
+pub(super) mod names;
 mod text;
 mod units;
 
@@ -67,9 +68,10 @@ impl Output {
         words: impl FnOnce(&T) -> W,
     ) -> Result<(), Failure> {
         if !self.json {
-            return self.write_line(&words(value).render(value, self.verbose));
+            let text = words(value).render(value, self.verbose);
+            return self.write_line(&names::in_text(value, text));
         }
-        let json = to_json(value);
+        let json = names::in_json(value).map_or_else(|| to_json(value), |named| to_json(&named));
         let json = json.map_err(|cause| Failure::of_output(&cause.into()))?;
         self.write_line(&escape_json(&String::from_utf8_lossy(&json)))
     }

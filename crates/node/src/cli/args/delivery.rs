@@ -48,7 +48,7 @@ pub(in crate::cli) struct Recv {
     pub(in crate::cli) lease: Option<Duration>,
     /// Run this shell command with each body on its standard input, and acknowledge on exit code 0
     ///
-    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_FROM, OVERLANE_NAMESPACE and OVERLANE_ATTEMPT.
+    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_FROM, OVERLANE_FROM_NAME, OVERLANE_NAMESPACE and OVERLANE_ATTEMPT.
     /// A failed message is retried with backoff, and parked if it keeps failing.
     #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "save"], value_parser = shell_command)]
     pub(in crate::cli) exec: Option<String>,

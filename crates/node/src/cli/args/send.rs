@@ -28,7 +28,7 @@ const SINGLE: [&str; 5] = ["plain", "class", "no_hold", "keep", "signed"];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Send {
-    /// The recipient: a DID (40 hexadecimal digits) or did:key:z…
+    /// The recipient: a contact name, a DID or a unique prefix of one, a did:key or a peer ID
     #[arg(required_unless_present = "signed")]
     pub(in crate::cli) did: Option<String>,
     /// The message body, or - for standard input

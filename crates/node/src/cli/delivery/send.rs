@@ -84,6 +84,11 @@ pub(in crate::cli) fn send_durably(
         }
         Ok(status)
     })?;
+    if crate::cli::output::names::is_refused(&status.to) {
+        crate::cli::output::notice(
+            "note: the recipient is blocked or not a contact, so this node refuses its messages",
+        );
+    }
     let mut text = summary(&status);
     let already =
         |failure: Failure| failure.and(format_args!("do not send the message again: {text}"));

@@ -1,0 +1,134 @@
+//! Puts contact names into the output of every command.
+//!
+//! JSON gains fields beside each DID. Text shows the name instead of the DID, so a suggested
+//! command stays valid.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use overlane_core::Did;
+use overlane_node::api::{annotate, annotates};
+use overlane_node::contacts::{ContactList, Contacts};
+use overlane_node::home::{Home, Sources};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::Failure;
+
+/// A long-running command reads the contacts again after this time.
+const RELOAD_AFTER: Duration = Duration::from_secs(1);
+
+static HOME: OnceLock<Home> = OnceLock::new();
+
+static LOADED: Mutex<Option<(Instant, Arc<ContactList>)>> = Mutex::new(None);
+
+/// Uses the contacts of this home from now on.
+pub(in crate::cli) fn use_home(home: &Home) {
+    HOME.get_or_init(|| home.clone());
+}
+
+/// The contacts as the home has them.
+pub(in crate::cli) fn load(home: &Home) -> Result<Contacts, Failure> {
+    let settings = home.settings(&Sources::of_process())?;
+    Ok(home.contacts(settings.extended.accept)?)
+}
+
+/// Output has no names if the contacts cannot be loaded; `contact list` reports why.
+fn current() -> Option<Arc<ContactList>> {
+    let home = HOME.get()?;
+    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+    loaded.take_if(|(at, _)| at.elapsed() > RELOAD_AFTER);
+    let read = || {
+        (
+            Instant::now(),
+            load(home).map(|it| it.list()).unwrap_or_default(),
+        )
+    };
+    Some(Arc::clone(&loaded.get_or_insert_with(read).1)).filter(|list| annotates(list))
+}
+
+/// Whether this node refuses the messages of the account with this DID.
+pub(in crate::cli) fn is_refused(did: &str) -> bool {
+    let known = current().zip(did.parse().ok());
+    known.is_some_and(|(list, did)| !list.accepts(did))
+}
+
+/// The JSON of a result with names, or `None` if that adds nothing.
+pub(super) fn in_json(result: &impl Serialize) -> Option<Value> {
+    let list = current()?;
+    let plain = serde_json::to_value(result).ok()?;
+    let mut value = plain.clone();
+    annotate(&mut value, &list);
+    (value != plain).then_some(value)
+}
+
+/// The text of a result, with names for the contacts that its fields refer to.
+pub(super) fn in_text(result: &impl Serialize, text: String) -> String {
+    let named = |list: Arc<ContactList>| {
+        let mut value = serde_json::to_value(result).ok()?;
+        let mut dids = annotate(&mut value, &list);
+        dids.retain(|did| !in_peer_text(&value, &did.to_string()));
+        let name = |did| list.name(did).filter(|_| dids.contains(&did));
+        Some(replace(&text, name))
+    };
+    current().and_then(named).unwrap_or(text)
+}
+
+/// Whether a peer's own text contains the DID. That text must be shown unchanged.
+fn in_peer_text(value: &Value, did: &str) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(|it| in_peer_text(it, did)),
+        Value::Object(fields) => fields
+            .iter()
+            .any(|field| match (field.0.as_str(), field.1) {
+                ("text" | "namespace" | "name", Value::String(text)) => {
+                    text.to_ascii_lowercase().contains(did)
+                }
+                (_, value) => in_peer_text(value, did),
+            }),
+        _ => false,
+    }
+}
+
+/// Replaces the DIDs that stand alone. Columns keep their width.
+fn replace<'a>(text: &str, name: impl Fn(Did) -> Option<&'a str>) -> String {
+    const DIGITS: usize = 40;
+    let (mut replaced, mut rest) = (String::with_capacity(text.len()), text);
+    while let Some(letter) = rest.chars().next() {
+        if replaced
+            .chars()
+            .next_back()
+            .is_none_or(|it| " \n(".contains(it))
+            && let Some((word, after)) = rest.split_at_checked(DIGITS)
+            && after.chars().next().is_none_or(|it| " \n,;:)".contains(it))
+            && let Some(name) = word.parse().ok().and_then(&name)
+        {
+            let width = if after.starts_with("  ") { DIGITS } else { 0 };
+            replaced += &format!("{name:width$}");
+            rest = after;
+        } else {
+            replaced.push(letter);
+            rest = rest.get(letter.len_utf8()..).unwrap_or_default();
+        }
+    }
+    replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_dids_that_stand_alone_become_names() {
+        let did = Did([1; 20]);
+        let shown = |text: &str| {
+            let text = text.replace("DID", &did.to_string());
+            replace(&text, |it| (it == did).then_some("ann")).replace(&did.to_string(), "DID")
+        };
+        assert_eq!(shown("DID answers, via DID; é"), "ann answers, via ann; é");
+        assert_eq!(shown("DID  linked"), format!("{:40}  linked", "ann"));
+        for kept in ["1:DID>DID/application", "DID00", "DID#7"] {
+            assert_eq!(shown(kept), kept);
+        }
+    }
+}
