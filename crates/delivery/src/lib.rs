@@ -18,6 +18,7 @@ mod message;
 mod outbox;
 mod port;
 mod queue;
+mod repair;
 mod request;
 mod rows;
 mod stats;
@@ -33,5 +34,6 @@ pub use message::{
 };
 pub use overlane_core::store::queue::{Changes, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};
+pub use repair::{QueueLosses, repair};
 pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Until};
 pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats};

@@ -480,9 +480,18 @@ impl Queues {
             .then_some(self.committed_ms + COMPACT_IDLE_MS)
     }
 
+    /// Does one step of the store's background work, and says whether more is left. An error fails the queues.
+    pub fn maintain(&mut self) -> bool {
+        self.failure.is_none()
+            && self.cx.rows.maintain().unwrap_or_else(|error| {
+                self.fail(error);
+                false
+            })
+    }
+
     /// Fails closed: nothing that waited for the commit is released.
     fn fail(&mut self, error: StoreError) {
-        tracing::error!(%error, "the queue store failed; fix the cause and restart the node");
+        tracing::error!(%error, "the queue store failed");
         for output in take(&mut self.cx.staged) {
             if let Output::Response(id, Ok(_)) = output {
                 self.unanswered.remove(&id);

@@ -5,7 +5,7 @@ use overlane_core::store::StoreError;
 
 use crate::codec::Field;
 use crate::id::ConversationId;
-use crate::{Changes, QueueStore};
+use crate::{Changes, QueueStore, Row};
 
 pub(crate) type Stored<T = ()> = Result<T, StoreError>;
 
@@ -86,7 +86,7 @@ impl Rows {
         }
     }
 
-    fn first<T: Field>(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<(Vec<u8>, T)>> {
+    fn first_row(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<Row>> {
         let mut changed = self.changes.range(from.to_vec()..=to.to_vec());
         let changed = changed.find_map(|(key, value)| Some((key, value.as_ref()?)));
         let (mut from, to) = (from.to_vec(), changed.map_or(to, |(key, _)| key));
@@ -102,7 +102,11 @@ impl Rows {
                 None => break,
             }
         }
-        let row = row.or_else(|| changed.map(|(key, value)| (key.clone(), value.clone())));
+        Ok(row.or_else(|| changed.map(|(key, value)| (key.clone(), value.clone()))))
+    }
+
+    fn first<T: Field>(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<(Vec<u8>, T)>> {
+        let row = self.first_row(from, to)?;
         row.map(|(key, value)| Ok((key, T::from_bytes(&value.into()).map_err(corrupt)?)))
             .transpose()
     }
@@ -132,6 +136,17 @@ impl Rows {
             from.push(0);
         }
         Ok(values)
+    }
+
+    /// Every key of a table.
+    pub(crate) fn keys(&mut self, table: Table) -> Stored<Vec<Vec<u8>>> {
+        let (mut from, end) = (table.key(&[]), table.key(&[u8::MAX; 32]));
+        let mut keys = Vec::new();
+        while let Some((key, _)) = self.first_row(&from, &end)? {
+            from = [&key[..], &[0]].concat();
+            keys.push(key);
+        }
+        Ok(keys)
     }
 
     pub(crate) fn put(&mut self, key: Vec<u8>, value: &impl Field) {
@@ -198,6 +213,10 @@ impl Rows {
             self.store.commit(&std::mem::take(&mut self.changes))?;
         }
         Ok(urgent)
+    }
+
+    pub(crate) fn maintain(&mut self) -> Stored<bool> {
+        self.store.maintain()
     }
 
     pub(crate) fn compact(&mut self) -> Stored {

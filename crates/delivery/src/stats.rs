@@ -79,6 +79,6 @@ pub struct QueueStats {
     pub conversations: u64,
     /// Counts since the node started.
     pub counters: QueueCounters,
-    /// Why the store failed. Both queues then refuse everything until a restart.
+    /// Why the store failed. Both queues then refuse everything until the store is reopened.
     pub failure: Option<StoreError>,
 }

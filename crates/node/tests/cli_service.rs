@@ -40,6 +40,22 @@ fn cli_run_tells_its_manager_that_it_is_up_that_it_lives_and_that_it_ends() {
     assert_eq!(last.as_deref().map(str::trim), Some("STOPPING=1"));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn cli_run_notifies_a_manager_on_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt as _;
+    let (place, name) = (
+        Place::with_node(),
+        format!("overlane-test-{}", std::process::id()),
+    );
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("a name");
+    let manager = UnixDatagram::bind_addr(&address).expect("a socket");
+    let mut command = place.command(["run", "--json"]);
+    command.env("NOTIFY_SOCKET", format!("@{name}"));
+    let _daemon = Running::of(command);
+    assert_eq!(heard(&manager).trim(), "READY=1");
+}
+
 #[test]
 fn cli_init_if_missing_makes_an_account_once_and_keeps_it() {
     let place = Place::new();

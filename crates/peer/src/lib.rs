@@ -40,6 +40,7 @@ pub mod policy;
 mod queues;
 mod quota;
 mod receipts;
+mod recovery;
 mod references;
 pub mod refs;
 mod refusal;
@@ -317,6 +318,7 @@ impl Peer {
         if is_reserved(&message) {
             return Ok(());
         }
+        self.check_queue(payload)?;
         let is_sealed = payload.is_sealed();
         let arriving = Arriving {
             origin: stream.origin,

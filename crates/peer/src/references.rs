@@ -29,7 +29,7 @@ use super::{Effect, Outgoing, Peer, SendId};
 /// The peer's state for references.
 #[derive(Debug, Default)]
 pub(super) struct Carried {
-    references: Option<References>,
+    pub(super) references: Option<References>,
     /// Lanes whose messages hold a place until what came of them is durable, in their order.
     places: VecDeque<InboundLane>,
     /// Unsealed sends in flight.

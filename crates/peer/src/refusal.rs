@@ -103,6 +103,12 @@ pub enum Refusal {
     /// Signature verification stopped unexpectedly.
     #[error("signature verification stopped unexpectedly")]
     VerifierStopped,
+    /// The receive queue cannot store the message, so it was not admitted.
+    #[error("the queue store failed: {cause}")]
+    QueueFailed {
+        /// The store's error.
+        cause: String,
+    },
 }
 
 impl Refusal {
@@ -149,6 +155,7 @@ impl Refusal {
             | Self::Session(_)
             | Self::NoSessionKey { .. }
             | Self::Orphaned
+            | Self::QueueFailed { .. }
             | Self::VerifierStopped => false,
         }
     }
@@ -177,6 +184,7 @@ impl Coded for Refusal {
             Self::NoSessionKey { .. } => "e2e/no_key",
             Self::Orphaned => "payload/orphaned",
             Self::VerifierStopped => "payload/verifier_stopped",
+            Self::QueueFailed { .. } => "delivery/store_failed",
         }
     }
 
@@ -190,6 +198,7 @@ impl Coded for Refusal {
             Self::Ring(refusal) => refusal.fault(),
             Self::Seal(error) => error.fault(),
             Self::Session(refusal) => refusal.fault(),
+            Self::QueueFailed { .. } => Fault::StoreFailedClosed,
             Self::NoProgress { .. }
             | Self::UnknownReport { .. }
             | Self::WrongLane { .. }

@@ -12,7 +12,8 @@ use tokio::sync::watch;
 use crate::node::Node;
 use crate::status::StoreStatus;
 
-/// The health of a node's stores. A failed store stays failed until the node restarts.
+/// The health of a node's stores. A failed store of a home is reopened automatically unless it is
+/// damaged. A store given to the builder stays failed until the node restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Health {
     /// The replay store. Unless it accepts writes, all sends and admissions are refused.
@@ -62,7 +63,7 @@ pub(crate) struct Teller {
     /// Messages in the receive queue: all, and those that waited as mail.
     pub(crate) queued: (u64, u64),
     pub(crate) queues_failed: Option<String>,
-    groups_failed: Option<String>,
+    pub(crate) groups_failed: Option<String>,
 }
 
 /// Which stores failed: what is compared instead of the words.
@@ -92,11 +93,6 @@ impl Teller {
             waiting: watched_waiting,
         };
         (teller, watches)
-    }
-
-    /// The store of logs failed.
-    pub(crate) fn groups_failed(&mut self, cause: String) {
-        self.groups_failed.get_or_insert(cause);
     }
 
     /// Tells what is otherwise than it was told last.

@@ -148,6 +148,11 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
         let cause = cause.map_or(String::new(), |cause| format!(": {}", cause.message));
         return not(format!("the replay store is {}{cause}", store.state));
     }
+    if let Some(&records @ 1..) = status.replay.get("unrestorable_record") {
+        return not(format!(
+            "damaged replay records block their streams ({records}); stop the node and run `overlane replay verify`"
+        ));
+    }
     if let Some(cause) = full.delivery.as_ref().and_then(|it| it.failed.as_ref()) {
         return not(cause.message.clone());
     }

@@ -3,6 +3,7 @@
 
 mod accept;
 mod conversation;
+mod repair;
 mod singles;
 mod transmit;
 
@@ -22,6 +23,7 @@ use crate::{
 };
 use accept::Keyed;
 use conversation::{Conversation, Ended, Head, Page, Progress};
+pub(crate) use repair::repair;
 pub(crate) use transmit::REDEPOSIT;
 use transmit::Transmitter;
 

@@ -34,7 +34,7 @@ const SWEEP_EVERY_MS: u64 = 60_000;
 
 record! {
     /// The durable state of an incoming conversation.
-    struct Incoming {
+    pub(super) struct Incoming {
         from: Did,
         epoch: u64,
         /// The linked peer or holder that it is charged to.
@@ -53,6 +53,11 @@ record! {
 impl Incoming {
     fn id(&self, cx: &Context) -> ConversationId {
         conversation_id(self.from, cx.own, self.epoch)
+    }
+
+    /// Expects an incomplete message again from its start. The caller deletes its parts.
+    pub(super) fn forget_partial(&mut self) {
+        self.next = self.partial.take().map_or(self.next, |first| first.offset);
     }
 
     fn drop_partial(&mut self, cx: &mut Context, pages: &mut Pages) -> Stored {

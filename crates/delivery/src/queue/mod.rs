@@ -4,6 +4,7 @@
 mod consume;
 mod intake;
 mod pages;
+mod repair;
 
 use overlane_core::Did;
 
@@ -14,6 +15,7 @@ use consume::Consumers;
 pub(crate) use consume::Demand;
 use intake::Intake;
 use pages::Pages;
+pub(crate) use repair::repair;
 
 pub(crate) struct ReceiveQueue {
     pages: Pages,

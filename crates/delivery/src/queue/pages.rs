@@ -39,11 +39,11 @@ record! {
 }
 
 record! {
-    struct PageRow {
-        conversation: ConversationId,
-        source: Source,
+    pub(super) struct PageRow {
+        pub(super) conversation: ConversationId,
+        pub(super) source: Source,
         /// One for each message. A large message has an empty body here and rows for its parts.
-        records: Vec<Record>,
+        pub(super) records: Vec<Record>,
     }
 }
 
@@ -59,13 +59,13 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    fn pack(&self) -> u32 {
+    pub(super) fn pack(&self) -> u32 {
         let flags =
             u32::from(self.acked) | u32::from(self.parked) << 1 | u32::from(self.shown) << 2;
         flags | self.attempts.min(0x1fff) << 3 | self.failures.min(0xffff) << 16
     }
 
-    fn unpack(bits: u32) -> Self {
+    pub(super) fn unpack(bits: u32) -> Self {
         Self {
             acked: bits & 1 != 0,
             parked: bits & 2 != 0,
@@ -158,7 +158,7 @@ pub(super) fn delete_parts(
     offsets.for_each(|offset| cx.rows.delete(Table::Part.at(&conversation, offset)));
 }
 
-fn overhead(source: &Source) -> u64 {
+pub(super) fn overhead(source: &Source) -> u64 {
     (PAGE_OVERHEAD_BYTES + source.proofs.len()) as u64
 }
 

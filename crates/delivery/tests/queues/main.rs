@@ -14,4 +14,5 @@ mod isolation;
 mod node;
 mod pair;
 mod refusals;
+mod repair;
 mod sending;

@@ -6,6 +6,7 @@ mod keys;
 mod replay;
 mod run;
 mod send;
+mod store;
 mod values;
 
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ pub(super) use replay::{CheckForks, Forks, Replay};
 pub(super) use run::{Config, Run, Set};
 pub(super) use send::{Receipt, Send};
 use send::{SEND_HELP, class_name};
+pub(super) use store::Store;
 pub(super) use values::DAY_MS;
 use values::{number, real_path, seconds};
 
@@ -275,6 +277,9 @@ pub(super) enum Command {
     /// Inspect and repair the replay store while the node is stopped
     #[command(subcommand, after_help = "Example: overlane replay verify")]
     Replay(Replay),
+    /// Verify the stores and repair damaged ones while the node is stopped
+    #[command(subcommand, after_help = "Example: overlane store verify")]
+    Store(Store),
     /// Show the socket, URL and token file of the local HTTP API
     #[command(after_help = "Example: overlane api --openapi > openapi.json")]
     Api {

@@ -38,6 +38,7 @@ mod share;
 mod sim;
 mod status;
 mod stop;
+mod store;
 mod support;
 mod taken;
 mod tickets;
@@ -147,6 +148,7 @@ fn run(
         Command::Ref(asked) => refs::refs(&home, &asked, &output),
         Command::Group(asked) => groups::groups(&home, asked, &output),
         Command::Replay(asked) => replay::replay(&home, &asked, &output),
+        Command::Store(asked) => store::store(&home, &asked, &output),
         Command::Doctor(asked) => doctor::doctor(&home, &asked, &output),
         Command::Health(asked) => doctor::health(&home, &asked, &output),
         Command::Api { .. } => api::api(&home, &output),

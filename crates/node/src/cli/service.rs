@@ -51,7 +51,24 @@ fn half(within: Duration) -> Duration {
 }
 
 fn say(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(state) {
+    if let Err(error) = notify(state) {
         tracing::warn!(%error, "the service manager cannot be told");
     }
+}
+
+fn notify(state: &[NotifyState<'_>]) -> std::io::Result<()> {
+    // A leading `@` names an abstract socket, which `sd_notify` would take for a path.
+    #[cfg(target_os = "linux")]
+    if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
+        && let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@")
+    {
+        use std::os::linux::net::SocketAddrExt as _;
+        use std::os::unix::net::{SocketAddr, UnixDatagram};
+        let lines: String = state.iter().map(|it| format!("{it}\n")).collect();
+        let address = SocketAddr::from_abstract_name(name)?;
+        return UnixDatagram::unbound()?
+            .send_to_addr(lines.as_bytes(), &address)
+            .map(drop);
+    }
+    sd_notify::notify(state)
 }

@@ -1,6 +1,7 @@
 //! A holder whose whole home lies on a disk that is full.
 
 mod queues;
+mod resume;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -180,7 +181,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
     for words in [
         "cannot store or collect mail",
         "no space left",
-        "restart the node",
+        "resumes by itself",
     ] {
         assert!(doctor.out.contains(words), "{words}: {doctor:?}");
     }

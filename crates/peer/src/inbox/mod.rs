@@ -20,6 +20,7 @@ mod heirs;
 mod keeper;
 mod out;
 mod owner;
+mod recovery;
 mod refused;
 mod sender;
 mod subsystem;
@@ -334,10 +335,7 @@ impl Peer {
     /// Nothing is kept any more, and nobody says when what was given is dealt with: its places are free.
     fn keeper_failed(&mut self, cause: String, now: Now) {
         if self.mail.failure.is_none() {
-            tracing::error!(
-                cause,
-                "the mail store failed; fix the cause and restart the node"
-            );
+            tracing::error!(cause, "the mail store failed");
             self.mail.failure = Some(cause);
         }
         self.book_failed();

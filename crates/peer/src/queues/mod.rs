@@ -27,6 +27,8 @@ use sends::Tracked;
 #[derive(Default)]
 pub(crate) struct QueuePort {
     pub(crate) attached: bool,
+    /// Why the queue store is closed.
+    pub(crate) failure: Option<String>,
     /// Sealing randomness is derived from this, and it is replaced on every use.
     seed: Zeroizing<[u8; 32]>,
     inputs: VecDeque<Input>,

@@ -21,6 +21,7 @@ mod effect;
 mod epochs;
 mod error;
 mod open;
+mod recovery;
 mod routes;
 mod rows;
 mod view;

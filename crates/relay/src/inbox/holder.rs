@@ -94,7 +94,7 @@ impl<E, R: Into<InboxRefusal>> From<R> for InboxesError<E> {
 type Result<T, S> = std::result::Result<T, InboxesError<<S as LogStore>::Error>>;
 
 /// Rows of this module's own, above those of the logs.
-const OWNER_ROWS: u8 = 0x80;
+pub(super) const OWNER_ROWS: u8 = 0x80;
 const REMOVAL_ROWS: u8 = 0x81;
 const OUTCOME_ROWS: u8 = 0x82;
 

@@ -29,6 +29,7 @@ mod drain;
 mod frame;
 mod holder;
 mod outcome;
+mod repair;
 mod rules;
 
 pub use drain::{Drain, DrainEvent};
@@ -36,4 +37,5 @@ pub use frame::Frame;
 pub use holder::{Event, Inboxes, InboxesError};
 pub use outcome::{Outcome, OutcomeKind};
 pub use overlane_recon::{Bound, End};
+pub use repair::repair;
 pub use rules::{InboxRefusal, InboxRules, MayHold};

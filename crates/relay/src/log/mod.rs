@@ -34,6 +34,7 @@ mod keep;
 mod logs;
 mod mutant;
 mod owing;
+mod recount;
 mod refusal;
 mod retention;
 mod rules;
@@ -54,6 +55,7 @@ pub use logs::Logs;
 pub(crate) use mutant::Mutant;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
+pub use recount::recount;
 pub use refusal::{Refusal, is_numbered_anew, is_passing};
 pub use retention::{Full, Retention};
 pub use rules::{Access, Allowance, Judged, Rules};

@@ -2,6 +2,7 @@
 //! hand-over, and never get a message twice.
 
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use overlane_core::TransactionDigest;
 use overlane_delivery::{
@@ -15,6 +16,9 @@ use super::QueueClient;
 
 /// Mails that a status lists, at most.
 const LISTED_MAX: usize = 1_024;
+
+/// How often a reader checks whether a failed store is open again.
+const FAILED_RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone)]
 pub(crate) struct HandOver {
@@ -90,18 +94,18 @@ impl HandOver {
         Some((delivery.ok()?, handed))
     }
 
-    /// `None` once the queue store has failed or closed.
+    /// `None` once the node has stopped. It waits while the queue store has failed.
     pub(crate) async fn next(&self) -> Option<(Delivery, Handed)> {
         loop {
             let slot = Arc::clone(&self.slots).acquire_owned().await.ok();
             let request = self.request(filter(false, None), true);
-            let message = self
-                .client
-                .receive(self.consumer, request)
-                .await
-                .ok()?
-                .messages
-                .next()?;
+            let message = match self.client.receive(self.consumer, request).await {
+                Err(DeliveryError::StoreFailed(_) | DeliveryError::Uncertain { .. }) => {
+                    tokio::time::sleep(FAILED_RETRY).await;
+                    continue;
+                }
+                received => received.ok()?.messages.next()?,
+            };
             if let Some(handed) = self.hand(&message, slot) {
                 return Some(handed);
             }

@@ -23,7 +23,7 @@ use overlane_storage_native::{StoreAdmin, kind_of};
 use serde::{Deserialize, Serialize};
 
 use super::recovery::{Loss, recover_locked};
-use super::{Home, HomeError, HomeLock, files, store};
+use super::{Home, HomeError, HomeLock, StoreName, files, store};
 use crate::words::instant;
 
 /// The list of files; there once the copy is whole.
@@ -70,7 +70,7 @@ impl Stillness {
     }
 
     /// Stores write concurrently; only a backup excludes them.
-    fn hold(&self) -> RwLockReadGuard<'_, Option<Arc<HomeLock>>> {
+    pub(super) fn hold(&self) -> RwLockReadGuard<'_, Option<Arc<HomeLock>>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -110,6 +110,11 @@ impl<S: Store> Store for Kept<S> {
     fn commit(&mut self, changes: Vec<RowChange>) -> Result<(), S::Error> {
         let _held = self.still.hold();
         self.store.commit(changes)
+    }
+
+    fn maintain(&mut self) -> Result<bool, S::Error> {
+        let _held = self.still.hold();
+        self.store.maintain()
     }
 }
 
@@ -152,6 +157,11 @@ impl<S: LogStore> LogStore for Kept<S> {
         let _held = self.still.hold();
         self.store.commit(changes)
     }
+
+    fn maintain(&mut self) -> Result<bool, S::Error> {
+        let _held = self.still.hold();
+        self.store.maintain()
+    }
 }
 
 impl<S: QueueStore> QueueStore for Kept<S> {
@@ -167,6 +177,11 @@ impl<S: QueueStore> QueueStore for Kept<S> {
     fn compact(&mut self) -> Result<(), StoreError> {
         let _held = self.still.hold();
         self.store.compact()
+    }
+
+    fn maintain(&mut self) -> Result<bool, StoreError> {
+        let _held = self.still.hold();
+        self.store.maintain()
     }
 }
 
@@ -336,17 +351,13 @@ fn copied(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupErr
             .records
             .len(),
     };
-    if files::exists(&Home::at(to).references_path())? {
-        Home::at(to).open_references()?;
-    }
-    if files::exists(&Home::at(to).groups_path())? {
-        Home::at(to).open_groups()?;
-    }
-    if files::exists(&Home::at(to).inbox_path())? {
-        Home::at(to).open_inbox()?;
-    }
-    if files::exists(&Home::at(to).queues_path())? {
-        Home::at(to).open_queues()?;
+    for store in StoreName::ALL {
+        let path = store.path(&Home::at(to));
+        if let Some(kind) = store.database_kind()
+            && files::exists(&path)?
+        {
+            overlane_storage_native::repair::verify(Arc::new(RealVfs), &path, kind)?;
+        }
     }
     let mut listed = Vec::new();
     for name in COPIED {

@@ -31,9 +31,11 @@ mod neighbours;
 mod open;
 mod queue_stats;
 mod recovery;
+mod repair;
 mod sealed;
 mod secrets;
 mod store;
+mod stores;
 
 use std::path::{Path, PathBuf};
 
@@ -53,10 +55,12 @@ pub use error::HomeError;
 pub use lock::HomeLock;
 pub use open::OpenHome;
 pub use recovery::{Loss, Recovered, clear_record, read_fence, recover};
+pub use repair::{Databases, Repair};
 pub use sealed::{
     KEY_FILE_MAX_BYTES, KEY_FILE_MIN_BYTES, KeyLock, LockError, PASSPHRASE_MAX_BYTES,
     PASSPHRASE_MIN_BYTES,
 };
+pub use stores::StoreName;
 
 /// A node's home directory.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -15,10 +15,7 @@ use super::{
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
 
-/// A group store above this size takes seconds to verify.
-const SLOW_VERIFY_BYTES: u64 = 256 * 1024 * 1024;
-
-/// A locked home whose stores are open.
+/// A locked home whose replay store is open.
 #[non_exhaustive]
 pub struct OpenHome {
     /// A builder with the home's key, stores and configuration.
@@ -32,11 +29,14 @@ pub struct OpenHome {
 }
 
 impl Home {
-    /// Reads the key, locks the home and opens all its stores, creating missing ones. Blocks.
+    /// Reads the key, locks the home and opens its replay store. Blocks.
+    ///
+    /// The other stores are opened or created when the node starts. One that is damaged disables only
+    /// its own service, which [`Node::watch_health`] reports.
     ///
     /// # Errors
     /// [`NodeError::Home`] if the key cannot be read or the home is in use, [`NodeError::Backup`] for
-    /// a backup or a recently restored home, and [`NodeError::Store`] for a damaged store.
+    /// a backup or a recently restored home, and [`NodeError::Store`] for a damaged replay store.
     pub fn open(&self, settings: &Settings, key_lock: &KeyLock) -> Result<OpenHome, NodeError> {
         let config = &settings.config;
         let builder = settings.extended.apply(configured(config)?);
@@ -48,30 +48,17 @@ impl Home {
         };
         let lock = Arc::new(self.lock()?);
         check_ripe(self)?;
-        let bytes = self.groups_bytes();
-        if bytes > SLOW_VERIFY_BYTES {
-            tracing::warn!(
-                bytes,
-                "verifying the group logs, which takes a few seconds per gigabyte"
-            );
-        }
-
         let stillness = Stillness::holding(Arc::clone(&lock));
         let store = self.open_store(config.store)?;
         let replay = store.summary();
         let home = self.clone();
-        let mut builder = builder
-            .store(Box::new(stillness.keep(store)))
-            .refs_store(stillness.keep(self.open_references()?))
-            .logs_store(stillness.keep(self.open_groups()?))
-            .inbox_store(stillness.keep(self.open_inbox()?))
-            .queue_store(stillness.keep(self.open_queues()?))
-            .neighbours(self.neighbours(), move |neighbours| {
-                if let Err(error) = home.keep_neighbours(neighbours) {
-                    tracing::warn!(%error, "cannot save the addresses of neighbours");
-                }
-            });
+        let mut builder = builder.neighbours(self.neighbours(), move |neighbours| {
+            if let Err(error) = home.keep_neighbours(neighbours) {
+                tracing::warn!(%error, "cannot save the addresses of neighbours");
+            }
+        });
         builder.restore_shares = true;
+        builder.home_stores = self.stores(store, config.store, &stillness);
         builder.contacts = self.contacts(settings.extended.accept)?;
         Ok(OpenHome {
             builder,

@@ -8,7 +8,7 @@ use crate::NodeError;
 use crate::runtime::Clock;
 
 /// Discards the writes of a start, which belong to the node's next real start.
-struct DryRun<S>(S);
+pub(super) struct DryRun<S>(pub(super) S);
 
 impl<S: QueueStore> QueueStore for DryRun<S> {
     fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {

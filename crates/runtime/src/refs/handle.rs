@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
-use overlane_peer::refs::{Ask, Handle};
+use overlane_peer::refs::{Ask, Handle, TakenBack};
 use overlane_relay::refs::table::{Local, LocalObject};
 use overlane_relay::refs::wire::{Hardness, Reason};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -21,8 +21,19 @@ pub struct Ref {
     inner: Arc<Inner>,
 }
 
+/// The last clone of a reference was dropped.
+pub(crate) struct Dropped {
+    pub(crate) local: Local,
+    pub(crate) handles: u32,
+    pub(crate) generation: u64,
+}
+
+/// Why a handle from before the store was reopened is refused.
+pub(crate) const STALE_HANDLE: &str = "the store was reopened; restore this reference by its token";
+
 pub(crate) struct Inner {
     local: Local,
+    generation: u64,
     /// Handles of the tables that this one stands for.
     handles: AtomicU32,
     state: watch::Sender<RefState>,
@@ -32,7 +43,9 @@ pub(crate) struct Inner {
 /// What all handles of a node share.
 pub(crate) struct Shared {
     refs: Mutex<BTreeMap<Local, Weak<Inner>>>,
-    dropped: mpsc::UnboundedSender<(Local, u32)>,
+    /// How often the store was reopened. Local names mean nothing across that.
+    generation: AtomicU64,
+    dropped: mpsc::UnboundedSender<Dropped>,
     /// Handles do not keep a node running.
     commands: mpsc::WeakSender<Command>,
     asks: Semaphore,
@@ -132,11 +145,16 @@ impl Ref {
     pub(crate) fn local(&self) -> Local {
         self.inner.local
     }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.inner.generation
+    }
 }
 
 impl PartialEq for Ref {
     fn eq(&self, other: &Self) -> bool {
         self.inner.local == other.inner.local
+            && self.generation() == other.generation()
             && Arc::ptr_eq(&self.inner.shared, &other.inner.shared)
     }
 }
@@ -163,24 +181,40 @@ impl Drop for Inner {
         }
         drop(refs);
         // A node that is gone has let go of everything.
-        let _ = self
-            .shared
-            .dropped
-            .send((self.local, *self.handles.get_mut()));
+        let _ = self.shared.dropped.send(Dropped {
+            local: self.local,
+            handles: *self.handles.get_mut(),
+            generation: self.generation,
+        });
     }
 }
 
 impl Shared {
     pub(crate) fn new(
-        dropped: mpsc::UnboundedSender<(Local, u32)>,
+        dropped: mpsc::UnboundedSender<Dropped>,
         commands: mpsc::WeakSender<Command>,
     ) -> Arc<Self> {
         Arc::new(Self {
             refs: Mutex::default(),
+            generation: AtomicU64::new(0),
             dropped,
             commands,
             asks: Semaphore::new(ASKS_MAX),
         })
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Relaxed)
+    }
+
+    /// Breaks every existing handle. Only the driver calls it.
+    pub(crate) fn invalidate(&self) {
+        self.generation.fetch_add(1, Ordering::Relaxed);
+        let refs = std::mem::take(&mut *self.lock());
+        let cause = TakenBack::new(Reason::DISCONNECTED, STALE_HANDLE.as_bytes());
+        for inner in refs.values().filter_map(Weak::upgrade) {
+            inner.state.send_replace(RefState::Broken(cause.clone()));
+        }
     }
 
     /// One more handle of the tables, as a reference.
@@ -194,6 +228,7 @@ impl Shared {
         }
         let inner = Arc::new(Inner {
             local,
+            generation: self.generation(),
             handles: AtomicU32::new(1),
             state: watch::Sender::new(state),
             shared: Arc::clone(self),

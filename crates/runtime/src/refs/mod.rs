@@ -29,7 +29,7 @@ pub use overlane_peer::refs::{
 pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason};
 
 pub(crate) use call::spoken;
-pub(crate) use handle::Shared;
+pub(crate) use handle::{Dropped, STALE_HANDLE, Shared};
 pub(crate) use service::serve;
 
 /// The maximum number of pending reference requests. Further callers wait.

@@ -160,8 +160,13 @@ impl Node {
     /// # Errors
     /// [`ReferenceError`]
     pub async fn kept(&self) -> Result<Vec<KeptView>, ReferenceError> {
-        let kept = |references: &References| references.kept().collect();
-        self.look(kept).await?.ok_or(ReferenceError::NoStore)
+        let kept = |references: &References| match references.failure() {
+            Some(cause) => Err(ReferenceError::StoreFailed {
+                cause: cause.to_owned(),
+            }),
+            None => Ok(references.kept().collect()),
+        };
+        self.look(kept).await?.ok_or(ReferenceError::NoStore)?
     }
 
     /// Returns a snapshot of this node's references.

@@ -1,5 +1,7 @@
 //! The task that drives a peer: every event goes in here, every effect is done from here.
 
+mod outages;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -15,7 +17,6 @@ use overlane_peer::{
     Ask, AskId, Effect, Event, Keeper, LaneAnswer, OfferId, Outgoing, Peer, Receipt, Refusal,
     SealResult, SendError, SendId,
 };
-use overlane_relay::refs::table::Local;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval, sleep_until};
@@ -35,6 +36,7 @@ use crate::diagnosis::Observer;
 use crate::error::NodeError;
 use crate::messages::{Ended, Messages, Taken};
 use crate::places::Place;
+use crate::refs::{Dropped, ReferenceError, STALE_HANDLE};
 use crate::store_times::StoreWatch;
 use crate::watch::Teller;
 
@@ -135,7 +137,7 @@ pub(crate) struct Inbox {
     pub(crate) worked: mpsc::UnboundedReceiver<Worked>,
     pub(crate) stored: mpsc::UnboundedReceiver<Output>,
     pub(crate) taken: mpsc::UnboundedReceiver<Taken>,
-    pub(crate) dropped: mpsc::UnboundedReceiver<(Local, u32)>,
+    pub(crate) dropped: mpsc::UnboundedReceiver<Dropped>,
 }
 
 /// The driver's hands.
@@ -334,9 +336,13 @@ impl Driver {
             Output::References(commit, result) => self.peer.handle_committed(commit, result, now),
             Output::Mail(told) => self.peer.handle_kept(told, now),
             Output::Groups(output) => self.handle_groups(output),
+            Output::Outage(outage) => self.handle_outage(outage),
+            Output::Reopened(opened) => self.handle_reopened(opened),
             Output::Queues(output) => {
                 self.teller.queued = output.unread;
-                self.teller.queues_failed = output.failure.map(|error| error.to_string());
+                if let Some(error) = output.failure {
+                    self.queues_failed(error.to_string());
+                }
                 for action in output.actions {
                     self.peer.handle_queue_action(action, now);
                 }
@@ -344,16 +350,19 @@ impl Driver {
         }
     }
 
-    fn handle_dropped(&mut self, (local, handles): (Local, u32)) {
-        self.refs.dropped(local);
-        self.peer.let_go_of(local, handles, self.clock.now());
+    fn handle_dropped(&mut self, dropped: Dropped) {
+        if self.refs.is_current(dropped.generation) {
+            self.refs.dropped(dropped.local);
+            self.peer
+                .let_go_of(dropped.local, dropped.handles, self.clock.now());
+        }
     }
 
     fn handle_groups(&mut self, output: GroupOutput) {
         let (keeper, now) = (Keeper::Groups, self.clock.now());
         match output {
             GroupOutput::Say { to, data } => self.peer.say_for(keeper, to, data, now),
-            GroupOutput::Failed { cause } => self.teller.groups_failed(cause),
+            GroupOutput::Failed { cause } => self.teller.groups_failed = Some(cause),
             GroupOutput::Took => self.peer.handle_keeper_took(keeper, now),
             GroupOutput::Ended => self.peer.detach_keeper(keeper, now),
         }
@@ -458,6 +467,13 @@ impl Driver {
                     holds,
                     reply,
                 } = *request;
+                if holds
+                    .iter()
+                    .any(|it| !self.refs.is_current(it.generation()))
+                {
+                    let cause = STALE_HANDLE.to_owned();
+                    return drop(reply.send(Err(ReferenceError::StoreFailed { cause })));
+                }
                 let id = self.refs.note(service, reply);
                 self.peer.ask_references(id, ask, now);
                 drop(holds);

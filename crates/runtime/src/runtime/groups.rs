@@ -14,6 +14,7 @@ use overlane_peer::{Heard, Now};
 use overlane_relay::log::{LogStore, Retention};
 use tokio::sync::{Semaphore, broadcast, oneshot};
 
+use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, Worker};
 use crate::error::NodeError;
 
@@ -135,6 +136,20 @@ impl GroupDoor {
     }
 }
 
+/// Refuses requests and drops messages while the store is closed.
+pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
+    let cause = failure.cause();
+    refusing(move |input| match input {
+        GroupInput::Heard(Heard::Message { .. }) => Some(Output::Groups(GroupOutput::Took)),
+        GroupInput::Ask(GroupAsk { reply, .. }) => {
+            let cause = cause.clone();
+            let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
+            None
+        }
+        _ => None,
+    })
+}
+
 struct GroupMachine<S: LogStore> {
     groups: Groups<S>,
     asked: BTreeMap<AskId, oneshot::Sender<Result<Reply, GroupsError>>>,
@@ -190,6 +205,21 @@ impl<S: LogStore> Machine for GroupMachine<S> {
         self.next_output().map(Output::Groups)
     }
 
+    fn failure(&self) -> Option<Failure> {
+        self.groups.failure().map(Failure::text)
+    }
+
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        self.groups.logs().store().maintain().map_err(|error| {
+            let cause = error.to_string();
+            for reply in std::mem::take(&mut self.asked).into_values() {
+                let cause = cause.clone();
+                let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
+            }
+            Failure::Text(cause)
+        })
+    }
+
     fn panic_output(&self) -> Option<Output> {
         Some(Output::Groups(GroupOutput::Ended))
     }
@@ -215,10 +245,7 @@ impl<S: LogStore> GroupMachine<S> {
                     let _ = self.events.send(event);
                 }
                 Effect::Failed { cause } => {
-                    tracing::error!(
-                        cause,
-                        "the log store failed; fix the cause and restart the node"
-                    );
+                    tracing::error!(cause, "the group store failed");
                     return Some(GroupOutput::Failed { cause });
                 }
             }

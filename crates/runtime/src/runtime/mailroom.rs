@@ -10,6 +10,7 @@ use overlane_peer::{Delivery, Now, SendId};
 use overlane_relay::log::LogStore;
 use tokio::sync::oneshot;
 
+use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use crate::error::NodeError;
 
@@ -17,6 +18,10 @@ use crate::error::NodeError;
 trait AnyKeeper: Send {
     fn handle(&mut self, work: Work);
     fn flush(&mut self, now_ms: u64) -> Vec<Told>;
+
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        Ok(false)
+    }
 }
 
 impl<S: LogStore + Send> AnyKeeper for Keeper<S> {
@@ -26,6 +31,14 @@ impl<S: LogStore + Send> AnyKeeper for Keeper<S> {
 
     fn flush(&mut self, now_ms: u64) -> Vec<Told> {
         Keeper::flush(self, now_ms)
+    }
+
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        self.inboxes()
+            .logs()
+            .store()
+            .maintain()
+            .map_err(Failure::text)
     }
 }
 
@@ -79,9 +92,22 @@ impl InboxStore {
             pending: 0,
             now_ms,
             output: None,
+            failure: failure_in(&held),
         };
         Ok((Box::new(machine), held))
     }
+}
+
+/// Refuses deposits while the store is closed.
+pub(super) fn stand_in() -> BoxMachine<Work> {
+    refusing(|work: Work| work.refusal().map(|told| Output::Mail(vec![told])))
+}
+
+fn failure_in(told: &[Told]) -> Option<Failure> {
+    told.iter().find_map(|it| match it {
+        Told::Failed(cause) => Some(Failure::text(cause)),
+        _ => None,
+    })
 }
 
 struct MailMachine {
@@ -91,6 +117,7 @@ struct MailMachine {
     /// The wall time of the latest job.
     now_ms: u64,
     output: Option<Output>,
+    failure: Option<Failure>,
 }
 
 impl Machine for MailMachine {
@@ -108,12 +135,22 @@ impl Machine for MailMachine {
 
     fn flush(&mut self, _: Now) {
         if std::mem::take(&mut self.pending) > 0 {
-            self.output = Some(Output::Mail(self.keeper.flush(self.now_ms)));
+            let told = self.keeper.flush(self.now_ms);
+            self.failure = self.failure.take().or_else(|| failure_in(&told));
+            self.output = Some(Output::Mail(told));
         }
     }
 
     fn poll_output(&mut self) -> Option<Output> {
         self.output.take()
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        self.failure.clone()
+    }
+
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        self.keeper.maintain()
     }
 
     fn panic_output(&self) -> Option<Output> {

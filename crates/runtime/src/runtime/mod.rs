@@ -16,6 +16,7 @@ mod mailroom;
 mod neighbours;
 mod queues;
 mod records;
+mod recovery;
 mod reference_store;
 mod references;
 mod stores;
@@ -57,6 +58,7 @@ pub(crate) use neighbours::Keep;
 use neighbours::Neighbours;
 pub use neighbours::{NEIGHBOURS_MAX, Neighbour};
 pub(crate) use queues::{QueueInput, Reply};
+pub(crate) use recovery::{HomeStores, Opener};
 pub(crate) use reference_store::AnyStore;
 pub(crate) use references::{Given, Request};
 pub use supervisor::PEERS_MAX;
@@ -107,8 +109,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let mut stores = Stores::new(store_workers);
     let (group_events, _) = broadcast::channel(EVENTS_KEPT_MAX);
     let opened = stores.open(&mut builder, &identity, clock, group_events.clone());
-    let mut peer = match opened.await {
-        Ok(peer) => peer,
+    let (mut peer, outages) = match opened.await {
+        Ok(opened) => opened,
         Err(error) => {
             stores.close().await;
             return Err(error);
@@ -192,7 +194,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let refs = Shared::new(dropped_out, commands.downgrade());
     let groups = stores.groups.clone();
     let (teller, watches) = Teller::new(&peer);
-    let driver = Driver {
+    let mut driver = Driver {
         peer,
         teller,
         clock,
@@ -208,7 +210,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         questions: BTreeMap::new(),
         receipts: BTreeMap::new(),
         next_ask: 0,
-        refs: Hands::new(Arc::clone(&refs)),
+        refs: Hands::new(Arc::clone(&refs)).resuming_shares(builder.restore_shares),
         mail: MailHands::default(),
         neighbours,
         keeping,
@@ -220,6 +222,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         taken: Vec::new(),
         store_watch: StoreWatch::default(),
     };
+    outages.into_iter().for_each(|it| driver.handle_outage(it));
+    driver.teller.look(&driver.peer);
     let store_times = driver.store_watch.times();
     let inbox = Inbox {
         commands: commands_in,

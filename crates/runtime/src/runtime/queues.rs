@@ -1,14 +1,17 @@
 //! The outbox and the receive queue on their store worker.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use overlane_core::store::StoreError;
 use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::{
-    self as delivery, Action, DeliveryError, Input, QueueLimits, QueueStore, Queues, Request,
-    RequestId, Response,
+    self as delivery, Action, Changes, DeliveryError, Input, QueueLimits, QueueStore, Queues,
+    Request, RequestId, Response, Row,
 };
 use overlane_peer::Now;
 
+use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output};
 use crate::error::NodeError;
 
@@ -32,30 +35,101 @@ pub(crate) struct QueueOutput {
 /// The machine, and the transactions that can still get a receipt.
 type Opened = (BoxMachine<QueueInput>, Vec<(Did, TransactionDigest)>);
 
-pub(super) fn open(
-    store: Box<dyn QueueStore>,
+/// The arrivals that no machine has released yet, by ticket; `None` once one is stored. They were
+/// admitted and cannot arrive again, so the machine of a reopened store takes them over.
+#[derive(Clone, Default)]
+struct Backlog(Arc<Mutex<BTreeMap<u64, Option<Input>>>>);
+
+impl Backlog {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Option<Input>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What the successive machines of one queue store share.
+#[derive(Clone)]
+pub(super) struct QueueSetup {
     own: Did,
     limits: QueueLimits,
-    seed: [u8; 32],
-    now: Now,
-) -> Result<Opened, NodeError> {
-    let mut queues = Queues::open(store, own, limits, seed, now)?;
-    let stored = queues.receiptable()?;
-    let machine = QueueMachine {
-        queues,
-        replies: BTreeMap::new(),
-        answers: Vec::new(),
-        reported: ((0, 0), false),
-    };
-    Ok((Box::new(machine), stored))
+    backlog: Backlog,
+}
+
+impl QueueSetup {
+    pub(super) fn new(own: Did, limits: QueueLimits) -> Self {
+        let backlog = Backlog::default();
+        Self {
+            own,
+            limits,
+            backlog,
+        }
+    }
+
+    pub(super) fn open(
+        &self,
+        store: Box<dyn QueueStore>,
+        seed: [u8; 32],
+        now: Now,
+    ) -> Result<Opened, NodeError> {
+        let mut queues = Queues::open(store, self.own, self.limits, seed, now)?;
+        let stored = queues.receiptable()?;
+        let mut machine = self.machine(queues);
+        for (&ticket, arrival) in self.backlog.lock().iter() {
+            match arrival {
+                Some(arrival) => machine.queues.handle(arrival.clone(), now),
+                None => machine.actions.push(Action::Release(ticket)),
+            }
+        }
+        Ok((Box::new(machine), stored))
+    }
+
+    /// Failed queues without a store. They refuse requests, and tell senders to wait.
+    pub(super) fn stand_in(&self, failure: &Failure, now: Now) -> BoxMachine<QueueInput> {
+        let store = Box::new(Closed(failure.error()));
+        // Failed queues draw nothing at random.
+        let Ok(mut queues) = Queues::open(store, self.own, self.limits, [0; 32], now) else {
+            return refusing(|_| None);
+        };
+        queues.maintain();
+        Box::new(self.machine(queues))
+    }
+
+    fn machine(&self, queues: Queues) -> QueueMachine {
+        QueueMachine {
+            queues,
+            backlog: self.backlog.clone(),
+            actions: Vec::new(),
+            replies: BTreeMap::new(),
+            answers: Vec::new(),
+            reported: None,
+        }
+    }
+}
+
+/// An empty store whose background work fails.
+struct Closed(StoreError);
+
+impl QueueStore for Closed {
+    fn first(&mut self, _: &[u8], _: &[u8]) -> Result<Option<Row>, StoreError> {
+        Ok(None)
+    }
+
+    fn commit(&mut self, _: &Changes) -> Result<(), StoreError> {
+        Err(self.0.clone())
+    }
+
+    fn maintain(&mut self) -> Result<bool, StoreError> {
+        Err(self.0.clone())
+    }
 }
 
 struct QueueMachine {
     queues: Queues,
+    backlog: Backlog,
+    actions: Vec<Action>,
     replies: BTreeMap<RequestId, Reply>,
     answers: Vec<(Reply, Result<Response, DeliveryError>)>,
     /// The unread counts that the driver knows, and whether it knows of a failure.
-    reported: ((u64, u64), bool),
+    reported: Option<((u64, u64), bool)>,
 }
 
 impl Machine for QueueMachine {
@@ -63,7 +137,14 @@ impl Machine for QueueMachine {
 
     fn handle(&mut self, input: QueueInput, now: Now) {
         match input {
-            QueueInput::Peer(input) => self.queues.handle(input, now),
+            QueueInput::Peer(input) => {
+                if let Input::Arrival(arrival) | Input::Refused(arrival) = &input {
+                    self.backlog
+                        .lock()
+                        .insert(arrival.ticket, Some(input.clone()));
+                }
+                self.queues.handle(input, now);
+            }
             QueueInput::Request(id, request, reply) => {
                 self.replies.extend(reply.map(|reply| (id, reply)));
                 self.queues.request(id, request, now);
@@ -81,7 +162,7 @@ impl Machine for QueueMachine {
 
     /// The driver hears of a round before its callers do, so that a status they ask for includes it.
     fn poll_output(&mut self) -> Option<Output> {
-        let mut actions = Vec::new();
+        let mut actions = std::mem::take(&mut self.actions);
         while let Some(output) = self.queues.poll_output() {
             match output {
                 delivery::Output::Action(action) => actions.push(action),
@@ -91,10 +172,21 @@ impl Machine for QueueMachine {
                 }
             }
         }
+        let mut backlog = self.backlog.lock();
+        for action in &actions {
+            match *action {
+                Action::Stored { ticket, .. } => {
+                    drop(backlog.entry(ticket).and_modify(|it| *it = None))
+                }
+                Action::Release(ticket) => drop(backlog.remove(&ticket)),
+                _ => {}
+            }
+        }
+        drop(backlog);
         let unread = self.queues.unread();
         let failure = self.queues.failure().cloned().map(DeliveryError::from);
         let state = (unread, failure.is_some());
-        if std::mem::replace(&mut self.reported, state) != state || !actions.is_empty() {
+        if self.reported.replace(state) != Some(state) || !actions.is_empty() {
             return Some(Output::Queues(QueueOutput {
                 actions,
                 unread,
@@ -109,5 +201,19 @@ impl Machine for QueueMachine {
 
     fn poll_timeout(&self) -> Option<u64> {
         self.queues.poll_timeout()
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        self.queues.failure().cloned().map(Failure::Store)
+    }
+
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        let more = self.queues.maintain();
+        let Some(failure) = self.failure() else {
+            return Ok(more);
+        };
+        // Answers the requests that were waiting.
+        while self.poll_output().is_some() {}
+        Err(failure)
     }
 }

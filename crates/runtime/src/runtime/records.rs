@@ -9,6 +9,7 @@ mod tests;
 use overlane_core::replay::{Batch, Now};
 use overlane_core::store::{RecordStore, Scan, StoreError};
 
+use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use crate::error::NodeError;
 
@@ -22,10 +23,18 @@ pub(super) fn open(store: Box<dyn RecordStore>) -> Result<(BoxMachine<Batch>, Sc
     Ok((Box::new(records), scan))
 }
 
+/// Fails every batch while the store is closed.
+pub(super) fn stand_in(failure: &Failure) -> BoxMachine<Batch> {
+    let error = failure.error();
+    refusing(move |batch: Batch| Some(Output::Records(batch.id, Err(error.clone()))))
+}
+
 struct Records {
     store: Box<dyn RecordStore>,
     /// A store that fails poisons itself. One that panicked is never called again.
     panicked: bool,
+    /// The first error that poisoned the store.
+    failure: Option<StoreError>,
     result: Option<Output>,
     seal_at_ms: Option<u64>,
 }
@@ -35,6 +44,7 @@ impl Records {
         Self {
             store,
             panicked: false,
+            failure: None,
             result: None,
             seal_at_ms: None,
         }
@@ -49,7 +59,18 @@ impl Records {
         }
         let result = catch_panic(|| call(self.store.as_mut()));
         self.panicked = result.is_none();
-        result.unwrap_or_else(|| Err(stopped()))
+        let result = result.unwrap_or_else(|| Err(stopped()));
+        match &result {
+            // These refusals come before any write.
+            Ok(_)
+            | Err(
+                StoreError::BudgetExhausted { .. }
+                | StoreError::CapacityExhausted { .. }
+                | StoreError::BadRecord { .. },
+            ) => {}
+            Err(error) => drop(self.failure.get_or_insert_with(|| error.clone())),
+        }
+        result
     }
 
     /// A failure poisons the store, so the next batch reports it.
@@ -89,6 +110,10 @@ impl Machine for Records {
 
     fn poll_timeout(&self) -> Option<u64> {
         self.seal_at_ms
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        self.failure.clone().map(Failure::Store)
     }
 
     fn close(&mut self) {

@@ -5,6 +5,7 @@ use overlane_peer::refs::Commit;
 use overlane_relay::refs::store::{Row, Store};
 use overlane_relay::refs::table::Change;
 
+use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use crate::error::NodeError;
 
@@ -12,6 +13,7 @@ use crate::error::NodeError;
 pub(crate) trait AnyStore: Send {
     fn rows(&mut self) -> Result<Vec<Row>, String>;
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), String>;
+    fn maintain(&mut self) -> Result<bool, String>;
 }
 
 impl<S> AnyStore for S
@@ -26,6 +28,10 @@ where
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), String> {
         Store::commit(self, changes).map_err(|error| error.to_string())
     }
+
+    fn maintain(&mut self) -> Result<bool, String> {
+        Store::maintain(self).map_err(|error| error.to_string())
+    }
 }
 
 /// Reads the store and returns its machine.
@@ -37,14 +43,22 @@ pub(super) fn open(
     let machine = ReferenceMachine {
         store: Some(store),
         result: None,
+        failure: None,
     };
     Ok((Box::new(machine), rows))
+}
+
+/// Fails every commit while the store is closed.
+pub(super) fn stand_in(failure: &Failure) -> BoxMachine<Commit> {
+    let cause = failure.cause();
+    refusing(move |commit: Commit| Some(Output::References(commit.id, Err(cause.clone()))))
 }
 
 struct ReferenceMachine {
     /// Closed on the first failure.
     store: Option<Box<dyn AnyStore>>,
     result: Option<Output>,
+    failure: Option<Failure>,
 }
 
 impl Machine for ReferenceMachine {
@@ -63,13 +77,23 @@ impl Machine for ReferenceMachine {
     }
 
     fn flush(&mut self, _: Now) {
-        if let Some(Output::References(_, Err(_))) = self.result {
+        if let Some(Output::References(_, Err(cause))) = &self.result {
+            self.failure = Some(Failure::text(cause));
             catch_panic(|| drop(self.store.take()));
         }
     }
 
     fn poll_output(&mut self) -> Option<Output> {
         self.result.take()
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        self.failure.clone()
+    }
+
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        let step = self.store.as_mut().map(|store| store.maintain());
+        step.unwrap_or(Ok(false)).map_err(Failure::Text)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_peer::refs::{
-    Ask, AskId, Call as TableCall, CallId, Effect, Handle, ReferenceError, Reply, Token,
+    Ask, AskId, Call as TableCall, CallId, Effect, Handle, ReferenceError, References, Reply, Token,
 };
 use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
 use overlane_relay::refs::wire::{Body, Outcome, Slot};
@@ -44,6 +44,9 @@ pub(crate) struct Hands {
     next_ask: u64,
     awaited: BTreeMap<LocalPromise, oneshot::Sender<Outcome<Ref>>>,
     services: BTreeMap<LocalObject, mpsc::UnboundedSender<(CallId, Call)>>,
+    /// The service of each object. Unlike its task, it outlasts a failure of the store.
+    attached: BTreeMap<LocalObject, Arc<dyn Service>>,
+    resumes_shares: bool,
 }
 
 impl Hands {
@@ -54,7 +57,38 @@ impl Hands {
             next_ask: 0,
             awaited: BTreeMap::new(),
             services: BTreeMap::new(),
+            attached: BTreeMap::new(),
+            resumes_shares: false,
         }
+    }
+
+    /// Whether a reopened store's shared files are served even if they were not before.
+    pub(crate) fn resuming_shares(self, resumes_shares: bool) -> Self {
+        Self {
+            resumes_shares,
+            ..self
+        }
+    }
+
+    /// Breaks the handles of the failed references. Returns the requests that attach the services of
+    /// kept objects to the `reopened` ones.
+    pub(crate) fn reopen(&mut self, reopened: &References) -> Vec<(AskId, Ask)> {
+        self.shared.invalidate();
+        let mut attached = std::mem::take(&mut self.attached);
+        let mut asks = Vec::new();
+        for (token, object, note) in reopened.offered() {
+            let share = || crate::share::service_of(note).filter(|_| self.resumes_shares);
+            if let Some(service) = attached.remove(&object).or_else(share) {
+                let id = self.note(Some(service), oneshot::channel().0);
+                asks.push((id, Ask::Attach(token)));
+            }
+        }
+        asks
+    }
+
+    /// Whether a handle of this generation still names what it named.
+    pub(crate) fn is_current(&self, generation: u64) -> bool {
+        self.shared.generation() == generation
     }
 
     /// Notes who waits for the answer to a request.
@@ -90,15 +124,13 @@ impl Hands {
             Effect::State { object, state } => self.shared.state(object, state),
             Effect::Detach(object) => {
                 self.services.remove(&object);
+                self.attached.remove(&object);
             }
             Effect::Ended { peer, code, text } => {
                 tracing::warn!(%peer, code, "lost all references shared with a node: {text}");
             }
             Effect::Failed { cause } => {
-                tracing::error!(
-                    cause,
-                    "the reference store failed; fix the cause and restart the node"
-                );
+                tracing::error!(cause, "the reference store failed");
                 self.services.clear();
                 self.awaited.clear();
             }
@@ -135,6 +167,7 @@ impl Hands {
     }
 
     fn attach(&mut self, object: LocalObject, service: Arc<dyn Service>) {
+        self.attached.insert(object, Arc::clone(&service));
         let (calls, inbox) = mpsc::unbounded_channel();
         tokio::spawn(serve(service, inbox, Arc::clone(&self.shared)));
         self.services.insert(object, calls);

@@ -1,22 +1,26 @@
 //! Opens the stores of a node, each on a worker, and routes the driver's inputs to them.
 
+use std::sync::Arc;
+
 use overlane_core::replay::Batch;
 use overlane_peer::groups::{GroupEvent, Own};
 use overlane_peer::inbox::Work;
 use overlane_peer::refs::{Commit, References, limits};
-use overlane_peer::{Keeper, Peer};
+use overlane_peer::{Keeper, Now, Peer};
 use tokio::sync::broadcast;
 use zeroize::Zeroizing;
 
 use super::clock::Clock;
-use super::groups::{GroupInput, GroupOutput};
+use super::groups::{self, GroupInput, GroupOutput, OpenGroups};
 use super::identity::Identity;
-use super::mailroom::{self, Whose};
-use super::queues::{self, QueueInput};
-use super::worker::{Output, StoreWorkers, Worker};
+use super::mailroom::{self, InboxStore, Whose};
+use super::queues::{QueueInput, QueueSetup};
+use super::recovery::{Failure, Opened, Outage, Source};
+use super::worker::{BoxMachine, Output, StoreWorkers, Worker};
 use super::{records, reference_store};
 use crate::builder::NodeBuilder;
 use crate::error::NodeError;
+use crate::home::StoreName;
 
 /// The stores of a node. An input for a missing or ended worker is answered with a failure output.
 pub(crate) struct Stores {
@@ -26,6 +30,26 @@ pub(crate) struct Stores {
     mail: Option<Worker<Work>>,
     pub(super) groups: Option<Worker<GroupInput>>,
     pub(super) queues: Option<Worker<QueueInput>>,
+}
+
+/// Starts store workers, and collects the outages of those whose store does not open.
+struct Opening<'a> {
+    workers: &'a mut StoreWorkers,
+    outages: Vec<Outage>,
+}
+
+impl Opening<'_> {
+    async fn spawn<S: Send + 'static, I: Send + 'static>(
+        &mut self,
+        store: StoreName,
+        source: Source<S>,
+        start: impl FnMut(S, Now) -> Result<(BoxMachine<I>, Opened), NodeError> + Send + 'static,
+        stand_in: impl FnMut(&Failure, Now) -> BoxMachine<I> + Send + 'static,
+    ) -> Result<(Worker<I>, Option<Opened>), NodeError> {
+        let open = move |now| source.open(store, (Box::new(start), Box::new(stand_in)), now);
+        let (worker, opened) = self.workers.spawn(store.name(), open).await?;
+        Ok((worker, opened.map_err(|it| self.outages.push(it)).ok()))
+    }
 }
 
 impl Stores {
@@ -40,23 +64,36 @@ impl Stores {
         }
     }
 
-    /// Opens the builder's stores and restores the peer from them.
+    /// Opens the builder's stores and restores the peer from them. Also returns the outages of the
+    /// home's stores that did not open.
     ///
     /// # Errors
-    /// A store does not open. Call [`close`](Self::close) to release the others.
+    /// The replay store, or a store that the program gave, does not open. Call
+    /// [`close`](Self::close) to release the others.
     pub(super) async fn open(
         &mut self,
         builder: &mut NodeBuilder,
-        identity: &Identity,
+        identity: &Arc<Identity>,
         clock: Clock,
         group_events: broadcast::Sender<GroupEvent>,
-    ) -> Result<Peer, NodeError> {
-        let workers = &mut self.workers;
+    ) -> Result<(Peer, Vec<Outage>), NodeError> {
+        let home = std::mem::take(&mut builder.home_stores);
+        let mut opening = Opening {
+            workers: &mut self.workers,
+            outages: Vec::new(),
+        };
+        let own = identity.did();
         let mut scan = None;
-        if let Some(store) = builder.store.take() {
-            let (worker, found) = workers.spawn("store", |_| records::open(store)).await?;
+        if let Some(source) = Source::of(builder.store.take(), home.records) {
+            let start = |store, _| records::open(store).map(|it| (it.0, Opened::Records(it.1)));
+            let stand_in = |failure: &_, _| records::stand_in(failure);
+            let (worker, opened) = opening
+                .spawn(StoreName::Replay, source, start, stand_in)
+                .await?;
             self.records = Some(worker);
-            scan = Some(found);
+            if let Some(Opened::Records(found)) = opened {
+                scan = Some(found);
+            }
         }
         let mut peer = Peer::new(identity.signer(), scan, clock.now());
         for namespace in builder.delegating.drain(..) {
@@ -64,47 +101,89 @@ impl Stores {
                 return Err(NodeError::DelegatingFull { namespace });
             }
         }
-        if let Some(store) = builder.refs_store.take() {
-            let open = |_| reference_store::open(store);
-            let (worker, rows) = workers.spawn("refs", open).await?;
+        if let Some(source) = Source::of(builder.refs_store.take(), home.references) {
+            let start = move |store, now| {
+                let (machine, rows) = reference_store::open(store)?;
+                let references = References::open(own, limits(), &rows, now)?;
+                Ok((machine, Opened::References(Box::new(references))))
+            };
+            let stand_in = |failure: &_, _| reference_store::stand_in(failure);
+            let (worker, opened) = opening
+                .spawn(StoreName::References, source, start, stand_in)
+                .await?;
             self.references = Some(worker);
-            let references = References::open(peer.did(), limits(), &rows, clock.now())?;
+            let references = match opened {
+                Some(Opened::References(references)) => *references,
+                _ => References::open(own, limits(), &[], clock.now())?,
+            };
             peer.carry(references, identity.nonce());
         }
-        if let Some(store) = builder.inbox_store.take() {
+        if let Some(source) = Source::of(builder.inbox_store.take(), home.mail) {
             let whose = Whose {
                 network: builder.network,
-                own: identity.did(),
+                own,
                 mails_max: builder.inbox_mails,
                 lifetime_ms: builder.inbox_lifetime_ms,
                 policies: builder.policies.clone(),
                 now_ms: clock.now().wall_ms,
             };
-            let (worker, held) = workers.spawn("inbox", |_| store.open(whose)).await?;
+            let start = move |store: InboxStore, now: Now| {
+                let now_ms = now.wall_ms;
+                let (machine, held) = store.open(Whose {
+                    now_ms,
+                    ..whose.clone()
+                })?;
+                Ok((machine, Opened::Mail(held)))
+            };
+            let stand_in = |_: &_, _| mailroom::stand_in();
+            let (worker, opened) = opening
+                .spawn(StoreName::Mail, source, start, stand_in)
+                .await?;
             self.mail = Some(worker);
-            workers.emit(Output::Mail(held));
+            if let Some(Opened::Mail(held)) = opened {
+                opening.workers.emit(Output::Mail(held));
+            }
             peer.open_inbox(identity.nonce(), clock.now());
         }
-        if let Some(open) = builder.groups.take() {
-            let own = Own {
-                signer: identity.signer(),
-                secret: identity.sealing_secret(),
-                seed: Zeroizing::new(identity.nonce()),
+        if let Some(source) = Source::of(builder.groups.take(), home.groups) {
+            let (account, settings) = (Arc::clone(identity), builder.group_settings);
+            let start = move |open: OpenGroups, now| {
+                let own = Own {
+                    signer: account.signer(),
+                    secret: account.sealing_secret(),
+                    seed: Zeroizing::new(account.nonce()),
+                };
+                Ok((
+                    open(own, group_events.clone(), settings, now)?,
+                    Opened::Groups,
+                ))
             };
-            let settings = builder.group_settings;
-            let open = move |now| Ok((open(own, group_events, settings, now)?, ()));
-            let (worker, ()) = workers.spawn("groups", open).await?;
+            let stand_in = |failure: &_, _| groups::stand_in(failure);
+            let (worker, _) = opening
+                .spawn(StoreName::Groups, source, start, stand_in)
+                .await?;
             self.groups = Some(worker);
             peer.attach_keeper(Keeper::Groups, identity.nonce());
         }
-        if let Some(store) = builder.queue_store.take() {
-            let (own, limits, seed) = (identity.did(), builder.queue_limits, identity.nonce());
-            let open = move |now| queues::open(store, own, limits, seed, now);
-            let (worker, stored) = workers.spawn("queues", open).await?;
+        if let Some(source) = Source::of(builder.queue_store.take(), home.queues) {
+            let setup = QueueSetup::new(own, builder.queue_limits);
+            let (account, failed) = (Arc::clone(identity), setup.clone());
+            let start = move |store, now| {
+                let (machine, stored) = setup.open(store, account.nonce(), now)?;
+                Ok((machine, Opened::Queues(stored)))
+            };
+            let stand_in = move |failure: &_, now| failed.stand_in(failure, now);
+            let (worker, opened) = opening
+                .spawn(StoreName::Queues, source, start, stand_in)
+                .await?;
             self.queues = Some(worker);
+            let stored = match opened {
+                Some(Opened::Queues(stored)) => stored,
+                _ => Vec::new(),
+            };
             peer.attach_queues(stored, identity.nonce(), clock.now());
         }
-        Ok(peer)
+        Ok((peer, opening.outages))
     }
 
     pub(super) fn send_records(&self, batch: Batch) {

@@ -26,6 +26,7 @@ use tokio::sync::oneshot;
 use super::clock::Clock;
 use super::groups::GroupOutput;
 use super::queues::QueueOutput;
+use super::recovery::{Failure, Opened, Outage};
 use crate::error::NodeError;
 
 /// A worker's report to the driver.
@@ -38,6 +39,10 @@ pub(crate) enum Output {
     Mail(Vec<Told>),
     Groups(GroupOutput),
     Queues(QueueOutput),
+    /// A store of the home was closed after a failure.
+    Outage(Outage),
+    /// It is open again.
+    Reopened(Opened),
 }
 
 /// A state machine that owns a blocking store. Dropping it closes the store.
@@ -63,6 +68,16 @@ pub(crate) trait Machine {
 
     /// Called at the start of every round, whether or not the timer is due.
     fn handle_timeout(&mut self, _now: Now) {}
+
+    /// Why its store has failed for good, if it has.
+    fn failure(&self) -> Option<Failure> {
+        None
+    }
+
+    /// Does one step of the store's background work, and says whether more is left.
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        Ok(false)
+    }
 
     /// Called after the last flush of a graceful shutdown.
     fn close(&mut self) {}

@@ -3,6 +3,7 @@
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use async_trait::async_trait;
@@ -60,6 +61,11 @@ pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
         }
     }
     Ok(restored)
+}
+
+/// The service of the shared file that a kept reference's note describes.
+pub(crate) fn service_of(note: &[u8]) -> Option<Arc<dyn Service>> {
+    Some(Arc::new(SharedFile::noted(Note::read(note)?)?))
 }
 
 /// The service of one file.

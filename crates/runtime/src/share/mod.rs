@@ -12,6 +12,7 @@ mod note;
 
 pub use error::ShareError;
 pub use fetch::Fetch;
+pub(crate) use file::service_of;
 pub use file::{Offer, restore, share};
 pub use note::{About, Note};
 

@@ -19,6 +19,9 @@ use crate::folder::{Folder, KIND_FILE, TEMP_SUFFIX};
 use crate::mutant::broken;
 use crate::vfs::{EntryKind, OpenMode, Vfs, failed, read_whole};
 
+/// The recovery scan of a larger file is announced in the log.
+const SLOW_SCAN_BYTES: u64 = 256 << 20;
+
 /// When an open verifies every page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Check {
@@ -148,6 +151,13 @@ fn open_file(
     // Also covers what an earlier process renamed and did not live to flush.
     folder.flush()?;
     let scans = freed_bytes.is_none() || check == Check::Always;
+    if freed_bytes.is_none() && file_bytes > SLOW_SCAN_BYTES {
+        tracing::warn!(
+            path = %folder.path.display(),
+            bytes = file_bytes,
+            "checking a database that was not closed cleanly; this takes a few seconds per gigabyte"
+        );
+    }
     if scans {
         file.scan(freed_bytes.is_none())?;
     }

@@ -28,7 +28,7 @@ pub(super) fn of_stopped(home: &Home, output: &Output) -> Vec<Step> {
     match depths::of_stopped(home) {
         Ok(stats) => stats.map_or_else(Vec::new, |it| steps(&it.into(), &output.overlane)),
         Err(failure) => {
-            let meaning = "the node cannot start";
+            let meaning = "the node would start, but not send or receive messages";
             vec![Step::failed(
                 "queues",
                 CHECK_STORE,

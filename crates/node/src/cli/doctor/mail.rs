@@ -18,7 +18,11 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
         let meaning = "other nodes hold its mail, for 24 hours by default";
         return Ok(vec![Step::not_running(Finding::Bad, meaning, output)]);
     };
-    let mut steps = vec![store(&report), holders(&report), custody(&report, output)];
+    let mut steps = vec![
+        store(&report, output),
+        holders(&report),
+        custody(&report, output),
+    ];
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
     // Where nothing more may come, it proves nothing that what is left does not.
     if tried && report.custody < report.custody_max {
@@ -37,7 +41,7 @@ pub(super) fn in_short(home: &Home, output: &Output) -> Result<Vec<Step>, Failur
     }))
 }
 
-fn store(report: &InboxReport) -> Step {
+fn store(report: &InboxReport, output: &Output) -> Step {
     let mails: u64 = report.inboxes.iter().map(|it| it.mails).sum();
     let found = format!(
         "holding {} for {}",
@@ -48,8 +52,8 @@ fn store(report: &InboxReport) -> Step {
     match (&report.failed, report.has_store) {
         (Some(cause), _) => {
             let meaning = format!("the node cannot store or collect mail: {cause}");
-            let next = "free space or repair the disk, then restart the node";
-            step.but(Finding::Bad, meaning, next.to_owned())
+            let next = crate::cli::explain::to_do("inbox/store_failed", &output.overlane);
+            step.but(Finding::Bad, meaning, next)
         }
         (None, false) => step.but(Finding::Bad, "this node has no mail store", None),
         (None, true) => step,

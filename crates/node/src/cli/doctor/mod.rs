@@ -10,6 +10,7 @@ mod peers;
 mod problems;
 mod running;
 mod stopped;
+mod storage;
 mod way;
 
 use std::time::{Duration, Instant};
@@ -178,6 +179,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         // What a daemon would stumble over first; the rest would only say it again.
         return Ok(steps);
     }
+    steps.extend(storage::volatile(home));
     match settled_status(home, output)? {
         Some(status) => {
             let found = format!("running for {}", span(status.uptime_ms));
@@ -190,7 +192,11 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             let meaning = "nothing is sent or received; the checks below show whether it can start";
             steps.push(Step::not_running(Finding::Warning, meaning, output));
             steps.extend(stopped::of_start(home, output));
-            steps.extend(delivery::of_stopped(home, output));
+            let damaged = storage::damaged(home, output);
+            if !damaged.iter().any(|step| step.step == "queues") {
+                steps.extend(delivery::of_stopped(home, output));
+            }
+            steps.extend(damaged);
         }
     }
     Ok(steps)

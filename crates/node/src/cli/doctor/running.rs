@@ -166,20 +166,20 @@ fn stores(status: &StatusReport, output: &Output) -> Vec<Step> {
     if let Some(cause) = &status.references_failed {
         let step = Step::good("references", "check the reference store", cause.clone());
         let meaning = "files cannot be shared or fetched";
-        let next = "free space or repair the disk, then restart the node";
-        steps.push(step.but(Finding::Bad, meaning, next.to_owned()));
+        let next = to_do("refs/store_failed", &output.overlane);
+        steps.push(step.but(Finding::Bad, meaning, next));
     }
     if let Some(cause) = &status.groups_failed {
         let step = Step::good("groups", "check the group store", cause.clone());
         let meaning = "groups cannot be read, posted to or hosted";
-        let next = "free space or repair the disk, then restart the node";
-        steps.push(step.but(Finding::Bad, meaning, next.to_owned()));
+        let next = to_do("group/store_failed", &output.overlane);
+        steps.push(step.but(Finding::Bad, meaning, next));
     }
     if let Some(cause) = &status.mail_failed {
         let step = Step::good("mail", "check the mail store", cause.clone());
         let meaning = "the node cannot store or collect mail";
-        let next = "free space or repair the disk, then restart the node";
-        steps.push(step.but(Finding::Bad, meaning, next.to_owned()));
+        let next = to_do("inbox/store_failed", &output.overlane);
+        steps.push(step.but(Finding::Bad, meaning, next));
     }
     steps
 }

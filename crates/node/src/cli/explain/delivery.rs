@@ -1,5 +1,6 @@
 //! Errors of the outbox and the receive queue, and the reasons why a pending message waits.
 
+use super::remedies::DISK_OR_DAMAGE;
 use super::{Entry, entry};
 
 pub(super) const ENTRIES: &[Entry] = &[
@@ -88,10 +89,9 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "delivery/store_failed",
-        "The store of the outbox and the receive queue has failed. The node accepts and hands out \
-         no messages until it restarts.",
-        "free disk space or repair the disk, then restart the node; do not delete the store, \
-         which holds accepted messages",
+        "The store of the outbox and the receive queue is damaged or cannot be written. The node \
+         accepts and hands out no messages; senders keep theirs. Do not delete the store.",
+        DISK_OR_DAMAGE,
     ),
     entry(
         "delivery/too_large",
@@ -108,7 +108,7 @@ pub(super) const ENTRIES: &[Entry] = &[
         "delivery/uncertain",
         "The node stopped or its store failed during the request, which may or may not have taken \
          effect.",
-        "restart the node, then repeat the request with the same idempotency key (`--id`); a send \
+        "once the node is healthy, repeat the request with the same idempotency key (`--id`); a send \
          without a key may arrive twice, so ask the receiver first",
     ),
     entry(

@@ -1,9 +1,9 @@
 //! Errors of groups, their logs and log reconciliation.
 
-use super::remedies::{DISK, PEER_CODE, RETRIED, START};
+use super::remedies::{DISK_OR_DAMAGE, PEER_CODE, RETRIED, START};
 use super::{Entry, NOTHING, THEIRS, entry};
 
-const LOGS_CORRUPT: &str = "restore a backup with `overlane --home DIR restore BACKUP`, or stop the node, move the \
+const LOGS_CORRUPT: &str = "stop the node and run `{overlane} store repair`; if that finds no damage, move the \
      home's `groups` directory aside and join the groups again";
 
 pub(super) const ENTRIES: &[Entry] = &[
@@ -141,14 +141,13 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "group/store_failed",
-        "A write to the log store failed, so groups are unavailable until the node restarts. All \
-         acknowledged posts are on disk.",
-        DISK,
+        "The group store is damaged or cannot be written, so groups are unavailable.",
+        DISK_OR_DAMAGE,
     ),
     entry(
         "group/store_unreadable",
-        "The log store cannot be read.",
-        "check the permissions of the home's `groups` directory and the state of its disk",
+        "The group store cannot be read.",
+        "check the permissions of the home's `groups` directory, then run `{overlane} store verify`",
     ),
     entry(
         "group/too_many_posts",
@@ -233,14 +232,18 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "log/store_closed",
         "The log store is closed after an earlier failure.",
-        DISK,
+        DISK_OR_DAMAGE,
     ),
     entry(
         "log/store_corrupt",
         "A record in the log store is corrupt.",
         LOGS_CORRUPT,
     ),
-    entry("log/store_failed", "A write to the log store failed.", DISK),
+    entry(
+        "log/store_failed",
+        "The log store is damaged or cannot be written.",
+        DISK_OR_DAMAGE,
+    ),
     entry(
         "log/too_large",
         "The log has too many entries for this node to sync in memory.",

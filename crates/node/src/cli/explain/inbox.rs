@@ -1,6 +1,6 @@
 //! Errors of depositing, holding and collecting mail.
 
-use super::remedies::DISK;
+use super::remedies::DISK_OR_DAMAGE;
 use super::{Entry, NOTHING, entry};
 
 /// The transaction may have left before its holders refused it.
@@ -69,13 +69,13 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "inbox/store_failed",
-        "A write to the mail store failed, so mail is unavailable until the node restarts.",
-        DISK,
+        "The mail store is damaged or cannot be written, so mail is unavailable.",
+        DISK_OR_DAMAGE,
     ),
     entry(
         "inbox/store_unreadable",
         "The mail store cannot be read. Mail that other nodes hold for this node is not affected.",
-        "check the permissions of the home directory and the state of its disk",
+        "check the permissions of the home's `inbox` directory, then run `{overlane} store verify`",
     ),
     entry(
         "inbox/too_many_sends",

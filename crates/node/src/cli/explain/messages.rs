@@ -422,8 +422,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "replay/store_failed",
-        "A write to the replay store failed. The node refuses to send or admit messages until it \
-         restarts.",
+        "A write to the replay store failed. The node refuses to send or admit messages until the \
+         store is reopened.",
         DISK,
     ),
     entry(
@@ -517,20 +517,20 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "store/damaged",
-        "A store is too damaged to identify the affected records.",
-        "for the replay store, stop the node and run `{overlane} replay recover`; do not delete the \
-         store or copy an old one into place",
+        "A store is damaged. The error names its file or directory.",
+        "stop the node and run `{overlane} store repair`, or for the replay store `{overlane} replay \
+         recover`; do not delete a store or copy an old one into place",
     ),
     entry(
         "store/full",
         "The disk or a disk quota is full.",
-        "free some space, then restart the node",
+        "free some space; a running node then resumes by itself",
     ),
     entry(
         "store/io",
-        "Reading or writing the replay store failed.",
-        "check the directory's owner and permissions and the state of its disk, then restart the \
-         node with `{overlane} run`",
+        "Reading or writing a store failed.",
+        "check the directory's owner and permissions and the state of its disk; a running node \
+         retries by itself",
     ),
     entry(
         "store/locked",
@@ -566,8 +566,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "store/wrong_kind",
-        "The directory contains a different type of replay store, or no store.",
-        "set `store` in config.toml to the type that the home was created with; stores cannot be \
-         converted",
+        "A store's file `kind` is damaged, or names another type of store or a later format.",
+        "for the replay store, set `store` in config.toml to the type that the home was created with; \
+         for another store, use the release that wrote it or run `{overlane} store repair`",
     ),
 ];

@@ -1,6 +1,6 @@
 //! Errors of remote references and file sharing.
 
-use super::remedies::DISK;
+use super::remedies::DISK_OR_DAMAGE;
 use super::{Entry, NOTHING, THEIRS, entry};
 
 const DROP: &str = "find unused references with `{overlane} ref list`, and remove them with `{overlane} ref drop \
@@ -250,26 +250,23 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "refs/store_closed",
         "The reference store is closed after an earlier failure.",
-        DISK,
+        DISK_OR_DAMAGE,
     ),
     entry(
         "refs/store_corrupt",
         "The reference store is corrupt and was not loaded.",
-        "restore a backup with `overlane --home DIR restore BACKUP`, or stop the node and move \
-         the home's `references` directory aside, which invalidates all of its references and \
-         tickets",
+        "stop the node and run `{overlane} store repair references`",
     ),
     entry(
         "refs/store_failed",
-        "A write to the reference store failed, so references are unavailable until the node \
-         restarts.",
-        DISK,
+        "The reference store is damaged or cannot be written, so references are unavailable. After \
+         the store is reopened, a program must restore its references by token.",
+        DISK_OR_DAMAGE,
     ),
     entry(
         "refs/store_unreadable",
         "The reference store cannot be read.",
-        "check the permissions of the home's `references` directory, and that no other process \
-         has it open",
+        "check the permissions of the home's `references` directory, then run `{overlane} store verify`",
     ),
     entry(
         "refs/table_full",

@@ -1,0 +1,101 @@
+//! Rebuilds the receive queue from its surviving pages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use overlane_core::Did;
+
+use super::intake::Incoming;
+use super::pages::{Mark, PageRow, Totals, is_large, overhead};
+use crate::repair::MayHaveLost;
+use crate::rows::{Rows, Stored, Table};
+use crate::wire::Record;
+
+/// Returns how many messages are lost, if that is known, and how many were parked as a precaution.
+pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u64>, u64)> {
+    let totals_key = Table::Totals.key(&[]);
+    let before: Option<Totals> = rows.get(&totals_key)?;
+    let known = before.is_some() || !lost(&totals_key, &totals_key);
+    let before = before.unwrap_or_default();
+    let mut totals = Totals {
+        next: before.next,
+        restored_to: before.restored_to,
+        receiptable: before.receiptable,
+        ..Totals::default()
+    };
+    let mut unused_parts: BTreeSet<_> = rows.keys(Table::Part)?.into_iter().collect();
+    let mut unused_marks: BTreeSet<_> = rows.keys(Table::Marks)?.into_iter().collect();
+    for table in [Table::Index, Table::Parked, Table::Usage] {
+        rows.keys(table)?
+            .into_iter()
+            .for_each(|key| rows.delete(key));
+    }
+    let (mut usage, mut parked, mut from) = (BTreeMap::<Did, u64>::new(), 0, 0);
+    while let Some((last, page)) = rows.seek::<PageRow>(Table::QueuePage, &[], from)? {
+        from = last + 1;
+        totals.next = totals.next.max(from);
+        let marks_key = Table::Marks.number(last);
+        let packed: Option<Vec<u32>> = rows.get(&marks_key)?;
+        let uncertain = packed.is_none() && lost(&marks_key, &marks_key);
+        let packed = packed.into_iter().flatten().chain(std::iter::repeat(0));
+        let parts = |record: &Record| {
+            let offsets = (record.offset..record.end()).filter(|_| is_large(record));
+            let keys = offsets.map(|offset| Table::Part.at(&page.conversation, offset));
+            keys.collect::<Vec<_>>()
+        };
+        let mut marks = Vec::new();
+        for (record, mut mark) in page.records.iter().zip(packed.map(Mark::unpack)) {
+            mark.acked |= !parts(record).iter().all(|key| unused_parts.contains(key));
+            mark.parked = !mark.acked && (mark.parked || uncertain);
+            mark.shown |= uncertain;
+            marks.push(mark);
+        }
+        let pending = marks.iter().filter(|mark| !mark.acked).count() as u64;
+        let Some(newest) = page.records.last().filter(|_| pending > 0) else {
+            rows.delete(Table::QueuePage.number(last));
+            continue;
+        };
+        for key in page.records.iter().flat_map(parts) {
+            unused_parts.remove(&key);
+        }
+        unused_marks.remove(&marks_key);
+        rows.put(marks_key, &marks.iter().map(Mark::pack).collect::<Vec<_>>());
+        rows.put(Table::Index.at(&page.conversation, newest.offset), &last);
+        let parked_here = marks.iter().filter(|mark| mark.parked).count() as u64;
+        if parked_here > 0 {
+            rows.put(Table::Parked.number(last), &true);
+        }
+        let bytes =
+            overhead(&page.source) + page.records.iter().map(Record::message_cost).sum::<u64>();
+        *usage.entry(page.source.from).or_default() += bytes;
+        totals.bytes += bytes;
+        totals.messages += pending;
+        totals.mails += page.source.mail.map_or(0, |_| pending);
+        totals.parked += parked_here;
+        parked += u64::from(uncertain) * pending;
+    }
+    // An incomplete message is not delivered yet, so its sender transmits it again.
+    for key in rows.keys(Table::Incoming)? {
+        if let Some(mut incoming) = rows.get::<Incoming>(&key)? {
+            incoming.forget_partial();
+            rows.put(key, &incoming);
+        }
+    }
+    let receiptable = rows.keys(Table::Receiptable)?;
+    if let Some(number) = receiptable.last().and_then(|key| key.last_chunk()) {
+        totals.receiptable = totals.receiptable.max(u64::from_be_bytes(*number) + 1);
+    }
+    unused_parts
+        .into_iter()
+        .chain(unused_marks)
+        .for_each(|key| rows.delete(key));
+    for (from, bytes) in usage {
+        rows.put(Table::Usage.key(&from.0), &bytes);
+    }
+    rows.put(totals_key, &totals);
+    // Parked messages may include consumed ones, which would hide a loss in the difference.
+    let exact = known && parked == 0;
+    Ok((
+        exact.then(|| before.messages.saturating_sub(totals.messages)),
+        parked,
+    ))
+}

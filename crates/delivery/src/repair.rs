@@ -1,0 +1,89 @@
+//! Makes a queue store consistent after it has lost rows.
+
+use overlane_core::Did;
+use overlane_core::replay::Now;
+use overlane_core::store::StoreError;
+
+use crate::rows::{Rows, Table};
+use crate::{QueueStore, outbox, queue};
+
+/// Says whether a row with a key in `from..=to` may have been lost.
+pub(crate) type MayHaveLost<'a> = &'a dyn Fn(&[u8], &[u8]) -> bool;
+
+/// What a [`repair`] could not restore.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueLosses {
+    /// Received messages that are gone; `None` if their number is lost too.
+    pub received: Option<u64>,
+    /// Received messages that may have been consumed already, and are parked.
+    pub parked: u64,
+    /// Pending outgoing messages that are gone; `None` if their number is lost too.
+    pub outgoing: Option<u64>,
+    /// Whether offsets or idempotency keys that prevent duplicates may be gone.
+    pub may_duplicate: bool,
+}
+
+impl QueueLosses {
+    /// The losses in sentences for an operator.
+    pub fn describe(&self) -> Vec<String> {
+        let count =
+            |it: Option<u64>| it.map_or("an unknown number".to_owned(), |it| it.to_string());
+        let mut notes = vec![format!(
+            "Received messages lost: {}. Outgoing messages lost: {}.",
+            count(self.received),
+            count(self.outgoing),
+        )];
+        if self.outgoing != Some(0) {
+            notes.push(
+                "A lost outgoing message is reported as expired or unknown, never as delivered."
+                    .to_owned(),
+            );
+        }
+        if self.parked > 0 {
+            notes.push(format!(
+                "Messages parked because they may have been consumed already: {}. See `queue list --parked`.",
+                self.parked
+            ));
+        }
+        if self.may_duplicate {
+            notes.push(
+                "A message whose sender had no confirmation yet may arrive again with the same id, and \
+                 repeating a send with an earlier `--id` may send it twice."
+                    .to_owned(),
+            );
+        }
+        notes
+    }
+}
+
+/// Rebuilds the indexes and totals of node `own` from the surviving rows. `lost` says whether a row
+/// with a key in a closed range may be missing.
+///
+/// # Errors
+/// The store fails, or a row does not decode.
+pub fn repair(
+    store: Box<dyn QueueStore>,
+    own: Did,
+    lost: &dyn Fn(&[u8], &[u8]) -> bool,
+    now: Now,
+) -> Result<QueueLosses, StoreError> {
+    let mut rows = Rows::new(store);
+    let (received, parked) = queue::repair(&mut rows, lost)?;
+    let outgoing = outbox::repair(&mut rows, own, lost, now)?;
+    rows.commit()?;
+    Ok(QueueLosses {
+        received,
+        parked,
+        outgoing,
+        may_duplicate: [Table::Incoming, Table::Key]
+            .iter()
+            .any(|it| lost_in(*it, &[], lost)),
+    })
+}
+
+/// Whether a row of this table and scope may have been lost.
+pub(crate) fn lost_in(table: Table, scope: &[u8], lost: MayHaveLost<'_>) -> bool {
+    let from = table.key(scope);
+    lost(&from, &[&from[..], &[u8::MAX; 64]].concat())
+}

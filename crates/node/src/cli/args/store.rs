@@ -1,0 +1,33 @@
+//! Arguments of `store`.
+
+use clap::Subcommand;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use overlane_node::home::StoreName;
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum Store {
+    /// Read and check the stores; exit code 1 if one is damaged
+    #[command(after_help = "Example: overlane store verify groups")]
+    Verify {
+        /// The stores to check [default: all]
+        #[arg(value_name = "STORE", value_parser = store_name())]
+        stores: Vec<StoreName>,
+    },
+    /// Rebuild damaged stores from their intact rows; exit code 1 if data was lost or damage remains
+    ///
+    /// The damaged file is kept in HOME/damaged. Lost mail and posts are fetched from other nodes
+    /// once the node runs again. Intact stores are left alone. For the replay store, see
+    /// `overlane replay`.
+    #[command(after_help = "Example: overlane store repair")]
+    Repair {
+        /// The stores to repair [default: all]
+        #[arg(value_name = "STORE", value_parser = store_name())]
+        stores: Vec<StoreName>,
+    },
+}
+
+fn store_name() -> impl TypedValueParser<Value = StoreName> {
+    let all = || StoreName::ALL.iter().copied();
+    PossibleValuesParser::new(all().map(StoreName::name))
+        .try_map(move |name| all().find(|it| it.name() == name).ok_or("no such store"))
+}

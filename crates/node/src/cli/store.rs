@@ -1,0 +1,198 @@
+//! `store verify` and `store repair`, for a stopped node.
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use overlane_core::replay::restored;
+use overlane_node::api::counted;
+use overlane_node::home::{Databases, Home, Repair, StoreName};
+use serde::Serialize;
+use serde_json::json;
+
+use super::args::Store;
+use super::explain::to_do;
+use super::output::{Done, Failure, Output, Text, notice, size};
+use super::replay::Opened;
+
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum State {
+    /// The node has not created it yet.
+    Absent,
+    Intact,
+    Damaged,
+    Repaired,
+}
+
+#[derive(Debug, Serialize)]
+struct Report {
+    store: &'static str,
+    path: String,
+    state: State,
+    /// What was wrong.
+    cause: Option<String>,
+    /// What to do about a store that is still damaged.
+    next: Option<String>,
+    repair: Option<Repair>,
+}
+
+pub(super) fn store(home: &Home, asked: &Store, output: &Output) -> Result<Done, Failure> {
+    let (Store::Verify { stores } | Store::Repair { stores }) = asked;
+    let repairs = matches!(asked, Store::Repair { .. });
+    let wanted = |store: &StoreName| stores.is_empty() || stores.contains(store);
+    // Refuses a running node or a backup before anything is reported as damage.
+    drop(home.databases()?);
+    let mut reports = Vec::new();
+    for store in StoreName::ALL.iter().copied().filter(wanted) {
+        reports.push(match store {
+            StoreName::Replay => replay(home, output),
+            _ => database(home, store, repairs, output)?,
+        });
+    }
+    let ok = reports.iter().all(Report::is_whole);
+    output.answer(&json!({"ok": ok, "stores": reports}), |_| {
+        let mut text = Text::default();
+        reports.iter().for_each(|report| report.describe(&mut text));
+        text
+    })?;
+    Ok(if ok { Done::Yes } else { Done::No })
+}
+
+fn database(
+    home: &Home,
+    store: StoreName,
+    repairs: bool,
+    output: &Output,
+) -> Result<Report, Failure> {
+    let databases = home.databases()?;
+    let failure = match verify(&databases, store) {
+        Ok(true) => return Ok(Report::new(home, store, State::Intact)),
+        Ok(false) => return Ok(Report::new(home, store, State::Absent)),
+        // These say nothing about the store's contents.
+        Err(failure) if matches!(failure.code(), "store/full" | "store/locked") => {
+            return Err(failure);
+        }
+        Err(failure) => failure,
+    };
+    let mut report = Report::new(home, store, State::Damaged);
+    report.cause = Some(failure.message().to_owned());
+    if !repairs {
+        report.next = Some(format!("{} store repair {}", output.overlane, store.name()));
+        return Ok(report);
+    }
+    match with_progress(&databases, "repairing", store, || databases.repair(store)) {
+        Ok(repair) => (report.state, report.repair) = (State::Repaired, Some(repair)),
+        Err(error) => {
+            let failed = Failure::from(error);
+            report.next = Some(format!("the repair failed: {}", failed.message()));
+        }
+    }
+    Ok(report)
+}
+
+/// Verifies one database, with progress on standard error. `false` if there is none.
+pub(super) fn verify(databases: &Databases, store: StoreName) -> Result<bool, Failure> {
+    Ok(with_progress(databases, "verifying", store, || {
+        databases.verify(store)
+    })?)
+}
+
+fn with_progress<T>(
+    databases: &Databases,
+    verb: &str,
+    store: StoreName,
+    work: impl FnOnce() -> T,
+) -> T {
+    let (running, finished) = mpsc::channel::<()>();
+    let before = databases.read_bytes();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            while finished.recv_timeout(PROGRESS_EVERY) == Err(RecvTimeoutError::Timeout) {
+                let read = size(databases.read_bytes() - before);
+                notice(format_args!("{verb} {}: {read} read", store.name()));
+            }
+        });
+        let _running = running;
+        work()
+    })
+}
+
+/// The replay store is only checked: repairing it changes what the node refuses.
+fn replay(home: &Home, output: &Output) -> Report {
+    let mut report = Report::new(home, StoreName::Replay, State::Damaged);
+    match Opened::of(home).and_then(|mut opened| Ok(opened.store.scan()?)) {
+        Err(failure) if failure.code() == "replay/no_store" => report.state = State::Absent,
+        Err(failure) => {
+            report.cause = Some(failure.message().to_owned());
+            report.next = to_do(failure.code(), &output.overlane);
+        }
+        Ok(scan) => {
+            let records = scan.records.into_iter();
+            match records
+                .filter_map(|(name, found)| restored(name, found).err())
+                .count()
+            {
+                0 => report.state = State::Intact,
+                bad => {
+                    report.cause = Some(counted(bad, "damaged record"));
+                    report.next = Some(format!("{} replay verify", output.overlane));
+                }
+            }
+        }
+    }
+    report
+}
+
+impl Report {
+    fn new(home: &Home, store: StoreName, state: State) -> Self {
+        Self {
+            store: store.name(),
+            path: store.path(home).display().to_string(),
+            state,
+            cause: None,
+            next: None,
+            repair: None,
+        }
+    }
+
+    fn is_whole(&self) -> bool {
+        let lost = self.repair.iter().any(|it| !it.consequences.is_empty());
+        self.state != State::Damaged && !lost
+    }
+
+    fn describe(&self, text: &mut Text) {
+        let state = match self.state {
+            State::Absent => "not created yet",
+            State::Intact => "intact",
+            State::Damaged => "damaged",
+            State::Repaired if self.is_whole() => "repaired; nothing was lost",
+            State::Repaired => "repaired; some data was lost",
+        };
+        text.line(format_args!("{}: {state}", self.store));
+        for (label, value) in [("cause", &self.cause), ("to do", &self.next)] {
+            if let Some(value) = value {
+                text.field(label, value);
+            }
+        }
+        let Some(repair) = &self.repair else { return };
+        let lost = repair
+            .lost_rows
+            .map_or("an unknown number".to_owned(), |it| it.to_string());
+        text.field(
+            "rows",
+            format_args!("{} salvaged, {lost} lost", repair.salvaged_rows),
+        );
+        if repair.corrected_pages > 0 {
+            text.field(
+                "corrected",
+                counted(repair.corrected_pages as usize, "flipped bit"),
+            );
+        }
+        text.field("old file", repair.kept.display());
+        for note in &repair.consequences {
+            text.field("note", note);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Every store resumes by itself once a full disk has room.
+
+use std::fs;
+
+use tempfile::TempDir;
+
+use super::Disk;
+use crate::damaged_stores::{fetches, init, run, share, until};
+use crate::support::{Place, SINGLE};
+
+fn place_on(disk: &Disk) -> Place {
+    let dir = TempDir::new_in(&disk.root).expect("a folder on it");
+    Place { dir }
+}
+
+#[test]
+fn cli_queues_mail_groups_and_references_resume_without_a_restart() {
+    let Some(disk) = Disk::small() else { return };
+    let (here, there, away) = (
+        init(place_on(&disk)),
+        init(Place::new()),
+        init(Place::new()),
+    );
+    let (daemon, other) = (here.daemon(), there.daemon());
+    run(&here, &["peer", "add", other.url()]);
+    run(&here, &["group", "create", "team"]);
+    let shared = share(&here, "report.txt");
+    run(&there, &["send", daemon.did(), "before"]);
+    let away = run(&away, &["id"])["did_key"]
+        .as_str()
+        .expect("a key")
+        .to_owned();
+    let file = there.dir.path().join("outside.txt");
+    fs::write(&file, "outside").expect("written");
+
+    let ballast = disk.fill();
+    let (post, large) = ("p".repeat(20_000), "m".repeat(2_000_000));
+    let refused = |args: &[&str]| here.overlane(args).code == 4;
+    until(|| refused(&["group", "post", "team", &post]));
+    until(|| refused(&["share", file.to_str().expect("text")]));
+    until(|| refused(&["send", &away, &post, SINGLE, "--wait", "0"]));
+    // Nothing retransmits this one: the node keeps it in memory until it can store it.
+    there.overlane_reading(
+        ["send", daemon.did(), SINGLE, "--wait", "0"],
+        large.as_bytes(),
+    );
+    until(|| run(&here, &["status"])["delivery"]["failed"].is_object());
+    there.overlane(["send", daemon.did(), "meanwhile"]);
+    assert_eq!(here.overlane(["health"]).code, 1);
+
+    fs::remove_file(ballast).expect("removed");
+    run(&here, &["health", "--wait", "90"]);
+    let received = here.overlane(["recv", "--count", "3"]);
+    assert!(
+        received.out == format!("before\n{large}\nmeanwhile\n"),
+        "{}",
+        received.err
+    );
+    run(&here, &["group", "post", "team", "after"]);
+    assert!(fetches(&there, &shared, "copy"));
+    assert_eq!(
+        run(&here, &["send", &away, "after", SINGLE])["arrived"]["state"],
+        "held"
+    );
+    assert_eq!(
+        run(&here, &["send", other.did(), "after"])["state"],
+        "delivered"
+    );
+    assert_eq!(here.overlane(["recv", "--timeout", "0"]).out, "");
+}
+
+#[test]
+fn cli_the_replay_store_resumes_and_still_refuses_replays() {
+    let Some(disk) = Disk::small() else { return };
+    let (here, there) = (place_on(&disk), Place::with_node());
+    run(
+        &here,
+        &["init", "--listen", "127.0.0.1:0", "--store", "files"],
+    );
+    let (daemon, other) = (here.daemon(), there.daemon());
+    run(&there, &["peer", "add", daemon.url()]);
+    run(
+        &there,
+        &["send", daemon.did(), "once", SINGLE, "--keep", "signed"],
+    );
+
+    let ballast = disk.fill();
+    until(|| {
+        there.overlane(["peer", "ping", daemon.did()]);
+        there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
+        here.overlane([
+            "send",
+            other.did(),
+            "x",
+            SINGLE,
+            "--class",
+            "storage",
+            "--wait",
+            "0",
+        ]);
+        run(&here, &["status"])["store"]["state"] == "failed"
+    });
+    fs::remove_file(ballast).expect("removed");
+    run(&here, &["health", "--wait", "90"]);
+    there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
+    run(&there, &["send", daemon.did(), "after", SINGLE]);
+    assert_eq!(here.overlane(["recv", "--count", "2"]).out, "once\nafter\n");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn cli_doctor_warns_of_a_home_on_tmpfs() {
+    let Some(disk) = Disk::small() else { return };
+    let doctor = init(place_on(&disk)).overlane(["doctor"]);
+    let line = doctor.out.lines().find(|line| line.contains("is on tmpfs"));
+    assert!(
+        line.is_some_and(|it| it.starts_with("warning")),
+        "{doctor:?}"
+    );
+}

@@ -1,0 +1,34 @@
+//! Mail while its store is closed, and when it is reopened.
+
+use super::{Job, STORE_FAILED, Told, Work, claims};
+use crate::{Now, Peer};
+
+impl Work {
+    /// The answer to this work when there is no store to do it.
+    pub fn refusal(&self) -> Option<Told> {
+        let Job::Deposit { payload, by, .. } = &self.job else {
+            return None;
+        };
+        Some(Told::Refused(by.account, claims(payload)?.1, STORE_FAILED))
+    }
+}
+
+impl Peer {
+    /// The mail store is closed. `cause` replaces an earlier one.
+    pub fn handle_mail_failed(&mut self, cause: String, now: Now) {
+        self.mail.failure = Some(cause.clone());
+        self.handle_kept(vec![Told::Failed(cause)], now);
+    }
+
+    /// The mail store was reopened. `held` is the first flush of its new [`Keeper`](super::Keeper).
+    pub fn handle_mail_reopened(&mut self, held: Vec<Told>, now: Now) {
+        self.mail.failure = None;
+        // The new keeper knows no holders and no chains. This makes the peer name them again.
+        self.mail.owner.holders.clear();
+        (self.mail.ticks, self.mail.next_tick_ms) = (0, now.steady_ms);
+        for remote in self.linked_peers() {
+            self.keep(Job::Met(remote), false, now);
+        }
+        self.handle_kept(held, now);
+    }
+}

@@ -1,0 +1,89 @@
+//! Suspends and resumes the parts of a peer whose stores are closed and reopened while it runs.
+
+use std::collections::BTreeSet;
+
+use overlane_core::identity::Verified;
+use overlane_core::store::{Scan, StoreError};
+use overlane_core::transaction::Payload;
+use overlane_core::{Class, Did};
+use overlane_delivery::Input;
+
+use crate::references::ReferenceSubsystem;
+use crate::refs::References;
+use crate::subsystem::Subsystem;
+use crate::{Event, Now, Peer, Refusal};
+
+impl Peer {
+    /// The replay store was reopened and scanned, or failed outside a batch.
+    pub fn handle_store_scanned(&mut self, scan: Result<Scan, StoreError>, now: Now) {
+        if scan
+            .as_ref()
+            .is_err_and(|it| self.engine.failure() == Some(it))
+        {
+            return;
+        }
+        self.engine.handle_scan(scan, now);
+        let failure = self.engine.failure().cloned();
+        let told = std::mem::replace(&mut self.failure_told, failure.is_some());
+        if let Some(error) = failure.filter(|_| !told) {
+            self.tell(Event::StoreFailed { error });
+        }
+        self.settle(now);
+    }
+
+    /// The reference store is closed.
+    pub fn handle_references_failed(&mut self, cause: String, now: Now) {
+        if let Some(references) = &mut self.carried.references {
+            references.handle_store_failed(cause);
+        }
+        self.settle(now);
+    }
+
+    /// Replaces references whose store had failed. Handles of the old ones must not be used again.
+    /// `seed` is as for [`carry`](Self::carry).
+    pub fn handle_references_reopened(&mut self, references: References, seed: [u8; 32], now: Now) {
+        self.carry(references, seed);
+        for remote in self.linked_peers() {
+            ReferenceSubsystem.link_up(self, remote, now);
+        }
+        self.settle(now);
+    }
+
+    /// The queue store has failed. Messages for it are refused before they are admitted, so that
+    /// they can arrive again later.
+    pub fn handle_queues_failed(&mut self, cause: String) {
+        self.queue_port.failure = Some(cause);
+    }
+
+    /// The queue store was reopened. `stored` is as for [`attach_queues`](Self::attach_queues).
+    pub fn handle_queues_reopened(
+        &mut self,
+        stored: Vec<(Did, overlane_core::TransactionDigest)>,
+        now: Now,
+    ) {
+        self.queue_port.failure = None;
+        for (origin, digest) in stored {
+            self.note_admitted(origin, digest, now);
+        }
+        for remote in self.linked_peers() {
+            self.queue_port.report(Input::Linked(remote));
+        }
+        // Holders still have the mail that was refused meanwhile.
+        self.fetch(now);
+    }
+
+    /// Refuses an application's message that the receive queue could not store.
+    pub(crate) fn check_queue(&self, payload: &Verified<Payload>) -> Result<(), Refusal> {
+        match &self.queue_port.failure {
+            // Sessions bypass the queue.
+            Some(cause) if payload.class() != Class::E2e => Err(Refusal::QueueFailed {
+                cause: cause.clone(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn linked_peers(&self) -> BTreeSet<Did> {
+        self.links().map(|(_, remote)| remote).collect()
+    }
+}

@@ -1,0 +1,26 @@
+//! Makes a mail store consistent after it has lost rows.
+
+use overlane_core::mail::HeldMail;
+
+use super::holder::OWNER_ROWS;
+use crate::log::{Change, Full, LogId, LogStore, recount};
+
+/// Restores the owner and the totals of each inbox from its mail. `logs` names those that have any.
+///
+/// # Errors
+/// The store fails.
+pub fn repair<S: LogStore>(store: &mut S, logs: &[LogId]) -> Result<(), S::Error> {
+    let mut changes = Vec::new();
+    for log in logs {
+        let first = store.entries(log, 0, 1)?.first().map_or(0, |it| it.seq);
+        let envelope = store.envelope(log, first)?.unwrap_or_default();
+        if let Ok(mail) = HeldMail::from_bytes(&envelope) {
+            changes.push(Change::Row {
+                key: [&[OWNER_ROWS][..], &log.0].concat(),
+                value: Some(mail.destination().0.to_vec()),
+            });
+        }
+    }
+    store.commit(changes)?;
+    recount(store, logs, Full::Fair)
+}

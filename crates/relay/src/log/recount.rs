@@ -1,0 +1,56 @@
+//! Rebuilds the totals of logs whose store has lost rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::book::{AUTHOR_ROWS, Book, HEAD_ROWS, Numbering, Share};
+use super::evicted::SUMMARY_ROWS;
+use super::id::LogId;
+use super::logs::SLOT_ROWS;
+use super::retention::Full;
+use super::store::{Change, LogStore};
+
+/// Entries read at a time.
+const PAGE_ENTRIES: usize = 4_096;
+
+/// Recomputes every log's totals from its envelopes. `logs` names those that have any, and `full`
+/// is their eviction policy. A log whose head is lost is numbered by this node from now on.
+///
+/// # Errors
+/// The store fails.
+pub fn recount<S: LogStore>(store: &mut S, logs: &[LogId], full: Full) -> Result<(), S::Error> {
+    let mut rows = BTreeMap::new();
+    // Without its eviction summary, a follower compares the whole log again.
+    for kind in [AUTHOR_ROWS, SLOT_ROWS, SUMMARY_ROWS] {
+        rows.extend(store.rows(&[kind])?.into_iter().map(|(key, _)| (key, None)));
+    }
+    let heads: BTreeMap<_, _> = store.rows(&[HEAD_ROWS])?.into_iter().collect();
+    let named = heads
+        .keys()
+        .filter_map(|key| key.last_chunk().copied().map(LogId));
+    let mut slots = BTreeMap::<u32, u64>::new();
+    for log in named.chain(logs.iter().copied()).collect::<BTreeSet<_>>() {
+        let head = heads.get(&Book::head_key(&log));
+        let book = head.and_then(|head| Book::load(head, std::iter::empty()).ok());
+        let mut book = book.unwrap_or_else(|| Book::new(Numbering::Own));
+        book.whole = Share::default();
+        let mut from = 0;
+        loop {
+            let entries = store.entries(&log, from, PAGE_ENTRIES)?;
+            let Some(last) = entries.last() else { break };
+            from = last.seq.saturating_add(1);
+            for entry in &entries {
+                book.add(entry);
+                *slots.entry(entry.slot).or_default() += u64::from(entry.bytes);
+            }
+        }
+        rows.extend(book.changed_rows(&log));
+    }
+    for (slot, bytes) in slots.into_iter().filter(|_| full == Full::Fair) {
+        let key = [&[SLOT_ROWS][..], &slot.to_be_bytes()].concat();
+        rows.insert(key, Some(bytes.to_be_bytes().to_vec()));
+    }
+    let changes = rows
+        .into_iter()
+        .map(|(key, value)| Change::Row { key, value });
+    store.commit(changes.collect())
+}
