@@ -70,6 +70,16 @@ pub const FLOORS_MAX: usize = 2_048;
 /// are offered and refused in every reconciliation.
 pub const DIFFERENCES_MAX: usize = 2 * 1_048_576;
 
+/// Pairs of an inbox and a peer for which mail that found no room is remembered. Beyond it, such mail is transferred and
+/// refused in every reconciliation.
+pub const OVERFLOWS_MAX: usize = 1_024;
+
+/// Mails that are remembered for one such pair.
+pub const OVERFLOW_ITEMS_MAX: usize = 2_048;
+
+/// How long after a refusal for lack of room a mail is offered to an unchanged inbox again, in milliseconds.
+pub const OVERFLOW_RETRY_MS: u64 = 3_600_000;
+
 /// Up to this many envelopes are too few to fill a log, or to make naming them expensive.
 pub const FEW_ITEMS: usize = 255;
 

@@ -8,12 +8,15 @@
 //!
 //! A follower also skips the host's numbers below its newest eviction, so its cost does not grow with the host's log.
 
+mod overflow;
+
 use std::collections::BTreeSet;
 
 use overlane_core::Did;
 use overlane_recon::bounds::MISSING_TRACKED_MAX;
 use overlane_recon::{End, Item, ItemSet, Report};
 
+use super::book::is_few;
 use super::bounds::{DIFFERENCES_MAX, FEW_ITEMS, TOMBSTONES_KEPT};
 use super::evicted::is_evicted;
 use super::frame::Space;
@@ -21,6 +24,8 @@ use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs};
 use super::rules::Rules;
 use super::store::{Entry, LogStore};
+
+pub(super) use overflow::{Overflow, SHARE_FULL};
 
 /// The reason recorded for an item that the peer lacks and that is not sent. It appears in no report.
 pub(super) const NOT_SENT: &str = "not sent";
@@ -64,6 +69,8 @@ pub(super) struct Progress {
     acknowledged: BTreeSet<EnvelopeId>,
     /// Envelopes that were evicted while their frame waited.
     pub(super) vanished: Vec<EnvelopeId>,
+    /// Of an inbox.
+    pub(super) overflow: Option<Overflow>,
 }
 
 impl Difference {
@@ -147,6 +154,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         (log, with): (LogId, Did),
         space: Space,
         set: &mut ItemSet,
+        now_ms: u64,
     ) -> Closing<Progress, S> {
         let book = self.book(&log)?;
         let (passed, evicted) = (book.evictions.passed(), book.evictions.any());
@@ -154,6 +162,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             covered_below: book.next_seq,
             ..Progress::default()
         };
+        if is_few(&self.rules.retention(&log)) && space == Space::Shared {
+            progress.overflow = Some(self.expect_overflow((log, with), set, now_ms)?);
+        }
         if !self.remembers(&log) {
             return Ok(progress);
         }
@@ -222,7 +233,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> bool {
         let progress = self.exchanges.get_mut(&key).map(|it| &mut it.progress);
         let Some((progress, difference)) = progress.zip(self.differences.get_mut(&key)) else {
-            return false;
+            return entry.is_none();
         };
         progress.lacked += 1;
         let Some(entry) = entry else {

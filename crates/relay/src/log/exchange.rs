@@ -6,7 +6,7 @@
 
 use super::book::Numbering;
 use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, FEW_ITEMS, PLAN_ITEMS_MAX};
-use super::differences::{NOT_SENT, Progress};
+use super::differences::{NOT_SENT, Progress, SHARE_FULL};
 use super::evicted::{EVICTED, is_evicted};
 use super::frame::{self, Named, Space, Turn};
 use super::id::{EnvelopeId, LogId, shared_place};
@@ -505,7 +505,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 Space::Numbered => self.store.index(&log),
             };
             let mut set = set_of(index.map_err(LogsError::Store)?)?;
-            let progress = self.expect_at_peer((log, with), space, &mut set)?;
+            let progress = self.expect_at_peer((log, with), space, &mut set, now_ms)?;
             let (from, patience) = (progress.from, Patience::default());
             let mut initiator = Initiator::open_from(&mut set, from, limits(), patience, now_ms);
             if space == Space::Shared {
@@ -659,11 +659,17 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 Request::Send(item) => item,
             };
+            let overflow = exchange.progress.overflow.as_ref();
+            let full = overflow.is_some_and(|it| it.is_full_for(&item.id));
             let entry = self.entry_of(&log, &item.id)?;
             let foreign = only.is_some_and(|author| entry.is_none_or(|it| it.author != author));
             let gone = self.note_lacked((log, with), &item, entry.as_ref(), foreign);
-            if gone || foreign {
-                let code = if gone { NOT_SENT } else { "log/not_its_author" };
+            let withheld = match () {
+                () if gone => Some(NOT_SENT),
+                () if foreign => Some("log/not_its_author"),
+                () => full.then_some(SHARE_FULL),
+            };
+            if let Some(code) = withheld {
                 if let Some((initiator, set)) = self.opened(log, with) {
                     if gone {
                         set.remove(&item);
@@ -689,11 +695,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     fn end_if_ended(&mut self, log: LogId, with: Did) {
         let ended = |it: &mut (Initiator, ItemSet)| it.0.ended().is_some();
         if self.opened(log, with).is_some_and(ended)
-            && let Some(exchange) = self.exchanges.remove(&(log, with))
-            && let Some((initiator, _)) = &exchange.opened
+            && let Some(mut exchange) = self.exchanges.remove(&(log, with))
+            && let Some((initiator, set)) = &exchange.opened
         {
             let mut report = initiator.report();
             report.refused_by_peer.retain(|it| it.why != NOT_SENT);
+            if let Some(overflow) = exchange.progress.overflow.take() {
+                self.note_overflow((log, with), overflow, set, &report);
+            }
             if exchange.plan.is_none() {
                 self.note_end((log, with), &exchange.progress, &report);
             }

@@ -7,7 +7,7 @@
 
 use super::book::{AUTHOR_ROWS, Book, HANDED_ON_SLOT, HEAD_ROWS, Numbering, is_few};
 use super::bounds::{BOOKS_CACHED, ENVELOPE_MAX_BYTES, EVICTED_PER_CALL};
-use super::differences::Difference;
+use super::differences::{Difference, Overflow};
 use super::evicted::{FLOOR_ROWS, SUMMARY_ROWS, TOMBSTONE_ROWS};
 use super::exchange::Exchange;
 use super::frame::{Frame, Refused, Turn};
@@ -34,6 +34,7 @@ pub struct Logs<S: LogStore, R> {
     /// Whose turn it is to be given a frame.
     pub(super) turn: Option<Did>,
     pub(super) exchanges: BTreeMap<(LogId, Did), Exchange>,
+    pub(super) overflows: BTreeMap<(LogId, Did), Overflow>,
     pub(super) differences: BTreeMap<(LogId, Did), Difference>,
     /// What waits for a host's number, by name; of the logs that were asked about.
     pub(super) outboxes: BTreeMap<LogId, BTreeSet<EnvelopeId>>,
@@ -83,6 +84,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             turn: None,
             exchanges: BTreeMap::new(),
             differences: BTreeMap::new(),
+            overflows: BTreeMap::new(),
             outboxes: BTreeMap::new(),
             events: VecDeque::new(),
             counters: Counters::default(),

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use overlane_recon::{End, Report};
 use overlane_relay::log::bounds::{TOMBSTONES_KEPT, TOMBSTONES_MAX};
-use overlane_relay::log::{Change, Entry, LogStore, Logs};
+use overlane_relay::log::{Change, Entry, Full, LogStore, Logs};
 
 use crate::support::*;
 
@@ -152,4 +152,29 @@ fn law_logs_a_follower_adopts_a_new_number_and_sends_nothing() {
     let numbers =
         |entries: Vec<Entry>| BTreeSet::from_iter(entries.iter().map(|it| (it.seq, it.id)));
     assert_eq!(numbers(mesh.entries(1)), numbers(mesh.entries(9)));
+}
+
+#[test]
+fn law_logs_mail_without_room_is_transferred_again_only_when_the_inbox_changes() {
+    let inbox = |entries| {
+        let mut node = keeping(entries);
+        node.rules().retention.full = Full::Fair;
+        node
+    };
+    for (node, with) in [(8, 9), (9, 8)] {
+        let (mut small, mut large) = (inbox(2), inbox(9));
+        fill(&mut small, 2, 1..3);
+        fill(&mut large, 2, 1..6);
+        let mut mesh = Mesh::of([(8, small), (9, large)]);
+        for _ in 0..3 {
+            sync(&mut mesh, node, with);
+            assert_eq!(mesh.at(8).counters().refused, 3);
+        }
+        for host in [8, 9] {
+            mesh.at(host).remove(&LOG, &id_of(&envelope(2, 1))).unwrap();
+        }
+        sync(&mut mesh, node, with);
+        sync(&mut mesh, node, with);
+        assert_eq!(mesh.ids(8).len(), 2, "the room is used");
+    }
 }
