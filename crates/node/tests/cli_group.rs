@@ -135,13 +135,13 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
         (&plan["here"], &plan["there"], &plan["receive"]),
         (&2.into(), &2.into(), &0.into())
     );
-    assert!(words(&eve, &["group", "plan", "team"]).contains("would come  0 posts"));
+    assert!(words(&eve, &["group", "plan", "team"]).contains("receive    0 posts"));
     let synced = json(&eve, &["group", "sync", "team", "--host", up.did()]);
     assert_eq!(
         (&synced["settled"], &synced["end"]),
         (&true.into(), &"recon/settled".into())
     );
-    assert!(words(&eve, &["group", "sync", "team"]).starts_with("settled with"));
+    assert!(words(&eve, &["group", "sync", "team"]).starts_with("synchronised with"));
     // Nobody else changes who is in; a name that is none is said to be none.
     let key = did_key(&eve);
     let args = ["group", "invite", "team", &key, "--json"];
@@ -184,7 +184,9 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     // Ann is alone in it then: who leaves deletes it for good, and is asked.
     let asked = host.overlane(["group", "leave", "team"]);
     assert_eq!(asked.code, 1, "{asked:?}");
-    assert!(asked.out.contains("deleted for good") && asked.out.contains("group leave team --yes"));
+    assert!(
+        asked.out.contains("deleted permanently") && asked.out.contains("group leave team --yes")
+    );
     let asked = host.overlane(["group", "leave", "team", "--json"]);
     assert_eq!((asked.code, &asked.json()["left"]), (1, &false.into()));
     assert_eq!(team(&host)["posts"], 3, "nothing was changed");
@@ -193,7 +195,10 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     assert_eq!(status["groups"]["posts_kept"], 3);
     assert!(status["groups"]["rosters_taken"].is_u64());
     let left = words(&host, &["group", "leave", "team", "--yes"]);
-    assert!(left.starts_with("left team; what was here"), "{left}");
+    assert!(
+        left.starts_with("left team and deleted its local data"),
+        "{left}"
+    );
     assert!(words(&host, &["group", "list"]).starts_with("no groups"));
 }
 

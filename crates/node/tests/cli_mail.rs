@@ -86,7 +86,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     }
     let sent = words(&sender, &["send", to, "letter one", SINGLE]);
     let (_, held) = sent
-        .split_once("\nheld: its destination does not answer\n")
+        .split_once("held: the recipient is offline\n")
         .expect("held");
     assert_eq!(held.lines().count(), 2, "{held}");
     for by in ["this node", &third.did] {
@@ -139,7 +139,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     );
     let list = words(&third, &["inbox", "list"]);
     assert!(
-        list.ends_with(&format!("holds 2 mails for {to}\n")),
+        list.ends_with(&format!("holding 2 messages for {to}\n")),
         "{list}"
     );
 
@@ -147,7 +147,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     receiver.start().await;
     let first = words(&receiver, &["inbox", "take", "--wait", "120"]);
     assert!(
-        first.starts_with(&format!("{from} ")) && first.contains("letter "),
+        first.starts_with(&format!("{from}: ")) && first.contains("letter "),
         "{first}"
     );
     let second = says(
@@ -164,8 +164,8 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
         "{text}"
     );
     for (args, out) in [
-        (&["inbox", "take"][..], "no mail waits\n"),
-        (&["inbox", "take", "--all"], "no mail waits\n"),
+        (&["inbox", "take"][..], "no unread mail\n"),
+        (&["inbox", "take", "--all"], "no unread mail\n"),
         (&["inbox", "take", "--json"], "{}\n"),
     ] {
         let none = run(&receiver, args);
@@ -188,9 +188,9 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
             .all(|it| it["outcome"] == "taken" && it["at_ms"].is_u64()),
         "{list}"
     );
-    let list = words(&sender, &["inbox", "list"]);
+    let list = words(&sender, &["inbox", "list", "-v"]);
     assert!(
-        list.contains(&format!("taken by {to}: {digest}, says ")),
+        list.contains(&format!("taken by {to}: {digest} (reported by ")),
         "{list}"
     );
     assert!(!list.contains("held for"), "{list}");
@@ -204,7 +204,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     let probed = words(&receiver, &["inbox", "probe"]);
     assert_eq!(probed.lines().count(), 2, "{probed}");
     for line in probed.lines() {
-        let taken = line.contains("  stored a sealed item, and it was taken, in ");
+        let taken = line.contains("  returned the test item in ");
         assert!(taken, "{line}");
     }
     receiver.stop();
@@ -226,8 +226,7 @@ fn cli_inbox_of_one_that_is_alone_says_that_its_holders_are_not_known() {
     let list = place.overlane(["inbox", "list"]);
     assert_eq!(list.code, 0, "{list:?}");
     assert!(
-        list.out
-            .starts_with("no mail waits\nit is not known yet who holds mail for this node"),
+        list.out.starts_with("no unread mail\nno mail holders yet"),
         "{list:?}"
     );
     let probe = place.overlane(["inbox", "probe", "--json"]);
@@ -262,7 +261,7 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
     assert_eq!((by.len(), &by[0]["here"]), (1, &json!(true)));
     assert_eq!(by[0]["did"], json!(sender.did));
     let list = words(&sender, &["inbox", "list"]);
-    assert!(list.contains(" here alone until "), "{list}");
+    assert!(list.contains(" by this node only until "), "{list}");
     for args in [
         &[
             "send",
@@ -295,7 +294,7 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
     assert_eq!(added.code, 0, "{added:?}");
     for _ in 0..2 {
         let letter = words(&receiver, &["inbox", "take", "--wait", "120"]);
-        assert!(letter.starts_with(&format!("{} ", sender.did)), "{letter}");
+        assert!(letter.starts_with(&format!("{}: ", sender.did)), "{letter}");
     }
     sender.until(|seen| seen.ended.len() == 2).await;
     sender.holds(&did, 0).await;
@@ -332,8 +331,9 @@ async fn cli_mail_that_made_room_is_told_to_its_sender_as_evicted() {
     let end = list.lines().find(|line| line.starts_with("evicted: "));
     let end = end.unwrap_or_else(|| panic!("{list}"));
     assert!(
-        end.contains(&format!(" for {to} made room for mail of others, says "))
-            && end.ends_with("; the outbox retransmits its own messages"),
+        end.contains(&format!(
+            " for {to} was dropped from a full mailbox (reported by "
+        )) && end.ends_with("; the outbox retransmits its own messages"),
         "{list}"
     );
     assert_eq!(list.matches("held for ").count(), 1, "{list}");

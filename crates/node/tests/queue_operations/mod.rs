@@ -95,7 +95,10 @@ fn both_ends_report_a_full_receive_queue_until_it_is_consumed() {
     for args in [&[][..], &["peer", to]] {
         assert_step(here, args, "delivery", "warning", "delivery/receiver_full");
     }
-    assert_eq!(broken(there)["found"], from);
+    assert_eq!(
+        broken(there)["found"],
+        format!("the receive queue is full for {from}")
+    );
     assert_step(there, &["peer", from], "senders", "bad", from);
     run(there, &["health"]);
     for command in ["status", "bounds"] {
@@ -114,7 +117,13 @@ fn both_ends_report_a_full_receive_queue_until_it_is_consumed() {
 
     assert_eq!(receive(there, 3), ids);
     wait_for(here, "/outbox/messages", 0);
-    assert_step(here, &["peer", to], "delivery", "good", "none");
+    assert_step(
+        here,
+        &["peer", to],
+        "delivery",
+        "good",
+        "no pending messages",
+    );
     run(there, &["doctor"]);
 }
 
@@ -127,9 +136,9 @@ fn doctor_finds_parked_messages_and_a_damaged_queue_store() {
         &["recv", "--count", "1", "--no-ack", "--lease", "1ms"],
     );
     wait_for(&pair.there, "/parked", 1);
-    assert_step(&pair.there, &[], "parked", "warning", "1 message");
+    assert_step(&pair.there, &[], "parked", "warning", "1 parked message");
     assert_eq!(pair.receiver.running.terminate(), Some(0));
-    assert_step(&pair.there, &[], "parked", "warning", "1 message");
+    assert_step(&pair.there, &[], "parked", "warning", "1 parked message");
     assert!(run(&pair.there, &["bounds"]).contains("receive queue: 1 message, oldest "));
 
     let store = overlane_node::home::Home::at(pair.there.home()).queues_path();

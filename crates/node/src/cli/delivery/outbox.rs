@@ -9,8 +9,7 @@ use overlane_node::home::Home;
 use super::{failed, notice};
 use crate::cli::args::Outbox;
 use crate::cli::ask;
-use crate::cli::output::{Done, Failure, Output};
-use crate::cli::refs::quoted;
+use crate::cli::output::{Done, Failure, Output, Text};
 
 pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Result<Done, Failure> {
     let mut connection = Client::of(home).connection();
@@ -116,7 +115,7 @@ fn problem(code: &str) -> &str {
         "delivery/receiver_failed" => "the destination's store has failed",
         "delivery/retransmitting" => "it is being retransmitted",
         "delivery/unconfirmed" => "the destination has not confirmed an earlier attempt",
-        "seal/no_key" => "no node knows the destination's key: check the Did, or use its did:key",
+        "seal/no_key" => "no node knows the destination's key: check the DID, or use its did:key",
         "api/broken" | "api/not_running" | "node/closed" => "this node has stopped",
         code => code,
     }
@@ -139,12 +138,14 @@ fn row(status: &MessageStatus) -> String {
     row
 }
 
-fn details(status: &MessageStatus) -> String {
-    let mut text = summary(status);
-    let mut field = |name: &str, value: &str| text += &format!("\n  {name:10} {value}");
+fn details(status: &MessageStatus) -> Text {
+    let mut text = Text::new(summary(status));
+    let mut field = |name: &str, value: &str| {
+        text.field(name, value);
+    };
     field("to", &status.to);
     if let Some(pending) = &status.pending {
-        field("namespace", &quoted(&pending.namespace));
+        field("namespace", &pending.namespace);
         field(
             "size",
             &format!(

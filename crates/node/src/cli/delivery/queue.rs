@@ -13,7 +13,6 @@ use super::{failed, notice};
 use crate::cli::args::Queue;
 use crate::cli::ask;
 use crate::cli::output::{Done, Failure, Output};
-use crate::cli::refs::quoted;
 
 /// Sends ids to one route, and adds up the results.
 struct Settlement {
@@ -144,7 +143,7 @@ fn row(message: &ReceivedMessage) -> String {
         "{}  from {}  {}  {}  {}  {}",
         message.id,
         message.from,
-        quoted(&message.namespace),
+        message.namespace,
         counted(message.bytes, "byte"),
         counted(message.attempt, "attempt"),
         instant(message.received_ms)

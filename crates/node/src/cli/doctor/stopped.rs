@@ -8,10 +8,10 @@ use overlane_node::link::http::{Client, NodeUrl};
 
 use super::super::args::DAY_MS;
 use super::super::keys;
-use super::super::output::{Failure, Output};
+use super::super::output::{Failure, Output, size, span};
 use super::super::replay::{Opened, now};
-use super::{Finding, Step};
-use overlane_node::api::instant;
+use super::{Finding, Step, renew_delegation};
+use overlane_node::api::{counted, instant};
 
 /// How long an address of a peer may take to answer.
 const DIAL_WITHIN: Duration = Duration::from_secs(4);
@@ -52,8 +52,8 @@ pub(super) fn of_start(home: &Home, output: &Output) -> Vec<Step> {
     };
     let mut steps = Vec::new();
     if let Err(error) = check_start(home) {
-        let meaning = "the daemon would not start";
-        let tried = "see whether this home may be started";
+        let meaning = "the node cannot start";
+        let tried = "check that this home may start";
         let failure = Failure::from(error);
         steps.push(Step::failed("start", tried, &failure, meaning, output));
     }
@@ -73,12 +73,12 @@ fn key(home: &Home, output: &Output) -> Step {
             "key",
             tried,
             match under {
-                "nothing" => format!("this node is {}, its key not sealed", key.did()),
-                under => format!("this node is {}, its key sealed under {under}", key.did()),
+                "nothing" => format!("account {}; the key is not encrypted", key.did()),
+                under => format!("account {}; the key is encrypted with {under}", key.did()),
             },
         ),
         Err(error) => {
-            let meaning = "without its account this node is nobody";
+            let meaning = "the node cannot start without its account key";
             Step::failed("key", tried, &Failure::from(error), meaning, output)
         }
     }
@@ -89,14 +89,14 @@ fn configuration(home: &Home, output: &Output) -> Step {
     match home.settings(&Sources::of_process()).map(|it| it.config) {
         Ok(config) => {
             let found = format!(
-                "network {}, {} configured peers",
+                "valid; network {}, {}",
                 config.network.0,
-                config.peers.len()
+                counted(config.peers.len(), "configured peer")
             );
             Step::good("config", tried, found)
         }
         Err(error) => {
-            let meaning = "the daemon would not start";
+            let meaning = "the node cannot start";
             Step::failed("config", tried, &Failure::from(error), meaning, output)
         }
     }
@@ -110,11 +110,15 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
     let sealed = home
         .account_key()
         .is_ok_and(|(_, under)| under != "nothing");
-    let tried = "open the key with what the configuration names";
+    let tried = "decrypt the key with the configured secret";
     if sealed && config.key.passphrase_file.is_none() && config.key.file.is_none() {
-        let step = Step::good("unlock", tried, "it names nothing");
-        let meaning = "a node starts only where somebody types the passphrase, or names the file";
-        let next = "key.passphrase_file = \"FILE\" or key.file = \"FILE\" in config.toml";
+        let step = Step::good(
+            "unlock",
+            tried,
+            "the key is encrypted, and no secret is configured",
+        );
+        let meaning = "the node cannot start unattended";
+        let next = "set `key.passphrase_file` or `key.file` in config.toml";
         return vec![step.but(Finding::Warning, meaning, next.to_owned())];
     }
     let delegated = home.is_delegated().unwrap_or_default();
@@ -125,12 +129,16 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
     let mut steps = Vec::new();
     match opened {
         Err(failure) => {
-            let meaning = "the daemon would not start";
+            let meaning = "the node cannot start";
             steps.push(Step::failed("unlock", tried, &failure, meaning, output));
         }
         Ok(key) => {
             if sealed {
-                steps.push(Step::good("unlock", tried, "it opens"));
+                steps.push(Step::good(
+                    "unlock",
+                    tried,
+                    "the configured secret decrypts the key",
+                ));
             }
             let word = key.map(|key| key.delegation().map(|it| it.life().last_ms()));
             steps.extend(word.map(|ends_ms| delegation(ends_ms, now().wall_ms, output)));
@@ -141,17 +149,24 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
 
 /// How long an account that is kept elsewhere lets this home sign.
 fn delegation(ends_ms: Option<u64>, now_ms: u64, output: &Output) -> Step {
-    let tried = "look until when the account, which is kept elsewhere, lets this home sign";
-    let next = format!(
-        "{0} key request, then key delegate where the account's key is, then {0} key accept here",
-        output.overlane
+    let (tried, next) = (
+        "check when the delegation expires",
+        renew_delegation(output),
     );
     let Some(ends_ms) = ends_ms else {
-        let meaning = "the daemon would not start: nothing here can be signed";
-        return Step::good("delegation", tried, "it has not yet").but(Finding::Bad, meaning, next);
+        let meaning = "the node cannot start, because it cannot sign";
+        return Step::good("delegation", tried, "no delegation is installed").but(
+            Finding::Bad,
+            meaning,
+            next,
+        );
     };
     ending(
-        Step::good("delegation", tried, format!("until {}", instant(ends_ms))),
+        Step::good(
+            "delegation",
+            tried,
+            format!("valid until {}", instant(ends_ms)),
+        ),
         ends_ms,
         now_ms,
         next,
@@ -163,12 +178,11 @@ pub(super) fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Ste
     match ends_ms.checked_sub(now_ms) {
         None => step.but(
             Finding::Bad,
-            "that is over: nothing is signed any more",
+            "it has expired, so the node cannot send",
             next,
         ),
         Some(left_ms) if left_ms < ENDS_SOON_MS => {
-            let days = left_ms / DAY_MS;
-            let meaning = format!("in {days} days nothing is signed any more");
+            let meaning = format!("it expires in {}; the node then cannot send", span(left_ms));
             step.but(Finding::Warning, meaning, next)
         }
         Some(_) => step,
@@ -177,34 +191,41 @@ pub(super) fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Ste
 
 /// Whether the node may write there, and nobody else.
 fn folder(home: &Home, output: &Output) -> Step {
-    let tried = format!("look at the folder {}", home.dir().display());
+    let tried = format!("check the permissions of {}", home.dir().display());
     if let Err(error) = home.check_folder() {
-        let meaning = "the daemon would not start";
+        let meaning = "the node cannot start";
         return Step::failed("folder", tried, &Failure::from(error), meaning, output);
     }
     let writes = rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK;
     match rustix::fs::access(home.dir(), writes) {
-        Ok(()) => Step::good("folder", tried, "this user may write there"),
+        Ok(()) => Step::good("folder", tried, "the home directory is writable"),
         Err(cause) => {
-            let meaning = "nothing can be kept: the daemon would not start";
-            let next = "see its permissions, and whether its disk is mounted read-only";
-            Step::good("folder", tried, cause.to_string()).but(
-                Finding::Bad,
-                meaning,
-                next.to_owned(),
+            let meaning = "the node cannot start";
+            let next =
+                "check the directory's permissions, and that its disk is not mounted read-only";
+            Step::good(
+                "folder",
+                tried,
+                format!("the home directory is not writable: {cause}"),
             )
+            .but(Finding::Bad, meaning, next.to_owned())
         }
     }
 }
 
 pub(super) fn disk(home: &Home) -> Step {
-    let tried = format!("look at the disk of {}", home.dir().display());
+    let tried = format!("measure the free space under {}", home.dir().display());
     let free =
         rustix::fs::statvfs(home.dir()).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
     match free {
-        Err(cause) => Step::good("disk", tried, cause.to_string()).but(
+        Err(cause) => Step::good(
+            "disk",
+            tried,
+            format!("cannot measure the free space: {cause}"),
+        )
+        .but(
             Finding::Warning,
-            "it is not known how much room there is",
+            "the disk could fill up without warning",
             None,
         ),
         Ok(free) => room(tried, free),
@@ -212,16 +233,15 @@ pub(super) fn disk(home: &Home) -> Step {
 }
 
 fn room(tried: String, free: u64) -> Step {
-    let step = Step::good("disk", tried, format!("{} MiB free", free / (1024 * 1024)));
-    let next = "make room on it".to_owned();
+    let step = Step::good("disk", tried, format!("{} free", size(free)));
+    let next = "free some space on the home's disk".to_owned();
     match free {
         ..FREE_NEEDED_BYTES => {
-            let meaning =
-                "nothing is sent or admitted, and a daemon that is stopped does not start";
+            let meaning = "the node cannot start, send or receive";
             step.but(Finding::Bad, meaning, next)
         }
         FREE_NEEDED_BYTES..FREE_WANTED_BYTES => {
-            let meaning = "a full disk stops every send and every admission, and loses nothing";
+            let meaning = "sending and receiving stop when the disk is full; no data is lost";
             step.but(Finding::Warning, meaning, next)
         }
         _ => step,
@@ -241,15 +261,17 @@ fn clock(home: &Home) -> Step {
     let written = files.into_iter().chain(inside);
     let times = written.filter_map(|path| path.metadata().ok()?.modified().ok());
     let newest = times.max();
-    let tried = "compare the clock with when this home was last written";
+    let tried = "compare the clock with the newest file in the home";
     let ahead = newest.and_then(|newest| newest.duration_since(SystemTime::now()).ok());
     match ahead.filter(|ahead| *ahead > SET_BACK) {
-        None => Step::good("clock", tried, "it is later, as it should be"),
+        None => Step::good("clock", tried, "the clock has not gone backwards"),
         Some(ahead) => {
-            let found = format!("the clock is {} s behind that", ahead.as_secs());
-            let meaning = "what this node signs may be refused by others as of the past, and what \
-                           others sign here as of the future";
-            let next = "set the clock of this machine by a time server";
+            let found = format!(
+                "the clock is {} s behind the newest file in the home",
+                ahead.as_secs()
+            );
+            let meaning = "this node and its peers may reject each other's messages";
+            let next = "synchronise this machine's clock with NTP";
             Step::good("clock", tried, found).but(Finding::Bad, meaning, next.to_owned())
         }
     }
@@ -258,12 +280,16 @@ fn clock(home: &Home) -> Step {
 fn store(home: &Home, output: &Output) -> Step {
     let tried = format!("read every record in {}", home.store_path().display());
     if matches!(home.store_kind(), Ok(None)) {
-        return Step::good("store", tried, "there is none yet: the first run makes it");
+        return Step::good(
+            "store",
+            tried,
+            "no replay store yet; the first start creates it",
+        );
     }
     let scanned = Opened::of(home).and_then(|mut opened| opened.records());
     match scanned {
         Err(failure) => {
-            let meaning = "nothing would be sent or admitted";
+            let meaning = "the node cannot send or receive";
             Step::failed("store", tried, &failure, meaning, output)
         }
         Ok(scan) => {
@@ -272,12 +298,13 @@ fn store(home: &Home, output: &Output) -> Step {
             let step = Step::good(
                 "store",
                 tried,
-                format!("{records} records, {bad} of them bad"),
+                format!("{}, {bad} damaged", counted(records, "replay record")),
             );
             if bad == 0 {
                 return step;
             }
-            let meaning = "each bad record refuses its own stream, and no other";
+            let meaning =
+                "each damaged record blocks one stream of messages; the others are unaffected";
             step.but(
                 Finding::Bad,
                 meaning,
@@ -288,17 +315,21 @@ fn store(home: &Home, output: &Output) -> Step {
 }
 
 fn listen(config: &Config, output: &Output) -> Step {
-    let tried = format!("listen at {}", config.listen);
+    let tried = format!("listen on {}", config.listen);
     match TcpListener::bind(config.listen) {
         Err(cause) => {
-            let meaning = "the daemon would not start";
+            let meaning = "the node cannot start";
             let next = format!(
-                "end what listens there, or: {} run --listen ADDRESS:PORT",
+                "stop the program that uses this address, or choose another: {} run --listen ADDRESS:PORT",
                 output.overlane
             );
-            Step::good("listen", tried, cause.to_string()).but(Finding::Bad, meaning, next)
+            let found = format!("cannot listen on {}: {cause}", config.listen);
+            Step::good("listen", tried, found).but(Finding::Bad, meaning, next)
         }
-        Ok(_) => reachable(Step::good("listen", tried, "the address is free"), config),
+        Ok(_) => reachable(
+            Step::good("listen", tried, format!("{} is available", config.listen)),
+            config,
+        ),
     }
 }
 
@@ -306,19 +337,29 @@ fn listen(config: &Config, output: &Output) -> Step {
 fn ports(config: &Config, output: &Output) -> Step {
     let bind = config.links_bind();
     let ports = config.links.ports;
-    let tried = format!("bind a UDP port for links at {bind}, of {ports}");
+    let tried = format!("bind a UDP port on {bind} (links.ports: {ports})");
     let bound = UdpSocket::bind((bind, 0)).map(|_| ports.free(bind, 0));
     let next = format!("{} config explain links.bind", output.overlane);
     match bound {
-        Ok(Some(_)) => Step::good("ports", tried, "there is one free"),
+        Ok(Some(_)) => Step::good("ports", tried, "a UDP port for links is available"),
         Ok(None) => {
-            let meaning = "no link can be made: something else holds all of them";
+            let meaning = "the node cannot open links";
             let next = format!("{} config explain links.ports", output.overlane);
-            Step::good("ports", tried, "all are taken").but(Finding::Bad, meaning, next)
+            Step::good(
+                "ports",
+                tried,
+                format!("every UDP port in {ports} is in use"),
+            )
+            .but(Finding::Bad, meaning, next)
         }
         Err(cause) => {
-            let meaning = "no link can be made: this machine has no such address";
-            Step::good("ports", tried, cause.to_string()).but(Finding::Bad, meaning, next)
+            let meaning =
+                "the node cannot open links; `links.bind` must be an address of this machine";
+            Step::good("ports", tried, format!("cannot bind to {bind}: {cause}")).but(
+                Finding::Bad,
+                meaning,
+                next,
+            )
         }
     }
 }
@@ -327,15 +368,15 @@ fn reachable(step: Step, config: &Config) -> Step {
     if !config.listen.ip().is_loopback() {
         return step;
     }
-    let meaning = "only nodes on this machine can post offers to it; it can still dial others";
-    let next = "for others: `listen = \"ADDRESS-OF-THIS-MACHINE:7420\"` in config.toml";
+    let meaning = "other machines cannot connect to this node, but it can connect to them";
+    let next = "to accept them, set `listen = \"0.0.0.0:7420\"` in config.toml";
     step.but(Finding::Warning, meaning, next.to_owned())
 }
 
 fn peers(config: &Config, client: &Client, output: &Output) -> Vec<Step> {
     if config.peers.is_empty() {
         let step = Step::good("peers", "read the configuration", "no peer is configured");
-        let meaning = "this node waits until others dial it";
+        let meaning = "the node stays alone until another node connects to it";
         let next = format!("{0} peer add URL, or {0} join TICKET", output.overlane);
         return vec![step.but(Finding::Warning, meaning, next)];
     }
@@ -353,15 +394,15 @@ fn peer(url: &str, client: &Client, output: &Output) -> Step {
         Ok(client.first_reachable(&urls, DIAL_WITHIN).await?)
     });
     match connected {
-        Ok(_) => Step::good("peers", tried, "something answers there"),
+        Ok(_) => Step::good("peers", tried, format!("{url} accepts connections")),
         Err(cause) => {
-            let meaning =
-                "it is away, or a firewall is between; the daemon dials it again and again";
+            let meaning = "the peer is offline or behind a firewall; a running node keeps retrying";
             let next = format!(
-                "see that it runs; if it moved: {} peer drop {url}",
+                "check that the peer is running; if it has moved: {} peer drop {url}",
                 output.overlane
             );
-            Step::good("peers", tried, cause.message()).but(Finding::Warning, meaning, next)
+            let found = format!("{url} is unreachable: {}", cause.message());
+            Step::good("peers", tried, found).but(Finding::Warning, meaning, next)
         }
     }
 }
