@@ -7,6 +7,7 @@
     reason = "a test that cannot go on has failed"
 )]
 
+mod contacts;
 mod delivery_http;
 mod support;
 

@@ -1,5 +1,6 @@
 //! Command-line arguments and their help.
 
+mod contacts;
 mod delivery;
 mod groups;
 mod keys;
@@ -17,6 +18,7 @@ use clap::{Args, Parser, Subcommand};
 use overlane_node::api::ClassName;
 use overlane_node::input::parse_duration;
 
+pub(super) use contacts::Contact;
 use delivery::RECV_HELP;
 pub(super) use delivery::{Outbox, Queue, Recv, Selection};
 pub(super) use groups::{Groups, Post};
@@ -129,6 +131,9 @@ pub(super) enum Command {
     /// characters escaped on a terminal. Several consumers share the queue.
     #[command(after_help = RECV_HELP)]
     Recv(Recv),
+    /// Name, list and block other accounts
+    #[command(subcommand, after_help = "Example: overlane contact add bob TICKET")]
+    Contact(Contact),
     /// Share a file and print its ticket
     ///
     /// The node serves the file from its current path, also after a restart, until you run
@@ -149,7 +154,8 @@ pub(super) enum Command {
     Group(Groups),
     /// Print the URL of the web dashboard
     ///
-    /// The URL contains the API token. Anyone who has it and can reach the address controls the node.
+    /// The running node opens a loopback port for it, unless api.listen is set.
+    /// The URL contains an API token. Anyone who has it and can reach the address controls the node.
     #[command(after_help = "Example: overlane dashboard --open")]
     Dashboard {
         /// Open the URL in the default browser

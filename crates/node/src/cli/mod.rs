@@ -7,6 +7,7 @@ mod args;
 mod backup;
 mod bounds;
 mod config;
+mod contacts;
 mod dashboard;
 mod delivery;
 mod demo;
@@ -120,6 +121,7 @@ fn run(
     if let Err(failure) = tickets::resolve(&mut command, &output) {
         return output.end(Err(failure));
     }
+    output::names::use_home(&home);
     let ended = match command {
         Command::Init(init) => identity::init(&home, &init, &output),
         Command::Id => identity::id(&home, &output),
@@ -133,6 +135,7 @@ fn run(
         Command::Stop { wait } => stop::stop(&home, wait, &output),
         Command::Status => status::status(&home, &output),
         Command::Peer(peer) => peers::peer(&home, peer, &output),
+        Command::Contact(args) => contacts::contact(&home, &args, &output),
         Command::Invite { url } => overlay::invite(&home, &url, &output),
         Command::Join { ticket, wait } => join::join(&home, &ticket, wait, &output),
         Command::Route { did } => overlay::route(&home, did, &output),

@@ -2,7 +2,7 @@
 
 use overlane_core::Fault;
 
-use super::args::{Command, Groups, Key};
+use super::args::{Command, Contact, Groups, Key};
 use super::files;
 use super::output::{Failure, Output};
 
@@ -53,6 +53,15 @@ const DELEGATION: Kind = Kind {
     code: "delegation/malformed",
 };
 
+fn read(text: &mut String) -> Result<(), Failure> {
+    if text == files::STANDARD {
+        let bytes = files::read_limited(files::STANDARD.as_ref(), TICKET_MAX_BYTES)?;
+        *text = String::from_utf8_lossy(&bytes).into_owned();
+    }
+    *text = text.trim_start_matches('\u{feff}').trim().to_owned();
+    Ok(())
+}
+
 /// Replaces a ticket of `-` with standard input, and refuses a ticket of another command.
 pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Failure> {
     let (text, expected) = match command {
@@ -61,13 +70,11 @@ pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Fail
         Command::Fetch(fetch) => (&mut fetch.ticket, SHARE),
         Command::Key(Key::Delegate { request, .. }) => (request, REQUEST),
         Command::Key(Key::Accept { delegation }) => (delegation, DELEGATION),
+        // It takes a ticket of any kind.
+        Command::Contact(Contact::Add { peer, .. }) => return read(peer),
         _ => return Ok(()),
     };
-    if text == files::STANDARD {
-        let bytes = files::read_limited(files::STANDARD.as_ref(), TICKET_MAX_BYTES)?;
-        *text = String::from_utf8_lossy(&bytes).into_owned();
-    }
-    *text = text.trim_start_matches('\u{feff}').trim().to_owned();
+    read(text)?;
     let mut kinds = [NETWORK, GROUP, SHARE, REQUEST, DELEGATION].into_iter();
     match kinds.find(|kind| text.starts_with(kind.prefix)) {
         Some(Kind {

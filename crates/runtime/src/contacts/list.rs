@@ -1,8 +1,10 @@
 //! The contact list as a value, and its rules.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use icu_normalizer::ComposingNormalizerBorrowed;
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 
@@ -107,11 +109,11 @@ impl ContactList {
 
     /// The account that has this name, in any case.
     pub(super) fn named(&self, name: &str) -> Option<Did> {
-        self.names.get(&name.to_lowercase()).copied()
+        self.names.get(&composed(name).to_lowercase()).copied()
     }
 
     pub(super) fn add(&mut self, name: &str, peer: Identifier) -> Result<(), ContactError> {
-        let name = name.trim();
+        let name = &*composed(name.trim());
         if !is_name(name) {
             let name = excerpt(name);
             return Err(ContactError::BadName { name });
@@ -158,6 +160,11 @@ impl ContactList {
     }
 }
 
+/// Some keyboards and file systems type an accented letter as two code points.
+fn composed(name: &str) -> Cow<'_, str> {
+    ComposingNormalizerBorrowed::new_nfc().normalize(name)
+}
+
 /// A name is one shell word and contains nothing that a terminal or a page interprets.
 fn is_name(name: &str) -> bool {
     name.chars().count() <= NAME_MAX_CHARS
@@ -194,6 +201,9 @@ mod tests {
             let refused = list.add(name, ANN.into()).unwrap_err();
             assert_eq!(refused.code(), "contact/bad_name", "{name:?}");
         }
+        list.add("Zoe\u{308}", ANN.into()).unwrap();
+        assert_eq!(list.name(ANN), Some("Zoë"));
+        assert_eq!(list.named("ZOE\u{308}"), Some(ANN));
         for name in ["Zoë", "太郎", "ann@work", " Ann\r\n"] {
             list.add(name, ANN.into()).unwrap();
             assert_eq!(list.name(ANN), Some(name.trim()));

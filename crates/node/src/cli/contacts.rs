@@ -1,0 +1,136 @@
+//! `contact add | list | remove | block | unblock`.
+//!
+//! These call the daemon if one runs. Otherwise they edit the home under its lock.
+
+use axum::http::Method;
+use overlane_node::api::{Client, ContactChanged, ContactEdit, ContactReport, ContactsReport};
+use overlane_node::home::Home;
+use serde_json::json;
+
+use super::args::Contact;
+use super::output::{Done, Failure, Output, names};
+use super::{ask, config, only_if_running};
+
+pub(super) fn contact(home: &Home, args: &Contact, output: &Output) -> Result<Done, Failure> {
+    let (edit, peer) = match args {
+        Contact::List => return list(home, output),
+        Contact::Add {
+            name,
+            peer,
+            no_join,
+        } => (
+            ContactEdit::Add {
+                name,
+                join: !no_join,
+            },
+            peer,
+        ),
+        Contact::Remove { peer } => (ContactEdit::Remove, peer),
+        Contact::Block { peer } => (ContactEdit::Block, peer),
+        Contact::Unblock { peer } => (ContactEdit::Unblock, peer),
+    };
+    let changed = ask(async {
+        match through_daemon(home, edit, peer).await? {
+            Some(changed) => Ok(changed),
+            None => without_daemon(home, edit, peer).await,
+        }
+    })?;
+    output.answer(&changed, |it| describe(edit, it, &output.overlane))?;
+    Ok(match edit {
+        ContactEdit::Remove | ContactEdit::Unblock if !changed.changed => Done::No,
+        _ => Done::Yes,
+    })
+}
+
+async fn through_daemon(
+    home: &Home,
+    edit: ContactEdit<'_>,
+    peer: &str,
+) -> Result<Option<ContactChanged>, Failure> {
+    let selected = json!({"peer": peer});
+    let (method, path, body) = match edit {
+        ContactEdit::Add { name, join } => {
+            let body = json!({"name": name, "peer": peer, "join": join});
+            (Method::POST, "/v1/contacts", body)
+        }
+        ContactEdit::Remove => (Method::DELETE, "/v1/contacts", selected),
+        ContactEdit::Block => (Method::POST, "/v1/contacts/block", selected),
+        ContactEdit::Unblock => (Method::POST, "/v1/contacts/unblock", selected),
+    };
+    only_if_running(Client::of(home).call(method, path, &body).await)
+}
+
+async fn without_daemon(
+    home: &Home,
+    edit: ContactEdit<'_>,
+    peer: &str,
+) -> Result<ContactChanged, Failure> {
+    home.require_account()?;
+    let _lock = home.lock()?;
+    let (contacts, network) = (names::load(home)?, config::config(home)?.network);
+    let known = home.neighbours().iter().map(|it| it.did).collect();
+    let changed = edit.apply(peer, &contacts, known, network).await?;
+    if let Some(url) = &changed.peer_url {
+        home.add_peer(url)?;
+    }
+    Ok(changed)
+}
+
+fn describe(edit: ContactEdit<'_>, result: &ContactChanged, overlane: &str) -> String {
+    let ContactReport {
+        did,
+        name,
+        blocked,
+        accepted,
+        ..
+    } = &result.contact;
+    let who = name
+        .as_ref()
+        .map_or(did.clone(), |name| format!("{name} ({did})"));
+    let mut text = match (edit, result.changed) {
+        (ContactEdit::Add { .. }, true) => format!("added {who}"),
+        (ContactEdit::Add { .. }, false) => format!("{who} is already a contact"),
+        (ContactEdit::Remove, true) => format!("removed the contact {who}"),
+        (ContactEdit::Remove, false) => format!("{who} is not a contact"),
+        (ContactEdit::Block, true) => return format!("blocked {who}"),
+        (ContactEdit::Block, false) => return format!("{who} is already blocked"),
+        (ContactEdit::Unblock, true) => format!("unblocked {who}"),
+        (ContactEdit::Unblock, false) => format!("{who} is not blocked"),
+    };
+    if *blocked {
+        text += &format!("\nit stays blocked; to undo that: {overlane} contact unblock {did}");
+    } else if !accepted {
+        text += "\nits messages are refused, because this node accepts only contacts";
+    }
+    if let Some(url) = &result.peer_url {
+        text += &format!("\nsaved {url} as a peer; check the link with: {overlane} peer list");
+    }
+    text
+}
+
+fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
+    let running = ask(async { only_if_running(Client::of(home).get("/v1/contacts").await) })?;
+    let report = match running {
+        Some(report) => report,
+        None => ContactsReport::from(&*names::load(home)?.list()),
+    };
+    output.answer(&report, |report| {
+        let row = |it: &ContactReport| {
+            let name = it.name.as_deref().unwrap_or("(no name)");
+            let state = if it.blocked { "  blocked" } else { "" };
+            format!("{}  {name}{state}", it.did)
+        };
+        let mut lines: Vec<_> = report.contacts.iter().map(row).collect();
+        if lines.is_empty() {
+            let overlane = &output.overlane;
+            lines.push(format!(
+                "no contacts; add one: {overlane} contact add NAME DID-OR-TICKET"
+            ));
+        }
+        if report.accept == "contacts" {
+            lines.push("this node accepts messages only from contacts".to_owned());
+        }
+        lines.join("\n")
+    })?;
+    Ok(Done::Yes)
+}

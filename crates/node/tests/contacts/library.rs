@@ -1,0 +1,54 @@
+//! Contacts through the library, on paths that the command line does not have.
+
+use overlane_node::contacts::Accept;
+use overlane_node::refs::{Answer, Call, CallError};
+use overlane_node::{Coded, Event, Node, NodeBuilder};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_contact_ends_its_session_messages_and_its_calls() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let ann = Node::open(dir.path().join("ann")).await.expect("ann");
+    let bob = NodeBuilder::open(dir.path().join("bob"))
+        .await
+        .expect("a home");
+    let bob = bob.accept(Accept::Contacts).spawn().await.expect("bob");
+    ann.connect(bob.url().expect("a URL"))
+        .await
+        .expect("a link");
+    assert!(
+        bob.contacts()
+            .add("ann", ann.account())
+            .await
+            .expect("saved")
+    );
+    assert_eq!(bob.resolve("ann").expect("a contact").did, ann.did());
+
+    let service = bob
+        .export(|_: Call| async { Answer::bytes("pong") })
+        .await
+        .expect("a service");
+    let ticket = bob
+        .ticket(service.token(b"").await.expect("kept"))
+        .await
+        .expect("a ticket");
+    let service = ann.redeem(&ticket).await.expect("a reference");
+    let call = async || service.send("ping", &[]).await.expect("sent").await;
+    call().await.expect("an answer");
+    let (at_ann, at_bob) = (ann.session(bob.did()), bob.session(ann.did()));
+    at_ann.send(b"one").await.expect("sent");
+    assert_eq!(**at_bob.recv().await.expect("a body"), *b"one");
+
+    assert!(bob.contacts().remove(ann.did()).await.expect("saved"));
+    assert!(matches!(call().await, Err(CallError::Refused(_))));
+    let mut events = bob.events();
+    at_ann.send(b"two").await.expect("sent");
+    while !matches!(events.recv().await.expect("an event"),
+        Event::Refused { refusal, .. } if refusal.code() == "policy/refused_sender")
+    {}
+
+    bob.contacts().add("ann", ann.did()).await.expect("saved");
+    at_ann.send(b"three").await.expect("sent");
+    assert_eq!(**at_bob.recv().await.expect("a body"), *b"three");
+    ann.shutdown().await;
+    bob.shutdown().await;
+}
