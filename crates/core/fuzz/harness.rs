@@ -3,6 +3,7 @@
 use overlane_core::identity::{Delegation, VerifyContext};
 use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
+use overlane_core::overlay::{Credential, Invitation, OverlayId, RosterMessage};
 use overlane_core::replay::Fence;
 use overlane_core::replay::marker::Marker;
 use overlane_core::signal::{Answer, Offer, OfferDigest};
@@ -77,6 +78,31 @@ pub(crate) fn payload(bytes: &[u8]) {
     if let Ok(answer) = Answer::from_bytes(bytes) {
         assert_eq!(answer.to_bytes(), bytes);
         let _ = answer.verify(OfferDigest([0; 32]), &CONTEXT);
+    }
+    overlay(bytes);
+}
+
+/// The values of a private overlay are canonical, or rejected.
+fn overlay(bytes: &[u8]) {
+    let network = CONTEXT.network;
+    let _ = String::from_utf8_lossy(bytes).parse::<Invitation>();
+    one_form::<Invitation>(bytes);
+    if let Some(credential) = one_form::<Credential>(bytes) {
+        let owner = credential.owner;
+        let overlay = OverlayId { network, owner };
+        assert_eq!(
+            Credential::from_text(&credential.to_text()).as_ref(),
+            Some(&credential)
+        );
+        let _ = credential
+            .claim
+            .map(|it| it.verify(overlay, owner).is_some());
+        let _ = credential.pass.map(|it| overlay.verify(it));
+    }
+    if let Some(RosterMessage::Roster(roster)) = one_form(bytes) {
+        let owner = roster.signer();
+        assert!(roster.subject().covers(roster.subject()));
+        let _ = OverlayId { network, owner }.verify(*roster);
     }
 }
 

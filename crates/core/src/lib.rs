@@ -13,6 +13,7 @@ pub mod identity;
 pub mod ids;
 pub mod lane;
 pub mod mail;
+pub mod overlay;
 pub mod receipt;
 pub mod replay;
 pub mod ring;

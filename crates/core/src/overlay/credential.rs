@@ -1,0 +1,113 @@
+//! What a node shows in an offer or answer to prove that it belongs to a private overlay.
+
+use super::{Claim, VERSION, expect_versioned, sign};
+use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
+use crate::ids::Did;
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::word;
+
+/// The longest credential as text that is decoded.
+const TEXT_MAX_BYTES: usize = 4_096;
+
+/// `[1, account, since_ms]`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PassSubject {
+    /// The member.
+    pub account: Did,
+    /// When the owner admitted it, as the roster records.
+    pub since_ms: u64,
+}
+
+/// The owner's statement that it admitted an account. It is useless without that account's key.
+pub type Pass = Statement<PassSubject>;
+
+impl PassSubject {
+    /// Signs the pass as the overlay's owner.
+    ///
+    /// # Errors
+    /// The signer's delegation does not verify.
+    pub fn sign(self, owner: &Signer) -> Result<Verified<Pass>, StatementError> {
+        sign(self, owner)
+    }
+}
+
+impl sealed::Sealed for PassSubject {}
+
+impl Subject for PassSubject {
+    const NAME: &'static str = "pass";
+    const CONTEXT: &'static str = "overlane overlay pass";
+    const TTL_MAX_MS: u64 = 0;
+}
+
+impl Encode for PassSubject {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(3).uint(VERSION);
+        writer.value(&self.account).uint(self.since_ms);
+    }
+}
+
+impl<'a> Decode<'a> for PassSubject {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        expect_versioned(reader, 2)?;
+        Ok(Self {
+            account: reader.value()?,
+            since_ms: reader.uint()?,
+        })
+    }
+}
+
+/// `[1, owner, pass, claim, grant]`, unverified. It holds no secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Credential {
+    /// The owner of the overlay that the sender belongs to.
+    pub owner: Did,
+    /// The sender's pass.
+    pub pass: Option<Pass>,
+    /// The sender's claim on an invitation, until the owner has answered it.
+    pub claim: Option<Claim>,
+    /// In an answer of the owner: the pass of the node that dialled.
+    pub grant: Option<Pass>,
+}
+
+impl Credential {
+    /// A credential that only names the overlay.
+    pub fn new(owner: Did) -> Self {
+        Self {
+            owner,
+            pass: None,
+            claim: None,
+            grant: None,
+        }
+    }
+
+    /// Its form in a session description: base58 with a checksum, as a ticket has.
+    pub fn to_text(&self) -> String {
+        word::write("", self)
+    }
+
+    /// Reads what [`to_text`](Self::to_text) returned.
+    pub fn from_text(text: &str) -> Option<Self> {
+        word::read("", text, TEXT_MAX_BYTES)
+    }
+}
+
+impl Encode for Credential {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(5).uint(VERSION).value(&self.owner);
+        writer.value(&self.pass).value(&self.claim);
+        writer.value(&self.grant);
+    }
+}
+
+impl<'a> Decode<'a> for Credential {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        expect_versioned(reader, 4)?;
+        Ok(Self {
+            owner: reader.value()?,
+            pass: reader.value()?,
+            claim: reader.value()?,
+            grant: reader.value()?,
+        })
+    }
+}
