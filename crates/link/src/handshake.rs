@@ -19,10 +19,9 @@ use tokio::time::{Instant, timeout};
 use super::driver::{Asked, Driver, Link, lock};
 use super::error::{DownReason, LinkError};
 use super::links::{ClockWitness, LinkUp, Links, Shared, Stopping};
-use super::listening;
 use super::transport::Transport;
 use super::transport::{Opened, TransportError};
-use super::websocket;
+use super::{admission, listening, websocket};
 
 impl Links {
     /// As [`dial`](Self::dial), to the node of this account: `carry` brings the offer there and the
@@ -109,6 +108,7 @@ impl Links {
         }
         is_by(from, peer)?;
         self.may_connect(peer, false)?;
+        let credential = self.admit_offer(peer, offer.sdp()).await?;
         // What refuses and forgets goes before the guard, which must remember.
         let connector = &self.shared.connector;
         place.may_admit(peer, mark(&offer))?;
@@ -127,6 +127,7 @@ impl Links {
             let answer = transport.answer(offer.sdp());
             let sdp = self.within_signal_deadline(answer).await?;
             let sdp = listening::told(sdp, self.shared.config.listens);
+            let sdp = admission::attach(sdp, credential);
             let life = self.life();
             let nonce = self.shared.identity.nonce();
             Ok(Answer::sign(offer.digest(), sdp, nonce, life, &signer)?)
@@ -227,8 +228,10 @@ impl Links {
         let signer = identity.signer();
         let sdp = self.within_signal_deadline(offer).await?;
         let sdp = listening::told(sdp, self.shared.config.listens);
+        let sdp = admission::attach(sdp, self.credential());
         let offer = Offer::sign(sdp, identity.nonce(), self.life(), &signer)?;
-        let answer = Answer::from_bytes(&carry(offer.to_bytes()).await?)?;
+        let answer = carry(offer.to_bytes()).await;
+        let answer = Answer::from_bytes(&answer.inspect_err(|it| self.note_refusal(it))?)?;
         let context = VerifyContext {
             network: signer.network(),
             now_ms: identity.now_ms(),
@@ -242,6 +245,7 @@ impl Links {
         if target.peer().is_none() {
             self.may_connect(peer, true)?;
         }
+        self.admit_answer(peer, answer.sdp()).await?;
         place.admit(peer, own_mark(&signer, &offer))?;
         // It is signed over the digest of our offer, which holds a nonce of now.
         let witness = ClockWitness {

@@ -10,6 +10,7 @@
 //!
 //! Source: protocol decision 6 (links and lanes), threats 1 to 4, 14 and 16.
 
+mod admission;
 mod beside;
 pub mod config;
 pub mod connection;
@@ -43,6 +44,8 @@ pub mod tried;
 mod web;
 mod websocket;
 
+#[doc(hidden)]
+pub use admission::Admission;
 pub use config::LinkConfig;
 pub use error::{DownReason, LinkError};
 pub use forwarded::TrustedProxies;

@@ -16,6 +16,7 @@ use overlane_peer::policy::{Connecting, Policies};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
+use super::admission::Admission;
 use super::config::{EVENTS_WAITING_MAX, LinkConfig, SHUTDOWN_DEADLINE};
 use super::connection::WebRtc;
 use super::count::Held;
@@ -164,6 +165,8 @@ pub(super) struct Shared {
     pub(super) epoch: Instant,
     /// Asked before a link is made; set once, before the first.
     pub(super) policies: OnceLock<Policies>,
+    /// Judges the credentials in offers and answers; set once, before the first link.
+    pub(super) admission: OnceLock<Arc<dyn Admission>>,
     web: WebConfig,
 }
 
@@ -302,6 +305,7 @@ impl Links {
             stopping: watch::Sender::new(Stopping::No),
             epoch: Instant::now(),
             policies: OnceLock::new(),
+            admission: OnceLock::new(),
             web,
         };
         let links = Self {

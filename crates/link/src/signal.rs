@@ -19,6 +19,7 @@ use overlane_core::tunnel::PROTOCOL;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Fault};
+use overlane_peer::policy::PolicyRefusal;
 use tokio::net::TcpListener;
 
 use super::error::LinkError;
@@ -153,7 +154,7 @@ impl Status for LinkError {
         match (self, self.fault()) {
             (Self::Crossed { .. }, _) => StatusCode::CONFLICT,
             (_, Fault::PeerMisbehaved | Fault::Usage) => StatusCode::BAD_REQUEST,
-            (Self::Signal(_), _) => StatusCode::FORBIDDEN,
+            (Self::Signal(_) | Self::Policy(PolicyRefusal::Overlay(_)), _) => StatusCode::FORBIDDEN,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         }
     }

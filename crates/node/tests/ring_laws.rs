@@ -11,6 +11,7 @@
 #![allow(dead_code, reason = "the mesh serves other tests too")]
 
 mod mesh;
+mod ring_access;
 mod ring_bounds;
 mod ring_hostile;
 mod ring_seal;

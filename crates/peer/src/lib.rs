@@ -33,6 +33,7 @@ mod lanes;
 mod limits;
 mod link_id;
 mod links;
+pub mod membership;
 mod neighbour;
 mod outbound;
 mod pace;
@@ -44,6 +45,7 @@ mod recovery;
 mod references;
 pub mod refs;
 mod refusal;
+mod relaying;
 mod ring;
 mod seal;
 mod send;
@@ -88,6 +90,7 @@ pub use receipts::{
     RECEIPTS_WAITED_MAX, ReceivedReceipt,
 };
 pub use refusal::Refusal;
+pub use relaying::Relaying;
 pub use ring::{
     Ask, AskId, FORWARDED_MAX, LINKS_DEFAULT_MAX, OFFERS_MAX, OWN_SENDS_MAX, OfferId,
     RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS, RING_RESERVE,
@@ -155,6 +158,8 @@ pub struct Peer {
     quota: QuotaState,
     stories: Stories,
     policies: Policies,
+    gossip: membership::Gossip,
+    relay: relaying::RelayState,
     effects: VecDeque<Effect>,
 }
 
@@ -216,6 +221,8 @@ impl Peer {
             quota: QuotaState::default(),
             stories: Stories::default(),
             policies: Policies::default(),
+            gossip: membership::Gossip::default(),
+            relay: relaying::RelayState::default(),
             effects: VecDeque::new(),
         }
     }
@@ -310,6 +317,7 @@ impl Peer {
     /// asked about, nor are parts of a message.
     fn policy_allows(&self, payload: &Verified<Payload>, from: Did) -> Result<(), Refusal> {
         let stream = payload.stream();
+        self.policies.member(stream.origin)?;
         let passes_by = stream.class == Class::Control || stream.destination != self.did;
         if passes_by || payload.chunk().is_some() {
             return Ok(());
@@ -341,6 +349,10 @@ impl Peer {
     /// clock shows now is a witness of this node's. Source: protocol decision 4 (two-clock
     /// retirement).
     pub fn handle_link_up(&mut self, link: LinkId, peer: Did, witness_ms: Option<u64>, now: Now) {
+        // The peer may have been removed since its handshake.
+        if self.policies.member(peer).is_err() {
+            return self.effects.push_back(Effect::Close { link });
+        }
         if let Some(witness_ms) = witness_ms {
             self.engine.handle_witness(witness_ms, now);
         }

@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 use overlane_core::{Class, Coded, Did, Fault};
 
+use crate::membership::{Denied, Gate};
+
 /// A hook's decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
@@ -130,6 +132,18 @@ pub enum PolicyRefusal {
     /// The hook panicked.
     #[error("refused because a policy hook panicked")]
     Broken,
+    /// The account is outside this node's private overlay.
+    #[error(transparent)]
+    Overlay(#[from] Denied),
+    /// The operator switched off holding mail.
+    #[error("this node holds no mail for others")]
+    HoldingOff,
+    /// The operator switched off relaying, or its limit is reached.
+    #[error("this node declined to forward a message for {destination}")]
+    RelayDeclined {
+        /// The message's destination.
+        destination: Did,
+    },
 }
 
 impl Coded for PolicyRefusal {
@@ -140,6 +154,9 @@ impl Coded for PolicyRefusal {
             Self::Mail { .. } => "policy/refused_mail",
             Self::Sender { .. } => "policy/refused_sender",
             Self::Broken => "policy/broken",
+            Self::Overlay(denied) => denied.code(),
+            Self::HoldingOff => "inbox/holding_off",
+            Self::RelayDeclined { .. } => "relay/declined",
         }
     }
 
@@ -154,6 +171,8 @@ impl Coded for PolicyRefusal {
 pub struct Policies {
     hooks: Option<Arc<dyn Policy>>,
     contacts: Option<Arc<dyn Policy>>,
+    pub(crate) overlay: Gate,
+    holding_off: bool,
 }
 
 impl Policies {
@@ -169,6 +188,26 @@ impl Policies {
     #[doc(hidden)]
     pub fn set_contacts(&mut self, contacts: impl Policy) {
         self.contacts = Some(Arc::new(contacts));
+    }
+
+    /// Also refuses the links, messages and mail of accounts that `gate` excludes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_overlay(mut self, gate: Gate) -> Self {
+        self.overlay = gate;
+        self
+    }
+
+    /// Whether the node holds mail for others at all.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holding_mail(mut self, holds: bool) -> Self {
+        self.holding_off = !holds;
+        self
+    }
+
+    pub(crate) fn member(&self, account: Did) -> Result<(), PolicyRefusal> {
+        Ok(self.overlay.check(account)?)
     }
 
     #[doc(hidden)]
@@ -195,6 +234,10 @@ impl Policies {
 
     #[doc(hidden)]
     pub fn hold(&self, mail: &Holding) -> Result<(), PolicyRefusal> {
+        if self.holding_off {
+            return Err(PolicyRefusal::HoldingOff);
+        }
+        self.member(mail.owner)?;
         let refused = PolicyRefusal::Mail { owner: mail.owner };
         self.ask(refused, |policy| policy.before_hold(mail))
     }

@@ -15,11 +15,13 @@ use overlane_core::{Did, TxId};
 
 use crate::inbox::{MailSubsystem, Said};
 use crate::lanes::InboundLane;
+use crate::membership::RosterSubsystem;
 use crate::queues::QueueSubsystem;
 use crate::quota::QuotaSubsystem;
 use crate::receipts::ReceiptSubsystem;
 use crate::references::ReferenceSubsystem;
 use crate::refs::RESERVED_NAMESPACES;
+use crate::relaying::RelaySubsystem;
 use crate::{Delivery, Effect, Keeper, LinkId, Now, Outgoing, Peer, Receipt, SendError, SendId};
 
 /// Every subsystem, in the order that its hooks run.
@@ -30,6 +32,8 @@ pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
     &ReceiptSubsystem,
     &QueueSubsystem,
     &QuotaSubsystem,
+    &RosterSubsystem,
+    &RelaySubsystem,
 ];
 
 /// The result of a send: the message is in a lane, or it was not sent.

@@ -55,6 +55,9 @@ pub struct NodeBuilder {
     pub(crate) web: Option<overlane_link::WebConfig>,
     pub(crate) connector: Option<(Arc<dyn Connector>, Held)>,
     pub(crate) policies: Policies,
+    pub(crate) overlay: crate::membership::OverlaySettings,
+    pub(crate) relaying: crate::Relaying,
+    pub(crate) holds_mail: bool,
     pub(crate) contacts: crate::contacts::Contacts,
     pub(crate) accept: crate::contacts::Accept,
 }
@@ -89,6 +92,9 @@ impl NodeBuilder {
             web: None,
             connector: None,
             policies: Policies::default(),
+            overlay: Default::default(),
+            relaying: Default::default(),
+            holds_mail: true,
             contacts: Default::default(),
             accept: Default::default(),
         }

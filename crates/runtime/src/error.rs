@@ -9,6 +9,7 @@ use overlane_core::store::StoreError;
 use overlane_core::{Coded, Fault};
 use overlane_link::LinkError;
 use overlane_peer::groups;
+use overlane_peer::membership::MembershipError;
 use overlane_peer::refs::OpenError;
 
 use crate::home::{BackupError, HomeError};
@@ -123,6 +124,9 @@ pub enum NodeError {
     /// The node has shut down.
     #[error("the node has shut down")]
     Closed,
+    /// An operation on a private overlay failed.
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
 }
 
 impl Coded for NodeError {
@@ -142,6 +146,7 @@ impl Coded for NodeError {
             Self::Groups(error) => error.code(),
             Self::Link(error) => error.code(),
             Self::Ring(error) => error.code(),
+            Self::Membership(error) => error.code(),
             Self::Random { .. } => "node/random",
             Self::Thread { .. } => "node/thread",
             Self::Delegation { .. } => "node/delegation",
@@ -164,6 +169,7 @@ impl Coded for NodeError {
             Self::Store(error) => error.fault(),
             Self::Link(error) => error.fault(),
             Self::Ring(error) => error.fault(),
+            Self::Membership(error) => error.fault(),
             Self::References(error) => error.fault(),
             Self::Groups(error) => error.fault(),
             Self::NotDelegated(error) => error.fault(),

@@ -13,6 +13,7 @@ mod handlers;
 pub mod home;
 pub mod input;
 mod mail;
+pub mod membership;
 mod messages;
 mod node;
 mod outcome;
@@ -44,7 +45,8 @@ pub use node::Node;
 pub use outcome::{Outcome, Outcomes};
 pub use overlane_peer::inbox;
 pub use overlane_peer::{
-    Delivery, Event, Limits, NeighbourStatus, Quota, Quotas, Receipt, Refusal, Role, SendError,
+    Delivery, Event, Limits, NeighbourStatus, Quota, Quotas, Receipt, Refusal, Relaying, Role,
+    SendError,
 };
 pub use overlay::Pong;
 pub use profile::Profile;

@@ -15,6 +15,7 @@ use tokio::time::{Duration, timeout};
 use crate::builder::NodeBuilder;
 use crate::delivery::QueueClient;
 use crate::error::NodeError;
+use crate::membership::Registrar;
 use crate::messages::Messages;
 use crate::places::Places;
 use crate::refs::Shared as SharedRefs;
@@ -86,6 +87,7 @@ pub(crate) struct Parts {
     pub(crate) up: watch::Receiver<LinksUp>,
     pub(crate) watches: Watches,
     pub(crate) supervisor: Supervisor,
+    pub(crate) registrar: Registrar,
     pub(crate) store_times: Arc<Mutex<StoreTimes>>,
     pub(crate) stop_listening: Option<oneshot::Sender<()>>,
 }

@@ -31,6 +31,26 @@ impl NodeBuilder {
         self
     }
 
+    /// Whether this node forwards other nodes' messages; it does by default. Ring messages are
+    /// always forwarded, so a sender that is declined can link to its destination directly.
+    pub fn relay(mut self, enabled: bool) -> Self {
+        self.relaying.enabled = enabled;
+        self
+    }
+
+    /// Limits what this node forwards for all other nodes together; unlimited by default.
+    pub fn relay_limit(mut self, limit: Quota) -> Self {
+        self.relaying.quota = limit;
+        self
+    }
+
+    /// Whether this node holds new mail for offline peers; it does by default. It receives its own
+    /// mail either way.
+    pub fn hold_mail(mut self, enabled: bool) -> Self {
+        self.holds_mail = enabled;
+        self
+    }
+
     /// Replaces all quotas.
     pub fn quotas(mut self, quotas: Quotas) -> Self {
         self.quotas = quotas;

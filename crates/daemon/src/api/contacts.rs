@@ -1,6 +1,7 @@
 //! The contact routes.
 
 use axum::extract::State;
+use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
 use overlane_core::{Did, NetworkId};
 use overlane_runtime::contacts::{ContactList, Contacts, Identifier};
@@ -122,6 +123,13 @@ fn ticket_owner(text: &str, wanted: NetworkId) -> Option<Result<(Did, Vec<String
     let text = text.trim();
     let (did, found, urls) = if let Ok(ticket) = text.parse::<Ticket>() {
         (ticket.did, ticket.network, ticket.urls)
+    } else if let Ok(invitation) = text.parse::<Invitation>() {
+        // Only `join` redeems it, because that makes the node private.
+        (
+            invitation.ticket().did,
+            invitation.ticket().network,
+            Vec::new(),
+        )
     } else if let Ok(ticket) = text.parse::<GroupTicket>() {
         (ticket.owner, ticket.network, Vec::new())
     } else {

@@ -73,6 +73,7 @@ mod metrics;
 mod names;
 mod object;
 mod openapi;
+mod overlay;
 mod queue_status;
 mod references;
 mod report;
@@ -111,6 +112,7 @@ pub use json::to_json;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use names::{ClassName, FaultName};
 pub use openapi::openapi;
+pub use overlay::{InvitationReport, InviteReport, InviteRequest, MemberReport, OverlayReport};
 pub use queue_status::{BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
 pub use references::{
     DropRequest, FetchLine, FetchRequest, FileReport, ReasonReport, ReferenceReport,

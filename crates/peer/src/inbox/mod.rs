@@ -430,6 +430,13 @@ impl Peer {
 
     /// Whether the policy lets mail be held for its owner.
     fn may_hold(&self, owner: Did, deposit: &Deposit) -> Result<(), PolicyRefusal> {
+        // A member may bring a non-member's mail. The keeper verifies the claimed origin later.
+        if self.policies.overlay.current().is_some()
+            && let Ok(payload) = Payload::from_frame(&deposit.payload)
+            && let Ok((stream, _)) = payload.transaction().claims()
+        {
+            self.policies.member(stream.origin)?;
+        }
         self.policies.hold(&Holding {
             owner,
             by: deposit.by.account,

@@ -128,7 +128,7 @@ impl Peer {
 }
 
 /// A hint may come from another node, so it is raised until every message can eventually pass.
-fn limits_of(hint: QuotaHint) -> QuotaLimits {
+pub(crate) fn limits_of(hint: QuotaHint) -> QuotaLimits {
     QuotaLimits {
         messages_per_s: hint.messages_per_s.max(1).into(),
         burst_messages: hint.burst_messages.max(1).into(),

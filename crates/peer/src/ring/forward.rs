@@ -48,6 +48,12 @@ impl Peer {
         payload: Verified<Payload>,
         now: Now,
     ) {
+        if let Err(declined) = self.may_relay(&payload, now) {
+            let code = declined.code();
+            self.note_step(named(&payload), Step::Refused { code }, now);
+            self.report(&Undelivered::of(&payload), WhyUnreachable::Congested, now);
+            return self.refuse(link, lane, declined.into());
+        }
         match self.find_place(&payload, now) {
             Ok((out, relay, course)) => {
                 let class = payload.class();

@@ -38,6 +38,7 @@ const COPIED: &[&str] = &[
     "account.key",
     "config.toml",
     "contacts.json",
+    "membership",
     "replay",
     "references",
     "groups",

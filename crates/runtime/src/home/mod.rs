@@ -10,6 +10,7 @@
 //!   groups/                  the logs of groups, in an embedded database
 //!   overlane.lock            locked by the running node; contains its process id
 //!   overlane.sock      0600  the local API, while the daemon runs
+//!   membership         0600  the members and invitations of a private overlay
 //!   neighbours         0600  neighbour addresses from the last run
 //!   inbox/                   mail held for offline nodes, in an embedded database
 //!   queues/                  the outbox and the receive queue, in an embedded database
@@ -27,6 +28,7 @@ mod error;
 mod files;
 mod key;
 mod lock;
+mod membership;
 mod neighbours;
 mod open;
 mod queue_stats;

@@ -9,6 +9,7 @@ use overlane_core::identity::Account;
 use overlane_storage_native::StoreSummary;
 use zeroize::Zeroizing;
 
+use super::membership::MembershipFile;
 use super::{
     Config, Home, HomeError, HomeLock, KeyLock, Settings, Sources, Stillness, check_ripe, files,
 };
@@ -52,6 +53,7 @@ impl Home {
         let store = self.open_store(config.store)?;
         let replay = store.summary();
         let home = self.clone();
+        let builder = builder.membership_store(MembershipFile::of(self));
         let mut builder = builder.neighbours(self.neighbours(), move |neighbours| {
             if let Err(error) = home.keep_neighbours(neighbours) {
                 tracing::warn!(%error, "cannot save the addresses of neighbours");

@@ -80,6 +80,9 @@ pub(super) fn recover_locked(
     loss: Loss,
     now_ms: u64,
 ) -> Result<Recovered, BackupError> {
+    if matches!(loss, Loss::WholeHome) {
+        home.revoke_invitations()?;
+    }
     let path = home.store_path();
     let open = || -> Result<_, BackupError> {
         let kind = kind_of(&RealVfs, &path)?;

@@ -34,6 +34,7 @@ use super::verify::{Worked, Workers};
 use super::worker::Output;
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
+use crate::membership::Registrar;
 use crate::messages::{Ended, Messages, Taken};
 use crate::places::Place;
 use crate::refs::{Dropped, ReferenceError, STALE_HANDLE};
@@ -109,6 +110,8 @@ pub(crate) enum Command {
     ConnectFailed(Did, &'static str),
     /// End the sessions with a node.
     EndSession(Did),
+    /// The membership of the private overlay may have changed.
+    MembershipChanged,
     /// An account's public key.
     Learn(Box<AccountKey>),
     /// Ask for something about references.
@@ -157,6 +160,7 @@ pub(crate) struct Driver {
     pub(crate) teller: Teller,
     pub(crate) courier: Courier,
     pub(crate) observer: Observer,
+    pub(crate) registrar: Registrar,
     pub(crate) questions: BTreeMap<AskId, AskReply>,
     pub(crate) receipts: BTreeMap<Admission, ReceiptReply>,
     pub(crate) next_ask: u64,
@@ -459,6 +463,7 @@ impl Driver {
                 self.peer.handle_connect_failed(peer, code, now);
             }
             Command::EndSession(with) => self.peer.end_session(with, now),
+            Command::MembershipChanged => self.peer.handle_membership_changed(now),
             Command::Learn(account) => self.peer.learn(&account, now),
             Command::References(request) => {
                 let Request {
@@ -621,6 +626,9 @@ impl Driver {
         while let Some(effect) = self.peer.poll_effect() {
             self.do_effect(effect);
         }
+        while let Some((from, roster)) = self.peer.poll_roster() {
+            self.registrar.receive(from, roster);
+        }
         while let Some(input) = self.peer.poll_queue_input() {
             self.stores.send_queues(input);
         }
@@ -756,6 +764,7 @@ impl Driver {
 
     async fn finish(self, closing: Option<Closing>, mut commands: mpsc::Receiver<Command>) {
         drop((self.workers, self.refs, self.mail));
+        self.registrar.close().await;
         self.stores.close().await;
         self.neighbours.close();
         if let Some(keeping) = self.keeping {

@@ -41,6 +41,7 @@ use crate::builder::NodeBuilder;
 use crate::delivery::{HandOver, QueueClient};
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
+use crate::membership::Registrar;
 use crate::messages::Messages;
 use crate::node::{Node, Parts};
 use crate::places::Places;
@@ -101,6 +102,10 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         Some(address) => Some(listen(address).await?),
         None => None,
     };
+    let overlay = std::mem::take(&mut builder.overlay);
+    let registrar = Registrar::open(overlay, Arc::clone(&identity)).await?;
+    let policies = builder.policies.clone().holding_mail(builder.holds_mail);
+    builder.policies = policies.in_overlay(registrar.gate().clone());
     let (worked_out, worked) = mpsc::unbounded_channel();
     let workers = Workers::start(&worked_out).map_err(|error| NodeError::Thread {
         cause: error.to_string(),
@@ -119,6 +124,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let limits = builder.limits;
     peer.set_limits(&limits);
     peer.set_quotas(builder.quotas.clone());
+    peer.set_relaying(builder.relaying, clock.now());
     peer.open_with(identity.sealing());
     let sessions = Sessions::new(
         identity.network(),
@@ -163,6 +169,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         (None, web) => Links::start_with(link_config, web.unwrap_or_default(), signer),
     };
     links.ask_policy(builder.policies);
+    links.ask_admission(Arc::new(registrar.clone()));
     let observer = Observer::default();
     let (stop_listening, url) = match listener {
         Some((listener, address)) => {
@@ -207,6 +214,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         up: up_out,
         courier: Courier::new(links.clone(), commands.downgrade(), observer.clone()),
         observer,
+        registrar: registrar.clone(),
         questions: BTreeMap::new(),
         receipts: BTreeMap::new(),
         next_ask: 0,
@@ -238,6 +246,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         tokio::spawn(driver.run(inbox)),
         messages.clone(),
     ));
+    tokio::spawn(registrar.clone().run(commands.downgrade()));
     for peer in &peers {
         supervisor.add(peer);
     }
@@ -260,6 +269,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         up,
         watches,
         supervisor,
+        registrar,
         store_times,
         stop_listening,
     }))

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use overlane_core::Did;
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_link::network::Host;
 
 use super::HttpConfig;
 use crate::contacts::Accept;
 use crate::delivery::QueueLimits;
-use crate::{NodeBuilder, Quotas};
+use crate::{NodeBuilder, Quotas, Relaying};
 
 /// The part of the configuration that can gain fields.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,6 +27,12 @@ pub struct ExtendedConfig {
     pub inbox_lifetime_ms: u64,
     /// Whose messages the node accepts.
     pub accept: Accept,
+    /// The owner of the node's private overlay.
+    pub overlay_owner: Option<Did>,
+    /// How much the node forwards for others.
+    pub relaying: Relaying,
+    /// Whether the node holds mail for others.
+    pub holds_mail: bool,
 }
 
 impl Default for ExtendedConfig {
@@ -37,6 +44,9 @@ impl Default for ExtendedConfig {
             queues: QueueLimits::default(),
             inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
             accept: Accept::default(),
+            overlay_owner: None,
+            relaying: Relaying::default(),
+            holds_mail: true,
         }
     }
 }
@@ -46,9 +56,16 @@ impl ExtendedConfig {
     pub fn apply(&self, builder: NodeBuilder) -> NodeBuilder {
         let advertised = self.advertised.iter().cloned();
         let builder = advertised.fold(builder, NodeBuilder::advertise);
+        let builder = self
+            .overlay_owner
+            .into_iter()
+            .fold(builder, NodeBuilder::overlay_owner);
         builder
             .web(self.http.web())
             .accept(self.accept)
+            .relay(self.relaying.enabled)
+            .relay_limit(self.relaying.quota)
+            .hold_mail(self.holds_mail)
             .quotas(self.quotas.clone())
             .queue_limits(self.queues)
             .inbox_lifetime(Duration::from_millis(self.inbox_lifetime_ms))

@@ -68,6 +68,11 @@ pub(super) enum Key {
     QueueMaxFailures,
     InboxMails,
     InboxLifetime,
+    InboxHold,
+    RelayForward,
+    RelayMessages,
+    RelayBytes,
+    OverlayOwner,
     QuotaDirectMessages,
     QuotaDirectBytes,
     QuotaRelayedMessages,
@@ -406,6 +411,52 @@ pub const KEYS: &[KeySpec] = &[
         unit: "milliseconds",
         what: "How long this node holds new mail for an offline peer: 10 minutes to 7 days. Mail \
                that is already held, here or by another holder, keeps its lifetime.",
+    },
+    KeySpec {
+        key: Key::InboxHold,
+        name: "inbox.hold",
+        kind: Kind::Word(&["on", "off"]),
+        unit: "",
+        what: "Whether this node holds new mail for offline peers. With \"off\", senders use the \
+               other holders or keep the message in their outbox. This node still receives its own \
+               mail.",
+    },
+    KeySpec {
+        key: Key::RelayForward,
+        name: "relay.forward",
+        kind: Kind::Word(&["on", "off"]),
+        unit: "",
+        what: "Whether this node forwards other nodes' messages. With \"off\", senders are told and \
+               link to their destination directly. Ring maintenance and signalling are always \
+               forwarded.",
+    },
+    KeySpec {
+        key: Key::RelayMessages,
+        name: "relay.messages_per_s",
+        kind: Kind::Number(0, u32::MAX as u64),
+        unit: "messages/s",
+        what: "Messages per second that this node forwards for all other nodes together; 0 for no \
+               limit. The excess is declined, as with `relay.forward = \"off\"`.",
+    },
+    KeySpec {
+        key: Key::RelayBytes,
+        name: "relay.bytes_per_s",
+        kind: Kind::Number(0, u32::MAX as u64),
+        unit: "bytes/s",
+        what: "Bytes per second that this node forwards for all other nodes together, after a burst \
+               of at least 64 MiB; 0 for no limit.",
+    },
+    KeySpec {
+        key: Key::OverlayOwner,
+        name: "overlay.owner",
+        kind: Kind::Text(
+            "a DID of 40 hexadecimal digits",
+            "0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c",
+        ),
+        unit: "",
+        what: "The owner of this node's private overlay; the node then links only to its members. \
+               `overlane init --private` and `overlane join` set this key, and `overlane member \
+               leave` removes it.",
     },
     KeySpec {
         key: Key::QuotaDirectMessages,

@@ -44,7 +44,7 @@ pub use layers::{Origin, Setting, Settings, Sources};
 pub use log::LogFilter;
 pub use page::{config_page, key};
 pub use url::peer_url;
-pub(super) use write::write_peers;
+pub(super) use write::{write_peers, write_value};
 
 /// The maximum number of entries in `api.hosts` and in `api.origins`.
 pub const ALLOWED_MAX: usize = 16;

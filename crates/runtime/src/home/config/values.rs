@@ -98,6 +98,15 @@ pub(super) fn set(
         Key::QuotaRelayedBytes => {
             extended.quotas.relayed.bytes_per_s = quota::read_rate(value, spec.unit)?
         }
+        Key::InboxHold => extended.holds_mail = word(value, "off", "on")?,
+        Key::RelayForward => extended.relaying.enabled = word(value, "off", "on")?,
+        Key::RelayMessages => {
+            extended.relaying.quota.messages_per_s = quota::read_rate(value, spec.unit)?
+        }
+        Key::RelayBytes => {
+            extended.relaying.quota.bytes_per_s = quota::read_rate(value, spec.unit)?
+        }
+        Key::OverlayOwner => extended.overlay_owner = optional(value)?,
         Key::QuotaPeers => extended.quotas.peers = quota::read_peers(value)?,
         Key::GroupsHostGone => config.groups.host_gone_ms = number(spec, value)?,
         Key::GroupsKeep => config.groups.keep_ms = number(spec, value)?,
@@ -177,6 +186,16 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::QuotaDirectBytes => quota::write_rate(extended.quotas.direct.bytes_per_s),
         Key::QuotaRelayedMessages => quota::write_rate(extended.quotas.relayed.messages_per_s),
         Key::QuotaRelayedBytes => quota::write_rate(extended.quotas.relayed.bytes_per_s),
+        Key::InboxHold => if extended.holds_mail { "on" } else { "off" }.into(),
+        Key::RelayForward => if extended.relaying.enabled {
+            "on"
+        } else {
+            "off"
+        }
+        .into(),
+        Key::RelayMessages => quota::write_rate(extended.relaying.quota.messages_per_s),
+        Key::RelayBytes => quota::write_rate(extended.relaying.quota.bytes_per_s),
+        Key::OverlayOwner => extended.overlay_owner?.to_string().into(),
         Key::QuotaPeers => quota::write_peers(&extended.quotas.peers),
         Key::GroupsHostGone => number(groups.host_gone_ms),
         Key::GroupsKeep => number(groups.keep_ms),

@@ -119,6 +119,16 @@ pub(super) fn write_list(
     key: &str,
     items: &[String],
 ) -> Result<(), HomeError> {
+    write_value(path, table, key, Some(Array::from_iter(items).into()))
+}
+
+/// Replaces the value of `key`, or removes the key, and keeps everything else.
+pub(in crate::home) fn write_value(
+    path: &Path,
+    table: Option<&str>,
+    key: &str,
+    value: Option<Value>,
+) -> Result<(), HomeError> {
     let Written { text: before, mode } = written(path)?;
     let mut document: DocumentMut =
         before
@@ -139,12 +149,14 @@ pub(super) fn write_list(
             line: 1,
             cause: format!("{key} is not in a table"),
         })?;
-    let list: Array = items.iter().collect();
+    let Some(mut value) = value else {
+        parent.remove(key);
+        return files::replace(path, document.to_string().as_bytes(), mode);
+    };
     let decor = parent
         .get(key)
         .and_then(Item::as_value)
         .map(|value| value.decor().clone());
-    let mut value = Value::from(list);
     if let Some(decor) = decor {
         *value.decor_mut() = decor;
     }

@@ -59,6 +59,7 @@ impl Driven {
             identity: Arc::clone(identity),
             courier: Courier::new(links.clone(), commands_out.downgrade(), Default::default()),
             observer: Default::default(),
+            registrar: Registrar::new(None, Arc::clone(identity)),
             questions: BTreeMap::new(),
             receipts: BTreeMap::new(),
             next_ask: 0,

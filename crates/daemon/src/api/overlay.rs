@@ -1,0 +1,256 @@
+//! `/v1/overlay`: the members and invitations of a private overlay.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use axum::extract::State;
+use overlane_link::http::URL_SEPARATOR;
+use overlane_runtime::NodeError;
+use overlane_runtime::membership::{
+    Denied, Invitation, InviteOptions, IssuedInvitation, Membership, MembershipError,
+};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::error::ApiError;
+use super::json::Json;
+use super::object::Object;
+use super::openapi::Refused;
+use super::server::{Answer, Asked, Daemon, Edit, Shared};
+use super::types::{Cause, PeerChanged};
+use crate::home::peer_url;
+
+/// A node's view of its overlay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct OverlayReport {
+    /// `open`, `owner`, `member`, or `invited` until the owner has admitted this node.
+    pub role: String,
+    /// The owner's DID; absent in an open network.
+    pub owner: Option<String>,
+    /// The members and removed members besides the owner, in the order of their last change.
+    pub members: Vec<MemberReport>,
+    /// The invitations that this node issued, oldest first.
+    pub invitations: Vec<InvitationReport>,
+    /// Why a member refused this node's latest dial, until a dial succeeds.
+    pub refusal: Option<Cause>,
+}
+
+/// One account in the roster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MemberReport {
+    /// Its DID.
+    pub did: String,
+    /// `member` or `removed`.
+    pub state: String,
+    /// When it was admitted or removed, in milliseconds of Unix time.
+    pub since_ms: u64,
+}
+
+/// One invitation, without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct InvitationReport {
+    /// Its id.
+    pub id: String,
+    /// `open`, `used` or `expired`.
+    pub state: String,
+    /// When it expires, in milliseconds of Unix time.
+    pub expires_ms: u64,
+    /// How many accounts it may admit.
+    pub uses: u32,
+    /// The DIDs that it has admitted.
+    pub admitted: Vec<String>,
+}
+
+/// The terms of a new invitation.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct InviteRequest {
+    /// How long it is valid, in milliseconds: 7 days by default, at most 365.
+    pub lifetime_ms: Option<u64>,
+    /// How many accounts it admits: 1 by default, at most 1,024.
+    pub uses: Option<u32>,
+    /// Where the invited node reaches this one; those of `GET /v1/urls` by default.
+    pub urls: Vec<String>,
+}
+
+/// A new invitation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct InviteReport {
+    /// The secret ticket. It cannot be retrieved again.
+    pub ticket: String,
+    /// The invitation's id, which is not secret.
+    pub id: String,
+    /// When it expires, in milliseconds of Unix time.
+    pub expires_ms: u64,
+    /// How many accounts it admits.
+    pub uses: u32,
+}
+
+/// An invitation to accept.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct JoinOverlayRequest {
+    /// The ticket, starting with `invite:`.
+    ticket: String,
+}
+
+/// A member to remove.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RemoveMemberRequest {
+    /// Its DID or contact name.
+    member: String,
+}
+
+/// An invitation to revoke.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RevokeInvitationRequest {
+    /// Its id.
+    id: String,
+}
+
+impl OverlayReport {
+    /// The report of `membership`, which is `None` in an open network.
+    pub fn of(membership: Option<&Membership>) -> Self {
+        let role = match membership {
+            None => "open",
+            Some(it) if it.is_owner() => "owner",
+            Some(it) if it.is_admitted() => "member",
+            Some(_) => "invited",
+        };
+        let entries = membership.into_iter().flat_map(|it| it.roster().entries());
+        let mut members = Vec::from_iter(entries.map(|(did, standing)| {
+            MemberReport {
+                did: did.to_string(),
+                state: if standing.removed {
+                    "removed"
+                } else {
+                    "member"
+                }
+                .to_owned(),
+                since_ms: standing.since_ms,
+            }
+        }));
+        members.sort_by_key(|it| it.since_ms);
+        let invitations = membership.into_iter().flat_map(Membership::invitations);
+        Self {
+            role: role.to_owned(),
+            owner: membership.map(|it| it.overlay().owner.to_string()),
+            members,
+            invitations: invitations.map(InvitationReport::of).collect(),
+            refusal: None,
+        }
+    }
+
+    fn of_running(daemon: &Daemon) -> Json<Self> {
+        let refusal = daemon.node.overlay_refusal();
+        Json(Self {
+            refusal: refusal.map(|(error, message)| Cause { error, message }),
+            ..Self::of(daemon.node.membership().as_deref())
+        })
+    }
+}
+
+impl InvitationReport {
+    fn of(invitation: &IssuedInvitation) -> Self {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now_ms = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        let state = match invitation.check(now_ms) {
+            Ok(()) => "open",
+            Err(Denied::InvitationUsed) => "used",
+            Err(_) => "expired",
+        };
+        Self {
+            id: invitation.id().to_string(),
+            state: state.to_owned(),
+            expires_ms: invitation.expires_ms,
+            uses: invitation.uses,
+            admitted: invitation
+                .admitted
+                .iter()
+                .map(|it| it.to_string())
+                .collect(),
+        }
+    }
+}
+
+/// List the members and invitations of this node's private overlay.
+#[utoipa::path(get, path = "/v1/overlay",
+    responses((status = 200, description = "The overlay", body = OverlayReport), Refused))]
+pub(super) async fn show_overlay(State(daemon): Shared) -> Json<OverlayReport> {
+    OverlayReport::of_running(&daemon)
+}
+
+/// Issue an invitation to the private overlay that this node owns.
+#[utoipa::path(post, path = "/v1/overlay/invite", request_body = InviteRequest,
+    responses((status = 200, description = "The invitation is saved", body = InviteReport), Refused))]
+pub(super) async fn invite_member(
+    State(daemon): Shared,
+    asked: Asked<InviteRequest>,
+) -> Answer<InviteReport> {
+    let Json(Object(request)) = asked?;
+    let mut options = InviteOptions::default();
+    let lifetime = request.lifetime_ms.map(Duration::from_millis);
+    let uses = request.uses.unwrap_or(options.uses);
+    options.lifetime = lifetime.unwrap_or(options.lifetime);
+    (options.uses, options.urls) = (uses, request.urls);
+    let invitation = daemon.node.invite(options).await?;
+    Ok(Json(InviteReport {
+        ticket: invitation.to_string(),
+        id: invitation.id().to_string(),
+        expires_ms: invitation.expires_ms(),
+        uses,
+    }))
+}
+
+/// Accept an invitation and add its owner as a peer. `GET /v1/peers` shows the result of the dial.
+#[utoipa::path(post, path = "/v1/overlay/join", request_body = JoinOverlayRequest,
+    responses((status = 200, description = "The node is dialling the owner", body = PeerChanged), Refused))]
+pub(super) async fn join_overlay(
+    State(daemon): Shared,
+    asked: Asked<JoinOverlayRequest>,
+) -> Answer<PeerChanged> {
+    let Json(Object(JoinOverlayRequest { ticket })) = asked?;
+    let invitation = ticket.parse::<Invitation>();
+    let invitation = invitation.map_err(|it| NodeError::from(MembershipError::from(it)))?;
+    let url = peer_url(&invitation.ticket().urls.join(URL_SEPARATOR));
+    let url = url.map_err(|cause| ApiError::BadPeerUrl { cause })?;
+    let _editing = daemon.editing.lock().await;
+    daemon.node.accept_invitation(&invitation).await?;
+    daemon.node.add_peer(&url)?;
+    let changed = daemon.edit_peers(url.clone(), Edit::Add).await?;
+    Ok(Json(PeerChanged { url, changed }))
+}
+
+/// Remove a member, and revoke the invitation that admitted it.
+#[utoipa::path(post, path = "/v1/overlay/remove", request_body = RemoveMemberRequest,
+    responses((status = 200, description = "The overlay after the removal", body = OverlayReport), Refused))]
+pub(super) async fn remove_member(
+    State(daemon): Shared,
+    asked: Asked<RemoveMemberRequest>,
+) -> Answer<OverlayReport> {
+    let Json(Object(RemoveMemberRequest { member })) = asked?;
+    let member = daemon.node.resolve(&member)?.did;
+    daemon.node.remove_member(member).await?;
+    Ok(OverlayReport::of_running(&daemon))
+}
+
+/// Revoke an invitation. The accounts that it admitted stay members.
+#[utoipa::path(post, path = "/v1/overlay/revoke", request_body = RevokeInvitationRequest,
+    responses((status = 200, description = "The overlay after the revocation", body = OverlayReport), Refused))]
+pub(super) async fn revoke_invitation(
+    State(daemon): Shared,
+    asked: Asked<RevokeInvitationRequest>,
+) -> Answer<OverlayReport> {
+    let Json(Object(RevokeInvitationRequest { id })) = asked?;
+    let id = id.parse().map_err(|_| ApiError::BadRequest {
+        cause: "an invitation's id has 16 hexadecimal digits".to_owned(),
+    })?;
+    daemon.node.revoke_invitation(id).await?;
+    Ok(OverlayReport::of_running(&daemon))
+}

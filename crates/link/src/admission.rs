@@ -1,0 +1,117 @@
+//! Credentials of a private overlay in offers and answers.
+//!
+//! A credential is one more attribute of the session description, so the description's signature
+//! covers it on every signalling path. Nodes of an open network ignore the attribute.
+
+use std::fmt;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use overlane_core::Did;
+use overlane_core::overlay::Credential;
+use overlane_peer::membership::Denied;
+use overlane_peer::policy::PolicyRefusal;
+
+use super::error::LinkError;
+use super::links::Links;
+
+/// Precedes [`Credential::to_text`].
+const ATTRIBUTE: &str = "a=x-overlane-member:";
+
+/// Decides which accounts may link. `peer` has signed the description that held `credential`.
+#[async_trait]
+#[doc(hidden)]
+pub trait Admission: fmt::Debug + Send + Sync + 'static {
+    /// The credential for this node's offers; `None` in an open network.
+    fn credential(&self) -> Option<Credential>;
+
+    /// Judges an offer, and returns the credential for the answer.
+    async fn offer(
+        &self,
+        peer: Did,
+        credential: Option<Credential>,
+    ) -> Result<Option<Credential>, Denied>;
+
+    /// Judges an answer.
+    async fn answer(&self, peer: Did, credential: Option<Credential>) -> Result<(), Denied>;
+
+    /// A node refused this one's offer, with an unauthenticated code and message.
+    fn refused(&self, code: &str, message: &str);
+}
+
+impl Links {
+    /// Asks `admission` in every handshake. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn ask_admission(&self, admission: Arc<dyn Admission>) {
+        let _ = self.shared.admission.set(admission);
+    }
+
+    /// The credential for this node's offers.
+    pub(super) fn credential(&self) -> Option<Credential> {
+        self.shared.admission.get()?.credential()
+    }
+
+    /// Passes on why an offer of this node was refused.
+    pub(super) fn note_refusal(&self, error: &LinkError) {
+        if let LinkError::RefusedByPeer { code, message, .. } = error
+            && let Some(admission) = self.shared.admission.get()
+        {
+            admission.refused(code, message);
+        }
+    }
+
+    /// Judges the verified offer `sdp`, and returns the credential for the answer.
+    pub(super) async fn admit_offer(
+        &self,
+        peer: Did,
+        sdp: &str,
+    ) -> Result<Option<Credential>, LinkError> {
+        let Some(admission) = self.shared.admission.get() else {
+            return Ok(None);
+        };
+        let judged = admission.offer(peer, extract(sdp)).await;
+        Ok(judged.map_err(PolicyRefusal::from)?)
+    }
+
+    /// Judges the verified answer `sdp`.
+    pub(super) async fn admit_answer(&self, peer: Did, sdp: &str) -> Result<(), LinkError> {
+        let Some(admission) = self.shared.admission.get() else {
+            return Ok(());
+        };
+        let judged = admission.answer(peer, extract(sdp)).await;
+        Ok(judged.map_err(PolicyRefusal::from)?)
+    }
+}
+
+/// Appends `credential` to a description.
+pub(super) fn attach(sdp: String, credential: Option<Credential>) -> String {
+    match credential.map(|it| it.to_text()) {
+        Some(value) => format!("{}\r\n{ATTRIBUTE}{value}\r\n", sdp.trim_end()),
+        None => sdp,
+    }
+}
+
+/// The description's credential. A malformed one counts as none.
+fn extract(sdp: &str) -> Option<Credential> {
+    let value = sdp.lines().find_map(|line| line.strip_prefix(ATTRIBUTE))?;
+    Credential::from_text(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_is_one_attribute_and_an_open_node_adds_none() {
+        let plain = "v=0\r\na=sendrecv\r\n";
+        assert_eq!(attach(plain.to_owned(), None), plain);
+        let credential = Credential::new(Did([7; 20]));
+        let sdp = attach(plain.to_owned(), Some(credential.clone()));
+        let value = credential.to_text();
+        assert_eq!(sdp, format!("{plain}a=x-overlane-member:{value}\r\n"));
+        assert_eq!(extract(&sdp), Some(credential));
+        for bad in ["", "zz", "85", &value[1..], &value.repeat(200)] {
+            assert_eq!(extract(&format!("{plain}{ATTRIBUTE}{bad}\r\n")), None);
+        }
+    }
+}

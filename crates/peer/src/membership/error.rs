@@ -1,0 +1,156 @@
+//! Why a node is refused by a private overlay, and why an operation on one fails.
+
+use overlane_core::identity::StatementError;
+use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
+use overlane_core::ring::NotATicket;
+use overlane_core::{Coded, Did, Fault, NetworkId};
+
+use super::invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX};
+
+/// Why a link, message or mail is refused. The text is sent to the refused node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Denied {
+    /// The account was never admitted, or its node runs as an open one.
+    #[error("the overlay is private and {0} is not a member")]
+    NotMember(Did),
+    /// The owner removed the account.
+    #[error("{0} was removed from the private overlay by its owner")]
+    Removed(Did),
+    /// The account's node belongs to another private overlay.
+    #[error("{0} belongs to a different private overlay")]
+    OtherOverlay(Did),
+    /// The invitation's time has passed.
+    #[error("the invitation has expired")]
+    InvitationExpired,
+    /// The invitation has admitted as many accounts as it may.
+    #[error("the invitation has already been used")]
+    InvitationUsed,
+    /// The owner does not know the invitation.
+    #[error("the invitation was revoked, or the owner no longer has a record of it")]
+    InvitationRevoked,
+    /// The overlay has no room for another member.
+    #[error("the private overlay is full (limit {MEMBERS_MAX} members)")]
+    Full,
+    /// The owner cannot sign or save the admission.
+    #[error("the owner's node cannot record the admission now")]
+    Unavailable,
+}
+
+impl Coded for Denied {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::NotMember(_) => "overlay/not_member",
+            Self::Removed(_) => "overlay/removed",
+            Self::OtherOverlay(_) => "overlay/other_overlay",
+            Self::InvitationExpired => "overlay/invitation_expired",
+            Self::InvitationUsed => "overlay/invitation_used",
+            Self::InvitationRevoked => "overlay/invitation_revoked",
+            Self::Full => "overlay/full",
+            Self::Unavailable => "overlay/unavailable",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        Fault::RefusedByBound
+    }
+}
+
+/// Why an operation on a private overlay failed. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MembershipError {
+    /// The node is in an open network.
+    #[error("this node is not in a private overlay")]
+    NotPrivate,
+    /// Another account owns the overlay.
+    #[error("only the overlay's owner, {0}, can invite and remove members")]
+    NotOwner(Did),
+    /// The owner was to be removed, or to leave.
+    #[error("the owner cannot leave its own overlay or be removed from it")]
+    IsOwner,
+    /// The account to remove is not a member.
+    #[error("{0} is not a member of this overlay")]
+    UnknownMember(Did),
+    /// No such invitation is recorded.
+    #[error("there is no invitation {0}")]
+    UnknownInvitation(InvitationId),
+    /// An invitation's lifetime or number of uses is out of range.
+    #[error(
+        "an invitation must expire within {} days and allow 1 to {MEMBERS_MAX} uses",
+        INVITATION_LIFETIME_MAX_MS / 86_400_000
+    )]
+    BadTerms,
+    /// No room for another invitation.
+    #[error("too many open invitations (limit {INVITATIONS_MAX})")]
+    TooManyInvitations,
+    /// The invitation would hold no usable URL.
+    #[error("an invitation needs 1 to 4 URLs at which other nodes reach this one")]
+    NoUrl,
+    /// The text is not an invitation.
+    #[error(transparent)]
+    Malformed(#[from] NotATicket),
+    /// The invitation is to the node's own overlay.
+    #[error("this node issued the invitation itself: give it to another node")]
+    OwnInvitation,
+    /// The invitation is for another network.
+    #[error("the invitation is for network {invited}, but this node is on network {own}")]
+    OtherNetwork {
+        /// The invitation's network.
+        invited: NetworkId,
+        /// This node's network.
+        own: NetworkId,
+    },
+    /// The node is a member of another overlay.
+    #[error("this node already belongs to the private overlay of {0}")]
+    AlreadyJoined(Did),
+    /// The invitation cannot be used.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// A roster does not have the owner's signature.
+    #[error("a roster is not signed by the overlay's owner")]
+    ForgedRoster,
+    /// The owner's delegation cannot sign.
+    #[error(transparent)]
+    Signing(#[from] StatementError),
+    /// The saved membership cannot be used.
+    #[error("cannot load the overlay membership: {0}")]
+    Unreadable(String),
+    /// The change is not durable, so it was not made.
+    #[error("cannot save the overlay membership: {0}")]
+    NotSaved(String),
+}
+
+impl Coded for MembershipError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::NotPrivate => "overlay/not_private",
+            Self::NotOwner(_) => "overlay/not_owner",
+            Self::IsOwner => "overlay/is_owner",
+            Self::UnknownMember(_) => "overlay/unknown_member",
+            Self::UnknownInvitation(_) => "overlay/unknown_invitation",
+            Self::BadTerms => "overlay/bad_terms",
+            Self::TooManyInvitations => "overlay/too_many_invitations",
+            Self::NoUrl => "ticket/no_url",
+            Self::Malformed(error) => error.code(),
+            Self::OwnInvitation => "ticket/own",
+            Self::OtherNetwork { .. } => "ticket/other_network",
+            Self::AlreadyJoined(_) => "overlay/already_joined",
+            Self::Denied(denied) => denied.code(),
+            Self::ForgedRoster => "overlay/forged_roster",
+            Self::Signing(error) => error.code(),
+            Self::Unreadable(_) => "overlay/unreadable",
+            Self::NotSaved(_) => "overlay/not_saved",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Denied(_) | Self::TooManyInvitations => Fault::RefusedByBound,
+            Self::ForgedRoster => Fault::PeerMisbehaved,
+            Self::Signing(error) => error.fault(),
+            Self::Unreadable(_) | Self::NotSaved(_) => Fault::StoreFailedClosed,
+            _ => Fault::Usage,
+        }
+    }
+}

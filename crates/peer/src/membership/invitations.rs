@@ -1,0 +1,128 @@
+//! The owner's record of the invitations that it issued.
+
+use overlane_core::Did;
+use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+
+use super::{Denied, MembershipError};
+
+/// The most invitations on record. A new one evicts the oldest that is used up or expired.
+pub const INVITATIONS_MAX: usize = 1_024;
+
+/// The longest lifetime of an invitation: 365 days.
+pub const INVITATION_LIFETIME_MAX_MS: u64 = 365 * 86_400_000;
+
+/// One invitation, without its secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct IssuedInvitation {
+    key: [u8; 32],
+    issued_ms: u64,
+    /// When it expires, in milliseconds of Unix time.
+    pub expires_ms: u64,
+    /// How many accounts it may admit.
+    pub uses: u32,
+    /// The accounts that it has admitted.
+    pub admitted: Vec<Did>,
+}
+
+impl IssuedInvitation {
+    /// Its public name.
+    pub fn id(&self) -> InvitationId {
+        InvitationId::of(&self.key)
+    }
+
+    /// Checks that it can admit another account at `now_ms`.
+    ///
+    /// # Errors
+    /// It is used up or expired.
+    pub fn check(&self, now_ms: u64) -> Result<(), Denied> {
+        if self.admitted.len() >= self.uses as usize {
+            return Err(Denied::InvitationUsed);
+        }
+        if now_ms >= self.expires_ms {
+            return Err(Denied::InvitationExpired);
+        }
+        Ok(())
+    }
+}
+
+/// The invitations on record, oldest first. Revoking one deletes it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Invitations(pub(super) Vec<IssuedInvitation>);
+
+impl Invitations {
+    /// When the latest one was issued.
+    pub(super) fn latest_ms(&self) -> u64 {
+        self.0.last().map_or(0, |it| it.issued_ms)
+    }
+
+    /// Records an invitation. `issued_ms` orders it among removals and may be ahead of `now_ms`.
+    pub(super) fn issue(
+        &mut self,
+        key: [u8; 32],
+        (expires_ms, uses): (u64, u32),
+        issued_ms: u64,
+        now_ms: u64,
+    ) -> Result<(), MembershipError> {
+        let lifetime_ms = expires_ms.saturating_sub(now_ms);
+        if !(1..=INVITATION_LIFETIME_MAX_MS).contains(&lifetime_ms)
+            || !(1..=MEMBERS_MAX).contains(&(uses as usize))
+        {
+            return Err(MembershipError::BadTerms);
+        }
+        if self.0.len() >= INVITATIONS_MAX {
+            let spent = self.0.iter().position(|it| it.check(now_ms).is_err());
+            let spent = spent.ok_or(MembershipError::TooManyInvitations)?;
+            self.0.remove(spent);
+        }
+        self.0.push(IssuedInvitation {
+            key,
+            issued_ms,
+            expires_ms,
+            uses,
+            admitted: Vec::new(),
+        });
+        Ok(())
+    }
+
+    /// Uses the invitation `key` for `account`, which was last removed at `removed_ms`, if ever.
+    pub(super) fn redeem(
+        &mut self,
+        key: &[u8; 32],
+        account: Did,
+        removed_ms: Option<u64>,
+        now_ms: u64,
+    ) -> Result<(), Denied> {
+        let invitation = self.0.iter_mut().find(|it| it.key == *key);
+        let issued_ms = invitation.as_ref().map(|it| it.issued_ms);
+        if removed_ms.is_some() && issued_ms <= removed_ms {
+            return Err(Denied::Removed(account));
+        }
+        let invitation = invitation.ok_or(Denied::InvitationRevoked)?;
+        invitation.check(now_ms)?;
+        invitation.admitted.push(account);
+        Ok(())
+    }
+}
+
+impl Encode for IssuedInvitation {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(5).value(&self.key);
+        writer.uint(self.issued_ms).uint(self.expires_ms);
+        writer.uint(self.uses.into()).list(&self.admitted);
+    }
+}
+
+impl<'a> Decode<'a> for IssuedInvitation {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(5)?;
+        Ok(Self {
+            key: reader.value()?,
+            issued_ms: reader.uint()?,
+            expires_ms: reader.uint()?,
+            uses: reader.u32()?,
+            admitted: reader.list(MEMBERS_MAX)?,
+        })
+    }
+}

@@ -1,0 +1,168 @@
+//! The `membership` file of a home in a private overlay.
+//!
+//! The key `overlay.owner` is written to `config.toml` before the file. Releases without private
+//! overlays reject the unknown key, so they cannot run the home as an open node. Either the key or
+//! the file keeps the home private.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use overlane_core::Did;
+
+use super::{Home, HomeError, Settings, Sources, config, files};
+use crate::NodeError;
+use crate::membership::{Invitation, Membership, MembershipError, MembershipStore, at_start};
+use crate::runtime::Clock;
+
+impl Home {
+    /// Where the membership of a private overlay is saved.
+    pub fn membership_path(&self) -> PathBuf {
+        self.dir.join("membership")
+    }
+
+    /// The membership that a node would start with here; `None` in an open network.
+    ///
+    /// # Errors
+    /// The home has no account, or the file is damaged or contradicts `settings`.
+    pub fn membership(&self, settings: &Settings) -> Result<Option<Membership>, NodeError> {
+        let node = (settings.config.network, self.account_key()?.0.did());
+        let owner = settings.extended.overlay_owner;
+        Ok(at_start(self.read_membership()?, owner, node)?)
+    }
+
+    /// Makes the home's account the owner of a private overlay. The node must be stopped.
+    ///
+    /// # Errors
+    /// The home is in use, cannot be written, or belongs to another overlay.
+    pub fn make_private(&self, settings: &Settings) -> Result<(), NodeError> {
+        let own = self.account_key()?.0.did();
+        let _lock = self.lock()?;
+        let node = (settings.config.network, own);
+        if let Some(membership) = at_start(self.read_membership()?, Some(own), node)? {
+            MembershipFile::of(self).save(&membership)?;
+        }
+        Ok(())
+    }
+
+    /// Saves an invitation, which the node redeems when it next dials the owner. The node must be
+    /// stopped; a running one has [`Node::join`](crate::Node::join).
+    ///
+    /// # Errors
+    /// The home is in use or cannot be written, or the node cannot use the invitation.
+    pub fn accept_invitation(
+        &self,
+        invitation: &Invitation,
+        settings: &Settings,
+    ) -> Result<(), NodeError> {
+        let node = (settings.config.network, self.account_key()?.0.did());
+        let _lock = self.lock()?;
+        let current = self.membership(settings)?;
+        let next = Membership::invited(current.as_ref(), node, invitation, Clock::wall_ms())?;
+        Ok(MembershipFile::of(self).save(&next)?)
+    }
+
+    /// Makes a member's home an open one again, and returns the former overlay's owner. The node
+    /// must be stopped.
+    ///
+    /// # Errors
+    /// The home is in use, is open already, or is the owner's.
+    pub fn leave_overlay(&self) -> Result<Did, NodeError> {
+        let own = self.account_key()?.0.did();
+        let _lock = self.lock()?;
+        let owner = match (self.read_membership(), self.configured_owner()?) {
+            (Ok(Some(saved)), _) => saved.overlay().owner,
+            (_, Some(configured)) => configured,
+            (Ok(None), None) => return Err(MembershipError::NotPrivate.into()),
+            (Err(error), None) => return Err(error.into()),
+        };
+        if owner == own {
+            return Err(MembershipError::IsOwner.into());
+        }
+        let path = self.membership_path();
+        if files::exists(&path)? {
+            fs::remove_file(&path).map_err(HomeError::io("remove", &path))?;
+        }
+        config::write_value(&self.config_path(), Some("overlay"), "owner", None)?;
+        Ok(owner)
+    }
+
+    /// Revokes the invitations of a restored home, which may have been used since the backup.
+    pub(super) fn revoke_invitations(&self) -> Result<(), HomeError> {
+        // An unreadable file stops the node from starting, so it admits nobody either.
+        let Ok(Some(mut membership)) = self.read_membership() else {
+            return Ok(());
+        };
+        membership.revoke_all();
+        self.write_membership(&membership)
+    }
+
+    fn read_membership(&self) -> Result<Option<Membership>, MembershipError> {
+        let path = self.membership_path();
+        let cause = match fs::read(&path).map(|bytes| Membership::from_bytes(&bytes)) {
+            Ok(Err(MembershipError::Unreadable(cause))) => cause,
+            Ok(read) => return read.map(Some),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => error.to_string(),
+        };
+        let cause = format!("{}: {cause}", path.display());
+        Err(MembershipError::Unreadable(cause))
+    }
+
+    fn write_membership(&self, membership: &Membership) -> Result<(), HomeError> {
+        let bytes = membership.to_bytes();
+        files::replace(&self.membership_path(), &bytes, files::PRIVATE)
+    }
+
+    fn configured_owner(&self) -> Result<Option<Did>, HomeError> {
+        Ok(self.settings(&Sources::default())?.extended.overlay_owner)
+    }
+
+    fn configure_owner(&self, owner: Did) -> Result<(), HomeError> {
+        if self.configured_owner()? == Some(owner) {
+            return Ok(());
+        }
+        let value = Some(owner.to_string().into());
+        config::write_value(&self.config_path(), Some("overlay"), "owner", value)
+    }
+}
+
+/// The [`MembershipStore`] of a home.
+pub(super) struct MembershipFile {
+    home: Home,
+    /// The owner that `config.toml` is known to name.
+    configured: Option<Did>,
+}
+
+impl MembershipFile {
+    pub(super) fn of(home: &Home) -> Self {
+        Self {
+            home: home.clone(),
+            configured: None,
+        }
+    }
+}
+
+impl MembershipStore for MembershipFile {
+    fn load(&mut self) -> Result<Option<Membership>, MembershipError> {
+        let saved = self.home.read_membership()?;
+        self.configured = saved.as_ref().map(|it| it.overlay().owner);
+        if let Some(owner) = self.configured
+            && matches!(self.home.configured_owner(), Ok(None))
+            && let Err(error) = self.home.configure_owner(owner)
+        {
+            tracing::warn!(%error, "cannot set overlay.owner; an older release would run this home as an open node");
+        }
+        Ok(saved)
+    }
+
+    fn save(&mut self, membership: &Membership) -> Result<(), MembershipError> {
+        let not_saved = |error: HomeError| MembershipError::NotSaved(error.to_string());
+        let owner = membership.overlay().owner;
+        if self.configured != Some(owner) {
+            self.home.configure_owner(owner).map_err(not_saved)?;
+            self.configured = Some(owner);
+        }
+        self.home.write_membership(membership).map_err(not_saved)
+    }
+}
