@@ -7,6 +7,7 @@
     reason = "a test that cannot go on has failed, helpers' parts too"
 )]
 
+mod private_overlay;
 mod support;
 
 use std::collections::BTreeSet;
@@ -64,7 +65,7 @@ fn cli_invite_and_join_make_a_ring_that_ping_and_route_go_through() {
     let three = third.daemon();
     let joined = third.overlane(["join", &ticket]);
     assert_eq!(joined.code, 0, "{joined:?}");
-    let words = format!("joining by way of {}; see how far it is:", here.did());
+    let words = format!("joined the network of {}", here.did());
     assert!(joined.out.starts_with(&words), "{joined:?}");
     let again = third.overlane(["join", &ticket, "--json"]).json();
     assert_eq!(
@@ -202,7 +203,7 @@ fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
     assert!(
         route
             .out
-            .ends_with("nobody nearer is known there: it ends\n"),
+            .ends_with("no route: the last hop knows no node closer to the destination\n"),
         "{route:?}"
     );
 

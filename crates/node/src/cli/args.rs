@@ -4,6 +4,7 @@ mod contacts;
 mod delivery;
 mod groups;
 mod keys;
+mod members;
 mod replay;
 mod run;
 mod send;
@@ -23,6 +24,7 @@ use delivery::RECV_HELP;
 pub(super) use delivery::{Outbox, Queue, Recv, Selection};
 pub(super) use groups::{Groups, Post};
 pub(super) use keys::{Init, Key, Lock};
+pub(super) use members::{Invite, Member};
 pub(super) use replay::{CheckForks, Forks, Replay};
 pub(super) use run::{Config, Run, Set};
 pub(super) use send::{Receipt, Send};
@@ -97,20 +99,18 @@ pub(super) enum Command {
     Status,
     /// Print a ticket that lets another node join this network
     ///
-    /// The ticket contains this node's DID, its URLs and the network number. In an open network it is
-    /// not a secret and grants no rights.
-    #[command(after_help = "Example: overlane invite --url http://192.0.2.1:7420")]
-    Invite {
-        /// This node's public URL, if it differs from the listen address
-        ///
-        /// Repeat it for up to four URLs. Their hosts are added to links.advertise.
-        #[arg(long, value_name = "URL")]
-        url: Vec<String>,
-    },
+    /// In an open network the ticket holds this node's DID, its URLs and the network number, and grants
+    /// no rights. In a private overlay only the owner can invite; the ticket is a secret that admits one
+    /// account within 7 days, unless --uses or --expires says otherwise.
+    #[command(
+        after_help = "Example: overlane invite --url http://192.0.2.1:7420\n         overlane invite --expires 1h --uses 5"
+    )]
+    Invite(Invite),
     /// Join a network with a ticket from `overlane invite`
     ///
     /// Saves the inviting node as a peer and discovers other nodes through it. If this node is running,
-    /// waits for the link; exit code 1 if it fails.
+    /// waits for the link; exit code 1 if it fails. A ticket to a private overlay makes this node private:
+    /// it then links only to members.
     #[command(after_help = "Example: overlane join TICKET")]
     Join {
         /// The ticket, or - for standard input
@@ -119,6 +119,9 @@ pub(super) enum Command {
         #[arg(long, value_name = "DURATION", default_value = "25s", value_parser = seconds::<u64, 86_400>)]
         wait: u64,
     },
+    /// List and remove the members of a private overlay
+    #[command(subcommand, after_help = "Example: overlane member list")]
+    Member(Member),
     /// Send a message to any node, online or not
     ///
     /// The message is stored in the outbox and retransmitted until the destination has stored it.

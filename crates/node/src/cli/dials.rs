@@ -60,7 +60,7 @@ pub(super) fn remedy(cause: &Cause, output: &Output) -> Option<String> {
 }
 
 /// The code in parentheses that a message ends with.
-fn code_in(message: &str) -> Option<&str> {
+pub(super) fn code_in(message: &str) -> Option<&str> {
     let (_, code) = message.strip_suffix(')')?.rsplit_once('(')?;
     code.contains('/').then_some(code)
 }

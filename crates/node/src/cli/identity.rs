@@ -3,13 +3,14 @@
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::{Fault, NetworkId};
 use overlane_node::api::Identity;
-use overlane_node::home::{Config, DelegatedKey, Home};
+use overlane_node::home::{Config, DelegatedKey, Home, Sources};
+use overlane_node::membership::MembershipError;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::args::Init;
-use super::config;
 use super::output::{Done, Failure, Output, Text};
+use super::{config, members};
 
 #[derive(Serialize)]
 struct Initialised {
@@ -22,6 +23,10 @@ struct Initialised {
 /// Makes an account and a configuration.
 pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Failure> {
     if init.if_missing && home.is_initialised()? {
+        if init.private && members::report(home)?.owner.is_none() {
+            let failure = Failure::from(MembershipError::NotPrivate);
+            return Err(failure.and("--if-missing does not change an existing node"));
+        }
         return id(home, output);
     }
     let default = Config::of(init.profile.unwrap_or_default());
@@ -47,6 +52,9 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
             account.key().clone()
         }
     };
+    if init.private {
+        home.make_private(&home.settings(&Sources::of_process())?)?;
+    }
     // What counts is what the next command will read.
     let config = config::config(home)?;
     let made = Initialised {
@@ -56,10 +64,15 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
     };
     let next = match &init.delegated_by {
         Some(_) => "key request, then `overlane key delegate` on the machine with the account key",
+        None if init.private => "run, then `overlane invite` for each member",
         None => "run",
     };
     output.answer(&made, |made| {
-        let mut text = Text::new(format_args!("created a node in {}", made.home));
+        let what = match init.private {
+            true => "the owner of a private overlay",
+            false => "a node",
+        };
+        let mut text = Text::new(format_args!("created {what} in {}", made.home));
         text.append(fields(&made.identity))
             .detail("config", &made.config)
             .line("")

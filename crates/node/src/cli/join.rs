@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use axum::http::Method;
 use overlane_core::Fault;
+use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
-use overlane_node::api::{Cause, PeerReport, PeerRequest};
-use overlane_node::home::Home;
+use overlane_node::api::{Cause, Client, PeerChanged, PeerReport, PeerRequest};
+use overlane_node::home::{Home, Sources};
 use serde::Serialize;
+use serde_json::json;
 
 use super::config::config;
-use super::dials::{await_peers, has_failed, is_linked, remedy};
-use super::output::{Done, Failure, Output};
-use super::peers;
+use super::dials::{await_peers, code_in, has_failed, is_linked, remedy};
+use super::output::{Done, Failure, Output, Text};
+use super::{ask, only_if_running, peers};
 
 #[derive(Serialize)]
 struct Joined {
@@ -20,6 +22,8 @@ struct Joined {
     urls: Vec<String>,
     changed: bool,
     running: bool,
+    /// Whether the ticket is an invitation to a private overlay.
+    private: bool,
     /// `None` if no daemon runs or the caller did not wait.
     linked: Option<bool>,
     /// Why there is no link.
@@ -41,15 +45,26 @@ pub(super) fn join(
     wait_s: u64,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let ticket: Ticket = ticket.parse()?;
+    let is_private = Invitation::is_invitation(ticket);
+    let invitation = is_private
+        .then(|| ticket.parse::<Invitation>())
+        .transpose()?;
+    let ticket = match &invitation {
+        Some(invitation) => invitation.ticket().clone(),
+        None => ticket.parse()?,
+    };
     check(home, &ticket)?;
     // The addresses lead to one node, so they are one peer.
     let url = peers::named(&ticket.urls.join(","))?;
-    let answer = peers::change(home, Method::POST, &PeerRequest { url: url.clone() })?;
+    let answer = match &invitation {
+        Some(invitation) => accept(home, invitation)?,
+        None => peers::change(home, Method::POST, &PeerRequest { url: url.clone() })?,
+    };
     let mut joined = Joined {
         did: ticket.did.to_string(),
         urls: ticket.urls,
         running: answer.is_some(),
+        private: is_private,
         changed: match answer {
             Some(answer) => answer.changed,
             None => peers::add_without_daemon(home, &url)?,
@@ -78,20 +93,31 @@ pub(super) fn join(
     })
 }
 
+/// Saves an invitation. A running daemon also adds its owner as a peer, and says so.
+fn accept(home: &Home, invitation: &Invitation) -> Result<Option<PeerChanged>, Failure> {
+    let (client, body) = (Client::of(home), json!({"ticket": invitation.to_string()}));
+    let call = client.call(Method::POST, "/v1/overlay/join", &body);
+    let answer = ask(async { only_if_running(call.await) })?;
+    if answer.is_none() {
+        home.accept_invitation(invitation, &home.settings(&Sources::of_process())?)?;
+    }
+    Ok(answer)
+}
+
 /// Refuses a ticket that this node can never use.
 fn check(home: &Home, ticket: &Ticket) -> Result<(), Failure> {
     home.require_account()?;
     let (own, network) = (home.account_key()?.0.did(), config(home)?.network);
     if ticket.network != network {
         let message = format!(
-            "the ticket is for network {}, and this node is of network {network}: make one with \
-             `overlane init --network {}`",
-            ticket.network, ticket.network
+            "the ticket is for network {0}, but this node is on network {network}; create a node \
+             with `overlane init --network {0}`",
+            ticket.network
         );
         return Err(Failure::new("ticket/other_network", Fault::Usage, message));
     }
     if ticket.did == own {
-        let message = "the ticket is this node's own: give it to another";
+        let message = "this node issued the ticket itself; give it to another node";
         return Err(Failure::new("ticket/own", Fault::Usage, message));
     }
     Ok(())
@@ -101,7 +127,13 @@ fn failed_dial(peer: &PeerReport, wait_s: u64, output: &Output) -> FailedDial {
     let url = peer.url.clone();
     let (error, message, next) = match (&peer.error, &peer.did) {
         (Some(cause @ Cause { error, message, .. }), _) => {
-            (error.as_str(), message.clone(), remedy(cause, output))
+            // A private overlay's reason says more than that the peer refused.
+            let reason = code_in(message).filter(|it| it.starts_with("overlay/"));
+            (
+                reason.unwrap_or(error),
+                message.clone(),
+                remedy(cause, output),
+            )
         }
         (None, Some(other)) if is_linked(peer) => (
             "link/other_signer",
@@ -122,23 +154,41 @@ fn failed_dial(peer: &PeerReport, wait_s: u64, output: &Output) -> FailedDial {
     }
 }
 
-fn describe(joined: &Joined, overlane: &str) -> String {
+fn describe(joined: &Joined, overlane: &str) -> Text {
     let did = &joined.did;
-    let next = match joined.running {
-        true => format!("see how far it is: {overlane} peer list"),
-        false => format!("it is dialled by: {overlane} run"),
+    let goal = match joined.private {
+        true => format!("the private overlay of {did}"),
+        false => format!("the network of {did}"),
     };
-    let mut lines = vec![format!("joining by way of {did}; {next}")];
-    lines.extend(joined.linked.map(|linked| match linked {
-        true => format!("linked to {did}"),
-        false => "not linked; the peer is saved and the node keeps dialling".to_owned(),
-    }));
+    let mut lines = vec![match (joined.linked, joined.running) {
+        (Some(true), _) => format!("joined {goal}"),
+        (Some(false), _) => {
+            format!("not linked to {did}; the peer is saved and the node keeps dialling")
+        }
+        (None, true) => format!("joining {goal}; check the link with: {overlane} peer list"),
+        (None, false) => {
+            format!("saved the ticket; to join {goal}, start the node: {overlane} run")
+        }
+    }];
     if let Some(failure) = &joined.failure {
-        lines.push(format!(
-            "  {}: {} ({})",
-            failure.url, failure.message, failure.error
-        ));
-        lines.extend(failure.next.iter().map(|next| format!("  to do: {next}")));
+        let FailedDial {
+            url,
+            error,
+            message,
+            next,
+        } = failure;
+        lines.push(
+            match message.contains(url.as_str()) && message.contains(error.as_str()) {
+                true => format!("  {message}"),
+                false => format!("  {url}: {message} ({error})"),
+            },
+        );
+        lines.extend(next.iter().map(|next| format!("  to do: {next}")));
     }
-    lines.join("\n")
+    if joined.private {
+        lines.push(format!(
+            "this node now links only to that overlay's members; to undo this: {overlane} member leave"
+        ));
+    }
+    lines.into_iter().collect()
 }

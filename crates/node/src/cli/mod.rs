@@ -23,6 +23,7 @@ mod join;
 mod keep;
 mod keys;
 mod log;
+mod members;
 mod metrics;
 mod output;
 mod overlay;
@@ -136,7 +137,8 @@ fn run(
         Command::Status => status::status(&home, &output),
         Command::Peer(peer) => peers::peer(&home, peer, &output),
         Command::Contact(args) => contacts::contact(&home, &args, &output),
-        Command::Invite { url } => overlay::invite(&home, &url, &output),
+        Command::Invite(asked) => overlay::invite(&home, &asked, &output),
+        Command::Member(asked) => members::member(&home, &asked, &output),
         Command::Join { ticket, wait } => join::join(&home, &ticket, wait, &output),
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),

@@ -1,18 +1,21 @@
-//! `invite`, `peer ping`, `route`: a node's place among others.
+//! `invite`, `peer ping`, `route`: tickets, and reaching other nodes.
 
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
-    Client, DestinationRequest, PingReport, RouteReport, StatusReport, UrlsReport,
+    Client, DestinationRequest, InviteReport, InviteRequest, PingReport, RouteReport, StatusReport,
+    UrlsReport, counted, instant,
 };
 use overlane_node::home::Home;
 use overlane_node::link::http::URL_SEPARATOR;
+use overlane_node::membership::MembershipError;
 use serde::Serialize;
 
 use super::advertise::advertise;
-use super::output::{Done, Failure, Output};
-use super::{ask, peers};
+use super::args::Invite;
+use super::output::{Done, Failure, Output, Text, notice};
+use super::{ask, members, peers};
 
 #[derive(Serialize)]
 struct Invited {
@@ -20,15 +23,30 @@ struct Invited {
     did: String,
     network: u32,
     urls: Vec<String>,
+    /// The terms of an invitation to a private overlay.
+    #[serde(flatten)]
+    terms: Option<Terms>,
+}
+
+#[derive(Serialize)]
+struct Terms {
+    id: String,
+    expires_ms: u64,
+    uses: u32,
 }
 
 /// Prints a ticket to this node.
-pub(super) fn invite(home: &Home, given: &[String], output: &Output) -> Result<Done, Failure> {
-    let client = Client::of(home);
+pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Done, Failure> {
+    let (client, given) = (Client::of(home), &asked.url);
     let report = ask(async {
         let report = client.get::<StatusReport>("/v1/status").await;
         report.map_err(|error| Failure::of_daemon(&error))
     })?;
+    let is_private = members::report(home)?.owner.is_some();
+    if !is_private && (asked.expires.is_some() || asked.uses.is_some()) {
+        let failure = Failure::from(MembershipError::NotPrivate);
+        return Err(failure.and("its tickets cannot expire or be used up"));
+    }
     let urls: Vec<String> = if given.is_empty() {
         // An older daemon lacks the route, and has one URL.
         let listed = ask(async { Ok(client.get::<UrlsReport>("/v1/urls").await) })?;
@@ -39,24 +57,77 @@ pub(super) fn invite(home: &Home, given: &[String], output: &Output) -> Result<D
         list.split(URL_SEPARATOR).map(str::to_owned).collect()
     };
     if urls.is_empty() {
-        let message = "this node takes no offers: give the URL where others reach it with --url";
+        let message = "this node does not listen; pass the URL at which others reach it with --url";
         return Err(Failure::new("ticket/no_url", Fault::Usage, message));
     }
-    let did = report.identity.did;
-    let invalid = |_| Failure::new("ticket/malformed", Fault::Usage, "the node's Did is none");
-    let ticket = Ticket {
-        network: overlane_core::NetworkId(report.identity.network),
-        did: did.parse().map_err(invalid)?,
-        urls: urls.clone(),
+    let (did, network) = (report.identity.did, report.identity.network);
+    let (ticket, terms) = if is_private {
+        let (ticket, terms) = issue(&client, asked, &urls)?;
+        (ticket, Some(terms))
+    } else {
+        let invalid = |_| {
+            Failure::new(
+                "ticket/malformed",
+                Fault::Usage,
+                "the node reported an invalid DID",
+            )
+        };
+        let ticket = Ticket {
+            network: overlane_core::NetworkId(network),
+            did: did.parse().map_err(invalid)?,
+            urls: urls.clone(),
+        };
+        (ticket.to_string(), None)
     };
     let invited = Invited {
-        ticket: ticket.to_string(),
+        ticket,
         did,
-        network: report.identity.network,
+        network,
         urls,
+        terms,
     };
     output.answer(&invited, |invited| invited.ticket.clone())?;
+    if let Some(Terms {
+        id,
+        expires_ms,
+        uses,
+    }) = invited.terms.filter(|_| !output.json)
+    {
+        let (accounts, expiry) = (counted(uses, "account"), instant(expires_ms));
+        notice(format_args!(
+            "invitation {id} admits {accounts} until {expiry}; keep the ticket secret"
+        ));
+    }
     Ok(Done::Yes)
+}
+
+/// Has the daemon issue an invitation to its private overlay.
+fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Terms), Failure> {
+    let mut request = InviteRequest::default();
+    request.lifetime_ms = asked
+        .expires
+        .map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
+    (request.uses, request.urls) = (asked.uses, urls.to_vec());
+    let InviteReport {
+        ticket,
+        id,
+        expires_ms,
+        uses,
+        ..
+    } = ask(async {
+        let answer = client
+            .call(Method::POST, "/v1/overlay/invite", &request)
+            .await;
+        answer.map_err(|error| Failure::of_daemon(&error))
+    })?;
+    Ok((
+        ticket,
+        Terms {
+            id,
+            expires_ms,
+            uses,
+        },
+    ))
 }
 
 /// Asks whether a node is there.
@@ -76,19 +147,15 @@ pub(super) fn ping(home: &Home, did: String, output: &Output) -> Result<Done, Fa
 pub(super) fn route(home: &Home, did: String, output: &Output) -> Result<Done, Failure> {
     let route: RouteReport = ask_ring(home, "/v1/route", did)?;
     output.answer(&route, |route| {
-        let hops = route.hops.iter().enumerate();
-        let lines: Vec<String> = hops
-            .map(|(at, hop)| format!("{:>3}  {hop}", at + 1))
-            .collect();
         let end = match route.end.as_str() {
-            "arrives" => "arrives".to_owned(),
-            "silent" => "the last hop does not answer".to_owned(),
-            "hop_budget" => "it takes more hops than a message may".to_owned(),
-            _ => "nobody nearer is known there: it ends".to_owned(),
+            "arrives" => "arrives",
+            "silent" => "the last hop does not answer",
+            "hop_budget" => "the route exceeds the hop limit",
+            _ => "no route: the last hop knows no node closer to the destination",
         };
-        format!("{}\n{end}", lines.join("\n"))
-            .trim_start_matches('\n')
-            .to_owned()
+        let hops = route.hops.iter().enumerate();
+        let hops = hops.map(|(at, hop)| format!("{:>3}  {hop}", at + 1));
+        hops.chain([end.to_owned()]).collect::<Text>()
     })?;
     Ok(if route.end == "arrives" {
         Done::Yes

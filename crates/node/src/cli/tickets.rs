@@ -25,6 +25,12 @@ const NETWORK: Kind = Kind {
     code: "ticket/malformed",
 };
 
+const PRIVATE: Kind = Kind {
+    prefix: "invite:",
+    name: "an invitation to a private overlay",
+    ..NETWORK
+};
+
 const GROUP: Kind = Kind {
     prefix: "group:",
     name: "a group ticket",
@@ -75,14 +81,9 @@ pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Fail
         _ => return Ok(()),
     };
     read(text)?;
-    let mut kinds = [NETWORK, GROUP, SHARE, REQUEST, DELEGATION].into_iter();
+    let mut kinds = [NETWORK, PRIVATE, GROUP, SHARE, REQUEST, DELEGATION].into_iter();
     match kinds.find(|kind| text.starts_with(kind.prefix)) {
-        Some(Kind {
-            prefix,
-            name,
-            command,
-            ..
-        }) if prefix != expected.prefix => {
+        Some(Kind { name, command, .. }) if command != expected.command => {
             let overlane = &output.overlane;
             let message = format!("this is {name}, not {}", expected.name);
             let failure = Failure::new(expected.code, Fault::Usage, message);

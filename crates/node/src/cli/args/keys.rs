@@ -14,6 +14,9 @@ use super::values::{DAY_MS, days, file_or_stdin, real_path};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Init {
+    /// Create a private overlay: a network that only accounts invited by this node can use
+    #[arg(long)]
+    pub(in crate::cli) private: bool,
     /// The network number; only nodes with the same number can link [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) network: Option<u32>,

@@ -6,6 +6,7 @@
 
 mod delivery;
 mod mail;
+mod overlay;
 mod peers;
 mod problems;
 mod running;
@@ -184,6 +185,8 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         Some(status) => {
             let found = format!("running for {}", span(status.uptime_ms));
             steps.push(Step::good("daemon", CHECK_DAEMON, found));
+            let has_links = status.links.iter().any(|link| link.up);
+            steps.extend(overlay::own(home, has_links, output));
             steps.extend(running::steps(&status, &diagnosis(home), output));
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);
@@ -191,6 +194,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         None => {
             let meaning = "nothing is sent or received; the checks below show whether it can start";
             steps.push(Step::not_running(Finding::Warning, meaning, output));
+            steps.extend(overlay::own(home, false, output));
             steps.extend(stopped::of_start(home, output));
             let damaged = storage::damaged(home, output);
             if !damaged.iter().any(|step| step.step == "queues") {

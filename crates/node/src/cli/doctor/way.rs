@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::super::ask;
 use super::super::explain::to_do;
 use super::super::output::{Failure, Output};
-use super::{Finding, Step, running_status};
+use super::{Finding, Step, overlay, running_status};
 
 /// Link, its slot, route, and an answer from the node itself.
 pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>, Failure> {
@@ -26,7 +26,7 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
         links.find(|link| link.up).or(first)
     };
     let link = links(&route.destination);
-    let mut steps = Vec::new();
+    let mut steps = Vec::from_iter(overlay::of_peer(home, &route.destination, output));
     let tried = "look for a link to the node";
     steps.push(match link {
         Some(link) if !link.up => Step::good("link", tried, "the link is not up").but(

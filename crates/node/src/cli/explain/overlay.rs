@@ -1,0 +1,114 @@
+//! Errors of private overlays, and of nodes that decline to relay or hold mail.
+
+use super::{Entry, entry};
+
+const NEW_INVITATION: &str =
+    "ask the overlay's owner for a new ticket from `overlane invite`, then run `{overlane} join TICKET`";
+
+pub(super) const ENTRIES: &[Entry] = &[
+    entry(
+        "inbox/holding_off",
+        "A node declined to hold mail, because its operator set `inbox.hold = \"off\"`. The recipient's other holders are still asked.",
+        "nothing if another node holds the mail; otherwise the outbox keeps the message until the recipient is online",
+    ),
+    entry(
+        "overlay/already_joined",
+        "The node belongs to another private overlay than the invitation or `overlay.owner` names. A node is in one overlay at a time.",
+        "use another home with --home, or stop the node and run `{overlane} member leave`",
+    ),
+    entry(
+        "overlay/bad_terms",
+        "The invitation's lifetime or number of uses is out of range.",
+        "give --expires between 1s and 365d, and --uses between 1 and 1024",
+    ),
+    entry(
+        "overlay/forged_roster",
+        "A member sent a roster that the overlay's owner did not sign. It was ignored.",
+        "tell the owner, who can remove that member",
+    ),
+    entry(
+        "overlay/full",
+        "The private overlay has as many members as it can hold. The invitation was not used up.",
+        "ask the owner to remove a member with `overlane member remove DID`",
+    ),
+    entry(
+        "overlay/invitation_expired",
+        "The invitation's lifetime has passed.",
+        NEW_INVITATION,
+    ),
+    entry(
+        "overlay/invitation_revoked",
+        "The owner revoked the invitation, removed an account that it admitted, or was restored from a backup.",
+        NEW_INVITATION,
+    ),
+    entry(
+        "overlay/invitation_used",
+        "The invitation has already admitted as many accounts as it allows.",
+        NEW_INVITATION,
+    ),
+    entry(
+        "overlay/is_owner",
+        "An overlay cannot exist without its owner.",
+        "to run an open node as well, create another home with `overlane --home DIR init`",
+    ),
+    entry(
+        "overlay/not_member",
+        "One node is in a private overlay and the named account is not a member of it. Its links, messages and mail are refused.",
+        "the overlay's owner runs `overlane invite`, and the named account runs `overlane join TICKET`",
+    ),
+    entry(
+        "overlay/not_owner",
+        "Only the owner of a private overlay can invite, revoke and remove.",
+        "run the command on the owner's node; `{overlane} member list` shows the owner",
+    ),
+    entry(
+        "overlay/not_private",
+        "The node is in an open network, which has no members. Its tickets do not expire and anyone can use them.",
+        "create a private overlay in a new home with `overlane --home DIR init --private`",
+    ),
+    entry(
+        "overlay/not_saved",
+        "The home's `membership` file or `config.toml` could not be written, so the change was not made.",
+        "free disk space or correct the permissions, then repeat the command",
+    ),
+    entry(
+        "overlay/other_overlay",
+        "The two nodes belong to different private overlays.",
+        "stop dialling that node with `{overlane} peer drop URL`, or join its overlay from another home",
+    ),
+    entry(
+        "overlay/removed",
+        "The overlay's owner removed the named account. Its links, messages and mail are refused.",
+        "the account needs a ticket that the owner issues after the removal; `overlane member leave` makes its node an open one instead",
+    ),
+    entry(
+        "overlay/too_many_invitations",
+        "The owner has as many unused invitations as it can record.",
+        "list them with `{overlane} member list`, and revoke one with `{overlane} member revoke ID`",
+    ),
+    entry(
+        "overlay/unavailable",
+        "The owner's node could not sign or save an admission. The invitation was not used up.",
+        "ask the owner to run `overlane doctor`; this node keeps dialling",
+    ),
+    entry(
+        "overlay/unknown_invitation",
+        "The owner has no invitation with that id. It may have been revoked already.",
+        "see the ids with `{overlane} member list`",
+    ),
+    entry(
+        "overlay/unknown_member",
+        "The account was never admitted to this overlay.",
+        "see the members with `{overlane} member list`",
+    ),
+    entry(
+        "overlay/unreadable",
+        "The home's `membership` file is damaged, is from a newer release, or is for another account or network. The node does not start, so that it never runs as an open node.",
+        "correct `network` or upgrade if the message says so; if the file is damaged, check that config.toml sets overlay.owner and move the file away: the node refetches the roster from a member, and until then does not know of removals",
+    ),
+    entry(
+        "relay/declined",
+        "A node did not forward a message, because of its `relay` settings. The sender sees `route/congested` and dials the destination directly.",
+        "nothing if the direct link opens; otherwise add the destination, or a node that relays, with `{overlane} peer add URL`",
+    ),
+];

@@ -1,0 +1,106 @@
+//! `member list | remove | revoke | leave`: the members of a private overlay.
+
+use axum::http::Method;
+use overlane_node::api::{Client, ClientError, OverlayReport, instant};
+use overlane_node::home::{Home, Sources};
+use overlane_node::membership::MembershipError;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::args::Member;
+use super::output::{Done, Failure, Output, Text};
+use super::{ask, only_if_running};
+
+/// Runs a `member` command.
+pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<Done, Failure> {
+    match command {
+        Member::List => {
+            let report = report(home)?;
+            if report.owner.is_none() {
+                return Err(MembershipError::NotPrivate.into());
+            }
+            output.answer(&report, describe)?;
+        }
+        Member::Remove { did } => {
+            let report: OverlayReport = post(home, "/v1/overlay/remove", &json!({"member": did}))?;
+            output.answer(&report, |_| format!("removed {}", did.trim()))?;
+        }
+        Member::Revoke { id } => {
+            let report: OverlayReport = post(home, "/v1/overlay/revoke", &json!({"id": id}))?;
+            output.answer(&report, |_| format!("revoked invitation {}", id.trim()))?;
+        }
+        Member::Leave => {
+            let owner = home.leave_overlay()?.to_string();
+            output.answer(&json!({"left": owner}), |_| {
+                let overlane = &output.overlane;
+                Text::from_iter([
+                    format!(
+                        "left the private overlay of {owner}; anyone can link to this node now"
+                    ),
+                    format!(
+                        "its members refuse this node; stop dialling them: {overlane} peer drop URL"
+                    ),
+                ])
+            })?;
+        }
+    }
+    Ok(Done::Yes)
+}
+
+/// The node's view of its overlay, from the daemon or else from the home.
+pub(super) fn report(home: &Home) -> Result<OverlayReport, Failure> {
+    let client = Client::of(home);
+    let running = ask(async {
+        match client.get("/v1/overlay").await {
+            Err(error) if lacks_route(&error) => Ok(Some(OverlayReport::of(None))),
+            answer => only_if_running(answer),
+        }
+    })?;
+    if let Some(report) = running {
+        return Ok(report);
+    }
+    let membership = home.membership(&home.settings(&Sources::of_process())?)?;
+    Ok(OverlayReport::of(membership.as_ref()))
+}
+
+/// Whether the daemon is of a release without private overlays.
+fn lacks_route(error: &ClientError) -> bool {
+    error.code() == "api/no_such_request"
+}
+
+fn post<T: DeserializeOwned>(home: &Home, path: &str, body: &Value) -> Result<T, Failure> {
+    let client = Client::of(home);
+    ask(async {
+        let answer = client.call(Method::POST, path, body).await;
+        answer.map_err(|error| Failure::of_daemon(&error))
+    })
+}
+
+fn describe(report: &OverlayReport) -> Text {
+    let mut lines = Vec::from_iter(report.owner.iter().map(|did| format!("{did}  owner")));
+    lines.extend(report.members.iter().map(|it| {
+        format!(
+            "{}  {:<7}  since {}",
+            it.did,
+            it.state,
+            instant(it.since_ms)
+        )
+    }));
+    lines.extend(report.invitations.iter().map(|it| {
+        let (used, expiry) = (it.admitted.len(), instant(it.expires_ms));
+        format!(
+            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}",
+            it.id, it.state, it.uses
+        )
+    }));
+    if report.role == "invited" {
+        lines.push("the owner has not admitted this node yet".to_owned());
+    }
+    lines.extend(report.refusal.iter().map(|cause| {
+        format!(
+            "the last dial was refused: {} ({})",
+            cause.message, cause.error
+        )
+    }));
+    lines.into_iter().collect()
+}
