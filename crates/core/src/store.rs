@@ -208,7 +208,7 @@ pub enum StoreError {
         cause: String,
     },
     /// The disk or a quota is full.
-    #[error("no space left while writing {path}: free some space, then restart the node")]
+    #[error("no space left while writing {path}: free some space")]
     Full {
         /// The file or folder.
         path: String,
@@ -258,7 +258,7 @@ pub enum StoreError {
         pid: Option<u32>,
     },
     /// An earlier write did not become durable; the store must be opened again.
-    #[error("an earlier write failed ({cause}): restart the node to recover the store")]
+    #[error("the store is closed after a failure: {cause}")]
     Poisoned {
         /// The first failure.
         cause: String,

@@ -74,7 +74,7 @@ pub enum StoreStatus {
     Absent,
     /// The store accepts writes.
     Durable,
-    /// The store has failed, so all sends and admissions are refused until a restart.
+    /// The store has failed, so all sends and admissions are refused until it is reopened.
     Failed(StoreError),
 }
 

@@ -14,7 +14,7 @@ pub enum GroupsError {
     #[error("groups are disabled: this node has no log store")]
     NoStore,
     /// The log store failed.
-    #[error("log store failed; groups are unavailable until the node restarts: {cause}")]
+    #[error("group store failed, so groups are unavailable: {cause}")]
     StoreFailed {
         /// The store's error message.
         cause: String,

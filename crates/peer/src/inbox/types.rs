@@ -88,7 +88,7 @@ pub enum InboxError {
     #[error("mail is disabled: this node has no mail store")]
     NoStore,
     /// The mail store failed.
-    #[error("mail store failed; mail is unavailable until the node restarts: {cause}")]
+    #[error("mail store failed, so mail is unavailable: {cause}")]
     StoreFailed {
         /// The store's error message.
         cause: String,

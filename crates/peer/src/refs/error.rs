@@ -13,7 +13,7 @@ pub enum ReferenceError {
     #[error("references are disabled: this node has no reference store")]
     NoStore,
     /// The reference store failed.
-    #[error("reference store failed; references are unavailable until the node restarts: {cause}")]
+    #[error("reference store failed, so references are unavailable: {cause}")]
     StoreFailed {
         /// The store's error message.
         cause: String,

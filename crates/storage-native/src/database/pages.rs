@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 
 use overlane_core::store::StoreError;
-use xxhash_rust::xxh3::xxh3_128;
+use twox_hash::XxHash3_128;
 
 use super::sums::BLOCK_BYTES;
 use crate::vfs::{VfsFile, failed, read_full_at};
@@ -128,7 +128,7 @@ impl Walker<'_> {
             let slot = header.get(SLOTS_AT + index * SLOT_BYTES..)?;
             let mut slot = slot.get(..SLOT_BYTES)?.to_vec();
             let valid = self.make_valid(&mut slot, SLOT_BYTES, |slot| {
-                let hash = slot.get(..SLOT_CHECKSUM_AT).map(xxh3_128);
+                let hash = slot.get(..SLOT_CHECKSUM_AT).map(XxHash3_128::oneshot);
                 hash == field(slot, SLOT_CHECKSUM_AT).map(u128::from_le_bytes)
             });
             let commit = u64::from_le_bytes(field(&slot, SLOT_COMMIT_AT)?);
@@ -178,7 +178,7 @@ impl Walker<'_> {
         let mut page = self.read(offset, bytes).ok()?;
         // A flip that shortens the page lies in its offset table.
         let suspect = used(&page).map_or(0, <[u8]>::len).max(BLOCK_BYTES);
-        let matches = |page: &[u8]| used(page).map(xxh3_128) == Some(checksum);
+        let matches = |page: &[u8]| used(page).map(XxHash3_128::oneshot) == Some(checksum);
         self.make_valid(&mut page, suspect, matches).then_some(page)
     }
 

@@ -4,7 +4,7 @@
 //! that it reads, and a write would give a damaged page a new, valid checksum. The backend therefore
 //! checks every read against these.
 
-use xxhash_rust::xxh3::xxh3_64;
+use twox_hash::XxHash3_64;
 
 /// The unit of a checksum, and redb's smallest page.
 pub(super) const BLOCK_BYTES: usize = 4096;
@@ -19,7 +19,7 @@ const UNKNOWN: u32 = 0;
 pub(super) struct Sums(Vec<u32>);
 
 fn sum(block: &[u8]) -> u32 {
-    (xxh3_64(block) as u32).max(UNKNOWN + 1)
+    (XxHash3_64::oneshot(block) as u32).max(UNKNOWN + 1)
 }
 
 fn block_at(offset: u64) -> usize {
@@ -81,7 +81,7 @@ impl Clean {
         bytes.extend(self.file_bytes.to_be_bytes());
         bytes.extend(self.freed_bytes.to_be_bytes());
         bytes.extend(self.sums.0.iter().flat_map(|sum| sum.to_be_bytes()));
-        bytes.extend(xxh3_64(&bytes).to_be_bytes());
+        bytes.extend(XxHash3_64::oneshot(&bytes).to_be_bytes());
         bytes
     }
 
@@ -91,7 +91,7 @@ impl Clean {
         let (file_bytes, rest) = body.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (freed_bytes, sums) = rest.split_first_chunk()?;
         let sums = sums.as_chunks().0.iter().copied().map(u32::from_be_bytes);
-        (xxh3_64(body).to_be_bytes() == *check).then(|| Self {
+        (XxHash3_64::oneshot(body).to_be_bytes() == *check).then(|| Self {
             file_bytes: u64::from_be_bytes(*file_bytes),
             freed_bytes: u64::from_be_bytes(*freed_bytes),
             sums: Sums(sums.collect()),

@@ -157,7 +157,7 @@ pub enum EventLine {
         /// The current holders.
         holders: Vec<String>,
     },
-    /// The replay store failed. Nothing is sent or admitted until the node restarts.
+    /// The replay store failed. Nothing is sent or admitted until it is reopened.
     StoreFailed {
         /// The error code.
         error: String,
