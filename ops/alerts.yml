@@ -18,7 +18,7 @@ groups:
         expr: overlane_groups_durable == 0
         labels: { severity: page }
         annotations:
-          summary: The log store failed; groups are unavailable.
+          summary: The group store failed; groups are unavailable.
           what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/recovery.md."
       - alert: OverlaneMailFailed
         expr: overlane_mail_durable == 0

@@ -214,7 +214,7 @@ pub enum Event {
     },
     /// A mail event.
     Mail(inbox::MailEvent),
-    /// The replay store failed. The node refuses sends and admissions until it restarts.
+    /// The replay store failed. The node refuses sends and admissions until it is reopened.
     StoreFailed {
         /// The store's error.
         error: StoreError,

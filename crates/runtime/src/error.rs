@@ -67,7 +67,7 @@ pub enum NodeError {
     /// The reference store is corrupt.
     #[error(transparent)]
     References(#[from] OpenError),
-    /// The log store is corrupt or cannot be read.
+    /// The group store is corrupt or cannot be read.
     #[error(transparent)]
     Groups(#[from] groups::OpenError),
     /// A link could not be opened.

@@ -23,7 +23,7 @@ pub struct Health {
     /// Why the mail store or the queue store failed. Either failure stops incoming mail;
     /// [`Node::queue_stats`] tells them apart.
     pub mail_failed: Option<String>,
-    /// The error, if the log store has failed. Groups are then unavailable.
+    /// The error, if the group store has failed. Groups are then unavailable.
     pub groups_failed: Option<String>,
 }
 

@@ -139,7 +139,7 @@ const FAMILIES: &[Family] = &[
     gauge(
         "groups_durable",
         &[],
-        "Whether the log store accepts writes: 1, or 0 after a failure",
+        "Whether the group store accepts writes: 1, or 0 after a failure",
         |sample| one(f64::from(u8::from(sample.status.groups_failed.is_none()))),
     ),
     counter(

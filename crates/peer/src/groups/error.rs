@@ -10,10 +10,10 @@ use super::{ASKS_WAITING_MAX, GROUPS_MAX, NAME_MAX_BYTES, POSTS_PER_ASK, POSTS_W
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupsError {
-    /// The node has no log store.
-    #[error("groups are disabled: this node has no log store")]
+    /// The node has no group store.
+    #[error("groups are disabled: this node has no group store")]
     NoStore,
-    /// The log store failed.
+    /// The group store failed.
     #[error("group store failed, so groups are unavailable: {cause}")]
     StoreFailed {
         /// The store's error message.

@@ -37,13 +37,13 @@ pub struct Own {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// It cannot be read.
-    #[error("cannot read the log store: {cause}")]
+    #[error("cannot read the group store: {cause}")]
     Store {
         /// What it said.
         cause: String,
     },
     /// A row is not what this node wrote.
-    #[error("log store is corrupt: cannot decode group row {key}")]
+    #[error("group store is corrupt: cannot decode group row {key}")]
     Corrupt {
         /// The row's key, in hexadecimal.
         key: String,

@@ -39,7 +39,7 @@ impl Membership {
         let parts = bytes.split_last_chunk::<32>();
         let (body, _) = parts
             .filter(|(body, hash)| blake3::hash(body) == **hash)
-            .ok_or_else(|| unreadable("its checksum does not match".to_owned()))?;
+            .ok_or_else(|| unreadable("checksum mismatch".to_owned()))?;
         decode(body).map_err(|error| unreadable(error.to_string()))
     }
 }

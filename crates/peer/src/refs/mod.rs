@@ -57,22 +57,22 @@ use effect::map_outcome;
 use rows::{FarRow, KeptRow, Key, Numbers};
 use wire::Said;
 
-/// Nodes that references are shared with.
+/// The maximum number of nodes that references are shared with.
 pub const FARS_MAX: usize = 1_024;
 
-/// Services that are offered at once.
+/// The maximum number of exported services.
 pub const EXPORTS_MAX: usize = 4_096;
 
-/// References that are kept over restarts.
+/// The maximum number of stored references.
 pub const KEPT_MAX: usize = 4_096;
 
-/// The longest note beside a kept reference, in bytes.
+/// The maximum size of a stored reference's note, in bytes.
 pub const NOTE_MAX_BYTES: usize = 4_096;
 
-/// Tickets that lead to one reference.
+/// The maximum number of tickets per reference.
 pub const TICKETS_MAX: usize = 16;
 
-/// Calls of one sender that are not answered; more are refused as busy.
+/// The maximum number of unanswered calls per caller. Further calls are refused as busy.
 pub const CALLS_MAX: usize = 256;
 
 /// Requests that wait until an epoch with one node begins.

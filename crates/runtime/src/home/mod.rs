@@ -120,7 +120,7 @@ impl Home {
         self.dir.join("references")
     }
 
-    /// The path of the group log store.
+    /// The path of the group store.
     pub fn groups_path(&self) -> PathBuf {
         self.dir.join("groups")
     }
@@ -398,14 +398,14 @@ impl Home {
         RefsStore::open(&self.references_path())
     }
 
-    /// The size of the group log store on disk; zero if there is none.
+    /// The size of the group store on disk; zero if there is none.
     pub fn groups_bytes(&self) -> u64 {
         let files = std::fs::read_dir(self.groups_path()).into_iter().flatten();
         let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
         sizes.sum()
     }
 
-    /// Opens the group log store, creating it if there is none.
+    /// Opens the group store, creating it if there is none.
     ///
     /// # Errors
     /// [`StoreError`]

@@ -237,7 +237,7 @@ impl Shared {
     ) -> Result<(), MembershipError> {
         if let Err(error) = disk.save(&next) {
             if !disk.is_closed {
-                tracing::error!(%error, "a change of membership is not durable");
+                tracing::error!(%error, "cannot save a membership change");
             }
             if if_unsaved == IfUnsaved::Reject {
                 return Err(error);

@@ -77,7 +77,7 @@ pub struct StatusReport {
     /// Totals and event counts of references.
     #[serde(default)]
     pub references: BTreeMap<String, u64>,
-    /// The error, if the log store has failed. Groups are then unavailable.
+    /// The error, if the group store has failed. Groups are then unavailable.
     #[serde(default)]
     pub groups_failed: Option<String>,
     /// Totals and event counts of groups.

@@ -92,7 +92,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "group/no_store",
-        "The node was built without a log store, so groups are disabled.",
+        "The node was built without a group store, so groups are disabled.",
         "start it with `Node::open`, or call `NodeBuilder::logs_store`",
     ),
     entry(
@@ -136,7 +136,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "group/store_corrupt",
-        "A group record in the log store is corrupt.",
+        "A record in the group store is corrupt.",
         LOGS_CORRUPT,
     ),
     entry(
@@ -231,17 +231,17 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "log/store_closed",
-        "The log store is closed after an earlier failure.",
+        "The group or mail store is closed after an earlier failure.",
         DISK_OR_DAMAGE,
     ),
     entry(
         "log/store_corrupt",
-        "A record in the log store is corrupt.",
+        "A record in the group or mail store is corrupt.",
         LOGS_CORRUPT,
     ),
     entry(
         "log/store_failed",
-        "The log store is damaged or cannot be written.",
+        "The group or mail store is damaged or cannot be written.",
         DISK_OR_DAMAGE,
     ),
     entry(
