@@ -402,3 +402,39 @@ fn cli_group_a_node_keeps_as_many_posts_as_its_user_says() {
     let oldest = &follow(&ann, 1)[0];
     assert_eq!(oldest, &(45, "post 45".to_owned()));
 }
+
+/// A member that numbers for itself writes more than it keeps while every host is offline.
+#[test]
+fn cli_group_a_post_that_no_host_accepted_is_listed_by_its_id() {
+    let (ann, ann_up, mut members) = group_of(2);
+    let (cy, cy_up) = members.remove(0);
+    let (ben, ben_up) = members.remove(0);
+    json(&ann, &["group", "invite", "team", &did_key(&cy), "--host"]);
+    for place in [&cy, &ben] {
+        while team(place)["hosts"].as_array().expect("hosts").len() < 2 {
+            json(place, &["group", "sync", "team"]);
+        }
+    }
+    json(&ben, &["peer", "add", cy_up.url()]);
+    while ben
+        .overlane(["group", "sync", "team", "--host", cy_up.did()])
+        .code
+        != 0
+    {}
+    assert_eq!(
+        words(&ben, &["group", "refused", "team"]).trim(),
+        "no refused posts"
+    );
+    drop((ann_up, cy_up, ben_up));
+    let mut up = ben.start(["run", "--json", "--set", "groups.keep_posts=256"]);
+    assert_eq!(up.line()["up"], true);
+    let first = json(&ben, &["group", "post", "team", "first"]);
+    let args = ["group", "post", "team", "--lines"];
+    assert_eq!(ben.overlane_reading(args, &b"more\n".repeat(256)).code, 0);
+    let refused = ben.overlane(["group", "refused", "team", "--json"]);
+    let posts = refused.json()["posts"].clone();
+    assert_eq!((refused.code, posts.as_array().map(Vec::len)), (1, Some(1)));
+    assert_eq!(posts[0]["id"], first["last_id"]);
+    assert_eq!(posts[0]["code"], "group/evicted_unconfirmed");
+    assert!(words(&ben, &["group", "list"]).contains("group refused team"));
+}

@@ -23,13 +23,16 @@ pub use overlane_relay::log::{EnvelopeId, Full, Retention};
 pub use overlane_peer::groups::{
     ASKS_WAITING_MAX, BadGroupTicket, CourseView, GROUPS_MAX, GroupCounters, GroupEvent,
     GroupNumbers, GroupTicket, GroupView, GroupsError, NAME_MAX_BYTES, PAGE_MAX, POSTS_PER_ASK,
-    POSTS_WAITING_MAX, Page, PlanView, PostView, Posted,
+    POSTS_WAITING_MAX, Page, PlanView, PostView, Posted, RefusedPost,
 };
 
 use crate::node::Node;
 
 /// How long a link may take that is being made while a group is joined.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
+
+/// How many posts a [`Follow`] recognises under a new number.
+const FOLLOW_RECENT: usize = 1_024;
 
 /// A handle to one of a node's groups. Dropping it does not leave the group.
 #[derive(Debug, Clone)]
@@ -205,6 +208,7 @@ impl Group {
             from,
             page: VecDeque::new(),
             more: true,
+            recent: VecDeque::new(),
         }
     }
 
@@ -241,6 +245,14 @@ impl Group {
     pub async fn leave(self) -> Result<(), GroupsError> {
         let group = self.id;
         self.asked(Ask::Leave { group }).await.map(drop)
+    }
+
+    /// This node's posts that no host accepted in the last 90 days, oldest first.
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn refused(&self) -> Result<Vec<RefusedPost>, GroupsError> {
+        self.node.parts().groups.refused(self.id).await
     }
 
     async fn invited(
@@ -298,6 +310,8 @@ pub struct Follow {
     page: VecDeque<PostView>,
     /// Whether there may be posts that were not read.
     more: bool,
+    /// The latest posts that were returned. A host that was restored from a backup may number them again.
+    recent: VecDeque<EnvelopeId>,
 }
 
 impl Follow {
@@ -307,7 +321,12 @@ impl Follow {
     /// [`GroupsError`] if the node has left the group or shut down.
     pub async fn next(&mut self) -> Result<PostView, GroupsError> {
         loop {
-            if let Some(post) = self.page.pop_front() {
+            while let Some(post) = self.page.pop_front() {
+                if self.recent.contains(&post.id) {
+                    continue;
+                }
+                self.recent.truncate(FOLLOW_RECENT - 1);
+                self.recent.push_front(post.id);
                 return Ok(post);
             }
             while !self.more {

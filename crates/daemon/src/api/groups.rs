@@ -22,6 +22,26 @@ use super::server::{Answer, Asked, Shared, bytes};
 use super::streams::{line, lines};
 use super::types::Refusal;
 
+/// This node's posts to a group that no host accepted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RefusedPostsReport {
+    /// Those of the last 90 days, oldest first.
+    pub posts: Vec<RefusedPostReport>,
+}
+
+/// A post that no host accepted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RefusedPostReport {
+    /// The ID that posting it returned.
+    pub id: String,
+    /// When it was refused, in Unix milliseconds.
+    pub refused_ms: u64,
+    /// The error code.
+    pub code: String,
+}
+
 /// All groups of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupsReport {
@@ -488,6 +508,25 @@ pub(super) async fn plan(State(daemon): Shared, asked: Asked<GroupRequest>) -> A
         bytes: plan.bytes,
         exact: plan.exact,
     }))
+}
+
+/// Lists this node's posts that no host accepted.
+#[utoipa::path(post, path = "/v1/groups/refused", request_body = GroupRequest,
+    responses((status = 200, description = "success", body = RefusedPostsReport), Refused))]
+pub(super) async fn refused(
+    State(daemon): Shared,
+    asked: Asked<GroupRequest>,
+) -> Answer<RefusedPostsReport> {
+    let Json(Object(GroupRequest { group, .. })) = asked?;
+    let (group, _) = named(&daemon.node, &group).await?;
+    let posts = group.refused().await?.into_iter();
+    let posts = posts.map(|post| RefusedPostReport {
+        id: post.id.to_string(),
+        refused_ms: post.refused_ms,
+        code: post.code,
+    });
+    let posts = posts.collect();
+    Ok(Json(RefusedPostsReport { posts }))
 }
 
 /// Leaves a group and deletes its local posts.

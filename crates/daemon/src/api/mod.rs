@@ -45,6 +45,7 @@
 //! | `POST /v1/groups/follow` with [`ReadGroupRequest`] | a [`FollowLine`] a line, in order and without a gap |
 //! | `POST /v1/groups/sync` with [`GroupRequest`] | [`SyncedReport`] |
 //! | `POST /v1/groups/plan` with [`GroupRequest`] | [`PlanReport`] |
+//! | `POST /v1/groups/refused` with [`GroupRequest`] | [`RefusedPostsReport`] |
 //! | `POST /v1/groups/leave` with [`GroupRequest`] | [`LeftReport`] |
 //! | `GET /v1/inbox`, `POST /v1/inbox/fetch` | [`InboxReport`] |
 //! | `POST /v1/inbox/take` with [`TakeMailRequest`] | [`TakenMessage`], opened |
@@ -101,8 +102,8 @@ pub use gate::{Gate, GateError, token_of};
 pub use groups::{
     CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, GroupsReport,
     InviteGroupRequest, InvitedReport, JoinGroupRequest, LeftReport, PageReport, PlanReport,
-    PostReport, PostRequest, PostedPost, PostedReport, ReadGroupRequest, RemoveGroupRequest,
-    SyncedReport,
+    PostReport, PostRequest, PostedPost, PostedReport, ReadGroupRequest, RefusedPostReport,
+    RefusedPostsReport, RemoveGroupRequest, SyncedReport,
 };
 pub use inbox::{
     ArrivedReport, EndedReport, HeldInboxReport, HeldReport, HoldReport, HolderReport, InboxReport,

@@ -261,6 +261,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(groups::follow))
         .routes(routes!(groups::sync))
         .routes(routes!(groups::plan))
+        .routes(routes!(groups::refused))
         .routes(routes!(groups::leave))
         .routes(routes!(inbox::show))
         .routes(routes!(inbox::fetch))

@@ -1,4 +1,4 @@
-//! `group create | list | invite | ticket | remove | join | post | log | sync | plan | leave`: logs that
+//! `group create | list | invite | ticket | remove | join | post | log | sync | plan | refused | leave`: logs that
 //! several accounts write and read.
 
 use std::io::{BufRead, IsTerminal, Read};
@@ -8,8 +8,8 @@ use overlane_core::{Fault, NetworkId};
 use overlane_node::api::{
     Client, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, GroupsReport,
     InviteGroupRequest, InvitedReport, JoinGroupRequest, LeftReport, PageReport, PlanReport,
-    PostReport, PostRequest, PostedReport, ReadGroupRequest, RemoveGroupRequest, StatusReport,
-    SyncedReport, counted, instant,
+    PostReport, PostRequest, PostedReport, ReadGroupRequest, RefusedPostsReport,
+    RemoveGroupRequest, StatusReport, SyncedReport, counted, instant,
 };
 use overlane_node::groups::{GroupId, GroupTicket, POSTS_PER_ASK};
 use overlane_node::home::Home;
@@ -58,7 +58,18 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                     ));
                 }
                 for group in &report.groups {
-                    text.line(&group.name).append(fields(group));
+                    let mut fields = fields(group);
+                    // A daemon of an older release does not have the route.
+                    let posts = refused(home, &group.group).map_or(0, |it| it.posts.len());
+                    if posts > 0 {
+                        let (overlane, name) = (&output.overlane, shell_word(&group.name));
+                        let posts = counted(posts, "post");
+                        fields.field(
+                            "refused",
+                            format_args!("{posts}; see {overlane} group refused {name}"),
+                        );
+                    }
+                    text.line(&group.name).append(fields);
                 }
                 text
             })?;
@@ -132,9 +143,40 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
             let plan: PlanReport = call(home, Method::POST, "/v1/groups/plan", &asked)?;
             output.answer(&plan, plan_in_words)?;
         }
+        Groups::Refused { group } => {
+            let report = refused(home, &group)?;
+            output.answer(&report, |report| {
+                let mut text = Text::default();
+                for post in &report.posts {
+                    let when = instant(post.refused_ms);
+                    text.line(format_args!("{when}  {}  {}", post.id, post.code));
+                }
+                text.line(match report.posts.is_empty() {
+                    true => "no refused posts".to_owned(),
+                    false => format!(
+                        "for a reason and a remedy: {} explain CODE",
+                        output.overlane
+                    ),
+                });
+                text
+            })?;
+            return Ok(if report.posts.is_empty() {
+                Done::Yes
+            } else {
+                Done::No
+            });
+        }
         Groups::Leave { group, yes } => return leave(home, group, yes, output),
     }
     Ok(Done::Yes)
+}
+
+fn refused(home: &Home, group: &str) -> Result<RefusedPostsReport, Failure> {
+    let asked = GroupRequest {
+        group: group.to_owned(),
+        host: None,
+    };
+    call(home, Method::POST, "/v1/groups/refused", &asked)
 }
 
 /// Prints a group's current ticket. It names no invitee, so it serves every member.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use overlane_core::Did;
+use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_core::transaction::{Data, Message};
 use overlane_peer::groups::{
-    ASKS_WAITING_MAX, Ask, AskId, Effect, GONE_MS, GroupEvent, Groups, GroupsError, Own, Reply,
+    ASKS_WAITING_MAX, Ask, AskId, Effect, GONE_MS, GroupEvent, Groups, GroupsError, Own,
+    RefusedPost, Reply,
 };
 use overlane_peer::{Heard, Now};
 use overlane_relay::log::{LogStore, Retention};
@@ -29,6 +31,11 @@ pub(crate) enum GroupInput {
     Signer(Arc<Signer>),
     /// A request from an API caller.
     Ask(GroupAsk),
+    /// A request for this node's refused posts to a group.
+    Refused(
+        GroupId,
+        oneshot::Sender<Result<Vec<RefusedPost>, GroupsError>>,
+    ),
 }
 
 /// An output of the groups worker.
@@ -117,10 +124,23 @@ impl GroupDoor {
     }
 
     pub(crate) async fn ask(&self, ask: Ask) -> Result<Reply, GroupsError> {
+        self.request(|reply| GroupInput::Ask(GroupAsk { ask, reply }))
+            .await
+    }
+
+    pub(crate) async fn refused(&self, group: GroupId) -> Result<Vec<RefusedPost>, GroupsError> {
+        self.request(|reply| GroupInput::Refused(group, reply))
+            .await
+    }
+
+    async fn request<T>(
+        &self,
+        input: impl FnOnce(oneshot::Sender<Result<T, GroupsError>>) -> GroupInput,
+    ) -> Result<T, GroupsError> {
         let worker = self.worker.as_ref().ok_or(GroupsError::NoStore)?;
         let _permit = self.asks.acquire().await.map_err(|_| GroupsError::Closed)?;
         let (reply, answer) = oneshot::channel();
-        if !worker.send(GroupInput::Ask(GroupAsk { ask, reply })) {
+        if !worker.send(input(reply)) {
             return Err(GroupsError::Closed);
         }
         answer.await.unwrap_or(Err(GroupsError::Closed))
@@ -142,6 +162,11 @@ pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
     refusing(move |input| match input {
         GroupInput::Heard(Heard::Message { .. }) => Some(Output::Groups(GroupOutput::Took)),
         GroupInput::Ask(GroupAsk { reply, .. }) => {
+            let cause = cause.clone();
+            let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
+            None
+        }
+        GroupInput::Refused(_, reply) => {
             let cause = cause.clone();
             let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
             None
@@ -181,6 +206,9 @@ impl<S: LogStore> Machine for GroupMachine<S> {
                 self.next_ask += 1;
                 self.asked.insert(id, reply);
                 self.groups.ask(id, ask, now);
+            }
+            GroupInput::Refused(group, reply) => {
+                let _ = reply.send(self.groups.refused_posts(group));
             }
         }
     }

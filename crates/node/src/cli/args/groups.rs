@@ -113,6 +113,15 @@ pub(in crate::cli) enum Groups {
         #[arg(long, value_name = "DID")]
         host: Option<String>,
     },
+    /// List your posts that no host accepted; exit code 1 if there are any
+    ///
+    /// A post is refused if it waited more than 31 days for a host, or if newer posts have displaced it.
+    /// It stays on this list for 90 days.
+    #[command(after_help = "Example: overlane group refused team")]
+    Refused {
+        /// The group's local name or ID
+        group: String,
+    },
     /// Leave a group and delete its local data
     ///
     /// Asks for confirmation if you own the group or have posts that no host has stored. Without a
