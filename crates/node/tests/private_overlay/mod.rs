@@ -229,9 +229,11 @@ fn cli_private_outsiders_are_refused_on_every_path() {
 
         // Relay and mail: its own sends go nowhere, nor do they if a member carries them in.
         let key = text(&member.ok(&["id"])["did_key"]);
-        assert_eq!(
-            outsider.ok(&["send", &key, "in", "--wait", "0"])["state"],
-            "queued"
+        let sent = outsider.ok(&["send", &key, "in", "--wait", "0"]);
+        let mut holders = sent["held_by"].as_array().into_iter().flatten();
+        assert!(
+            sent["state"] != "delivered" && holders.all(|it| it["here"] == true),
+            "{sent}"
         );
         let message = json!({"destination": key, "namespace": "text", "body": "00"});
         let signed = outsider.post("/v1/sign", &message)["signed"].clone();

@@ -10,7 +10,7 @@ use super::{Finding, Step};
 
 const STEP: &str = "overlay";
 
-/// Whether this node belongs to its private overlay. An open node that nobody refused has no step.
+/// Whether this node belongs to its private overlay. An open node has no such step.
 pub(super) fn own(home: &Home, has_links: bool, output: &Output) -> Option<Step> {
     let tried = "check this node's membership";
     let report = match report(home) {
@@ -20,6 +20,7 @@ pub(super) fn own(home: &Home, has_links: bool, output: &Output) -> Option<Step>
             return Some(Step::failed(STEP, tried, &failure, meaning, output));
         }
     };
+    let owner = report.owner?;
     if let Some(cause) = report.refusal.as_ref().filter(|_| !has_links) {
         let found = format!("{} ({})", cause.message, cause.error);
         let (meaning, next) = (
@@ -28,7 +29,6 @@ pub(super) fn own(home: &Home, has_links: bool, output: &Output) -> Option<Step>
         );
         return Some(Step::good(STEP, tried, found).but(Finding::Bad, meaning, next));
     }
-    let owner = report.owner?;
     let members = report.members.iter().filter(|it| it.state == "member");
     let members = counted(1 + members.count(), "member");
     Some(match report.role.as_str() {
