@@ -111,6 +111,9 @@ impl Node {
         if !status.has_store {
             return Err(InboxError::NoStore);
         }
+        if let Some(cause) = status.failure {
+            return Err(InboxError::StoreFailed { cause });
+        }
         // What is left would stay with its holders, and come as mail when there is room.
         if status.custody >= CUSTODY_CAPACITY {
             return Err(InboxError::CustodyFull);

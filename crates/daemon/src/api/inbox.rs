@@ -210,10 +210,11 @@ pub(super) async fn show(State(daemon): Shared) -> Answer<InboxReport> {
     responses((status = 200, description = "success", body = InboxReport), Refused))]
 pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
     daemon.node.fetch_mail().await?;
-    Ok(Json(InboxReport::of(
-        &daemon.node.mail().await?,
-        daemon.node.did(),
-    )))
+    let status = daemon.node.mail().await?;
+    if let Some(cause) = status.failure {
+        return Err(InboxError::StoreFailed { cause }.into());
+    }
+    Ok(Json(InboxReport::of(&status, daemon.node.did())))
 }
 
 /// Reads and acknowledges one mail.

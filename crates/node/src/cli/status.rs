@@ -85,7 +85,10 @@ fn problems(node: &StatusReport) -> Vec<String> {
     ];
     let stores = stores
         .into_iter()
-        .filter_map(|(name, cause)| Some(format!("the {name} store failed: {}", cause.as_ref()?)));
+        .filter_map(|(name, cause)| match cause.as_ref()? {
+            named if named.starts_with(name) => Some(named.clone()),
+            cause => Some(format!("the {name} store failed: {cause}")),
+        });
     let servers = node.ice_servers.iter().filter_map(|server| {
         let code = server.error.as_ref()?;
         Some(format!(

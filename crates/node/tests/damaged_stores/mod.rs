@@ -75,9 +75,15 @@ fn store(place: &Place, verb: &str, name: &str, exit: i32) -> Value {
     answer.json()["stores"][0].clone()
 }
 
-pub(crate) fn share(place: &Place, name: &str) -> Value {
-    fs::write(place.dir.path().join(name), name).expect("written");
-    run(place, &["share", name])
+fn share(place: &Place, name: &str) -> Value {
+    share_from(place, place, name)
+}
+
+/// Shares a new file in the directory of `other`.
+pub(crate) fn share_from(place: &Place, other: &Place, name: &str) -> Value {
+    let path = other.dir.path().join(name);
+    fs::write(&path, name).expect("written");
+    run(place, &["share", path.to_str().expect("text")])
 }
 
 pub(crate) fn fetches(place: &Place, shared: &Value, to: &str) -> bool {
@@ -114,7 +120,7 @@ fn cli_a_flipped_bit_disables_one_service_and_repair_loses_nothing() {
     run(&here, &["group", "post", "team", "hello"]);
     let shared = share(&here, "report.txt");
     let running = here.overlane(["store", "verify", "--json"]);
-    assert_eq!(running.json()["error"], "home/locked", "{running:?}");
+    assert_eq!(running.json()["error"], "home/in_use", "{running:?}");
     stop(daemon);
     assert_eq!(run(&here, &["store", "verify"])["ok"], true);
 
@@ -238,34 +244,28 @@ fn cli_repair_never_revives_a_revoked_reference() {
     assert!(repair["lost_rows"].as_u64() > Some(0), "{repair}");
     let _daemon = here.daemon();
     run(&here, &["health"]);
-    assert!(fetches(&there, &shared[25], "survivor"));
+    // The first attempt learns that the old session is gone.
+    assert!((0..2).any(|_| fetches(&there, &shared[25], "survivor")));
     assert!(!fetches(&there, &revoked, "second"));
     let stranger = init(Place::new());
     let _stranger = stranger.daemon();
+    assert!(fetches(&stranger, &shared[26], "survivor"));
     assert!(!fetches(&stranger, &revoked, "third"));
 }
 
 #[test]
 fn cli_a_repaired_member_or_host_fetches_its_lost_posts() {
-    let (owner, other) = (init(Place::new()), init(Place::new()));
+    let owner = init(Place::new());
     let first = owner.daemon();
+    run(&owner, &["group", "create", "team"]);
+    for number in 0..12 {
+        let post = format!("{number} {}", "x".repeat(3_000));
+        run(&owner, &["group", "post", "team", &post]);
+    }
     for role in [&[][..], &["--host"]] {
+        let other = init(Place::new());
         let second = other.daemon();
-        if role.is_empty() {
-            run(&owner, &["group", "create", "team"]);
-            run(&other, &["peer", "add", first.url()]);
-            for number in 0..12 {
-                run(
-                    &owner,
-                    &[
-                        "group",
-                        "post",
-                        "team",
-                        &format!("{number} {}", "x".repeat(3_000)),
-                    ],
-                );
-            }
-        }
+        run(&other, &["peer", "add", first.url()]);
         let key = run(&other, &["id"])["did_key"].clone();
         let invited = run(
             &owner,

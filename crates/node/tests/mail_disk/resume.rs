@@ -2,10 +2,12 @@
 
 use std::fs;
 
+use overlane_node::Node;
+use overlane_node::refs::{Answer, Call, RefState, ReferenceError};
 use tempfile::TempDir;
 
 use super::Disk;
-use crate::damaged_stores::{fetches, init, run, share, until};
+use crate::damaged_stores::{fetches, init, run, share_from, until};
 use crate::support::{Place, SINGLE};
 
 fn place_on(disk: &Disk) -> Place {
@@ -24,7 +26,7 @@ fn cli_queues_mail_groups_and_references_resume_without_a_restart() {
     let (daemon, other) = (here.daemon(), there.daemon());
     run(&here, &["peer", "add", other.url()]);
     run(&here, &["group", "create", "team"]);
-    let shared = share(&here, "report.txt");
+    let shared = share_from(&here, &there, "report.txt");
     run(&there, &["send", daemon.did(), "before"]);
     let away = run(&away, &["id"])["did_key"]
         .as_str()
@@ -105,6 +107,34 @@ fn cli_the_replay_store_resumes_and_still_refuses_replays() {
     there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
     run(&there, &["send", daemon.did(), "after", SINGLE]);
     assert_eq!(here.overlane(["recv", "--count", "2"]).out, "once\nafter\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reopened_store_breaks_old_handles_and_keeps_serving_kept_references() {
+    let Some(disk) = Disk::small() else { return };
+    let place = place_on(&disk);
+    let node = Node::open(place.home()).await.expect("a node");
+    let echo = |call: Call| async move { Answer::bytes(call.bytes) };
+    let old = node.export(echo).await.expect("exported");
+    let token = old.token(b"kept").await.expect("kept");
+
+    let ballast = disk.fill();
+    while old.token(&[7; 4_000]).await.is_ok() {}
+    let mut health = node.watch_health();
+    let failed = health.wait_for(|it| it.references_failed.is_some()).await;
+    drop(failed.expect("running"));
+    fs::remove_file(ballast).expect("removed");
+    drop(health.wait_for(|it| it.is_well()).await.expect("running"));
+
+    assert!(matches!(old.state(), RefState::Broken(_)));
+    let refused = old.send("old", &[]).await.map(drop);
+    assert!(matches!(refused, Err(ReferenceError::StoreFailed { .. })));
+    let restored = node.restore(token).await.expect("restored");
+    // It must not release a handle of the reopened store.
+    drop(old);
+    let pending = restored.send("hello", &[]).await.expect("sent");
+    assert_eq!(pending.await.expect("an answer").bytes, "hello");
+    node.shutdown().await;
 }
 
 #[cfg(target_os = "linux")]

@@ -26,6 +26,11 @@ use crate::home::StoreName;
 /// Between attempts to reopen a store.
 const REOPEN: Backoff = Backoff::new(1_000, 30_000);
 
+/// The wait after a failed attempt is also at least this many times its duration, up to
+/// [`SLOW_WAIT_MAX_MS`], so that a large file on a failing disk is not scanned continuously.
+const SLOW_WAIT_FACTOR: u64 = 10;
+const SLOW_WAIT_MAX_MS: u64 = 600_000;
+
 /// A store that has worked this long starts its backoff again.
 const STABLE_MS: u64 = 60_000;
 
@@ -154,6 +159,8 @@ enum State {
     Reported {
         unseen: Weak<()>,
         check_at_ms: u64,
+        /// When the round that failed began.
+        since_ms: u64,
     },
     Waiting {
         reopen_at_ms: u64,
@@ -216,6 +223,7 @@ impl<S, I: 'static> Recovering<S, I> {
         self.state = State::Reported {
             unseen: Arc::downgrade(&unseen),
             check_at_ms: now.steady_ms + SEEN_CHECK_MS,
+            since_ms: now.steady_ms,
         };
         Outage {
             store: self.store,
@@ -258,9 +266,15 @@ impl<S, I: 'static> Recovering<S, I> {
                 }
                 return Some(Output::Outage(self.close_store(failure, now)));
             }
-            State::Reported { unseen, .. } if unseen.strong_count() == 0 => {
+            State::Reported {
+                unseen, since_ms, ..
+            } if unseen.strong_count() == 0 => {
+                let slow_ms = now_ms.saturating_sub(*since_ms) * SLOW_WAIT_FACTOR;
+                let wait_ms = REOPEN
+                    .next_ms(&mut self.retries)
+                    .max(slow_ms.min(SLOW_WAIT_MAX_MS));
                 // The round that ends then has drained every older input.
-                let reopen_at_ms = now_ms + REOPEN.next_ms(&mut self.retries);
+                let reopen_at_ms = now_ms + wait_ms;
                 self.state = State::Waiting { reopen_at_ms };
             }
             State::Reported { check_at_ms, .. } => *check_at_ms = now_ms + SEEN_CHECK_MS,
@@ -521,6 +535,16 @@ mod tests {
             assert!(round(&mut machine, None, 200_000).is_none());
             drop(outage);
             assert!(matches!(next(&mut machine), Some((_, Output::Reopened(_)))));
+        }
+    }
+
+    #[test]
+    fn law_a_slow_failure_lengthens_the_wait_up_to_a_bound() {
+        for (took_ms, wait_ms) in [(8_000, 80_000), (100_000, SLOW_WAIT_MAX_MS)] {
+            let mut machine = recovering(vec![Ok(())]);
+            drop(round(&mut machine, Some(0), 0));
+            assert!(round(&mut machine, None, took_ms).is_none());
+            assert_eq!(machine.poll_timeout(), Some(took_ms + wait_ms));
         }
     }
 
