@@ -1,4 +1,4 @@
-//! The documents: the commands of the tour are run as they stand there, and print what stands there;
+//! The documents: the commands of the tutorial and the README run as printed and print what is shown;
 //! every page is in the book, and every link leads somewhere.
 
 #![allow(
@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const TOUR: &str = include_str!("../../../docs/tour.md");
+const README: &str = include_str!("../../../README.md");
 
 /// What follows each block of commands in their output.
 const MARK: &str = "-- end of block --";
@@ -39,6 +40,7 @@ fn blocks(page: &str) -> Vec<Block> {
                 let of = blocks.last_mut().expect("commands before what they print");
                 of.printed = Some(printed.trim().to_owned());
             }
+            Some(("rust", _)) => {}
             other => panic!("a block of another kind: {other:?}"),
         }
     }
@@ -83,9 +85,44 @@ fn own_address() -> String {
 fn cli_tour_prints_what_the_page_shows() {
     let blocks = blocks(TOUR);
     assert!(blocks.len() > 15, "{blocks:?}");
+    run(&blocks);
+}
+
+#[test]
+fn cli_readme_commands_work_as_printed() {
+    let mut blocks = blocks(README);
+    for block in &mut blocks {
+        // The program is already built, and these tests are already running.
+        let lines = block.commands.lines();
+        let lines: Vec<_> = lines.filter(|it| !it.starts_with("cargo ")).collect();
+        block.commands = lines.join("\n");
+    }
+    assert!(blocks.iter().any(|it| it.printed.is_some()), "{blocks:?}");
+    run(&blocks);
+}
+
+#[test]
+fn the_readme_quotes_the_hello_example() {
+    let compact = |code: &str| code.split_whitespace().collect::<String>();
+    let example = compact(include_str!("../examples/hello.rs"));
+    let (_, snippet) = README.split_once("```rust\n").expect("a Rust block");
+    let (snippet, _) = snippet.split_once("```").expect("its end");
+    assert!(snippet.lines().count() > 5, "{snippet}");
+    let mut rest = example.as_str();
+    for line in snippet.lines() {
+        let found = rest.split_once(&compact(line));
+        (_, rest) = found.unwrap_or_else(|| panic!("not in hello.rs, or out of order: {line}"));
+    }
+}
+
+/// Runs the blocks in one shell, in a temporary home and on a private loopback address.
+fn run(blocks: &[Block]) {
     let dir = tempfile::tempdir().expect("a folder");
     let address = own_address();
-    let here = |text: &str| text.replace("127.0.0.1", &address);
+    let here = |text: &str| {
+        let text = text.replace("0.0.0.0", "127.0.0.1");
+        text.replace("127.0.0.1", &address)
+    };
     let script: String = blocks
         .iter()
         .map(|it| format!("{}\necho '{MARK}'\n", it.commands))
@@ -109,6 +146,7 @@ fn cli_tour_prints_what_the_page_shows() {
     }
     bash.current_dir(dir.path())
         .env("PATH", path)
+        .env("HOME", dir.path())
         .stdin(Stdio::null());
     let ran = bash.output().expect("bash");
     let out = String::from_utf8(ran.stdout).expect("text");
@@ -127,7 +165,7 @@ fn cli_tour_prints_what_the_page_shows() {
     assert_eq!(
         printed.len(),
         blocks.len() + 1,
-        "the tour ended early\n{out}\n{err}"
+        "the commands ended early\n{out}\n{err}"
     );
     assert!(ran.status.success(), "{:?}\n{err}", ran.status);
 }
@@ -233,6 +271,8 @@ fn every_link_of_the_documents_leads_somewhere() {
         "ARCHITECTURE.md",
         "CONTRIBUTING.md",
         "CHANGELOG.md",
+        "crates/recon/README.md",
+        "papers/invariants.md",
     ];
     let mut seen = 0;
     for name in docs.chain(others.map(str::to_owned)) {
