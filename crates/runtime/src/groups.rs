@@ -97,7 +97,7 @@ impl Node {
         }
     }
 
-    /// Returns totals and counters of all groups. They are empty if the node has no log store.
+    /// Returns totals and counters of all groups. They are empty if the node has no group store.
     ///
     /// # Errors
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].

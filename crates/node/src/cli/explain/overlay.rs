@@ -9,11 +9,11 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "inbox/holding_off",
         "A node declined to hold mail, because its operator set `inbox.hold = \"off\"`. The recipient's other holders are still asked.",
-        "nothing if another node holds the mail; otherwise the outbox keeps the message until the recipient is online",
+        "no action needed if another node holds the mail; otherwise the outbox keeps the message until the recipient is online",
     ),
     entry(
         "overlay/already_joined",
-        "The node belongs to another private overlay than the invitation or `overlay.owner` names. A node is in one overlay at a time.",
+        "The node belongs to a different private overlay from the one in the invitation or `overlay.owner`. A node is in one overlay at a time.",
         "use another home with --home, or stop the node and run `{overlane} member leave`",
     ),
     entry(
@@ -28,7 +28,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/full",
-        "The private overlay has as many members as it can hold. The invitation was not used up.",
+        "The private overlay has reached its member limit. The invitation was not used up.",
         "ask the owner to remove a member with `overlane member remove DID`",
     ),
     entry(
@@ -83,7 +83,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/too_many_invitations",
-        "The owner has as many unused invitations as it can record.",
+        "The owner has reached the limit of unused invitations.",
         "list them with `{overlane} member list`, and revoke one with `{overlane} member revoke ID`",
     ),
     entry(
@@ -109,6 +109,6 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "relay/declined",
         "A node did not forward a message, because of its `relay` settings. The sender sees `route/congested` and dials the destination directly.",
-        "nothing if the direct link opens; otherwise add the destination, or a node that relays, with `{overlane} peer add URL`",
+        "no action needed if the direct link opens; otherwise add the destination, or a node that relays, with `{overlane} peer add URL`",
     ),
 ];

@@ -6,7 +6,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "group/evicted_unconfirmed",
         "This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.",
-        "post it again if the group lacks it, and raise the `groups.keep_*` limits of this node",
+        "post it again if the group lacks it, and raise `groups.keep_posts`, `groups.keep_max_bytes` \
+         or `groups.keep_ms` on this node",
     ),
     entry(
         "log/below_floor",
@@ -16,6 +17,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "log/evicted",
         "The log held this post and evicted it. It does not accept the post again.",
-        "no action is needed; the `groups.keep_*` limits of a node decide how much it keeps",
+        "no action needed; `groups.keep_posts`, `groups.keep_max_bytes` and `groups.keep_ms` set how \
+         much a node keeps",
     ),
 ];
