@@ -65,6 +65,9 @@ pub enum DeliveryError {
     /// The idempotency key is empty or too long.
     #[error("an idempotency key must have 1 to {KEY_MAX_BYTES} bytes")]
     BadKey,
+    /// The file name is not a single path component.
+    #[error("a file name must have 1 to {} bytes, contain no slash or NUL, and not be . or ..", crate::wire::FILE_NAME_MAX_BYTES)]
+    BadFileName,
     /// The idempotency key already names another message.
     #[error(
         "the idempotency key {key:?} was already used for a different message to this destination: use a new key"
@@ -116,6 +119,7 @@ impl Coded for DeliveryError {
             Self::ReservedNamespace => "send/reserved_namespace",
             Self::ToItself => "send/to_itself",
             Self::BadTtl => "delivery/bad_ttl",
+            Self::BadFileName => "delivery/bad_file_name",
             Self::BadKey => "delivery/bad_key",
             Self::KeyReused { .. } => "delivery/key_reused",
             Self::BadId { .. } => "delivery/bad_id",

@@ -10,6 +10,7 @@ use overlane_core::transaction::{Message, Namespace, Payload, VerifyError};
 use overlane_core::{Class, Did, TransactionDigest};
 
 use crate::codec::{numbered, record};
+use crate::wire::split_label;
 use crate::{MessageId, TTL_DEFAULT_MS};
 
 /// The error code of a message whose destination does not accept its sender.
@@ -23,6 +24,8 @@ pub struct NewMessage {
     pub body: Bytes,
     /// A label that consumers can filter by. `text` by default.
     pub namespace: String,
+    /// The name to save the body under: one path component of at most 255 bytes.
+    pub file_name: Option<String>,
     /// The idempotency key. Keys are scoped to the destination.
     pub key: Option<String>,
     /// How long the message is retransmitted.
@@ -37,6 +40,7 @@ impl NewMessage {
         Self {
             body: body.into(),
             namespace: "text".to_owned(),
+            file_name: None,
             key: None,
             ttl_ms: TTL_DEFAULT_MS,
             alone: false,
@@ -147,6 +151,8 @@ pub struct SendStatus {
 pub struct MessageInfo {
     /// Its namespace.
     pub namespace: String,
+    /// Its file name, if it has one.
+    pub file_name: Option<String>,
     /// The size of its body.
     pub bytes: u64,
     /// How much of a large body the destination has stored.
@@ -213,7 +219,13 @@ pub struct QueuedMessage {
 impl QueuedMessage {
     /// The namespace. Empty outside the application class.
     pub fn namespace(&self) -> &str {
-        str::from_utf8(&self.namespace).unwrap_or_default()
+        str::from_utf8(split_label(&self.namespace).0).unwrap_or_default()
+    }
+
+    /// The file name that the sender gave it. This is one path component, but may be hidden, contain
+    /// control characters or name a file that exists.
+    pub fn file_name(&self) -> Option<&str> {
+        str::from_utf8(split_label(&self.namespace).1?).ok()
     }
 
     /// The body, if it is UTF-8.

@@ -6,7 +6,7 @@ use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
 use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
-use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
+use crate::{BODY_MAX_BYTES, DeliveryError, NewMessage, PART_BYTES, RECORD_OVERHEAD_BYTES};
 
 /// The version that every frame starts with.
 pub const VERSION: u64 = 1;
@@ -27,7 +27,7 @@ record! {
         pub part: u32,
         /// The size of the whole body.
         pub total_bytes: u32,
-        /// The message's namespace, in UTF-8.
+        /// The message's namespace, and for a file the byte `0xff` and its name, both in UTF-8.
         pub namespace: Bytes,
         /// This part of the body.
         pub body: Bytes,
@@ -53,6 +53,35 @@ pub(crate) fn check_namespace(namespace: &[u8]) -> Result<(), DeliveryError> {
         return Err(DeliveryError::ReservedNamespace);
     }
     Ok(())
+}
+
+/// The longest file name of a message, in bytes.
+pub const FILE_NAME_MAX_BYTES: usize = 255;
+
+/// Precedes the file name in a record's namespace field. It never occurs in UTF-8.
+const FILE_NAME_MARK: u8 = 0xff;
+
+/// Checks that a name is a single path component.
+pub(crate) fn check_file_name(name: &[u8]) -> Result<(), DeliveryError> {
+    let valid = name.len() <= FILE_NAME_MAX_BYTES
+        && str::from_utf8(name).is_ok_and(|it| !matches!(it, "" | "." | "..") && !it.contains(['/', '\0']));
+    valid.then_some(()).ok_or(DeliveryError::BadFileName)
+}
+
+/// The namespace field of a message's records.
+pub(crate) fn label(message: &NewMessage) -> Bytes {
+    let mut label = message.namespace.clone().into_bytes();
+    if let Some(name) = &message.file_name {
+        label.push(FILE_NAME_MARK);
+        label.extend(name.as_bytes());
+    }
+    label.into()
+}
+
+/// The namespace and the file name in such a field.
+pub(crate) fn split_label(label: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let mut parts = label.splitn(2, |byte| *byte == FILE_NAME_MARK);
+    (parts.next().unwrap_or_default(), parts.next())
 }
 
 impl Record {
@@ -95,11 +124,13 @@ impl Record {
 
     fn is_valid(&self) -> bool {
         let (total, part) = (self.total_bytes as usize, u64::from(self.part));
+        let (namespace, file_name) = split_label(&self.namespace);
         total <= BODY_MAX_BYTES
             && part < parts(total)
             && (part..POSITION_END).contains(&self.offset)
             && self.body.len() == (total - self.part as usize * PART_BYTES).min(PART_BYTES)
-            && check_namespace(&self.namespace).is_ok()
+            && check_namespace(namespace).is_ok()
+            && file_name.is_none_or(|name| check_file_name(name).is_ok())
     }
 }
 

@@ -86,6 +86,13 @@ impl SendBuilder<'_> {
         self
     }
 
+    /// Sets the name to save the body under, such as `photo.jpg`: one path component of at most
+    /// 255 bytes. Version 0.1.0 receives the body without it.
+    pub fn file_name(mut self, name: impl Into<String>) -> Self {
+        self.what.file_name = Some(name.into());
+        self
+    }
+
     /// Sets an idempotency key. For 7 days, a send with the same key, destination and content returns
     /// the first message, and one with other content fails.
     pub fn key(mut self, key: impl Into<String>) -> Self {

@@ -8,7 +8,7 @@ use super::Outbox;
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::Table;
-use crate::wire::{check_namespace, message_cost};
+use crate::wire::{check_file_name, check_namespace, label, message_cost};
 use crate::{
     BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES, MessageId, NewMessage, REMEMBERED_MS, SendState,
     SendStatus, TTL_MAX_MS,
@@ -49,12 +49,18 @@ fn validate(message: &NewMessage) -> Result<(), DeliveryError> {
     {
         return Err(DeliveryError::BadKey);
     }
+    if let Some(name) = &message.file_name {
+        check_file_name(name.as_bytes())?;
+    }
     check_namespace(message.namespace.as_bytes())
 }
 
 fn content_hash(message: &NewMessage) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
-    // 0xff never occurs in UTF-8, so it separates the two.
+    // Neither byte occurs in UTF-8, so they separate the fields.
+    if let Some(name) = &message.file_name {
+        hasher.update(name.as_bytes()).update(&[0xfe]);
+    }
     hasher.update(message.namespace.as_bytes()).update(&[0xff]);
     hasher.update(&message.body).finalize().into()
 }
@@ -77,7 +83,7 @@ impl Outbox {
             .zip(&plans)
             .filter(|(_, plan)| matches!(plan, Plan::New(_)));
         let needed_bytes: u64 = new
-            .map(|(it, _)| message_cost(it.namespace.len(), it.body.len()))
+            .map(|(it, _)| message_cost(label(it).len(), it.body.len()))
             .sum();
         let own: u64 = self.to(to).map(|it| it.progress().bytes).sum();
         let (used_bytes, budget_bytes) = (cx.outbox_bytes, cx.limits.outbox_bytes);

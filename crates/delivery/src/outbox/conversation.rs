@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use bytes::Bytes;
 use overlane_core::{Did, TransactionDigest};
 
 use super::transmit::Transmitter;
@@ -14,7 +13,7 @@ use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::wire::Record;
+use crate::wire::{Record, label, split_label};
 use crate::{
     Action, BUNDLE_BYTES, Hold, MessageId, MessageInfo, NewMessage, PART_BYTES, REMEMBERED_MS,
     RequestId, Response, SendState, SendStatus, TTL_MAX_MS, Until,
@@ -159,7 +158,7 @@ impl Conversation {
         let progress = self.progress_mut();
         progress.messages += 1;
         let offset = progress.next;
-        for record in Record::split(offset, Bytes::from(message.namespace), message.body) {
+        for record in Record::split(offset, label(&message), message.body) {
             let joins = self.tail.as_ref().is_some_and(|(page, bytes)| {
                 let shares = record.part > 0 || !(alone || page.alone);
                 shares && page.expires_ms == expires_ms && bytes + record.cost() <= BUNDLE_BYTES
@@ -441,7 +440,8 @@ impl Conversation {
             (status.state, status.held_by) = (SendState::Held, deposit.holds.clone());
         }
         status.info = Some(MessageInfo {
-            namespace: String::from_utf8_lossy(&record.namespace).into_owned(),
+            namespace: String::from_utf8_lossy(split_label(&record.namespace).0).into_owned(),
+            file_name: split_label(&record.namespace).1.map(|it| String::from_utf8_lossy(it).into_owned()),
             bytes: record.total_bytes.into(),
             acked_bytes: self
                 .tx

@@ -17,7 +17,7 @@ use super::transmit::{ANSWER_MS, DEPOSITS_MAX, Mode, OFFLINE, PROBE, Span, probl
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table, corrupt};
-use crate::wire::{Position, Record};
+use crate::wire::{Position, Record, split_label};
 use crate::{Action, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, SendState};
 
 /// A node that answers a ping but not a probe within this time gets single transactions.
@@ -89,7 +89,11 @@ impl Conversation {
         }
         let (token, bytes) = (cx.token(), record.total_bytes as usize);
         let Singles { online, cautious } = self.tx.singles;
-        let holdable = bytes <= MAIL_BUNDLE_BYTES && self.progress().deposits.len() < DEPOSITS_MAX;
+        let (namespace, file_name) = split_label(&record.namespace);
+        // Only a bundle carries a file name, so a file waits for the destination's answer, unless
+        // that has already taken a message without acknowledging it.
+        let keeps_name = file_name.is_some() && self.state(cx, 0)? != Some(SendState::Delivered);
+        let holdable = !keeps_name && bytes <= MAIL_BUNDLE_BYTES && self.progress().deposits.len() < DEPOSITS_MAX;
         let action = if first < self.progress().sent {
             match cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))? {
                 Some(signed) if signed.is_valid_at(cx.now.wall_ms) => {
@@ -122,7 +126,7 @@ impl Conversation {
                 offset: first,
                 oldest: first == self.progress().low,
             };
-            let (namespace, body) = (record.namespace.clone(), self.body(cx, first..end)?);
+            let (namespace, body) = (record.namespace.slice_ref(namespace), self.body(cx, first..end)?);
             Action::Sign {
                 to,
                 token,

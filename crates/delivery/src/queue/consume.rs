@@ -9,7 +9,7 @@ use super::ReceiveQueue;
 use super::pages::{Mark, Page};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::wire::Record;
+use crate::wire::{Record, split_label};
 use crate::{
     BATCH_MAX, BATCH_MAX_BYTES, ConsumerId, Disposition, Filter, LEASES_MAX, MessageId,
     QueuedMessage, RequestId, Response,
@@ -80,7 +80,7 @@ fn select<'p>(
         let named = filter
             .namespace
             .as_ref()
-            .is_none_or(|name| record.namespace == *name);
+            .is_none_or(|name| split_label(&record.namespace).0 == name.as_bytes());
         named && !mark.acked && !(filter.at_most_once && mark.shown)
     })
 }

@@ -311,3 +311,54 @@ fn a_restored_receiver_redelivers_its_queue_and_reports_the_gap() {
     );
     assert_eq!(pair.b.stats().counters.restore_gaps, 1);
 }
+
+fn file(name: &str, bytes: usize) -> NewMessage {
+    let mut message = NewMessage::new(vec![7; bytes]);
+    message.file_name = Some(name.to_owned());
+    message
+}
+
+#[test]
+fn a_file_keeps_its_name_from_the_first_contact_and_as_mail() {
+    let long = "n".repeat(wire::FILE_NAME_MAX_BYTES);
+    let mut pair = Pair::strangers();
+    pair.linked = false;
+    pair.a.statuses(Request::Send(B, vec![file("first.txt", 5)])).unwrap();
+    pair.run(10);
+    pair.a.restart();
+    pair.fetch(B);
+    pair.linked = true;
+    pair.run(60);
+
+    pair.linked = false;
+    let mut large = file(&long, 3 * PART_BYTES);
+    large.namespace = "n".repeat(64);
+    pair.a.statuses(Request::Send(B, vec![large])).unwrap();
+    pair.run(20);
+    pair.fetch(B);
+    pair.b.restart();
+    let received = pair.b.drain();
+    let seen: Vec<_> = received.iter().map(|it| (it.namespace(), it.file_name(), it.body.len())).collect();
+    assert_eq!(seen, [("text", Some("first.txt"), 5), (&long[..64], Some(long.as_str()), 3 * PART_BYTES)]);
+}
+
+#[test]
+fn a_file_name_that_is_a_path_is_neither_sent_nor_accepted() {
+    let mut pair = Pair::acquainted();
+    let decodes = |name: &str| {
+        let label = [b"text\xff", name.as_bytes()].concat();
+        let bundle = wire::Bundle {
+            epoch: 1,
+            from: 0,
+            acked: 0,
+            delayed: false,
+            records: wire::Record::split(0, label.into(), Bytes::new()).collect(),
+        };
+        wire::Frame::decode(&wire::Frame::Bundle(bundle).encode()).is_ok()
+    };
+    assert!(decodes("..."));
+    for name in ["", ".", "..", "../x", "/x", "a\0", &"n".repeat(256)] {
+        let refused = pair.a.statuses(Request::Send(B, vec![file(name, 1)])).unwrap_err();
+        assert_eq!((refused.code(), decodes(name)), ("delivery/bad_file_name", false));
+    }
+}

@@ -206,7 +206,7 @@ async fn take(
 ) -> Result<Done, Failure> {
     let filter = |call: Call| call.param("mail", true).optional("digest", digest);
     let mut consumer = Consumer::at_most_once(&Client::of(home), filter).await?;
-    let show = |id: &str, message| taken::show(id, message, save, output);
+    let show = |queued: &_, message| taken::show(queued, message, save, output);
     let mut taken = 0_u64;
     while most != Some(taken) && consumer.show_next(Some(wait), show).await? {
         taken += 1;

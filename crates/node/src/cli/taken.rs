@@ -2,6 +2,7 @@
 
 use overlane_core::Fault;
 use overlane_node::api::TakenMessage;
+use overlane_node::api::delivery::ReceivedMessage;
 use serde::Serialize;
 
 use super::delivery::{SaveDir, require_printable};
@@ -15,6 +16,8 @@ struct Shown {
     #[serde(flatten)]
     message: TakenMessage,
     body_bytes: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file_name: Option<String>,
     /// The file that holds the body.
     #[serde(skip_serializing_if = "Option::is_none")]
     saved: Option<String>,
@@ -28,35 +31,39 @@ pub(super) fn is_readable(message: &TakenMessage) -> bool {
 
 /// Prints a message; with `save`, its body goes into a file there first.
 pub(super) fn show(
-    id: &str,
+    queued: &ReceivedMessage,
     mut message: TakenMessage,
     save: Option<&SaveDir>,
     output: &Output,
 ) -> Result<(), Failure> {
     // Two digits a byte.
     let body_bytes = message.body.len() / 2;
-    let saved = save.map(|dir| save_body(id, &message, dir)).transpose()?;
+    let saved = save.map(|dir| save_body(queued, &message, dir)).transpose()?;
     if saved.is_some() && body_bytes > SHORT_BODY_BYTES {
         (message.body, message.text) = (String::new(), None);
     }
     if !output.json && saved.is_none() && message.text.is_none() {
-        require_printable(id, body_bytes as u64)?;
+        require_printable(&queued.id, body_bytes as u64)?;
     }
     let shown = Shown {
         message,
         body_bytes,
+        file_name: queued.file_name.clone(),
         saved,
     };
     output.answer(&shown, in_words)
 }
 
-/// Names the file after the digest, which the sender cannot choose.
-fn save_body(id: &str, message: &TakenMessage, dir: &SaveDir) -> Result<String, Failure> {
+/// A message without a file name is named after its digest.
+fn save_body(queued: &ReceivedMessage, message: &TakenMessage, dir: &SaveDir) -> Result<String, Failure> {
     let body = hex::decode(&message.body)
         .map_err(|cause| Failure::new("api/broken", Fault::Unreachable, cause.to_string()))?;
+    if let Some(name) = &queued.file_name {
+        return dir.write_named(name, &queued.id, &body);
+    }
     // The messages of one bundle share a digest.
     let name = if dir.contains(&message.digest) {
-        id
+        &queued.id
     } else {
         &message.digest
     };

@@ -1,6 +1,7 @@
 //! `watch`: messages as they are admitted.
 
 use overlane_node::api::{Client, EventLine, Lines, counted};
+use overlane_node::api::delivery::ReceivedMessage;
 use overlane_node::home::Home;
 
 use super::args::Watch;
@@ -51,9 +52,9 @@ async fn show_messages(
     output: &Output,
 ) -> Result<(), Failure> {
     let mut consumer = Consumer::at_most_once(client, |call| call).await?;
-    let show = |id: &str, message| {
-        let save = save.filter(|_| !taken::is_readable(&message));
-        taken::show(id, message, save, output)
+    let show = |queued: &ReceivedMessage, message| {
+        let save = save.filter(|_| queued.file_name.is_some() || !taken::is_readable(&message));
+        taken::show(queued, message, save, output)
     };
     for _ in 0..watch.count.unwrap_or(u64::MAX) {
         consumer.show_next(None, show).await?;

@@ -27,6 +27,8 @@ pub(super) struct SendParams {
     to: String,
     /// A label that consumers can filter by. The default is `text`.
     namespace: Option<String>,
+    /// The name to save the body under, such as `photo.jpg`: one path component.
+    file_name: Option<String>,
     /// How long to retransmit, such as `90s` or `12h`. The default is `7d`.
     #[param(value_type = Option<String>)]
     ttl: Option<Period>,
@@ -58,6 +60,7 @@ pub(super) async fn send_message(
     let to = daemon.destination(&params.to).await?;
     let goal = params.until.unwrap_or_default();
     let mut message = new_message(body?, params.namespace, params.ttl)?;
+    message.file_name = params.file_name;
     message.key = idempotency_key(&headers)?;
     message.alone = params.alone == Some(true) || goal == Goal::Receipt;
     daemon

@@ -163,6 +163,7 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
             from: from.get_or_insert_with(|| message.from.to_string()).clone(),
             from_name: from_name.clone(),
             namespace: message.namespace().to_owned(),
+            file_name: message.file_name().map(str::to_owned),
             attempt: message.attempt,
             bytes: message.bytes,
             received_ms: message.source.received_ms,

@@ -63,6 +63,9 @@ impl MessageStatus {
 pub struct PendingMessage {
     /// Its namespace.
     pub namespace: String,
+    /// Its file name, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_name: Option<String>,
     /// The size of its body.
     pub bytes: u64,
     /// How much of a large body the destination has stored.
@@ -108,6 +111,9 @@ pub struct ReceivedMessage {
     pub from_name: Option<String>,
     /// The namespace. Empty outside the application class.
     pub namespace: String,
+    /// The file name that the sender gave it, if any: one path component.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_name: Option<String>,
     /// How often it was handed to a consumer.
     pub attempt: u32,
     /// The size of the body.

@@ -169,6 +169,7 @@ impl Daemon {
             disturbed: self.link_disturbed(status.to) == Some(true),
             pending: status.info.map(|info| PendingMessage {
                 namespace: info.namespace,
+                file_name: info.file_name,
                 bytes: info.bytes,
                 acked_bytes: info.acked_bytes,
                 accepted_ms: info.accepted_ms,

@@ -97,12 +97,12 @@ impl Consumer {
         settle(&mut self.settlements, "/v1/nack?unread=true", messages).await
     }
 
-    /// Passes the next message and its id to `show`, and acknowledges it if that succeeds. Returns
+    /// Passes the next message and its transaction to `show`, and acknowledges it if that succeeds. Returns
     /// `false` after the timeout.
     pub(in crate::cli) async fn show_next(
         &mut self,
         timeout: Option<Duration>,
-        show: impl FnOnce(&str, TakenMessage) -> Result<(), Failure>,
+        show: impl FnOnce(&ReceivedMessage, TakenMessage) -> Result<(), Failure>,
     ) -> Result<bool, Failure> {
         while let Some(mut message) = self.next(&[], 1, timeout).await?.pop() {
             let Some(transaction) = message.transaction.take() else {
@@ -113,7 +113,7 @@ impl Consumer {
                 self.fail(&[message]).await?;
                 continue;
             };
-            return match show(&message.id, *transaction) {
+            return match show(&message, *transaction) {
                 Ok(()) => self.ack(&[message]).await.map(|()| true),
                 Err(failure) => self.unread(&[message]).await.and(Err(failure)),
             };

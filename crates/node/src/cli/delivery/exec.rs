@@ -12,6 +12,7 @@ use overlane_node::delivery::BATCH_MAX;
 use overlane_node::home::Home;
 
 use super::recv::body;
+use super::save::safe_name;
 use super::{Consumer, failed, notice};
 use crate::cli::args::Recv;
 use crate::cli::output::{Done, Failure, Output};
@@ -77,6 +78,7 @@ fn run(home: &Home, command: &str, message: &ReceivedMessage) -> Result<ExitStat
         Command::new("/bin/sh")
             .args(["-c", command])
             .env("OVERLANE_MESSAGE_ID", &message.id)
+            .env("OVERLANE_FILE_NAME", safe_name(message.file_name.as_deref().unwrap_or_default()))
             .env("OVERLANE_FROM", &message.from)
             .env(
                 "OVERLANE_FROM_NAME",

@@ -158,7 +158,10 @@ impl Printer {
         let Some(dir) = &self.save else {
             return Ok(None);
         };
-        let path = dir.write(&message.id, &body(message)?)?;
+        let path = match &message.file_name {
+            Some(name) => dir.write_named(name, &message.id, &body(message)?)?,
+            None => dir.write(&message.id, &body(message)?)?,
+        };
         if message.bytes > SHORT_BODY_BYTES {
             (message.text, message.hex) = (None, None);
         }

@@ -6,9 +6,19 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use overlane_core::Fault;
+use overlane_node::logs::escape_line;
 use tempfile::NamedTempFile;
 
 use crate::cli::output::Failure;
+
+/// The longest name that common file systems allow.
+const FILE_NAME_MAX_BYTES: usize = 255;
+
+/// A longer ending is treated as part of the name.
+const EXTENSION_MAX_BYTES: usize = 16;
+
+/// Files of one name that get a number. Later ones get their message's id.
+const NUMBERED_MAX: u32 = 99;
 
 /// The directory of `--save`.
 pub(in crate::cli) struct SaveDir(PathBuf);
@@ -39,6 +49,26 @@ impl SaveDir {
         Ok(path.display().to_string())
     }
 
+    /// Writes a file atomically under the name that its sender chose, made safe, and returns its path
+    /// once it is on disk. Another file of that name is kept, and this one gets a suffix.
+    pub(in crate::cli) fn write_named(&self, name: &str, id: &str, body: &[u8]) -> Result<String, Failure> {
+        let write = || {
+            let mut file = self.temporary()?;
+            file.write_all(body)?;
+            file.as_file().sync_all()?;
+            for path in candidates(&safe_name(name), id).map(|name| self.0.join(name)) {
+                match file.persist_noclobber(&path) {
+                    Err(error) if error.error.kind() != io::ErrorKind::AlreadyExists => return Err(error.error),
+                    // A redelivered message has been saved before.
+                    Err(error) if !holds(&path, body) => file = error.file,
+                    _ => return sync_parent(&path).map(|()| path.display().to_string()),
+                }
+            }
+            Err(io::ErrorKind::AlreadyExists.into())
+        };
+        write().map_err(|cause| self.unwritable(&cause))
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.0.join(format!("{name}.body"))
     }
@@ -59,6 +89,37 @@ impl SaveDir {
     }
 }
 
+/// Replaces whatever would make a name a path, a hidden file, an option or a terminal command.
+pub(super) fn safe_name(name: &str) -> String {
+    let safe = name.chars().enumerate().map(|(at, letter)| match letter {
+        '.' | '-' if at == 0 => '_',
+        '/' | '\\' => '_',
+        _ if escape_line(letter.encode_utf8(&mut [0; 4])).len() != letter.len_utf8() => '_',
+        _ => letter,
+    });
+    safe.collect()
+}
+
+/// `photo.jpg`, then `photo-1.jpg` and so on, and last `photo-ID.jpg`.
+fn candidates<'a>(name: &'a str, id: &'a str) -> impl Iterator<Item = String> + 'a {
+    let dot = name.rfind('.').filter(|at| name.len() - at <= EXTENSION_MAX_BYTES);
+    let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
+    let suffixes = (1..=NUMBERED_MAX).map(|it| it.to_string()).chain([id.to_owned()]);
+    std::iter::once(name.to_owned()).chain(suffixes.map(move |suffix| {
+        let room = FILE_NAME_MAX_BYTES.saturating_sub(1 + suffix.len() + extension.len());
+        let fitting = stem.char_indices().take_while(|(at, it)| at + it.len_utf8() <= room);
+        let stem: String = fitting.map(|(_, letter)| letter).collect();
+        format!("{stem}-{suffix}{extension}")
+    }))
+}
+
+/// Whether `path` is a regular file with this content, and on disk.
+fn holds(path: &Path, body: &[u8]) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|it| it.is_file() && it.len() == body.len() as u64)
+        && fs::read(path).is_ok_and(|it| it == body)
+        && File::open(path).and_then(|it| it.sync_all()).is_ok()
+}
+
 fn create_durably(dir: &Path) -> io::Result<()> {
     let dir = std::path::absolute(dir)?;
     let missing: Vec<_> = dir.ancestors().take_while(|it| !it.exists()).collect();
@@ -73,4 +134,34 @@ fn create_durably(dir: &Path) -> io::Result<()> {
 pub(in crate::cli) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_a_named_file_stays_in_its_directory_and_replaces_nothing() {
+        let root = tempfile::tempdir().unwrap();
+        let (inside, outside) = (root.path().join("in"), root.path().join("outside"));
+        let dir = SaveDir::open(&inside).ok().unwrap();
+        let save = |name: &str, body: &str| {
+            let path = PathBuf::from(dir.write_named(name, "ID", body.as_bytes()).ok().unwrap());
+            assert_eq!(fs::read_to_string(&path).unwrap(), body);
+            path.strip_prefix(&inside).unwrap().display().to_string()
+        };
+        assert_eq!(save("../outside", "a"), "_._outside");
+        assert_eq!(save(".profile", "a"), "_profile");
+        assert_eq!(save("-é \\\n\u{1b}\u{202e}", "a"), "_é ____");
+        std::os::unix::fs::symlink(&outside, inside.join("a.txt")).unwrap();
+        assert_eq!(save("a.txt", "one"), "a-1.txt");
+        assert_eq!(save("a.txt", "two"), "a-2.txt");
+        assert_eq!(save("a.txt", "one"), "a-1.txt");
+        assert!(!outside.exists());
+
+        let long = format!("{}.text", "é".repeat(125));
+        let names: Vec<_> = candidates(&long, "ID").collect();
+        assert!(names.iter().all(|it| it.len() <= FILE_NAME_MAX_BYTES));
+        assert!(names.last().unwrap().ends_with("é-ID.text"));
+    }
 }

@@ -16,6 +16,7 @@ use overlane_link::config::HANDSHAKES_DEFAULT_MAX;
 const NO_KEYS: &[&str] = &[
     "OVERLANE_HOME",
     "OVERLANE_ATTEMPT",
+    "OVERLANE_FILE_NAME",
     "OVERLANE_FROM",
     "OVERLANE_MESSAGE_ID",
     "OVERLANE_NAMESPACE",
