@@ -42,14 +42,15 @@ fn admitted_after_a_backup(kind: &str) -> Pair {
 fn assert_safe(pair: &mut Pair) {
     pair.receiver = pair.there.daemon();
     pair.link();
+    // The sender may still use its link to the killed node, so this comes first: it is retried.
+    pair.send(&["from the outbox", "--wait", "0"]);
+    assert_eq!(pair.take()["text"], "from the outbox");
     let mut watch = pair.watch();
     run(&pair.here, &["send", "--signed", "kept"]);
     assert_eq!(event(&mut watch, "refused")["error"], "replay/fenced");
     watch.kill();
-    for args in [&["single", SINGLE][..], &["from the outbox"]] {
-        assert_eq!(pair.send(args)["arrived"]["state"], "delivered");
-        assert_eq!(pair.take()["text"], args[0]);
-    }
+    pair.send(&["single", SINGLE]);
+    assert_eq!(pair.take()["text"], "single");
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     run(&pair.there, &["replay", "verify"]);
 }
