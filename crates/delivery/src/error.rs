@@ -66,7 +66,10 @@ pub enum DeliveryError {
     #[error("an idempotency key must have 1 to {KEY_MAX_BYTES} bytes")]
     BadKey,
     /// The file name is not a single path component.
-    #[error("a file name must have 1 to {} bytes, contain no slash or NUL, and not be . or ..", crate::wire::FILE_NAME_MAX_BYTES)]
+    #[error(
+        "a file name must have 1 to {} bytes, contain no slash or NUL, and not be . or ..",
+        crate::wire::FILE_NAME_MAX_BYTES
+    )]
     BadFileName,
     /// The idempotency key already names another message.
     #[error(

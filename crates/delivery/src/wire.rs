@@ -64,7 +64,8 @@ const FILE_NAME_MARK: u8 = 0xff;
 /// Checks that a name is a single path component.
 pub(crate) fn check_file_name(name: &[u8]) -> Result<(), DeliveryError> {
     let valid = name.len() <= FILE_NAME_MAX_BYTES
-        && str::from_utf8(name).is_ok_and(|it| !matches!(it, "" | "." | "..") && !it.contains(['/', '\0']));
+        && str::from_utf8(name)
+            .is_ok_and(|it| !matches!(it, "" | "." | "..") && !it.contains(['/', '\0']));
     valid.then_some(()).ok_or(DeliveryError::BadFileName)
 }
 

@@ -9,6 +9,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod folders;
 mod support;
 
 use std::fs;

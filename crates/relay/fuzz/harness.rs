@@ -1,5 +1,7 @@
 //! What must hold of any bytes at all. The fuzz targets and the test suite run the same functions.
 
+use std::path::{Component, Path};
+
 use overlane_core::Did;
 use overlane_core::wire::cbor::{Value, Writer, from_slice};
 use overlane_relay::inbox;
@@ -7,6 +9,7 @@ use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{
     self, Access, Judged, LogId, LogStore, Logs, Peer, Refusal, Retention, Rules,
 };
+use overlane_relay::manifest::Manifest;
 use overlane_relay::refs::Limits;
 use overlane_relay::refs::table::{
     Answer, Event, LinkId, Local, LocalObject, LocalPromise, Step, Tables,
@@ -15,10 +18,25 @@ use overlane_relay::refs::wire::{Body, Epoch, FRAME_MAX_BYTES, Frame, Hardness, 
 
 /// Bytes are the one form of a frame, or refused.
 pub(crate) fn refs_frame(bytes: &[u8]) {
+    manifest(bytes);
     if let Ok(frame) = Frame::from_bytes(bytes) {
         assert_eq!(frame.to_bytes(), bytes);
         // A structure that miscounts its fields reads its own bytes, but they are not one item.
         assert!(from_slice::<Value>(bytes).is_ok());
+    }
+}
+
+/// Bytes are the one form of a folder's manifest, whose paths all stay inside it, or refused.
+fn manifest(bytes: &[u8]) {
+    let length = u32::try_from(bytes.len()).unwrap_or_default().to_be_bytes();
+    let head = [&length, bytes].concat();
+    if let Ok(manifest) = Manifest::from_head(&head) {
+        assert_eq!(manifest.to_head(), Ok(head));
+        for entry in manifest.entries() {
+            let path = String::from_utf8_lossy(&entry.path);
+            let mut components = Path::new(path.as_ref()).components();
+            assert!(components.all(|it| matches!(it, Component::Normal(_))));
+        }
     }
 }
 

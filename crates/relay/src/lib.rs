@@ -5,8 +5,10 @@
 //!
 //! - [`inbox`]: mail for those who are away, held by others.
 //! - [`log`]: sets of sealed envelopes, numbered by who holds them and reconciled.
+//! - [`manifest`]: the list of files in a shared folder.
 //! - [`refs`]: names between two nodes that can be dropped, revoked and resolved.
 
 pub mod inbox;
 pub mod log;
+pub mod manifest;
 pub mod refs;

@@ -31,6 +31,7 @@
 //! | `GET /v1/events` | an [`EventLine`] a line, or as server-sent events where those are accepted |
 //! | `GET /v1/watch` | the same, and with it the right to take messages while it is read |
 //! | `GET /v1/refs` | [`ReferencesReport`] |
+//! | `POST /v1/refs/ticket` with [`TicketRequest`] | [`TicketReport`] |
 //! | `POST /v1/refs/revoke` with [`RevokeRequest`] | [`ReferenceReport`] as it is then |
 //! | `DELETE /v1/refs` with [`DropRequest`] | [`ReferenceReport`] as it was |
 //! | `POST /v1/share` with [`ShareRequest`] | [`SharedReport`] |
@@ -117,7 +118,8 @@ pub use overlay::{InvitationReport, InviteReport, InviteRequest, MemberReport, O
 pub use queue_status::{BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
 pub use references::{
     DropRequest, FetchLine, FetchRequest, FileReport, ReasonReport, ReferenceReport,
-    ReferencesReport, RevokeRequest, ShareRequest, SharedReport,
+    ReferencesReport, RevokeRequest, ShareRequest, SharedContent, SharedReport, TicketReport,
+    TicketRequest,
 };
 pub use report::verdict_word;
 pub use server::{LocalApi, OpenedStore, Renewal};

@@ -38,7 +38,8 @@ pub struct ReferenceReport {
     pub kind: String,
     /// Whether this node owns the target.
     pub own: bool,
-    /// `live`, `revoked`, or `broken` if it was hard-revoked or lost.
+    /// `live`, `revoked`, `broken` if it was hard-revoked or lost, or `unavailable` while a file or
+    /// folder that this node shares is missing or has changed.
     pub state: String,
     /// The reason, unless the reference is live.
     pub reason: Option<ReasonReport>,
@@ -64,7 +65,7 @@ pub struct ReasonReport {
 /// A shared file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileReport {
-    /// Its name.
+    /// Its name. A folder's ends with `/`.
     pub name: String,
     /// Its size in bytes.
     pub size: u64,
@@ -95,11 +96,11 @@ pub struct DropRequest {
     pub number: u64,
 }
 
-/// A request to share a file.
+/// A request to share a file or folder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShareRequest {
-    /// The file's absolute path.
+    /// Its absolute path.
     pub path: String,
 }
 
@@ -113,6 +114,49 @@ pub struct SharedReport {
     /// The file.
     #[serde(flatten)]
     pub file: FileReport,
+}
+
+/// The result of sharing a file or folder.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SharedContent {
+    /// The reference, the ticket and the metadata.
+    #[serde(flatten)]
+    pub shared: SharedReport,
+    /// The number of files in a folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<usize>,
+    /// The number of symbolic links and special files in a folder, which are not shared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<usize>,
+}
+
+/// A request for the ticket of a share.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TicketRequest {
+    /// The reference number.
+    pub number: u64,
+}
+
+impl TicketRequest {
+    /// Asks for the ticket of this reference.
+    pub const fn new(number: u64) -> Self {
+        Self { number }
+    }
+}
+
+/// The ticket of a share.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TicketReport {
+    /// The reference number.
+    pub number: u64,
+    /// The ticket, with the node's current address.
+    pub ticket: String,
+    /// Why the content cannot be fetched at present, if it cannot.
+    pub unavailable: Option<String>,
 }
 
 /// A request to fetch a file.
@@ -156,8 +200,7 @@ pub enum FetchLine {
 #[utoipa::path(get, path = "/v1/refs",
     responses((status = 200, description = "success", body = ReferencesReport), Refused))]
 pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencesReport> {
-    let kept = daemon.node.kept().await?;
-    let references = kept.iter().map(report).collect();
+    let references = reports(daemon.node.kept().await?).await?;
     Ok(Json(ReferencesReport { references }))
 }
 
@@ -191,19 +234,40 @@ pub(super) async fn drop(
     Ok(Json(was))
 }
 
-/// Shares a file and returns its ticket.
+/// Shares a file or folder and returns its ticket.
 #[utoipa::path(post, path = "/v1/share", request_body = ShareRequest,
-    responses((status = 200, description = "success", body = SharedReport), Refused))]
+    responses((status = 200, description = "success", body = SharedContent), Refused))]
 pub(super) async fn share(
     State(daemon): Shared,
     asked: Asked<ShareRequest>,
-) -> Answer<SharedReport> {
+) -> Answer<SharedContent> {
     let Json(Object(ShareRequest { path })) = asked?;
-    let offer = share::share(&daemon.node, path.as_ref()).await?;
-    Ok(Json(SharedReport {
-        number: offer.token.0,
-        ticket: offer.ticket.to_string(),
-        file: file(&offer.about, Some(path)),
+    let (offer, folder) = share::share_with_summary(&daemon.node, path.as_ref()).await?;
+    Ok(Json(SharedContent {
+        shared: SharedReport {
+            number: offer.token.0,
+            ticket: offer.ticket.to_string(),
+            file: file(&offer.about, Some(path)),
+        },
+        files: folder.map(|it| it.files),
+        skipped: folder.map(|it| it.skipped),
+    }))
+}
+
+/// Returns the ticket of a file or folder that this node shares.
+#[utoipa::path(post, path = "/v1/refs/ticket", request_body = TicketRequest,
+    responses((status = 200, description = "success", body = TicketReport), Refused))]
+pub(super) async fn share_ticket(
+    State(daemon): Shared,
+    asked: Asked<TicketRequest>,
+) -> Answer<TicketReport> {
+    let Json(Object(TicketRequest { number })) = asked?;
+    let ticket = share::ticket(&daemon.node, Token(number)).await?;
+    let reason = one(&daemon.node, number).await?.reason;
+    Ok(Json(TicketReport {
+        number,
+        ticket: ticket.to_string(),
+        unavailable: reason.map(|it| it.text),
     }))
 }
 
@@ -307,10 +371,18 @@ pub(super) fn numbers(status: &ReferenceStatus) -> (Option<String>, BTreeMap<Str
 }
 
 async fn one(node: &Node, number: u64) -> Result<ReferenceReport, ApiError> {
-    let kept = node.kept().await?;
-    let one = kept.iter().find(|kept| kept.id == Token(number));
-    let one = one.ok_or(ReferenceError::NotKept { number })?;
-    Ok(report(one))
+    let mut kept = node.kept().await?;
+    kept.retain(|kept| kept.id == Token(number));
+    Ok(reports(kept)
+        .await?
+        .pop()
+        .ok_or(ReferenceError::NotKept { number })?)
+}
+
+/// A report looks at the shared files, which blocks.
+async fn reports(kept: Vec<KeptView>) -> Result<Vec<ReferenceReport>, ApiError> {
+    let reports = tokio::task::spawn_blocking(move || kept.iter().map(report).collect());
+    reports.await.map_err(|_| ApiError::Stopping)
 }
 
 fn report(kept: &KeptView) -> ReferenceReport {
@@ -320,10 +392,19 @@ fn report(kept: &KeptView) -> ReferenceReport {
         Some(Note::Fetched { .. }) => "fetched",
         None => "other",
     };
-    let (state, why) = match &kept.state {
-        RefState::Live => ("live", None),
-        RefState::Revoked(why) => ("revoked", Some(why)),
-        RefState::Broken(why) => ("broken", Some(why)),
+    let reason = |number: Reason, text| {
+        Some(ReasonReport {
+            number: number.0,
+            text,
+        })
+    };
+    let (state, reason) = match &kept.state {
+        RefState::Live => match note.as_ref().map_or(Ok(()), share::check) {
+            Ok(()) => ("live", None),
+            Err(why) => ("unavailable", reason(Reason::FIRST_FREE, why.to_string())),
+        },
+        RefState::Revoked(why) => ("revoked", reason(why.reason, why.to_string())),
+        RefState::Broken(why) => ("broken", reason(why.reason, why.to_string())),
     };
     let from = match &note {
         Some(Note::Fetched { from, .. }) => Some(*from),
@@ -338,10 +419,7 @@ fn report(kept: &KeptView) -> ReferenceReport {
         kind: kind.to_owned(),
         own: kept.own,
         state: state.to_owned(),
-        reason: why.map(|why| ReasonReport {
-            number: why.reason.0,
-            text: why.to_string(),
-        }),
+        reason,
         from: from.map(|did| did.to_string()),
         holders: kept.holders.iter().map(ToString::to_string).collect(),
         tickets: kept.tickets,

@@ -441,7 +441,9 @@ impl Conversation {
         }
         status.info = Some(MessageInfo {
             namespace: String::from_utf8_lossy(split_label(&record.namespace).0).into_owned(),
-            file_name: split_label(&record.namespace).1.map(|it| String::from_utf8_lossy(it).into_owned()),
+            file_name: split_label(&record.namespace)
+                .1
+                .map(|it| String::from_utf8_lossy(it).into_owned()),
             bytes: record.total_bytes.into(),
             acked_bytes: self
                 .tx

@@ -93,7 +93,9 @@ impl Conversation {
         // Only a bundle carries a file name, so a file waits for the destination's answer, unless
         // that has already taken a message without acknowledging it.
         let keeps_name = file_name.is_some() && self.state(cx, 0)? != Some(SendState::Delivered);
-        let holdable = !keeps_name && bytes <= MAIL_BUNDLE_BYTES && self.progress().deposits.len() < DEPOSITS_MAX;
+        let holdable = !keeps_name
+            && bytes <= MAIL_BUNDLE_BYTES
+            && self.progress().deposits.len() < DEPOSITS_MAX;
         let action = if first < self.progress().sent {
             match cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))? {
                 Some(signed) if signed.is_valid_at(cx.now.wall_ms) => {
@@ -126,7 +128,10 @@ impl Conversation {
                 offset: first,
                 oldest: first == self.progress().low,
             };
-            let (namespace, body) = (record.namespace.slice_ref(namespace), self.body(cx, first..end)?);
+            let (namespace, body) = (
+                record.namespace.slice_ref(namespace),
+                self.body(cx, first..end)?,
+            );
             Action::Sign {
                 to,
                 token,

@@ -323,7 +323,9 @@ fn a_file_keeps_its_name_from_the_first_contact_and_as_mail() {
     let long = "n".repeat(wire::FILE_NAME_MAX_BYTES);
     let mut pair = Pair::strangers();
     pair.linked = false;
-    pair.a.statuses(Request::Send(B, vec![file("first.txt", 5)])).unwrap();
+    pair.a
+        .statuses(Request::Send(B, vec![file("first.txt", 5)]))
+        .unwrap();
     pair.run(10);
     pair.a.restart();
     pair.fetch(B);
@@ -338,8 +340,17 @@ fn a_file_keeps_its_name_from_the_first_contact_and_as_mail() {
     pair.fetch(B);
     pair.b.restart();
     let received = pair.b.drain();
-    let seen: Vec<_> = received.iter().map(|it| (it.namespace(), it.file_name(), it.body.len())).collect();
-    assert_eq!(seen, [("text", Some("first.txt"), 5), (&long[..64], Some(long.as_str()), 3 * PART_BYTES)]);
+    let seen: Vec<_> = received
+        .iter()
+        .map(|it| (it.namespace(), it.file_name(), it.body.len()))
+        .collect();
+    assert_eq!(
+        seen,
+        [
+            ("text", Some("first.txt"), 5),
+            (&long[..64], Some(long.as_str()), 3 * PART_BYTES)
+        ]
+    );
 }
 
 #[test]
@@ -358,7 +369,13 @@ fn a_file_name_that_is_a_path_is_neither_sent_nor_accepted() {
     };
     assert!(decodes("..."));
     for name in ["", ".", "..", "../x", "/x", "a\0", &"n".repeat(256)] {
-        let refused = pair.a.statuses(Request::Send(B, vec![file(name, 1)])).unwrap_err();
-        assert_eq!((refused.code(), decodes(name)), ("delivery/bad_file_name", false));
+        let refused = pair
+            .a
+            .statuses(Request::Send(B, vec![file(name, 1)]))
+            .unwrap_err();
+        assert_eq!(
+            (refused.code(), decodes(name)),
+            ("delivery/bad_file_name", false)
+        );
     }
 }

@@ -137,15 +137,18 @@ pub(super) enum Command {
     /// Name, list and block other accounts
     #[command(subcommand, after_help = "Example: overlane contact add bob TICKET")]
     Contact(Contact),
-    /// Share a file and print its ticket
+    /// Share a file or folder and print its ticket
     ///
-    /// The node serves the file from its current path, also after a restart, until you run
-    /// `overlane ref revoke`. Anyone with the ticket can fetch it.
-    #[command(after_help = "Example: overlane share notes.txt")]
+    /// The node serves it from its current path, also after a restart, until you run
+    /// `overlane ref revoke`. Anyone with the ticket can fetch it. Only the ticket goes to standard
+    /// output. Symbolic links inside a folder are skipped.
+    #[command(
+        after_help = "Example: overlane share notes.txt\n         TICKET=$(overlane share photos)"
+    )]
     Share(Share),
-    /// Download a shared file
+    /// Download a shared file or folder
     ///
-    /// The download goes to a temporary file, which is renamed once its hash is verified. It pauses
+    /// The download gets its final name once its hash is verified, and never overwrites. It pauses
     /// while either node is offline. Run the command again to resume an interrupted download.
     #[command(after_help = "Example: overlane fetch TICKET -o notes.txt")]
     Fetch(Fetch),
@@ -442,7 +445,8 @@ pub(super) enum Peer {
 
 #[derive(Debug, Args)]
 pub(super) struct Share {
-    /// The file
+    /// The file or folder
+    #[arg(value_name = "PATH")]
     pub(super) file: PathBuf,
 }
 
@@ -450,8 +454,8 @@ pub(super) struct Share {
 pub(super) struct Fetch {
     /// The ticket from `overlane share`, or - for standard input
     pub(super) ticket: String,
-    /// Where to save it [default: its original name, in the current directory]
-    #[arg(long, short, value_name = "FILE")]
+    /// The file or folder to create, or - for standard output [default: its original name]
+    #[arg(long, short, value_name = "PATH")]
     pub(super) output: Option<PathBuf>,
     /// Release the reference after the download
     #[arg(long)]
@@ -488,7 +492,7 @@ pub(super) enum Inbox {
         /// Wait this long for each message
         #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = seconds::<u32, 86_400>)]
         wait: u32,
-        /// Save each body as DIR/DIGEST.body, and print the path
+        /// Save each body in DIR, under its file name or as DIGEST.body, and print the path
         #[arg(long, value_name = "DIR")]
         save: Option<PathBuf>,
     },
@@ -509,6 +513,12 @@ pub(super) enum Refs {
     Show {
         /// The reference number from `overlane ref list`
         #[arg(value_parser = number)]
+        number: u64,
+    },
+    /// Print the ticket of a file or folder that you shared
+    #[command(after_help = "Example: overlane ref ticket 1")]
+    Ticket {
+        /// The reference number from `overlane ref list`
         number: u64,
     },
     /// Release a reference; its tickets stop working
@@ -588,7 +598,7 @@ pub(super) struct Watch {
     /// Also print events, such as link changes and refused messages
     #[arg(long)]
     pub(super) events: bool,
-    /// Save bodies that are binary or larger than 4 KiB as DIR/DIGEST.body, and print the path
+    /// Save files under their names in DIR, and binary bodies or those over 4 KiB as DIGEST.body
     #[arg(long, value_name = "DIR")]
     pub(super) save: Option<PathBuf>,
 }

@@ -1,87 +1,76 @@
-//! `ref list | show | drop | revoke`: the references that the running node keeps.
+//! `ref list | show | ticket | drop | revoke`: the references that the running node stores.
 
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_node::api::{
-    Client, DropRequest, FileReport, ReferenceReport, ReferencesReport, RevokeRequest,
+    Client, DropRequest, ReferenceReport, ReferencesReport, RevokeRequest, TicketReport,
+    TicketRequest, counted,
 };
 use overlane_node::home::Home;
 
 use super::args::Refs;
 use super::ask;
-use super::output::{Done, Failure, Output};
+use super::output::{Done, Failure, Output, Text, notice, size};
 
-/// Does what was asked about references.
 pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, Failure> {
-    match asked {
-        Refs::List => list(home, output),
-        Refs::Show { number } => show(home, *number, output),
-        Refs::Drop { number } => drop_one(home, *number, output),
+    match *asked {
+        Refs::List => output.answer(&stored(home)?, |report| list(report, output))?,
+        Refs::Show { number } => output.answer(&find(home, number)?, |it| details(it, output))?,
+        Refs::Ticket { number } => {
+            let report: TicketReport = call(
+                home,
+                Method::POST,
+                "/v1/refs/ticket",
+                &TicketRequest::new(number),
+            )?;
+            output.answer(&report, |report| Text::new(&report.ticket))?;
+            if let Some(reason) = &report.unavailable {
+                notice(format_args!(
+                    "warning: it cannot be fetched at present: {reason}"
+                ));
+            }
+        }
+        Refs::Drop { number } => {
+            let dropped: ReferenceReport =
+                call(home, Method::DELETE, "/v1/refs", &DropRequest { number })?;
+            output.answer(&dropped, |_| format!("Dropped reference {number}."))?;
+        }
         Refs::Revoke {
             number,
             hard,
-            reason,
-        } => revoke(home, *number, *hard, reason, output),
-    }
-}
-
-fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
-    output.answer(&kept(home)?, |report| {
-        if report.references.is_empty() {
-            return format!(
-                "no references; share a file: {} share FILE",
-                output.overlane
-            );
+            ref reason,
+        } => {
+            let reason = reason.clone();
+            let asked = RevokeRequest {
+                number,
+                hard,
+                reason,
+            };
+            let revoked: ReferenceReport = call(home, Method::POST, "/v1/refs/revoke", &asked)?;
+            output.answer(&revoked, |revoked| match revoked.holders.len() {
+                0 => format!("Revoked reference {number}."),
+                holders => format!(
+                    "Revoked reference {number}. {} will be notified when reachable.",
+                    counted(holders, "holder")
+                ),
+            })?;
         }
-        let lines: Vec<String> = report.references.iter().map(in_a_line).collect();
-        lines.join("\n")
-    })?;
+    }
     Ok(Done::Yes)
 }
 
-fn show(home: &Home, number: u64, output: &Output) -> Result<Done, Failure> {
-    let kept = kept(home)?.references;
-    let one = kept.into_iter().find(|one| one.number == number);
-    let Some(one) = one else {
-        let message = format!("no reference is kept under the number {number}");
-        return Err(Failure::new("refs/not_kept", Fault::Usage, message));
-    };
-    output.answer(&one, in_full)?;
-    Ok(Done::Yes)
+fn find(home: &Home, number: u64) -> Result<ReferenceReport, Failure> {
+    let found = stored(home)?
+        .references
+        .into_iter()
+        .find(|it| it.number == number);
+    found.ok_or_else(|| {
+        let message = format!("there is no reference {number}");
+        Failure::new("refs/not_kept", Fault::Usage, message)
+    })
 }
 
-fn drop_one(home: &Home, number: u64, output: &Output) -> Result<Done, Failure> {
-    let was: ReferenceReport = call(home, Method::DELETE, "/v1/refs", &DropRequest { number })?;
-    output.answer(&was, |was| {
-        format!("dropped: {}", in_a_line(was).trim_start())
-    })?;
-    Ok(Done::Yes)
-}
-
-fn revoke(
-    home: &Home,
-    number: u64,
-    hard: bool,
-    reason: &str,
-    output: &Output,
-) -> Result<Done, Failure> {
-    let asked = RevokeRequest {
-        number,
-        hard,
-        reason: reason.to_owned(),
-    };
-    let now: ReferenceReport = call(home, Method::POST, "/v1/refs/revoke", &asked)?;
-    output.answer(&now, |now| {
-        let told = match now.holders.len() {
-            0 => "nobody holds it".to_owned(),
-            holders => format!("{holders} who hold it are told, as soon as they can be reached"),
-        };
-        format!("{}\n{told}", in_a_line(now).trim_start())
-    })?;
-    Ok(Done::Yes)
-}
-
-fn kept(home: &Home) -> Result<ReferencesReport, Failure> {
+fn stored(home: &Home) -> Result<ReferencesReport, Failure> {
     let client = Client::of(home);
     ask(async {
         let report = client.get("/v1/refs").await;
@@ -102,58 +91,62 @@ fn call<T: serde::de::DeserializeOwned>(
     })
 }
 
-/// What another node said stays off this terminal's control.
-pub(super) fn quoted(text: &str) -> String {
-    text.chars().flat_map(char::escape_debug).collect()
-}
-
-fn in_a_line(one: &ReferenceReport) -> String {
-    let what = one.file.as_ref().map_or_else(String::new, |file| {
-        format!("  {}  {} bytes", quoted(&file.name), file.size)
-    });
-    let whose = match (&one.from, one.holders.len()) {
-        (Some(from), _) => format!("  of {from}"),
-        (None, 0) => String::new(),
-        (None, 1) => "  held by 1 other".to_owned(),
-        (None, holders) => format!("  held by {holders} others"),
-    };
-    let reason = one.reason.as_ref();
-    let reason = reason.map_or_else(String::new, |why| format!(": {}", quoted(&why.text)));
-    let (number, kind, state) = (one.number, &one.kind, &one.state);
-    format!("{number:>4}  {kind:<8}{what}{whose}  {state}{reason}")
-}
-
-fn in_full(one: &ReferenceReport) -> String {
-    let mut text = format!(
-        "  number   {}\n  kind     {}\n  state    {}",
-        one.number, one.kind, one.state
-    );
-    if let Some(why) = &one.reason {
-        text += &format!("\n  reason   {} ({})", quoted(&why.text), why.number);
+fn list(report: &ReferencesReport, output: &Output) -> Text {
+    if report.references.is_empty() {
+        return Text::new(format!(
+            "No references. To share a file or folder: {} share PATH",
+            output.overlane
+        ));
     }
-    if let Some(FileReport {
-        name,
-        size,
-        hash,
-        path,
-    }) = &one.file
-    {
-        text += &format!(
-            "\n  name     {}\n  size     {size} bytes\n  hash     {hash}",
-            quoted(name)
-        );
-        if let Some(path) = path {
-            text += &format!("\n  path     {path}");
+    report.references.iter().map(summary).collect()
+}
+
+fn summary(one: &ReferenceReport) -> String {
+    let file = one
+        .file
+        .as_ref()
+        .map(|file| format!("  {}  {}", file.name, size(file.size)));
+    let whose = match (&one.from, one.holders.len()) {
+        (Some(from), _) => format!("  from {from}"),
+        (None, 0) => String::new(),
+        (None, holders) => format!("  {}", counted(holders, "holder")),
+    };
+    let reason = one.reason.as_ref().map(|why| format!(": {}", why.text));
+    let (file, reason) = (file.unwrap_or_default(), reason.unwrap_or_default());
+    let (number, kind, state) = (one.number, &one.kind, &one.state);
+    format!("{number:>4}  {kind:<8}{file}{whose}  {state}{reason}")
+}
+
+fn details(one: &ReferenceReport, output: &Output) -> Text {
+    let mut text = Text::new(format!(
+        "Reference {}: {}, {}",
+        one.number, one.kind, one.state
+    ));
+    if let Some(why) = &one.reason {
+        text.field("reason", &why.text).detail("code", why.number);
+    }
+    if let Some(file) = &one.file {
+        text.field("name", &file.name)
+            .field("size", size(file.size))
+            .field("hash", &file.hash);
+        if let Some(path) = &file.path {
+            text.field("path", path);
         }
     }
     if let Some(from) = &one.from {
-        text += &format!("\n  of       {from}");
+        text.field("owner", from);
+    }
+    for holder in &one.holders {
+        text.field("holder", holder);
     }
     if one.own {
-        text += &format!("\n  tickets  {}", one.tickets);
-        for holder in &one.holders {
-            text += &format!("\n  held by  {holder}");
-        }
+        text.detail("tickets", one.tickets);
+    }
+    if one.kind == "shared" && one.state == "live" {
+        text.line(format_args!(
+            "To print its ticket: {} ref ticket {}",
+            output.overlane, one.number
+        ));
     }
     text
 }

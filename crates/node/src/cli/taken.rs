@@ -38,7 +38,9 @@ pub(super) fn show(
 ) -> Result<(), Failure> {
     // Two digits a byte.
     let body_bytes = message.body.len() / 2;
-    let saved = save.map(|dir| save_body(queued, &message, dir)).transpose()?;
+    let saved = save
+        .map(|dir| save_body(queued, &message, dir))
+        .transpose()?;
     if saved.is_some() && body_bytes > SHORT_BODY_BYTES {
         (message.body, message.text) = (String::new(), None);
     }
@@ -55,7 +57,11 @@ pub(super) fn show(
 }
 
 /// A message without a file name is named after its digest.
-fn save_body(queued: &ReceivedMessage, message: &TakenMessage, dir: &SaveDir) -> Result<String, Failure> {
+fn save_body(
+    queued: &ReceivedMessage,
+    message: &TakenMessage,
+    dir: &SaveDir,
+) -> Result<String, Failure> {
     let body = hex::decode(&message.body)
         .map_err(|cause| Failure::new("api/broken", Fault::Unreachable, cause.to_string()))?;
     if let Some(name) = &queued.file_name {

@@ -1,7 +1,7 @@
 //! `watch`: messages as they are admitted.
 
-use overlane_node::api::{Client, EventLine, Lines, counted};
 use overlane_node::api::delivery::ReceivedMessage;
+use overlane_node::api::{Client, EventLine, Lines, counted};
 use overlane_node::home::Home;
 
 use super::args::Watch;

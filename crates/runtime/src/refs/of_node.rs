@@ -124,17 +124,31 @@ impl Node {
     /// # Errors
     /// [`ReferenceError`]
     pub async fn ticket(&self, token: Token) -> Result<Ticket, ReferenceError> {
-        let secret = self.parts().identity.nonce();
+        self.admit_ticket(token, self.parts().identity.nonce())
+            .await
+    }
+
+    /// Makes `secret` lead to a kept reference.
+    pub(crate) async fn admit_ticket(
+        &self,
+        token: Token,
+        secret: [u8; 32],
+    ) -> Result<Ticket, ReferenceError> {
         let ask = Ask::Admit(token, ticket_digest(&secret));
         self.parts().refs.ask(ask, None, Vec::new()).await?;
+        Ok(self.ticket_with(secret))
+    }
+
+    /// The ticket for a secret that was admitted before.
+    pub(crate) fn ticket_with(&self, secret: [u8; 32]) -> Ticket {
         let url = self
             .current_url()
             .filter(|url| url.len() <= TICKET_URL_MAX_BYTES);
-        Ok(Ticket {
+        Ticket {
             peer: self.did(),
             url,
             secret,
-        })
+        }
     }
 
     /// Exchanges a ticket for its reference. The issuing node is reached by a direct link if

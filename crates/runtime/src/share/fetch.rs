@@ -5,7 +5,7 @@ use futures_util::stream::{self, Stream, StreamExt};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 
-use super::note::{About, Note, Wanted};
+use super::note::{About, IS_FOLDER, Note, Wanted};
 use super::{PART_BYTES, PARTS_AHEAD, ShareError};
 use crate::node::Node;
 use crate::refs::{CallError, Reason, Ref, RefState, Reply, Ticket, Token};
@@ -108,8 +108,12 @@ async fn redeem(
     digest: [u8; 32],
 ) -> Result<(Ref, Token, About), ShareError> {
     let file = node.redeem(ticket).await?;
-    let wanted = to_vec(&Wanted::About);
-    let Reply { bytes, .. } = file.send(wanted, &[]).await?.await?;
+    let Reply { bytes, .. } = match file.send(to_vec(&Wanted::About), &[]).await?.await {
+        Err(CallError::Refused(why)) if why == IS_FOLDER => {
+            file.send(to_vec(&Wanted::Folder), &[]).await?.await?
+        }
+        reply => reply?,
+    };
     let about: About = from_slice(&bytes).map_err(|_| ShareError::NotAFile {
         what: "it returned no valid file metadata",
     })?;

@@ -1,51 +1,88 @@
-//! The side that has the file.
+//! Offers files and folders to other nodes.
 
-use std::fs::{File, Metadata};
-use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use tokio::task::spawn_blocking;
 
-use super::note::{About, Note, Wanted};
-use super::{NAME_MAX_BYTES, PART_BYTES, ShareError};
+use super::note::{About, IS_FOLDER, Note, Wanted};
+use super::source::{Source, Unavailable};
+use super::{FolderSummary, PART_BYTES, ShareError};
 use crate::node::Node;
-use crate::refs::{Answer, Call, RefState, ReferenceError, Service, Ticket, Token};
+use crate::refs::{Answer, Call, CallError, RefState, ReferenceError, Service, Ticket, Token};
 
-/// A shared file.
+/// A shared file or folder.
 #[derive(Debug)]
 pub struct Offer {
-    /// The token of its stored reference.
+    /// The number of its reference.
     pub token: Token,
-    /// The ticket. Anyone who has it can fetch the file.
+    /// Lets anyone who has it fetch the content.
     pub ticket: Ticket,
-    /// The file's metadata.
+    /// Its name, size and hash.
     pub about: About,
 }
 
-/// Shares a file until its reference is revoked, also across restarts.
+/// Shares a file or folder until its reference is revoked or dropped, also across restarts.
 ///
 /// # Errors
-/// [`ShareError`] if the file cannot be read or a limit is reached.
+/// The path cannot be read or shared, or a limit of the references is reached.
 pub async fn share(node: &Node, path: &Path) -> Result<Offer, ShareError> {
+    Ok(share_with_summary(node, path).await?.0)
+}
+
+/// Like [`share`], and also says what a folder contains.
+///
+/// # Errors
+/// Those of [`share`].
+pub async fn share_with_summary(
+    node: &Node,
+    path: &Path,
+) -> Result<(Offer, Option<FolderSummary>), ShareError> {
     let path = path.to_owned();
-    let looked = spawn_blocking(move || look_at(&path)).await;
-    let shared = looked.map_err(|_| ReferenceError::Closed)??;
-    let (about, note) = (shared.about.clone(), shared.note().to_bytes());
-    let of = node.export(shared).await?;
-    let token = of.token(&note).await?;
-    let ticket = node.ticket(token).await?;
-    Ok(Offer {
-        token,
-        ticket,
-        about,
+    let inspected = spawn_blocking(move || Source::inspect(&path)).await;
+    let (note, summary) = inspected.map_err(|_| ReferenceError::Closed)??;
+    let secret = node.parts().identity.nonce();
+    let (about, bytes) = (note.about().clone(), note.to_bytes_with(&secret));
+    let service = Shared::of(note).ok_or(ReferenceError::Closed)?;
+    let token = node.export(service).await?.token(&bytes).await?;
+    let ticket = node.admit_ticket(token, secret).await?;
+    Ok((
+        Offer {
+            token,
+            ticket,
+            about,
+        },
+        summary,
+    ))
+}
+
+/// The ticket of something that this node shares, with the node's current address.
+///
+/// Version 0.1.0 did not store its tickets, so each call for one of its shares issues another.
+///
+/// # Errors
+/// The reference is unknown, revoked, or not a share of this node.
+pub async fn ticket(node: &Node, token: Token) -> Result<Ticket, ShareError> {
+    let number = token.0;
+    let kept = node.kept().await?.into_iter().find(|kept| kept.id == token);
+    let kept = kept.ok_or(ReferenceError::NotKept { number })?;
+    let Some((Note::Shared { .. }, secret)) = Note::read_with_secret(&kept.note) else {
+        return Err(ShareError::NotShared { number });
+    };
+    Ok(match (kept.state, secret) {
+        (RefState::Revoked(why) | RefState::Broken(why), _) => Err(CallError::Broken(why))?,
+        (RefState::Live, None) => node.ticket(token).await?,
+        // The node stopped in the middle of `share`.
+        (RefState::Live, Some(secret)) if kept.tickets == 0 => {
+            node.admit_ticket(token, secret).await?
+        }
+        (RefState::Live, Some(secret)) => node.ticket_with(secret),
     })
 }
 
-/// Resumes sharing the files of an earlier run, and returns their number.
+/// Offers everything again that was shared before this process started, and returns the count.
 ///
 /// # Errors
 /// [`ReferenceError`]
@@ -53,9 +90,7 @@ pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
     let mut restored = 0;
     for kept in node.kept().await? {
         let live = kept.own && kept.state == RefState::Live && !kept.attached;
-        if let (true, Some(note)) = (live, Note::read(&kept.note))
-            && let Some(shared) = SharedFile::noted(note)
-        {
+        if let Some(shared) = Note::read(&kept.note).filter(|_| live).and_then(Shared::of) {
             node.attach(kept.id, shared).await?;
             restored += 1;
         }
@@ -63,128 +98,77 @@ pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
     Ok(restored)
 }
 
-/// The service of the shared file that a kept reference's note describes.
+/// The service of the share that a kept reference's note describes.
 pub(crate) fn service_of(note: &[u8]) -> Option<Arc<dyn Service>> {
-    Some(Arc::new(SharedFile::noted(Note::read(note)?)?))
+    Some(Arc::new(Shared::of(Note::read(note)?)?))
 }
 
-/// The service of one file.
-struct SharedFile {
+/// The service of one file or folder.
+#[derive(Clone)]
+struct Shared {
     path: PathBuf,
     modified_ns: u64,
     about: About,
+    /// Saves listing a folder for every part.
+    source: Arc<Mutex<Option<Arc<Source>>>>,
 }
 
-impl SharedFile {
-    fn note(&self) -> Note {
-        Note::Shared {
-            path: self.path.clone(),
-            modified_ns: self.modified_ns,
-            about: self.about.clone(),
-        }
+impl Shared {
+    fn of(note: Note) -> Option<Self> {
+        let Note::Shared {
+            path,
+            modified_ns,
+            about,
+        } = note
+        else {
+            return None;
+        };
+        Some(Self {
+            path,
+            modified_ns,
+            about,
+            source: Arc::default(),
+        })
     }
 
-    fn noted(note: Note) -> Option<Self> {
-        match note {
-            Note::Shared {
-                path,
-                modified_ns,
-                about,
-            } => Some(Self {
-                path,
-                modified_ns,
-                about,
-            }),
-            Note::Fetched { .. } => None,
-        }
+    fn source(&self, refresh: bool) -> Result<Arc<Source>, Unavailable> {
+        let mut cached = self.source.lock().unwrap_or_else(PoisonError::into_inner);
+        let source = match cached.take().filter(|_| !refresh) {
+            Some(source) => source,
+            None => Arc::new(Source::reopen(&self.path, self.modified_ns, &self.about)?),
+        };
+        Ok(Arc::clone(cached.insert(source)))
+    }
+
+    fn answer(&self, wanted: Wanted) -> Result<Vec<u8>, Unavailable> {
+        let Wanted::Part { at, bytes } = wanted else {
+            return self.source(true).map(|_| to_vec(&self.about));
+        };
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(PART_BYTES);
+        // The same content may be back under another inode.
+        let part = self.source(false)?.read(at, bytes);
+        part.or_else(|_| Ok(self.source(true)?.read(at, bytes)?))
     }
 }
 
 #[async_trait]
-impl Service for SharedFile {
+impl Service for Shared {
     async fn call(&self, call: Call) -> Answer {
-        match from_slice(&call.bytes) {
-            Ok(Wanted::About) => Answer::bytes(to_vec(&self.about)),
-            Ok(Wanted::Part { at, bytes }) => {
-                let (path, size, modified_ns) =
-                    (self.path.clone(), self.about.size, self.modified_ns);
-                let read = spawn_blocking(move || part(&path, size, modified_ns, at, bytes)).await;
-                match read {
-                    Ok(Ok(part)) => Answer::bytes(part),
-                    Ok(Err(error)) => {
-                        tracing::warn!(path = %self.path.display(), %error, "cannot serve a shared file");
-                        // Where it is, is nobody's business.
-                        Answer::refuse("the file has changed or is no longer readable")
-                    }
-                    Err(_) => Answer::refuse("the node is shutting down"),
-                }
+        let wanted = match from_slice(&call.bytes) {
+            Ok(Wanted::About) if self.about.is_folder() => {
+                return Answer::refuse(IS_FOLDER);
             }
-            Err(_) => Answer::refuse(
-                "unsupported call: a shared file serves only its metadata and blocks",
-            ),
+            Ok(wanted) => wanted,
+            Err(_) => return Answer::refuse("unknown request for a shared file"),
+        };
+        let shared = self.clone();
+        match spawn_blocking(move || shared.answer(wanted)).await {
+            Ok(Ok(bytes)) => Answer::bytes(bytes),
+            Ok(Err(error)) => {
+                tracing::warn!(path = %self.path.display(), %error, "cannot serve a shared file");
+                Answer::refuse(&format!("the share is unavailable: {error}"))
+            }
+            Err(_) => Answer::refuse("the node is shutting down"),
         }
     }
-}
-
-fn part(path: &Path, size: u64, modified_ns: u64, at: u64, bytes: u32) -> io::Result<Vec<u8>> {
-    let mut file = File::open(path)?;
-    let now = file.metadata()?;
-    if now.len() != size || modified(&now) != modified_ns {
-        return Err(io::Error::other("it has changed since it was shared"));
-    }
-    let bytes = u64::from(bytes).min(PART_BYTES as u64);
-    file.seek(SeekFrom::Start(at.min(size)))?;
-    let mut part = Vec::new();
-    file.take(bytes).read_to_end(&mut part)?;
-    Ok(part)
-}
-
-/// What a file is; reads all of it.
-fn look_at(path: &Path) -> Result<SharedFile, ShareError> {
-    let unreadable = |cause: io::Error| ShareError::Unreadable {
-        path: path.to_owned(),
-        cause: cause.to_string(),
-    };
-    let no_file = |what| ShareError::NoFile {
-        path: path.to_owned(),
-        what,
-    };
-    let whole = path.canonicalize().map_err(unreadable)?;
-    let text = whole
-        .to_str()
-        .ok_or(no_file("its path is not valid UTF-8"))?;
-    if !ShareError::path_fits(text) {
-        return Err(no_file(ShareError::PATH_TOO_LONG));
-    }
-    let name = whole.file_name().and_then(|name| name.to_str());
-    let name = name.ok_or(no_file("it has no name"))?;
-    let fits = name.len() <= NAME_MAX_BYTES;
-    let name = fits.then(|| name.to_owned());
-    let name = name.ok_or(no_file("its name is too long"))?;
-    let file = File::open(&whole).map_err(unreadable)?;
-    let metadata = file.metadata().map_err(unreadable)?;
-    if !metadata.is_file() {
-        return Err(no_file("it is a directory or a device"));
-    }
-    let mut hasher = blake3::Hasher::new();
-    let size = io::copy(&mut { file }, &mut hasher).map_err(unreadable)?;
-    if size != metadata.len() {
-        return Err(no_file("it is being modified"));
-    }
-    let about = About {
-        name,
-        size,
-        hash: *hasher.finalize().as_bytes(),
-    };
-    Ok(SharedFile {
-        modified_ns: modified(&metadata),
-        path: whole,
-        about,
-    })
-}
-
-fn modified(metadata: &Metadata) -> u64 {
-    let modified = metadata.modified().ok();
-    let since = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    since.map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(0))
 }

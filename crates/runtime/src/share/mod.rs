@@ -1,38 +1,48 @@
-//! File sharing, built on references. One node shares a file and hands out a ticket. Anyone with
-//! the ticket can fetch the file in blocks and resume after either node goes offline or restarts.
-//! The owner can revoke access, with a reason.
+//! Shares files and folders by reference.
 //!
-//! The file is not copied; it is read on demand. If it changes, requests are refused. Check a
-//! completed download against [`About::hash`].
+//! One node calls [`share`] and hands out the ticket. Another node fetches the content in parts,
+//! checks it against its hash, and resumes after either node was offline or restarted. The owner can
+//! revoke it for everyone, with a reason.
+//!
+//! The content stays where it is and is read on request, so a fetch fails once it has changed. A
+//! folder travels as one stream of a manifest and its files, which [`Download`] unpacks.
 
+mod download;
 mod error;
 mod fetch;
 mod file;
+mod folder;
 mod note;
 
+mod source;
+mod unpack;
+
+pub use download::Download;
 pub use error::ShareError;
 pub use fetch::Fetch;
 pub(crate) use file::service_of;
-pub use file::{Offer, restore, share};
+pub use file::{Offer, restore, share, share_with_summary, ticket};
+pub use folder::FolderSummary;
 pub use note::{About, Note};
+pub use source::{Unavailable, check};
 
 use crate::refs::BODY_MAX_BYTES;
 
-/// The maximum size of one block of a file.
+/// The most bytes in one part.
 pub const PART_BYTES: usize = 60 * 1024;
 
 const _: () = assert!(PART_BYTES <= BODY_MAX_BYTES, "a part fits an answer");
 
-/// The number of block requests that a download keeps in flight.
+/// Parts that one fetch requests ahead.
 pub const PARTS_AHEAD: usize = 8;
 
-/// The longest name of a file, in bytes.
+/// The longest name of a shared file or folder, in bytes. A folder's includes its final `/`.
 pub const NAME_MAX_BYTES: usize = 255;
 
-/// The longest path of a shared file, in bytes.
+/// The longest path of a shared file or folder, in bytes.
 pub const PATH_MAX_BYTES: usize = 3 * 1024;
 
 const _: () = assert!(
     PATH_MAX_BYTES + NAME_MAX_BYTES + 256 <= crate::refs::NOTE_MAX_BYTES,
-    "what is noted of a file fits beside a kept reference"
+    "a note fits beside a kept reference"
 );

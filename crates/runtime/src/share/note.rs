@@ -7,16 +7,26 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 
 use super::{NAME_MAX_BYTES, PATH_MAX_BYTES};
 
-/// A file's metadata.
+/// The metadata of a shared file or folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct About {
-    /// Its name, without a directory.
+    /// Its name, without a directory. A folder's ends with `/`.
     pub name: String,
     /// Its size, in bytes.
     pub size: u64,
     /// The BLAKE3 hash of its content.
     pub hash: [u8; 32],
 }
+
+impl About {
+    /// Whether it is a folder. `size` and `hash` are then those of its manifest and files together.
+    pub fn is_folder(&self) -> bool {
+        self.name.ends_with('/')
+    }
+}
+
+/// Starts a note of version 2: `[2, ticket secret, note]`.
+const WITH_SECRET: u8 = 2;
 
 /// The note stored with a file's reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +35,8 @@ pub enum Note {
     Shared {
         /// Its path.
         path: PathBuf,
-        /// Its modification time, in nanoseconds since the Unix epoch.
+        /// Its modification time, in nanoseconds since the Unix epoch. For a folder, a hash of the
+        /// names, sizes and modification times in it.
         modified_ns: u64,
         /// Its metadata when it was shared.
         about: About,
@@ -44,7 +55,28 @@ pub enum Note {
 impl Note {
     /// Decodes a note. Returns `None` for other data, such as an application's own note.
     pub fn read(bytes: &[u8]) -> Option<Self> {
-        from_slice(bytes).ok()
+        Self::read_with_secret(bytes).map(|(note, _)| note)
+    }
+
+    /// Also returns the secret of the share's ticket, which version 0.1.0 did not store.
+    pub(super) fn read_with_secret(bytes: &[u8]) -> Option<(Self, Option<[u8; 32]>)> {
+        let mut reader = Reader::new(bytes);
+        if reader.expect_array(3).is_err() {
+            return Some((from_slice(bytes).ok()?, None));
+        }
+        reader.u8().ok().filter(|version| *version == WITH_SECRET)?;
+        let (secret, note) = (reader.value().ok()?, reader.value().ok()?);
+        reader.finish().ok().map(|()| (note, Some(secret)))
+    }
+
+    pub(super) fn to_bytes_with(&self, secret: &[u8; 32]) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer
+            .array(3)
+            .uint(WITH_SECRET.into())
+            .value(secret)
+            .value(self);
+        writer.into_bytes()
     }
 
     /// Encodes the note.
@@ -60,11 +92,18 @@ impl Note {
     }
 }
 
+/// A folder's refusal of [`Wanted::About`]. Version 0.1.0 shows it, instead of saving the folder's
+/// stream as a file; later versions recognise it. It is part of the protocol.
+pub(super) const IS_FOLDER: &str =
+    "this is a folder; fetching it needs a newer version of Overlane";
+
 /// A call to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
     /// What it is.
     About,
+    /// Like `About`, from a node that can unpack a folder.
+    Folder,
     /// Some of its bytes.
     Part { at: u64, bytes: u32 },
 }
@@ -135,6 +174,7 @@ impl Encode for Wanted {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::About => writer.array(1).uint(0),
+            Self::Folder => writer.array(1).uint(2),
             Self::Part { at, bytes } => writer.array(3).uint(1).value(at).value(bytes),
         };
     }
@@ -146,6 +186,7 @@ impl<'a> Decode<'a> for Wanted {
         let fields = reader.array()?;
         match (reader.u8()?, fields) {
             (0, 1) => Ok(Self::About),
+            (2, 1) => Ok(Self::Folder),
             (1, 3) => Ok(Self::Part {
                 at: reader.value()?,
                 bytes: reader.value()?,
@@ -189,10 +230,16 @@ mod tests {
             },
         ] {
             assert_eq!(Note::read(&note.to_bytes()), Some(note.clone()));
+            let stored = Note::read_with_secret(&note.to_bytes_with(&[5; 32]));
+            assert_eq!(stored, Some((note.clone(), Some([5; 32]))));
             assert_eq!(note.about(), &about);
         }
         assert_eq!(Note::read(b"another program's"), None);
-        for wanted in [Wanted::About, Wanted::Part { at: 1, bytes: 2 }] {
+        for wanted in [
+            Wanted::About,
+            Wanted::Folder,
+            Wanted::Part { at: 1, bytes: 2 },
+        ] {
             assert_eq!(from_slice::<Wanted>(&to_vec(&wanted)), Ok(wanted));
         }
         let long = About {

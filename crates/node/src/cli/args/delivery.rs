@@ -37,7 +37,7 @@ pub(in crate::cli) struct Recv {
     pub(in crate::cli) timeout: Option<Duration>,
     #[command(flatten)]
     pub(in crate::cli) selection: Selection,
-    /// Save each body as DIR/ID.body, and print the path
+    /// Save each body in DIR, under its file name or as ID.body, and print the path
     #[arg(long, value_name = "DIR")]
     pub(in crate::cli) save: Option<PathBuf>,
     /// Print each message with its id, and leave the acknowledgement to `overlane ack`
@@ -48,7 +48,8 @@ pub(in crate::cli) struct Recv {
     pub(in crate::cli) lease: Option<Duration>,
     /// Run this shell command with each body on its standard input, and acknowledge on exit code 0
     ///
-    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_FROM, OVERLANE_FROM_NAME, OVERLANE_NAMESPACE and OVERLANE_ATTEMPT.
+    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_FROM, OVERLANE_FROM_NAME, OVERLANE_NAMESPACE, OVERLANE_FILE_NAME and
+    /// OVERLANE_ATTEMPT.
     /// A failed message is retried with backoff, and parked if it keeps failing.
     #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "save"], value_parser = shell_command)]
     pub(in crate::cli) exec: Option<String>,

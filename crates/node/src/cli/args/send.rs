@@ -34,7 +34,7 @@ pub(in crate::cli) struct Send {
     /// The message body, or - for standard input
     #[arg(conflicts_with = "file")]
     pub(in crate::cli) text: Option<String>,
-    /// Read the body from this file, or - for standard input
+    /// Send this file with its name, or - for standard input
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) file: Option<PathBuf>,
     /// Send each line of standard input as a message; exit code 0 once all are accepted

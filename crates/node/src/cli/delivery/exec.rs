@@ -78,7 +78,10 @@ fn run(home: &Home, command: &str, message: &ReceivedMessage) -> Result<ExitStat
         Command::new("/bin/sh")
             .args(["-c", command])
             .env("OVERLANE_MESSAGE_ID", &message.id)
-            .env("OVERLANE_FILE_NAME", safe_name(message.file_name.as_deref().unwrap_or_default()))
+            .env(
+                "OVERLANE_FILE_NAME",
+                safe_name(message.file_name.as_deref().unwrap_or_default()),
+            )
             .env("OVERLANE_FROM", &message.from)
             .env(
                 "OVERLANE_FROM_NAME",

@@ -12,7 +12,7 @@ use tempfile::NamedTempFile;
 use crate::cli::output::Failure;
 
 /// The longest name that common file systems allow.
-const FILE_NAME_MAX_BYTES: usize = 255;
+pub(super) const FILE_NAME_MAX_BYTES: usize = 255;
 
 /// A longer ending is treated as part of the name.
 const EXTENSION_MAX_BYTES: usize = 16;
@@ -51,14 +51,21 @@ impl SaveDir {
 
     /// Writes a file atomically under the name that its sender chose, made safe, and returns its path
     /// once it is on disk. Another file of that name is kept, and this one gets a suffix.
-    pub(in crate::cli) fn write_named(&self, name: &str, id: &str, body: &[u8]) -> Result<String, Failure> {
+    pub(in crate::cli) fn write_named(
+        &self,
+        name: &str,
+        id: &str,
+        body: &[u8],
+    ) -> Result<String, Failure> {
         let write = || {
             let mut file = self.temporary()?;
             file.write_all(body)?;
             file.as_file().sync_all()?;
             for path in candidates(&safe_name(name), id).map(|name| self.0.join(name)) {
                 match file.persist_noclobber(&path) {
-                    Err(error) if error.error.kind() != io::ErrorKind::AlreadyExists => return Err(error.error),
+                    Err(error) if error.error.kind() != io::ErrorKind::AlreadyExists => {
+                        return Err(error.error);
+                    }
                     // A redelivered message has been saved before.
                     Err(error) if !holds(&path, body) => file = error.file,
                     _ => return sync_parent(&path).map(|()| path.display().to_string()),
@@ -102,12 +109,18 @@ pub(super) fn safe_name(name: &str) -> String {
 
 /// `photo.jpg`, then `photo-1.jpg` and so on, and last `photo-ID.jpg`.
 fn candidates<'a>(name: &'a str, id: &'a str) -> impl Iterator<Item = String> + 'a {
-    let dot = name.rfind('.').filter(|at| name.len() - at <= EXTENSION_MAX_BYTES);
+    let dot = name
+        .rfind('.')
+        .filter(|at| name.len() - at <= EXTENSION_MAX_BYTES);
     let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
-    let suffixes = (1..=NUMBERED_MAX).map(|it| it.to_string()).chain([id.to_owned()]);
+    let suffixes = (1..=NUMBERED_MAX)
+        .map(|it| it.to_string())
+        .chain([id.to_owned()]);
     std::iter::once(name.to_owned()).chain(suffixes.map(move |suffix| {
         let room = FILE_NAME_MAX_BYTES.saturating_sub(1 + suffix.len() + extension.len());
-        let fitting = stem.char_indices().take_while(|(at, it)| at + it.len_utf8() <= room);
+        let fitting = stem
+            .char_indices()
+            .take_while(|(at, it)| at + it.len_utf8() <= room);
         let stem: String = fitting.map(|(_, letter)| letter).collect();
         format!("{stem}-{suffix}{extension}")
     }))

@@ -1,5 +1,6 @@
 //! `send` through the outbox.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
@@ -12,6 +13,7 @@ use serde_json::Value;
 
 use super::failed;
 use super::outbox::summary;
+use super::save::FILE_NAME_MAX_BYTES;
 use crate::cli::args::Send;
 use crate::cli::output::{Done, Failure, Output, Text};
 use crate::cli::send::{bar_style, body};
@@ -50,6 +52,22 @@ pub(super) fn request(path: &str, args: &Send) -> Call {
         .key(args.id.as_deref())
 }
 
+/// The name of `--file`, unless that stands for a stream, such as `/dev/stdin`.
+fn file_name(args: &Send) -> Option<String> {
+    let is_stream = |path: &Path| {
+        path == Path::new("-") || path.starts_with("/dev/fd") || path.starts_with("/dev/stdin")
+    };
+    let file = args
+        .file
+        .as_deref()
+        .filter(|it| it.is_file() && !is_stream(it))?;
+    let mut name = file.file_name()?.to_string_lossy().into_owned();
+    while name.len() > FILE_NAME_MAX_BYTES {
+        name.pop();
+    }
+    Some(name)
+}
+
 /// Tells a refusal from a lost response.
 pub(super) fn not_accepted(error: ClientError) -> Failure {
     match error {
@@ -69,7 +87,9 @@ pub(in crate::cli) fn send_durably(
     let body = body(args)?;
     let mut status = ask(async {
         let (mut connection, bytes) = (Client::of(home).connection(), body.len() as u64);
-        let call = request("/v1/messages?alone=true", args).duration("dial_wait", args.wait);
+        let call = request("/v1/messages?alone=true", args)
+            .optional("file_name", file_name(args).as_ref())
+            .duration("dial_wait", args.wait);
         let mut status = connection
             .send(call.body(body))
             .await

@@ -7,6 +7,7 @@
 mod consumers;
 mod contacts;
 mod delivery;
+mod files;
 mod groups;
 mod inbox;
 mod links;
@@ -61,6 +62,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         contacts::ENTRIES,
         local::ENTRIES,
         delivery::ENTRIES,
+        files::ENTRIES,
         groups::ENTRIES,
         inbox::ENTRIES,
         links::ENTRIES,

@@ -354,8 +354,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "share/no_file",
-        "The path is not a regular file.",
-        "share a regular file; pack a directory into an archive first",
+        "The path is not a regular file or a folder, or the folder contains a node's home.",
+        "share a regular file, or a folder that contains no home",
     ),
     entry(
         "share/not_a_file",
@@ -369,7 +369,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "share/wrong_hash",
-        "The downloaded data does not match the file's hash and was discarded.",
+        "The downloaded data does not match its hash. A partial file or folder has been removed.",
         "fetch it again; if this persists, ask the owner to share the file again",
     ),
 ];

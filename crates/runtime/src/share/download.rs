@@ -1,0 +1,184 @@
+//! Writes fetched content to disk, resumably.
+//!
+//! Data goes to `TARGET.HASH.part` and gets the target's name only when its hash is right. Nothing
+//! that exists is overwritten.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, FlockOperation, flock};
+
+use super::unpack::{Unpacker, open_own_file};
+use super::{About, ShareError};
+
+/// The part of the target's name that fits into the temporary name.
+const STEM_MAX_BYTES: usize = 200;
+
+/// A file or folder that is being written. All methods block.
+///
+/// ```no_run
+/// # use overlane_runtime::share::{Download, Fetch, ShareError};
+/// # use futures_util::TryStreamExt;
+/// # async fn save(fetch: Fetch) -> Result<(), ShareError> {
+/// let mut download = Download::open("photos".as_ref(), fetch.about())?;
+/// let mut parts = std::pin::pin!(fetch.parts(download.position()));
+/// while let Some((_, bytes)) = parts.try_next().await? {
+///     download.write(&bytes)?;
+/// }
+/// download.finish()
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Download {
+    target: PathBuf,
+    partial: PathBuf,
+    about: About,
+    /// Has seen exactly the bytes that are written.
+    hasher: blake3::Hasher,
+    sink: Sink,
+}
+
+#[derive(Debug)]
+enum Sink {
+    File(File),
+    Folder(Box<Unpacker>),
+}
+
+impl Download {
+    /// Starts to write `about` to `target`, or resumes an earlier attempt.
+    ///
+    /// # Errors
+    /// The target exists or cannot be written, or another process is fetching to it.
+    pub fn open(target: &Path, about: &About) -> Result<Self, ShareError> {
+        // A final `/` would make the system follow a link.
+        let target: PathBuf = target.components().collect();
+        if fs::symlink_metadata(&target).is_ok() {
+            return Err(ShareError::Exists { path: target });
+        }
+        let partial = partial_path(&target, about);
+        let mut hasher = blake3::Hasher::new();
+        let sink = match about.is_folder() {
+            true => Sink::Folder(Box::new(Unpacker::open(&partial, about.size, &mut hasher)?)),
+            false => {
+                let file = resume_file(&partial, about.size, &mut hasher);
+                Sink::File(file.map_err(ShareError::unwritable(&partial))?)
+            }
+        };
+        Ok(Self {
+            target,
+            partial,
+            about: about.clone(),
+            hasher,
+            sink,
+        })
+    }
+
+    /// How many bytes are written: the offset to pass to [`Fetch::parts`](super::Fetch::parts).
+    pub fn position(&self) -> u64 {
+        self.hasher.count()
+    }
+
+    /// Writes the next bytes. After an error, open the download again to resume.
+    ///
+    /// # Errors
+    /// The disk cannot be written, or the owner sent an invalid manifest or too much data.
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), ShareError> {
+        if bytes.len() as u64 > self.about.size.saturating_sub(self.position()) {
+            let what = "it is larger than announced";
+            return Err(ShareError::NotAFile { what });
+        }
+        match &mut self.sink {
+            Sink::File(file) => file
+                .write_all(bytes)
+                .map_err(ShareError::unwritable(&self.partial))?,
+            Sink::Folder(unpacker) => unpacker.write(bytes)?,
+        }
+        self.hasher.update(bytes);
+        Ok(())
+    }
+
+    /// Checks the hash, and moves the content to the target durably.
+    ///
+    /// # Errors
+    /// [`ShareError::WrongHash`], after which the data is discarded; or the target has appeared
+    /// meanwhile or cannot be written.
+    pub fn finish(self) -> Result<(), ShareError> {
+        let complete = match &self.sink {
+            Sink::File(_) => true,
+            Sink::Folder(unpacker) => unpacker.is_complete(),
+        };
+        if !complete
+            || self.position() != self.about.size
+            || self.hasher.finalize() != self.about.hash
+        {
+            let removed = match self.sink {
+                Sink::File(_) => fs::remove_file(&self.partial),
+                Sink::Folder(_) => fs::remove_dir_all(&self.partial),
+            };
+            removed.map_err(ShareError::unwritable(&self.partial))?;
+            let expected = self.about.hash;
+            return Err(ShareError::WrongHash { expected });
+        }
+        let moved = match &self.sink {
+            Sink::File(file) => move_file(file, &self.partial, &self.target),
+            Sink::Folder(unpacker) => unpacker.move_to(&self.target),
+        };
+        let parent = self.target.parent().filter(|it| !it.as_os_str().is_empty());
+        match moved.and_then(|()| File::open(parent.unwrap_or(Path::new(".")))?.sync_all()) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                Err(ShareError::Exists { path: self.target })
+            }
+            result => result.map_err(ShareError::unwritable(&self.target)),
+        }
+    }
+}
+
+fn partial_path(target: &Path, about: &About) -> PathBuf {
+    let name = target.file_name().unwrap_or_default();
+    let mut name = match name.to_str() {
+        _ if name.len() <= STEM_MAX_BYTES => name.to_owned(),
+        Some(text) => text
+            .char_indices()
+            .take_while(|it| it.0 < STEM_MAX_BYTES)
+            .map(|it| it.1)
+            .collect::<String>()
+            .into(),
+        None => {
+            OsStr::from_bytes(name.as_bytes().get(..STEM_MAX_BYTES).unwrap_or_default()).to_owned()
+        }
+    };
+    name.push(format!(".{:.16}.part", hex::encode(about.hash)));
+    target.with_file_name(name)
+}
+
+fn resume_file(path: &Path, size: u64, hasher: &mut blake3::Hasher) -> io::Result<File> {
+    let file = open_own_file(CWD, path, 0o666)?;
+    lock(&file)?;
+    file.set_len(io::copy(&mut (&file).take(size), hasher)?)?;
+    Ok(file)
+}
+
+/// Keeps two fetches from writing the same data. A file system without locks is used without.
+pub(super) fn lock(file: &File) -> io::Result<()> {
+    match flock(file, FlockOperation::NonBlockingLockExclusive) {
+        Err(rustix::io::Errno::WOULDBLOCK) => Err(io::Error::other("another fetch is writing it")),
+        _ => Ok(()),
+    }
+}
+
+fn move_file(file: &File, from: &Path, to: &Path) -> io::Result<()> {
+    file.sync_all()?;
+    // Unlike a rename, a link never replaces its target.
+    match fs::hard_link(from, to) {
+        Ok(()) => fs::remove_file(from),
+        Err(_) if fs::symlink_metadata(to).is_ok() => Err(ErrorKind::AlreadyExists.into()),
+        // The file system has no hard links.
+        Err(_) => fs::rename(from, to),
+    }
+}
+
+#[cfg(test)]
+mod tests;
