@@ -19,6 +19,7 @@ use overlane_core::identity::Signer;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_core::wire::cbor::to_vec;
 use overlane_link::server::{ServerLimits, serve};
+use overlane_runtime::membership::{Denied, MembershipError};
 use overlane_runtime::{Node, Outcome, Receipt, Sealing};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
@@ -395,6 +396,12 @@ impl Daemon {
     /// The destination that a request names. Who names an account by its key says the key, too.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
         let peer = self.node.resolve(text)?;
+        // An unknown account may be a new member whose admission has yet to arrive.
+        if let Some(membership) = self.node.membership()
+            && let Err(denied @ Denied::Removed(_)) = membership.check(peer.did)
+        {
+            return Err(ApiError::Node(MembershipError::from(denied).into()));
+        }
         if let Some(account) = peer.key {
             self.node.learn(account).await?;
         }

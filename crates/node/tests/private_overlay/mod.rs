@@ -12,7 +12,7 @@ use overlane_node::membership::InviteOptions;
 use overlane_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
 
-use crate::support::{Daemon, Place, Running, SINGLE};
+use crate::support::{Daemon, Place, Running};
 
 /// A home whose node keeps its address across restarts.
 struct Host {
@@ -265,17 +265,7 @@ fn cli_private_outsiders_are_refused_on_every_path() {
     }
     assert_eq!(member.place.overlane(["recv", "--timeout", "0"]).out, "");
 
-    // No other node holds mail for a removed member.
-    let key = text(&removed.ok(&["id"])["did_key"]);
-    let sent = member
-        .place
-        .overlane(["send", &key, "out", SINGLE, "--json"]);
-    assert!(
-        !sent.out.contains(&format!("\"by\":[\"{}", owner.did)),
-        "{sent:?}"
-    );
-    let held = owner.ok(&["inbox", "list"]);
-    assert!(!held.to_string().contains(&removed.did), "{held}");
+    member.fails(&["send", &removed.did, "out"], 3, "overlay/removed");
     let doctor = member.place.overlane(["doctor", "peer", &removed.did]);
     assert!(doctor.out.contains("overlay/removed"), "{doctor:?}");
 }

@@ -86,6 +86,29 @@ fn law_a_non_members_traffic_is_refused_whoever_carries_it() {
         1
     );
     assert_eq!(taken(&mesh), [b"bridge"]);
+
+    // Mail for the stranger is not held, and its mail that the bridge holds is not admitted.
+    let mail = |mesh: &mut Mesh, from: usize, to: usize| {
+        let (key, now) = (
+            mesh.nodes[to].signer.delegation().account().clone(),
+            mesh.now(from),
+        );
+        mesh.peer(from).learn(&key, now);
+        mesh.send_sealed(from, dids[to], b"mail");
+        mesh.run_for(1_000);
+        Said::Deposit(mesh.nodes[from].receipts().pop().unwrap().signed.to_vec())
+    };
+    let outbound = mail(&mut mesh, bridge, stranger);
+    mesh.say_of_mail(bridge, dids[member], &outbound);
+    let inbound = mail(&mut mesh, stranger, owner);
+    mesh.say_of_mail(stranger, dids[bridge], &inbound);
+    mesh.run_for(2 * MINUTE_MS);
+    assert_eq!(
+        mesh.mail_of(member).counters.turned_away["overlay/not_member"],
+        2
+    );
+    assert_eq!(mesh.held(bridge, owner), 1);
+    assert!(mesh.take_all(owner).is_empty());
 }
 
 #[test]
