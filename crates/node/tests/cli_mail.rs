@@ -106,7 +106,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     let refusal = refused.is_refused(5, "inbox/not_held");
     let why = refusal["message"].as_str().expect("words");
     assert!(
-        why.contains(&format!("{} says log/share_full", third.did)),
+        why.contains(&format!("{} refused with log/share_full", third.did)),
         "{why}"
     );
     let refused = run(&sender, &["send", to, "letter three", SINGLE]);
@@ -306,7 +306,7 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
         &sender,
         &["explain", sent["digest"].as_str().expect("text")],
     );
-    assert!(told.contains("how that ended: taken"), "{told}");
+    assert!(told.contains("reported the outcome: taken"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

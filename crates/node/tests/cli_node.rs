@@ -223,7 +223,7 @@ fn cli_one_watcher_at_a_time_takes_messages() {
 #[test]
 fn cli_watch_ends_in_order_with_the_node() {
     let place = Place::with_node();
-    for (more, code) in [(&[][..], 0), (&["--count", "1"], 1)] {
+    for (more, code) in [(&[][..], 5), (&["--count", "1"], 1)] {
         let mut daemon = place.daemon();
         let typed = ["watch", "--events", "--json"].iter().chain(more);
         let mut watch = place.start(typed);

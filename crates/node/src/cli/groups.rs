@@ -20,7 +20,7 @@ use serde_json::json;
 
 use super::args::{Groups, Post};
 use super::ask;
-use super::delivery::{interrupted, stopped};
+use super::delivery::{interrupted, stopped, stopped_early};
 use super::files;
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::shell_word;
@@ -39,7 +39,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                 let mut text = Text::new(format_args!("created the group {}", made.name));
                 text.detail("id", &made.group)
                     .line(format_args!(
-                        "to add a member: {overlane} group invite {name} DID_KEY"
+                        "to add a member: {overlane} group invite {name} DID"
                     ))
                     .line(format_args!(
                         "to post:         {overlane} group post {name} \"hello\""
@@ -88,7 +88,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
             };
             let invited = call::<InvitedReport>(home, Method::POST, "/v1/groups/invite", &asked);
             let invited = invited.map_err(|failure| match failure.code() {
-                "group/in_already" => failure.and(format_args!(
+                "group/in_already" => failure.with_remedy(format!(
                     "to print the ticket again: {} group ticket {}",
                     output.overlane,
                     shell_word(&asked.group)
@@ -418,6 +418,7 @@ fn log(
                 match lines.next().await.map_err(interrupted)? {
                     Some(FollowLine::Post(post)) => output.answer(&post, in_a_line)?,
                     Some(FollowLine::Failed(refusal)) => return Err(Failure::of_refusal(&refusal)),
+                    None if count.is_some() => return Ok(stopped_early()),
                     None => return Err(stopped()),
                 }
                 left -= 1;

@@ -46,10 +46,9 @@ fn check_replaceable(
         notice(format_args!("note: replacing the earlier {kind} in {name}"));
         return Ok(());
     }
-    let message = format!(
-        "{name} exists and is not a {kind}; choose another file or delete it; nothing was sent"
-    );
-    Err(Failure::new("cli/write", Fault::Usage, message))
+    let message = format!("{name} exists and is not a {kind}; nothing was sent");
+    let failure = Failure::new("cli/write", Fault::Usage, message);
+    Err(failure.with_remedy("choose another file name, or delete the file"))
 }
 
 /// The file of `--keep`. It is on disk before the message leaves. If signing fails, an existing

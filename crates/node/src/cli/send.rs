@@ -63,6 +63,7 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
     };
     let receipt = receipt.map_err(|failure| match failure.code() {
         "api/broken" | "node/closed" | "cli/upload_ended" => unconfirmed(failure, &send),
+        "send/unreachable" => not_retried(failure),
         _ => failure,
     })?;
     let signed = receipt
@@ -232,6 +233,13 @@ fn unconfirmed_in_words(sent: &Sent) -> String {
     }
 }
 
+fn not_retried(failure: Failure) -> Failure {
+    failure.and(format_args!(
+        "a message that bypasses the outbox is not retried, and only encrypted ones up to {} are held as mail",
+        size(MAIL_DATA_MAX_BYTES as u64)
+    ))
+}
+
 /// The failure of a message that a forwarding node could not deliver.
 fn undelivered(sent: &Sent) -> Option<Failure> {
     let Some(SendOutcome::Unreachable { error, reporter }) = &sent.outcome else {
@@ -242,10 +250,7 @@ fn undelivered(sent: &Sent) -> Option<Failure> {
         Fault::Unreachable,
         format!("not delivered: the recipient is unreachable (the route ends at {reporter})"),
     );
-    let failure = failure.with("digest", sent.digest.as_str()).and(format_args!(
-        "a message that bypasses the outbox is not retried, and only encrypted ones up to {} are held as mail",
-        size(MAIL_DATA_MAX_BYTES as u64)
-    ));
+    let failure = not_retried(failure).with("digest", sent.digest.as_str());
     Some(match &sent.kept {
         Some(kept) => failure.and(format_args!("to retry: send --signed {}", shell_word(kept))),
         None => failure,

@@ -370,7 +370,7 @@ fn report_lines(
         text.field(
             "groups",
             format_args!(
-                "{} posts, {} joins, {} removals",
+                "{} posted, {} joined, {} removed",
                 groups.posts, groups.joined, groups.removed
             ),
         );
@@ -381,7 +381,7 @@ fn report_lines(
                 references.shared, references.fetched, references.taken_back
             ),
         );
-        text.field("faults", format_args!("{} kills, {} power cuts, {} store failures, {} partitions, {} clock jumps, {} attacks", counts.kills, counts.power_cuts, counts.stores_failed, counts.partitions, counts.clocks_set, counts.hostile_acts));
+        text.field("faults", format_args!("kills {}, power cuts {}, store failures {}, partitions {}, clock jumps {}, attacks {}", counts.kills, counts.power_cuts, counts.stores_failed, counts.partitions, counts.clocks_set, counts.hostile_acts));
     }
     if verbose {
         list_counters("", json, &mut text);

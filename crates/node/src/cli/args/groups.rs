@@ -84,7 +84,7 @@ pub(in crate::cli) enum Groups {
         /// Stop after this many posts
         #[arg(long, value_name = "NUMBER")]
         count: Option<u64>,
-        /// Keep printing new posts; exit code 5 if the node stops
+        /// Keep printing new posts; fails if the node stops
         #[arg(long)]
         follow: bool,
     },

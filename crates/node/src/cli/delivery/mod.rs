@@ -13,8 +13,8 @@ mod stdin;
 use overlane_node::api::{Call, ClientError};
 
 use super::args::Selection;
-use super::output::Failure;
 pub(super) use super::output::notice;
+use super::output::{Done, Failure};
 pub(super) use consumer::{Consumer, interrupted, stopped};
 pub(super) use lines::send_lines;
 pub(super) use outbox::outbox;
@@ -25,6 +25,12 @@ pub(super) use send::send_durably;
 
 fn failed(error: ClientError) -> Failure {
     Failure::of_daemon(&error)
+}
+
+/// The node stopped before `--count` was reached, which is a negative answer.
+pub(super) fn stopped_early() -> Done {
+    notice(stopped().message());
+    Done::No
 }
 
 impl Selection {

@@ -30,9 +30,9 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                     .optional("after", after.as_ref());
                 let list: OutboxList = connection.send(call).await.map_err(failed)?;
                 output.answer(&list, |list| match (list.messages.as_slice(), ended) {
-                    ([], true) => "no message has failed in the last 7 days".to_owned(),
-                    ([], false) => "no messages are pending".to_owned(),
-                    (messages, _) => messages.iter().map(row).collect::<Vec<_>>().join("\n"),
+                    ([], true) => Text::new("no message has failed in the last 7 days"),
+                    ([], false) => Text::new("no messages are pending"),
+                    (messages, _) => messages.iter().map(row).collect(),
                 })?;
                 if let Some(last) = list
                     .messages

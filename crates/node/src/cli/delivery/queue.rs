@@ -12,7 +12,7 @@ use super::stdin::StdinLines;
 use super::{failed, notice};
 use crate::cli::args::Queue;
 use crate::cli::ask;
-use crate::cli::output::{Done, Failure, Output};
+use crate::cli::output::{Done, Failure, Output, Text};
 
 /// Sends ids to one route, and adds up the results.
 struct Settlement {
@@ -105,12 +105,11 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 let listed = list(selection.apply(call)).await?;
                 output.answer(&listed, |listed| {
                     match (listed.messages.as_slice(), parked) {
-                        ([], true) => "no messages are parked".to_owned(),
-                        ([], false) => {
-                            "no messages are waiting; `status` counts leased and parked ones"
-                                .to_owned()
-                        }
-                        (messages, _) => messages.iter().map(row).collect::<Vec<_>>().join("\n"),
+                        ([], true) => Text::new("no messages are parked"),
+                        ([], false) => Text::new(
+                            "no messages are waiting; `status` counts leased and parked ones",
+                        ),
+                        (messages, _) => messages.iter().map(row).collect(),
                     }
                 })?;
                 if listed.messages.len() as u64 == *limit {
