@@ -14,6 +14,7 @@ mod links;
 mod local;
 mod mail;
 mod messages;
+mod overlay;
 mod recovery;
 mod references;
 mod remedies;
@@ -68,6 +69,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         links::ENTRIES,
         mail::ENTRIES,
         messages::ENTRIES,
+        overlay::ENTRIES,
         recovery::ENTRIES,
         references::ENTRIES,
         retention::ENTRIES,
