@@ -130,6 +130,11 @@ impl Mails {
         self.capacities.insert(node, mails);
     }
 
+    /// Whether a holder with a wrong clock dated this mail ahead.
+    pub(crate) fn is_ahead(&self, digest: &TransactionDigest) -> bool {
+        self.ahead.contains(digest)
+    }
+
     pub(crate) fn see(&mut self, seen: &Seen<'_>) {
         match *seen {
             Seen::OnTheWire { signed, relay, .. } if signed.stream.class == Class::Application => {

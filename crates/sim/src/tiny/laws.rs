@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use overlane_core::mail::HeldMail;
 use overlane_core::transaction::Data;
 use overlane_peer::groups::{Ask, EVERY_MS, PAGE_MAX, PostView, Said};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore};
@@ -99,8 +100,16 @@ impl World<'_> {
 
     pub(crate) fn note_log_frame(&mut self, node: usize, frame: &[u8], what: &'static str) {
         if let Some(tiny) = &mut self.tiny
-            && let Ok(Frame::Send { .. } | Frame::Push { .. }) = Frame::from_bytes(frame)
+            && let Ok(Frame::Send { envelope, .. } | Frame::Push { envelope, .. }) =
+                Frame::from_bytes(frame)
         {
+            // Mail that is dated ahead is retried until the other holders accept its date.
+            let mail = HeldMail::from_bytes(envelope)
+                .ok()
+                .zip(self.checks.mail.as_ref());
+            if mail.is_some_and(|(mail, mails)| mails.is_ahead(&mail.hold().digest())) {
+                return;
+            }
             tiny.watch.transfer = (self.now_ms, node, what);
         }
     }
