@@ -198,7 +198,7 @@ pub(super) enum Command {
     ///
     /// Reads and acknowledges messages from the same queue as `overlane recv`. Only one watcher runs at
     /// a time, and it never prints a message twice. If it is killed, the message in flight stays queued
-    /// for `overlane recv`. Exit code 5 if the node stops.
+    /// for `overlane recv`. Exit code 5 if the node stops, or 1 if it shuts down before --count is reached.
     #[command(after_help = "Example: overlane watch --count 1 --json")]
     Watch(Watch),
     /// Inspect mail that other nodes stored while this node was offline

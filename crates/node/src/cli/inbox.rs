@@ -133,7 +133,7 @@ fn in_words(report: &InboxReport, output: &Output) -> Text {
     }
     text.line(match report.holders.len() {
         0 => no_holders(overlane),
-        holders => format!("mail for this node is held by {}", counted(holders, "node")),
+        holders => format!("{} for this node:", counted(holders, "mail holder")),
     });
     for holder in &report.holders {
         let state = match holder.drained {

@@ -5,7 +5,7 @@ use overlane_node::api::{Client, EventLine, Lines, counted};
 use overlane_node::home::Home;
 
 use super::args::Watch;
-use super::delivery::{Consumer, SaveDir, interrupted, stopped};
+use super::delivery::{Consumer, SaveDir, interrupted, stopped, stopped_early};
 use super::output::{Done, Failure, Output};
 use super::{ask, taken};
 
@@ -30,7 +30,10 @@ pub(super) fn watch(home: &Home, watch: &Watch, output: &Output) -> Result<Done,
                 },
             }
         }
-        Err(stopped())
+        match watch.count {
+            Some(_) => Ok(stopped_early()),
+            None => Err(stopped()),
+        }
     })
 }
 
