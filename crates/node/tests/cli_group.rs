@@ -148,7 +148,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     ben.overlane(args).is_refused(2, "group/not_owner");
     host.overlane(args).is_refused(2, "group/in_already");
     let args = ["group", "invite", "team", eve_up.did(), "--json"];
-    host.overlane(args).is_refused(2, "api/no_key");
+    host.overlane(args).is_refused(2, "group/in_already");
     ben.overlane(["group", "post", "nobody", "x", "--json"])
         .is_refused(2, "api/no_such_group");
     ben.overlane(["group", "join", "group:00", "--json"])
