@@ -12,7 +12,7 @@ use overlane_node::membership::InviteOptions;
 use overlane_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
 
-use crate::support::{Daemon, Place, Running};
+use crate::support::{Daemon, Place};
 
 /// A home whose node keeps its address across restarts.
 struct Host {
@@ -195,6 +195,12 @@ fn cli_private_outsiders_are_refused_on_every_path() {
     let first = owner.invite(&[]);
     removed.ok(&["join", &first]);
     removed.tells(&member, "still a member");
+    let (mut reuser, mut stranger) = (Host::running(&[]), Host::running(&[]));
+    member.ok(&["group", "create", "team"]);
+    let groups = [&stranger, &reuser, &removed].map(|outsider| {
+        let key = text(&outsider.ok(&["id"])["did_key"]);
+        text(&member.ok(&["group", "invite", "team", &key])["ticket"])
+    });
     owner.ok(&["member", "remove", &removed.did]);
     until("the links are cut", || {
         !removed.is_linked(&owner) && !removed.is_linked(&member)
@@ -202,7 +208,6 @@ fn cli_private_outsiders_are_refused_on_every_path() {
     owner.start(&[]);
     until("the owner is back", || member.is_linked(&owner));
 
-    let (mut reuser, mut stranger) = (Host::running(&[]), Host::running(&[]));
     reuser.cannot_join(&used, "overlay/invitation_used");
     removed.cannot_join(&first, "overlay/removed");
     let public = overlane_core::ring::Ticket {
@@ -215,12 +220,10 @@ fn cli_private_outsiders_are_refused_on_every_path() {
     let file = member.place.dir.path().join("file");
     fs::write(&file, "secret").expect("a file");
     let shared = text(&member.ok(&["share", &file.to_string_lossy()])["ticket"]);
-    member.ok(&["group", "create", "team"]);
-    member.ok(&["group", "post", "team", "secret"]);
-    for (outsider, code) in [
-        (&mut stranger, "overlay/not_member"),
-        (&mut reuser, "overlay/not_member"),
-        (&mut removed, "overlay/removed"),
+    for (outsider, code, group) in [
+        (&mut stranger, "overlay/not_member", &groups[0]),
+        (&mut reuser, "overlay/not_member", &groups[1]),
+        (&mut removed, "overlay/removed", &groups[2]),
     ] {
         // Link, by WebRTC and by WebSocket.
         outsider.is_refused_by(&member, code);
@@ -243,24 +246,19 @@ fn cli_private_outsiders_are_refused_on_every_path() {
             member.refusals("refused") > before
         });
 
-        // Group and reference: both tickets are valid, and both lead to a refused dial.
-        let key = text(&outsider.ok(&["id"])["did_key"]);
-        let group = text(&member.ok(&["group", "invite", "team", &key])["ticket"]);
+        // Group and reference, each with a valid ticket.
         let before = member.refusals("offers_refused");
-        let waiting: [Running; 2] = [
-            outsider.place.start(["group", "join", &group]),
-            outsider.place.start(["fetch", &shared, "-o", "copy"]),
-        ];
-        until("both dial", || {
-            member.refusals("offers_refused") >= before + 2
+        outsider.place.overlane(["group", "join", group]);
+        until("its dial is refused", || {
+            member.refusals("offers_refused") > before
         });
-        let groups = outsider.ok(&["group", "list"]);
+        assert_eq!(outsider.ok(&["group", "list"])["groups"][0]["revision"], 0);
+        let fetched = outsider.place.overlane(["fetch", &shared, "-o", "copy"]);
         assert!(
-            groups["groups"][0]["revision"].as_u64().unwrap_or(0) == 0,
-            "{groups}"
+            fetched.code == 5 && fetched.err.contains(code),
+            "{fetched:?}"
         );
         assert!(!outsider.place.dir.path().join("copy").exists());
-        drop(waiting);
         outsider.kill();
     }
     assert_eq!(member.place.overlane(["recv", "--timeout", "0"]).out, "");

@@ -2,8 +2,7 @@
 
 use super::{Entry, entry};
 
-const NEW_INVITATION: &str =
-    "ask the overlay's owner for a new ticket from `overlane invite`, then run `{overlane} join TICKET`";
+const NEW_INVITATION: &str = "ask the overlay's owner for a new ticket from `overlane invite`, then run `{overlane} join TICKET`";
 
 pub(super) const ENTRIES: &[Entry] = &[
     entry(
