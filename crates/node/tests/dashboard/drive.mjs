@@ -380,7 +380,7 @@ await test("overview: a peer's HTML stays text, and looking at a message does no
   assert.equal(await page.evaluate(() => document.activeElement.textContent), "Reply");
   await page.getByRole("button", { name: "Delete message from bob" }).last().click();
   await answer(page);
-  await says(page, "unread-title", "1");
+  await says(page, "unread", "wReplyDelete$");
   assert.doesNotMatch(await text(page, "unread"), /second/);
 });
 
