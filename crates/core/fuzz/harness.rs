@@ -1,6 +1,6 @@
 //! What must hold of any bytes at all. The fuzz targets and the test suite run the same functions.
 
-use overlane_core::identity::{Delegation, VerifyContext};
+use overlane_core::identity::{AccountKey, Delegation, VerifyContext};
 use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
 use overlane_core::overlay::{Credential, Invitation, OverlayId, RosterMessage};
@@ -23,6 +23,13 @@ const CONTEXT: VerifyContext = VerifyContext {
 pub(crate) fn cbor(bytes: &[u8]) {
     let _: Option<Value> = one_form(bytes);
     one_form::<Fence>(bytes);
+    let text = String::from_utf8_lossy(bytes.get(..256).unwrap_or(bytes));
+    if let Some(key) = AccountKey::from_peer_id(&text) {
+        assert_eq!(
+            AccountKey::from_peer_id(&key.peer_id().to_string()),
+            Some(key)
+        );
+    }
     // Most inputs lack the header, and would not reach the entries.
     if let Ok(mut marker) = Marker::decode(&[b"overlane replay marker 1\n", bytes].concat()) {
         assert_eq!(Marker::decode(&marker.encode()), Ok(marker));

@@ -219,7 +219,7 @@ pub(super) enum Command {
     /// Trace the route to a node; exit code 1 if it is unreachable
     #[command(after_help = "Example: overlane route 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c")]
     Route {
-        /// The node: a DID (40 hexadecimal digits) or did:key:z…
+        /// The node: a contact name, a DID or its prefix, a did:key or a PeerId
         did: String,
     },
     /// Check, show and explain the configuration
@@ -429,7 +429,7 @@ pub(super) enum Peer {
     /// Ping a node through the network, and show the round-trip time and hop count
     #[command(after_help = "Example: overlane peer ping 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c")]
     Ping {
-        /// The node: a DID (40 hexadecimal digits) or did:key:z…
+        /// The node: a contact name, a DID or its prefix, a did:key or a PeerId
         did: String,
     },
     /// List configured peers and linked nodes
@@ -559,7 +559,7 @@ pub(super) enum DoctorOf {
         after_help = "Example: overlane doctor peer 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
     )]
     Peer {
-        /// The node: a DID (40 hexadecimal digits) or did:key:z…
+        /// The node: a contact name, a DID or its prefix, a did:key or a PeerId
         did: String,
     },
     /// Check the mail store and the mail holders, with a test message

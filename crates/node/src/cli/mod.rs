@@ -122,7 +122,10 @@ fn run(
     if let Err(failure) = tickets::resolve(&mut command, &output) {
         return output.end(Err(failure));
     }
-    output::names::use_home(&home);
+    // `contact` shows each DID beside its name.
+    if !matches!(command, Command::Contact(_)) {
+        output::names::use_home(&home);
+    }
     let ended = match command {
         Command::Init(init) => identity::init(&home, &init, &output),
         Command::Id => identity::id(&home, &output),

@@ -80,7 +80,9 @@ fn cli_contacts_are_edited_while_stopped_or_running_and_survive_a_restore() {
     let (place, bob) = (Place::with_node(), Place::with_node());
     let (did, other) = (id(&bob, "did"), "ab".repeat(20));
     assert_eq!(object(&place, "contact list")["accept"], "anyone");
-    out(&place, &format!("contact add bob {}", id(&bob, "peer_id")));
+    let added = out(&place, &format!("contact add bob {}", id(&bob, "peer_id")));
+    assert!(added.contains(&format!("bob ({did})")), "{added}");
+    assert!(out(&place, "contact list").contains(&did));
     let refused =
         |command: &str, code| run(&place, &format!("{command} --json")).is_refused(2, code);
     refused(&format!("contact add BOB {other}"), "contact/name_taken");

@@ -366,7 +366,7 @@ await test("overview: a peer's HTML stays text, and looking at a message does no
   await press(page, "Join group");
   await answer(page, ticket);
   await says(page, "unread", "bold");
-  await says(page, "groups", "bold.*You, bob");
+  await says(page, "groups", "bold.*Members: you, bob");
   for (const id of ["unread", "groups"]) assert.ok((await text(page, id)).includes(HTML), id);
   assert.match(await text(page, "unread"), /<i>ns<\/i>.*\\u\{202e\}/s);
   assert.equal(await page.locator("main :is(img, b, i)").count(), 0);
@@ -405,6 +405,10 @@ await test("overview: groups and shares are created, handed out and revoked", as
   const ticket = await copyTicket(page);
   await bob.overlane("fetch", ticket, "-o", join(bob.home, "first"));
   assert.equal(readFileSync(join(bob.home, "first"), "utf8"), "notes");
+  await press(page, "Ticket for <b>notes.txt");
+  await bob.overlane("fetch", await copyTicket(page), "-o", join(bob.home, "again"));
+  writeFileSync(file, "changed notes");
+  await says(page, "shares", "<b>notes.txt.*Unavailable");
   await press(page, "Revoke <b>notes.txt");
   await answer(page, "outdated");
   await says(page, "shares", "<b>notes.txt.*Revoked.*outdated");

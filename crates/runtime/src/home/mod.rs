@@ -11,6 +11,7 @@
 //!   overlane.lock            locked by the running node; contains its process id
 //!   overlane.sock      0600  the local API, while the daemon runs
 //!   membership         0600  the members and invitations of a private overlay
+//!   contacts.json      0600  contact names and blocks
 //!   neighbours         0600  neighbour addresses from the last run
 //!   inbox/                   mail held for offline nodes, in an embedded database
 //!   queues/                  the outbox and the receive queue, in an embedded database

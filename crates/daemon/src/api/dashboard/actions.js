@@ -1,6 +1,6 @@
 // What the overview's buttons and forms do. An action returns the text for its section's status line.
 import { call } from "./ask.js";
-import { copy, failure, peerText, prompt, showTicket, valuesOf } from "./controls.js";
+import { copy, failure, prompt, showTicket, valuesOf } from "./controls.js";
 import { byId, code, el } from "./dom.js";
 import { describe } from "./overview.js";
 import { did } from "./words.js";
@@ -18,6 +18,9 @@ let draft = { content: "", key: "" };
 
 /** @type {(text: string) => string} */
 const hex = (text) => Array.from(new TextEncoder().encode(text), (byte) => byte.toString(16).padStart(2, "0")).join("");
+
+/** @param {Ticket} shared */
+const showFileTicket = ({ ticket }) => showTicket("File ticket", ["The recipient runs ", code("overlane fetch TICKET"), ". Anyone who has the ticket can use it."], ticket);
 
 /** @type {Record<string, (argument: string, values: Record<string, string>) => Promise<unknown>>} */
 const ACTIONS = {
@@ -63,8 +66,9 @@ const ACTIONS = {
   async invite() {
     /** @type {Ticket} */
     const { ticket } = await call("POST", "/v1/invite", {});
-    await showTicket("Invitation", ["The other person runs ", code("overlane contact add NAME TICKET"),
-      ", or pastes this into Add contact on their dashboard."], ticket);
+    const use = ticket.startsWith("invite:") ? [code("overlane join TICKET"), " to enter this private overlay. It works once, within 7 days."]
+      : [code("overlane contact add NAME TICKET"), ", or pastes this into Add contact on their dashboard."];
+    await showTicket("Invitation", ["The other person runs ", use], ticket);
   },
 
   createGroup: () => prompt({ title: "Create group", verb: "Create", fields: [{ name: "name", label: "Group name" }] },
@@ -87,11 +91,13 @@ const ACTIONS = {
     ({ account }) => call("POST", "/v1/groups/remove", { group, account }).then(() => "Removed.")),
 
   async share() {
-    /** @type {Ticket & { name: string } | undefined} */
+    /** @type {Ticket | undefined} */
     const shared = await prompt({ title: "Share a file", verb: "Share", fields: [{ name: "path", label: "Absolute path on the node's machine" }] },
       (values) => call("POST", "/v1/share", values));
-    if (shared) await showTicket("File ticket", ["Anyone with this ticket can fetch ", peerText(shared.name), " with ", code("overlane fetch TICKET"), "."], shared.ticket);
+    if (shared) await showFileTicket(shared);
   },
+
+  shareTicket: async (number) => showFileTicket(await call("POST", "/v1/refs/ticket", { number: Number(number) })),
 
   revoke: (number) => prompt({ title: "Revoke this share?", text: "Its tickets stop working for good. Copies that were already fetched remain.", verb: "Revoke",
     fields: [{ name: "reason", label: "Reason, shown to ticket holders", value: "no longer shared" }] },

@@ -65,11 +65,14 @@ const list = (items, ...none) => (items.length > 0 ? el("ul", { class: "items" }
 const prose = (text) => text.replace(/\b[0-9a-f]{40}\b/g, (it) => nameOf(it) ?? it)
   .split("`").map((part, at) => (at % 2 === 1 || part.startsWith("overlane ") ? code(part) : peerText(part)));
 
+/** @param {string} text */
+const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+
 /** @param {Problem[]} problems */
 export function showProblems(problems) {
   show("problems", list(problems.map(({ severity, summary, explanation, remedy }) => item([
     el("p", {}, el("strong", { class: severity }, severity === "bad" ? "Error: " : "Warning: "), prose(summary)),
-    explanation && detail(prose(explanation)),
+    explanation && detail(prose(sentence(explanation))),
     remedy && el("p", {}, el("strong", {}, "What to do: "), prose(remedy)),
   ])), "No problems found."));
 }
@@ -116,7 +119,7 @@ function group({ group: id, name, owned, member, members, posts, waiting, course
   const error = courses.find((it) => it.error)?.error;
   return item([
     el("p", {}, el("strong", {}, peerText(name)), " ", el("span", { class: "detail" }, count(posts, "post", "posts"), owned && ", owned by you")),
-    detail(member ? "You" : "You are not a member", others.slice(0, LISTED).map((it) => [", ", did(it)]),
+    detail(member ? "Members: you" : "You are not a member. Members: ", others.slice(0, LISTED).map((it, at) => [(member || at > 0) && ", ", did(it)]),
       others.length > LISTED && ` and ${number(others.length - LISTED)} more`),
     waiting > 0 && detail(`${count(waiting, "post is", "posts are")} waiting for a host.`),
     error && el("p", { class: "warning" }, "The last sync failed: ", code(error)),
@@ -130,10 +133,14 @@ function group({ group: id, name, owned, member, members, posts, waiting, course
 /** @param {Share} share */
 function share({ number: id, state, reason, holders, file }) {
   const name = file?.name ?? `Reference ${id}`;
+  const missing = state === "unavailable";
   return item([
     el("p", {}, el("strong", {}, peerText(name)), " ", file && el("span", { class: "detail" }, bytes(file.size))),
-    detail(state === "live" ? `Shared; ${count(holders.length, "node has", "nodes have")} opened it` : ["Revoked", reason && [": ", peerText(reason.text)]]),
-  ], [state === "live" && button("Revoke", name, "revoke", String(id))]);
+    detail(state === "live" ? `Shared; ${count(holders.length, "node has", "nodes have")} opened it` : [missing ? "Unavailable" : "Revoked", reason && [": ", peerText(reason.text)]]),
+  ], [
+    state === "live" && button("Ticket", `for ${name}`, "shareTicket", String(id)),
+    (state === "live" || missing) && button("Revoke", name, "revoke", String(id)),
+  ]);
 }
 
 /** @type {(total: number, shown: number, command: string) => HTMLElement | false} */

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::extract::State;
 use overlane_core::ring::Ticket;
+use overlane_runtime::membership::InviteOptions;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::OnceCell;
@@ -60,7 +61,7 @@ pub(in crate::api) struct ProblemsReport {
 
 /// An invitation to this node's network.
 #[derive(Serialize, ToSchema)]
-pub(in crate::api) struct InviteReport {
+pub(in crate::api) struct NodeTicketReport {
     /// For `overlane join` or `overlane contact add`.
     ticket: String,
 }
@@ -128,17 +129,24 @@ pub(in crate::api) async fn problems(State(daemon): Shared) -> Answer<ProblemsRe
 }
 
 /// Creates a ticket with which another node joins this one's network.
+///
+/// In a private overlay it is an invitation with the default lifetime and number of uses.
 #[utoipa::path(post, path = "/v1/invite", operation_id = "invite_node", request_body = Nothing,
-    responses((status = 200, description = "the ticket", body = InviteReport), Refused))]
+    responses((status = 200, description = "the ticket", body = NodeTicketReport), Refused))]
 pub(in crate::api) async fn invite(
     State(daemon): Shared,
     asked: Asked<Nothing>,
-) -> Answer<InviteReport> {
+) -> Answer<NodeTicketReport> {
     let Json(Object(Nothing {})) = asked?;
+    if daemon.node.membership().is_some() {
+        let invitation = daemon.node.invite(InviteOptions::default()).await?;
+        let ticket = invitation.to_string();
+        return Ok(Json(NodeTicketReport { ticket }));
+    }
     let (network, did, urls) = (daemon.node.network(), daemon.node.did(), daemon.node.urls());
     if urls.is_empty() {
         return Err(ApiError::NoUrl);
     }
     let ticket = Ticket { network, did, urls }.to_string();
-    Ok(Json(InviteReport { ticket }))
+    Ok(Json(NodeTicketReport { ticket }))
 }

@@ -54,7 +54,7 @@ pub(in crate::cli) enum Groups {
     Remove {
         /// The group's local name or ID
         group: String,
-        /// The account: a DID (40 hexadecimal digits) or did:key:z…
+        /// The account: a contact name, a DID or its prefix, a did:key or a PeerId
         account: String,
     },
     /// Join a group with a ticket, as a member or host
