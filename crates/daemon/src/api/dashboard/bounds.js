@@ -5,6 +5,25 @@ import { count, mib, percent } from "./words.js";
 const NEAR = 0.8;
 const SHOWN = 5;
 
+/** What the limits of replay protection count. The other limits have plain names. */
+const LABELS = {
+  replay_receiver_streams: "Incoming streams",
+  replay_sender_streams: "Outgoing streams",
+  replay_slots: "Connections tracked",
+  replay_slot_floor: "Streams guaranteed per connection",
+  replay_slot_pool: "Streams shared by all connections",
+  replay_inbox_share: "Streams opened by mail",
+  replay_own_share: "Streams opened by this node's signalling",
+  replay_custody: "Mail being received",
+  replay_link_local_streams: "Link-local streams per connection",
+  replay_delegating_namespaces: "Link-local namespaces",
+  replay_fork_log: "Evidence of conflicting messages",
+  replay_accepted_headers: "Headers kept to detect conflicting messages",
+  replay_pending: "Changes waiting to be saved",
+};
+
+const label = (name) => LABELS[name] ?? (name.startsWith("replay_quota_") && "Streams tracked for rate limits");
+
 const part = (value, limit) => (limit > 0 ? Math.min(value / limit, 1) : 0);
 
 function bar({ current, high_water, limit }) {
@@ -22,7 +41,7 @@ function row(bound) {
   const was = part(high_water, limit) >= NEAR;
   const words = `${mib(current, unit)} of ${mib(limit, unit)}${unit === "bytes" ? "" : ` ${unit}`}, ${percent(part(current, limit))}; `
     + `peak ${percent(part(high_water, limit))}`;
-  return el("li", { class: near ? "near" : was && "was" }, code(name), bar(bound), el("p", {}, words),
+  return el("li", { class: near ? "near" : was && "was" }, el("p", {}, label(name) && `${label(name)} `, code(name)), bar(bound), el("p", {}, words),
     el("p", {}, (near || was) && el("strong", {}, near ? "Nearly full. " : "Was nearly full. "), `At the limit: ${at_limit}.`));
 }
 
