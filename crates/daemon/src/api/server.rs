@@ -252,6 +252,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(references::list, references::drop))
         .routes(routes!(references::revoke))
         .routes(routes!(references::share))
+        .routes(routes!(references::share_ticket))
         .routes(routes!(references::fetch))
         .routes(routes!(groups::list, groups::create))
         .routes(routes!(groups::invite))
