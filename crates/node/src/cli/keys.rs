@@ -131,10 +131,12 @@ fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done
     let identity = Identity::of(account.key(), config(home)?.network);
     output.answer(&identity, |identity| {
         format!(
-            "imported {} into {}; the key is {}; never run another node with it",
+            "imported {} into {}; the key is {}; never run another node with it\n\
+             if a node has used this key before, run this first, to refuse replays: {} replay recover",
             identity.did,
             home.dir().display(),
-            sealed_under(&lock)
+            sealed_under(&lock),
+            output.overlane
         )
     })?;
     Ok(Done::Yes)
