@@ -94,7 +94,7 @@ fn cli_replay_shows_a_sound_store_of_either_kind() {
         let last = shown["high"].as_u64().expect("a number") - 1;
         assert_eq!(
             shown["gaps"],
-            serde_json::json!([{"first": 0, "last": last}])
+            serde_json::json!([{"first": 0, "last": last, "last_str": last.to_string()}])
         );
         let sender = pair.here.overlane(["replay", "list", "--json"]);
         sender.is_refused(3, "home/in_use");

@@ -136,12 +136,12 @@ fn cli_a_record_deleted_with_its_presence_file_is_noticed() {
 #[test]
 fn cli_a_restored_node_starts_at_once_and_refuses_only_replays() {
     let mut pair = admitted_after_a_backup("journal");
-    let waiting = pair.send(&["while it was down", "--wait", "0"]);
+    pair.send(&["while it was down", "--wait", "0"]);
     fs::remove_dir_all(pair.there.home()).expect("removed");
     run(&pair.there, &["restore", "copy"]);
     pair.receiver = pair.there.daemon();
     pair.link();
-    assert_eq!(pair.take()["id"], waiting["id"]);
+    assert_eq!(pair.take()["text"], "while it was down");
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     assert_safe(&mut pair);
 }
