@@ -249,7 +249,7 @@ mod tests {
     fn a_process_whose_transaction_failed_does_not_end_at_rest() {
         for fails in [false, true] {
             let mut disk = LogsDisk::default();
-            let mut room = Mailroom::new(disk.open_mail(Did([1; 20]), 1).unwrap());
+            let mut room = Mailroom::new(disk.open_mail(Did([1; 20]), 64, 1).unwrap());
             if fails {
                 disk.disk.fail(FaultPlan {
                     kind: FaultKind::FileFlush,
