@@ -19,7 +19,7 @@ pub enum DeliveryError {
     StoreFailed(StoreError),
     /// The request may or may not have been committed.
     #[error(
-        "the request may or may not have taken effect ({cause}); after a restart, check the outbox or retry with the same idempotency key"
+        "the request may or may not have taken effect ({cause}); once the node is healthy, check the outbox or retry with the same idempotency key"
     )]
     Uncertain {
         /// What interrupted it.

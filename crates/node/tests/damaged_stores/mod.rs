@@ -142,7 +142,7 @@ fn cli_a_flipped_bit_disables_one_service_and_repair_loses_nothing() {
         (
             "references",
             "references",
-            "report.txt",
+            "/report.txt",
             "ref list",
             "refs/store_failed",
         ),

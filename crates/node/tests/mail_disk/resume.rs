@@ -41,11 +41,7 @@ fn cli_queues_mail_groups_and_references_resume_without_a_restart() {
     until(|| refused(&["group", "post", "team", &post]));
     until(|| refused(&["share", file.to_str().expect("text")]));
     until(|| refused(&["send", &away, &post, SINGLE, "--wait", "0"]));
-    // Nothing retransmits this one: the node keeps it in memory until it can store it.
-    there.overlane_reading(
-        ["send", daemon.did(), SINGLE, "--wait", "0"],
-        large.as_bytes(),
-    );
+    there.overlane_reading(["send", daemon.did()], large.as_bytes());
     until(|| run(&here, &["status"])["delivery"]["failed"].is_object());
     there.overlane(["send", daemon.did(), "meanwhile"]);
     assert_eq!(here.overlane(["health"]).code, 1);

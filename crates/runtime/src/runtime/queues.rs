@@ -217,3 +217,84 @@ impl Machine for QueueMachine {
         Err(failure)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use overlane_core::{Class, TxId};
+    use overlane_delivery::{Arrival, Carrier, Source};
+    use overlane_storage_native::QueuesStore;
+    use overlane_storage_native::testkit::{Disk, FaultKind, FaultPlan};
+
+    use super::*;
+
+    const NOW: Now = Now {
+        wall_ms: 1,
+        steady_ms: 0,
+    };
+
+    /// A transaction that nothing retransmits.
+    fn single(ticket: u8) -> QueueInput {
+        let source = Source {
+            from: Did([1; 20]),
+            class: Class::Application,
+            sealed: true,
+            carrier: Carrier {
+                sequence: ticket.into(),
+                digest: TransactionDigest([ticket; 32]),
+            },
+            mail: None,
+            received_ms: 1,
+            proofs: Default::default(),
+        };
+        QueueInput::Peer(Input::Arrival(Box::new(Arrival {
+            ticket: ticket.into(),
+            via: source.from,
+            tx_id: TxId([0; 16]),
+            source,
+            namespace: "test".into(),
+            body: "body".into(),
+        })))
+    }
+
+    /// The tickets that a round releases, and the unread messages after it.
+    fn round(machine: &mut BoxMachine<QueueInput>, input: Option<QueueInput>) -> (Vec<u64>, u64) {
+        input.into_iter().for_each(|it| machine.handle(it, NOW));
+        machine.flush(NOW);
+        let (mut released, mut unread) = (Vec::new(), 0);
+        while let Some(Output::Queues(output)) = machine.poll_output() {
+            unread = output.unread.0;
+            released.extend(output.actions.iter().filter_map(|action| match action {
+                Action::Release(ticket) => Some(*ticket),
+                _ => None,
+            }));
+        }
+        (released, unread)
+    }
+
+    #[test]
+    fn law_a_reopened_store_takes_each_unreleased_arrival_once() {
+        // After a failed flush, the reopened store may already hold the arrival.
+        for kind in [FaultKind::NoSpace, FaultKind::FileFlush] {
+            let (disk, setup) = (
+                Disk::new(),
+                QueueSetup::new(Did([2; 20]), QueueLimits::default()),
+            );
+            let open = || {
+                let store = QueuesStore::open_on(disk.vfs(), Path::new("/queues")).unwrap();
+                setup.open(Box::new(store), [0; 32], NOW).unwrap().0
+            };
+            let mut machine = open();
+            assert_eq!(round(&mut machine, Some(single(1))), (vec![1], 1));
+            let (at, for_good) = (1, true);
+            disk.fail(FaultPlan { kind, at, for_good });
+            assert!(round(&mut machine, Some(single(2))).0.is_empty());
+            machine = setup.stand_in(&machine.failure().unwrap(), NOW);
+            assert!(round(&mut machine, Some(single(3))).0.is_empty());
+            assert!(disk.heal());
+            assert_eq!(round(&mut open(), None), (vec![2, 3], 3), "{kind:?}");
+            assert!(setup.backlog.lock().is_empty());
+        }
+    }
+}
