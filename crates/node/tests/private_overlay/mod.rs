@@ -206,7 +206,8 @@ fn cli_private_outsiders_are_refused_on_every_path() {
         !removed.is_linked(&owner) && !removed.is_linked(&member)
     });
     owner.start(&[]);
-    until("the owner is back", || member.is_linked(&owner));
+    owner.ok(&["peer", "add", &member.url]);
+    owner.tells(&member, "back after a crash");
 
     reuser.cannot_join(&used, "overlay/invitation_used");
     removed.cannot_join(&first, "overlay/removed");
