@@ -495,7 +495,8 @@ fn readers_say_that_the_node_stopped() {
     pair.receiver.running.terminate();
     assert_eq!(recv.line()["error"], "cli/node_stopped");
     assert_eq!(recv.child.wait().expect("its end").code(), Some(5));
-    assert_eq!(watch.log(), "the node has stopped\n");
+    while watch.line()["error"] != "cli/node_stopped" {}
+    assert_eq!(watch.child.wait().expect("its end").code(), Some(5));
 }
 
 #[test]

@@ -149,6 +149,8 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     host.overlane(args).is_refused(2, "group/in_already");
     let args = ["group", "invite", "team", eve_up.did(), "--json"];
     host.overlane(args).is_refused(2, "group/in_already");
+    let args = ["group", "invite", "team", &"5a".repeat(20), "--json"];
+    host.overlane(args).is_refused(2, "api/no_key");
     ben.overlane(["group", "post", "nobody", "x", "--json"])
         .is_refused(2, "api/no_such_group");
     ben.overlane(["group", "join", "group:00", "--json"])
