@@ -243,7 +243,11 @@ impl Mails {
         let capacity = self.capacities.get(node).copied().unwrap_or(INBOX_MAILS);
         let gone = before.iter().filter(|it| !mails.contains_key(it.0));
         for (&digest, mail) in gone {
-            let full = before.values().filter(|it| it.owner == mail.owner).count();
+            // One commit may both fill an inbox and evict from it.
+            let held = |mails: &BTreeMap<TransactionDigest, Kept>| {
+                mails.values().filter(|it| it.owner == mail.owner).count()
+            };
+            let full = held(&before).max(held(mails));
             let full = u64::try_from(full).is_ok_and(|mails| mails >= capacity);
             if self.gone.contains(&digest) {
                 looked.let_go += 1;

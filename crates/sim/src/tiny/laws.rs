@@ -5,8 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use overlane_core::group::Post;
+use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::mail::HeldMail;
 use overlane_core::transaction::Data;
+use overlane_core::wire::cbor::from_slice;
 use overlane_peer::groups::{Ask, EVERY_MS, PAGE_MAX, PostView, Said};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore};
 
@@ -99,11 +102,15 @@ impl World<'_> {
     }
 
     pub(crate) fn note_log_frame(&mut self, node: usize, frame: &[u8], what: &'static str) {
+        let accepted_to_ms = self.true_ms() + CLOCK_SKEW_MS;
         if let Some(tiny) = &mut self.tiny
             && let Ok(Frame::Send { envelope, .. } | Frame::Push { envelope, .. }) =
                 Frame::from_bytes(frame)
         {
-            // Mail that is dated ahead is retried until the other holders accept its date.
+            // What a wrong clock dated ahead is retried until the other holders accept its date.
+            if from_slice::<Post>(envelope).is_ok_and(|it| it.life().issued_ms > accepted_to_ms) {
+                return;
+            }
             let mail = HeldMail::from_bytes(envelope)
                 .ok()
                 .zip(self.checks.mail.as_ref());

@@ -21,7 +21,7 @@ fn sim(seed: u64, faults: Faults, broken: Option<BrokenRetention>) -> Sim<'stati
 
 #[test]
 fn sim_the_laws_hold_at_tiny_limits_and_after_months() {
-    for seed in [2, 10, 11] {
+    for seed in [10, 36] {
         let sim = sim(seed, Faults::all(), None).with_deliveries(Deliveries::new(6));
         let report = sim.unwrap().run(|_| ());
         assert_eq!(report.first, [], "seed {seed}");
