@@ -71,6 +71,13 @@ fn in_sources() -> BTreeSet<String> {
         let source = fs::read_to_string(file.expect("an entry").path()).expect("text");
         codes_in(&source, &mut codes);
     }
+    // The codes of retention are constants.
+    for file in ["peer/src/groups/refused.rs", "relay/src/log/evicted.rs"] {
+        let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
+        for line in source.lines().filter(|line| line.contains("const ")) {
+            codes_in(line, &mut codes);
+        }
+    }
     // How reconciliations end, which groups and what is refused of mail show.
     let ends = workspace().join("crates/recon/src/report.rs");
     collect_in(&fs::read_to_string(ends).expect("text"), &mut codes);
