@@ -379,3 +379,19 @@ fn a_file_name_that_is_a_path_is_neither_sent_nor_accepted() {
         );
     }
 }
+
+#[test]
+fn a_node_without_a_queue_gets_a_file_as_a_plain_body_also_by_mail() {
+    let mut pair = Pair::strangers();
+    pair.old_node = Some(Vec::new());
+    let send = |pair: &mut Pair| {
+        let sent = pair.a.statuses(Request::Send(B, vec![file("a.txt", 5)]));
+        pair.run(10);
+        pair.a.status(sent.unwrap()[0].id).state
+    };
+    assert_eq!(send(&mut pair), SendState::Delivered);
+    assert_eq!(pair.old_node, Some(vec![Bytes::from(vec![7; 5])]));
+    pair.linked = false;
+    assert_eq!(send(&mut pair), SendState::Held);
+    assert!(pair.signed.iter().all(|it| it.namespace == "text"));
+}
