@@ -66,7 +66,7 @@ const prose = (text) => text.replace(/\b[0-9a-f]{40}\b/g, (it) => nameOf(it) ?? 
   .split("`").map((part, at) => (at % 2 === 1 || part.startsWith("overlane ") ? code(part) : peerText(part)));
 
 /** @param {string} text */
-const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`;
 
 /** @param {Problem[]} problems */
 export function showProblems(problems) {
