@@ -109,13 +109,11 @@ fn a_corrupt_body_is_an_error_even_after_a_clean_stop() {
         }
         image.put(Path::new(FILE), file);
     });
-    reopen(&mut node, &disk);
-    let listed = node.ask(Request::ListQueue {
-        filter: Filter::default(),
-        parked: false,
-        limit: 1,
-    });
-    assert_eq!(listed.unwrap_err().code(), "delivery/store_failed");
+    // A store this small is checked whole when it opens.
+    let store = QueuesStore::open_on(disk.vfs(), Path::new("/queues"));
+    let limits = QueueLimits::default();
+    let opened = store.and_then(|it| Queues::open(Box::new(it), B, limits, [0; 32], node.now));
+    assert_eq!(opened.err().map(|it| it.code()), Some("store/damaged"));
 }
 
 #[test]
