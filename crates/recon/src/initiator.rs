@@ -260,6 +260,7 @@ impl Initiator {
         self.asked = false;
         self.progress_ms = now_ms;
         self.count_bytes(payload.len());
+        self.drop_deferred_held_by_peer(payload);
         let (step, unlisted) = match self.advance(set, payload) {
             Ok(advanced) => advanced,
             Err(refusal) => {
@@ -417,6 +418,23 @@ impl Initiator {
         }
     }
 
+    /// An item whose two seqs fall into one listed range is never pushed. The peer holds it if it
+    /// lists the id there, or settles a range in which we listed it.
+    fn drop_deferred_held_by_peer(&mut self, answer: &[u8]) {
+        if self.deferred.is_empty() {
+            return;
+        }
+        let (Ok(ours), Ok(theirs)) = (Message::decode(&self.last), Message::decode(answer)) else {
+            return;
+        };
+        let lists = |content: Option<Content<'_>>, id: &Id| matches!(content, Some(Content::Ids(list)) if list.find(id).is_some());
+        self.deferred
+            .retain(|_, item| match content_at(&theirs, item.seq) {
+                Some(Content::Skip) => !lists(content_at(&ours, item.seq), &item.id),
+                content => !lists(content, &item.id),
+            });
+    }
+
     fn send(&mut self, item: Item) {
         self.unacknowledged.insert(item.id, item);
         self.due.push_back(Request::Send(item));
@@ -475,6 +493,13 @@ impl Initiator {
             self.answer = None;
         }
     }
+}
+
+/// What a message says of the range that contains `seq`.
+fn content_at<'a>(message: &Message<'a>, seq: u64) -> Option<Content<'a>> {
+    let ranges = message.ranges();
+    let range = ranges.get(ranges.partition_point(|range| range.upper <= seq))?;
+    Some(range.content)
 }
 
 /// The opening of a set with no item below `from`, preceded by a skip up to there. None if nothing can be skipped.

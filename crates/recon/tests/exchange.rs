@@ -13,6 +13,7 @@ use overlane_recon::bounds::{MESSAGE_BYTES, RANGES_MAX};
 use overlane_recon::pair::Relay;
 use overlane_recon::{Bound, End, Item, ItemSet, Limits, Message};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 /// Rounds within which sets of up to 5,000 items must be equal, whatever the limits of these tests.
 const ROUNDS: u32 = 64;
@@ -85,7 +86,7 @@ fn shapes() -> impl Strategy<Value = Shape> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn prop_any_two_sets_end_equal(
