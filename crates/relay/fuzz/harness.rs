@@ -18,7 +18,6 @@ use overlane_relay::refs::wire::{Body, Epoch, FRAME_MAX_BYTES, Frame, Hardness, 
 
 /// Bytes are the one form of a frame, or refused.
 pub(crate) fn refs_frame(bytes: &[u8]) {
-    manifest(bytes);
     if let Ok(frame) = Frame::from_bytes(bytes) {
         assert_eq!(frame.to_bytes(), bytes);
         // A structure that miscounts its fields reads its own bytes, but they are not one item.
@@ -27,7 +26,7 @@ pub(crate) fn refs_frame(bytes: &[u8]) {
 }
 
 /// Bytes are the one form of a folder's manifest, whose paths all stay inside it, or refused.
-fn manifest(bytes: &[u8]) {
+pub(crate) fn manifest(bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).unwrap_or_default().to_be_bytes();
     let head = [&length, bytes].concat();
     if let Ok(manifest) = Manifest::from_head(&head) {

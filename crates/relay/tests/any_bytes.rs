@@ -18,10 +18,11 @@ use std::path::Path;
 
 type Harness = fn(&[u8]);
 
-const HARNESSES: [(&str, Harness); 5] = [
+const HARNESSES: [(&str, Harness); 6] = [
     ("inbox_frame", harness::inbox_frame),
     ("log_frame", harness::log_frame),
     ("log_host", harness::log_host),
+    ("manifest", harness::manifest),
     ("refs_frame", harness::refs_frame),
     ("refs_tables", harness::refs_tables),
 ];
