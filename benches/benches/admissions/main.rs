@@ -14,6 +14,7 @@
 mod support;
 mod whole;
 
+use std::cell::LazyCell;
 use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
@@ -22,7 +23,10 @@ use overlane_core::replay::Window;
 use overlane_core::store::Effect;
 use overlane_core::transaction::Payload;
 use overlane_storage_native::StoreKind;
-use support::{Admissions, Scratch, full_scan, known, name, payload, verify_context};
+use support::{
+    Admissions, Scratch, full_scan, known, known_payloads, name, payload, verify_context,
+    with_bad_hop_signature,
+};
 use whole::{Workers, Writer};
 
 fn observe(c: &mut Criterion) {
@@ -106,28 +110,37 @@ fn durable(c: &mut Criterion) {
     }
 }
 
-/// From the signed payload to the disk: both proofs checked strictly, then durable, beside what the
-/// same cores reach that only verify.
+/// From the signed payload to the disk, for one origin and for many behind one relay.
 fn whole(c: &mut Criterion) {
     let mut group = c.benchmark_group("admissions/whole");
     group.sample_size(10);
-    let scratch = Scratch::new();
-    let workers = Workers::start();
-    let mut filled = None;
-    for in_flight in [64usize, 512] {
-        group.throughput(Throughput::Elements(in_flight as u64));
-        let rounds = |iters: u64| usize::try_from(iters).unwrap_or(usize::MAX) * in_flight;
-        group.bench_function(BenchmarkId::new("verify_only", in_flight), |bencher| {
-            bencher.iter_custom(|iters| workers.verify_only(rounds(iters), in_flight));
-        });
-        group.bench_function(BenchmarkId::new("journal", in_flight), |bencher| {
-            let (writer, admissions) = filled.get_or_insert_with(|| {
-                let (store, admissions) = scratch.filled(StoreKind::Journal);
-                (Writer::start(store, &workers), admissions)
+    for (suffix, origins) in [("", 1), ("_4096_origins", 4_096)] {
+        let scratch = Scratch::new();
+        let workers = LazyCell::new(|| Workers::start(known_payloads(origins)));
+        let mut filled = None;
+        for in_flight in [64usize, 512] {
+            group.throughput(Throughput::Elements(in_flight as u64));
+            let rounds = |iters: u64| usize::try_from(iters).unwrap_or(usize::MAX) * in_flight;
+            let id = |name: &str| BenchmarkId::new(format!("{name}{suffix}"), in_flight);
+            group.bench_function(id("verify_only"), |bencher| {
+                bencher.iter_custom(|iters| workers.verify_only(rounds(iters), in_flight));
             });
-            bencher
-                .iter_custom(|iters| workers.admit(writer, admissions, rounds(iters), in_flight));
-        });
+            group.bench_function(id("verify_strict"), |bencher| {
+                bencher.iter_custom(|iters| whole::verify_strict(rounds(iters)));
+            });
+            group.bench_function(id("journal"), |bencher| {
+                let (writer, admissions) = filled.get_or_insert_with(|| {
+                    let (store, admissions) = scratch.filled(StoreKind::Journal);
+                    (
+                        Writer::start(store, &workers),
+                        admissions.of_streams(origins),
+                    )
+                });
+                bencher.iter_custom(|iters| {
+                    workers.admit(writer, admissions, rounds(iters), in_flight)
+                });
+            });
+        }
     }
     group.finish();
 }
@@ -166,6 +179,17 @@ fn verification(c: &mut Criterion) {
         bencher.iter_batched(
             || known.clone(),
             |payload: Payload| payload.verify(&verify_context()),
+            BatchSize::SmallInput,
+        );
+    });
+    // The worst case of a batch: it fails, and everything is checked again.
+    let mut batch = vec![(known, verify_context()); 63];
+    batch.push((with_bad_hop_signature(), verify_context()));
+    group.throughput(Throughput::Elements(batch.len() as u64));
+    group.bench_function("batch_with_a_bad_signature", |bencher| {
+        bencher.iter_batched(
+            || batch.clone(),
+            Payload::verify_batch,
             BatchSize::SmallInput,
         );
     });

@@ -59,6 +59,7 @@ pub(crate) struct Admissions {
     gather: Gather,
     now: Now,
     turn: u64,
+    streams: u64,
 }
 
 impl Admissions {
@@ -87,7 +88,14 @@ impl Admissions {
             gather: Gather::default(),
             now,
             turn: 0,
+            streams: STREAM_CAPACITY as u64,
         }
+    }
+
+    /// Visits only the first `streams` streams.
+    pub(crate) fn of_streams(self, streams: u16) -> Self {
+        let streams = streams.into();
+        Self { streams, ..self }
     }
 
     /// Admits `in_flight` transactions of as many streams and waits for all of them.
@@ -110,15 +118,14 @@ impl Admissions {
 
     /// Stages a transaction of the next stream.
     pub(crate) fn stage(&mut self) {
-        let streams = STREAM_CAPACITY as u64;
+        let streams = self.streams;
         let item = Item {
             stream: stream(self.turn % streams),
             sequence: 32 + self.turn / streams,
         };
         self.turn += 1;
-        // At 256,000 admissions a second by this clock, a quota record rests before it is
-        // needed again.
-        self.now.steady_ms += u64::from(self.turn.is_multiple_of(256));
+        // By this clock a stream is used every 64 ms, so its quota never refuses it.
+        self.now.steady_ms = self.turn * 64 / streams;
         self.engine.stage_admission(item, Introducer::Own, self.now);
     }
 
@@ -214,14 +221,15 @@ fn fill(number: u64) -> Change {
     }
 }
 
-fn signer(seed: u8) -> Signer {
+fn signer(number: u16) -> Signer {
     let life = Life {
         issued_ms: NOW_MS,
         ttl_ms: 86_400_000,
     };
     let made = || {
-        let account = Account::ed25519(Zeroizing::new([seed; 32]))?;
-        let delegatee = Delegatee::from_seed(Zeroizing::new([seed + 1; 32]));
+        let seed = |of| Zeroizing::new(blake3::derive_key(of, &number.to_le_bytes()));
+        let account = Account::ed25519(seed("account"))?;
+        let delegatee = Delegatee::from_seed(seed("delegatee"));
         let delegation = Delegation::issue(&account, &delegatee, NETWORK, life)?;
         Ok((delegatee, delegation))
     };
@@ -243,7 +251,28 @@ pub(crate) const fn verify_context() -> VerifyContext {
 /// A small application message, signed by one account and carried by another, as it comes off a link:
 /// both delegations inline.
 pub(crate) fn payload() -> Payload {
-    let (origin, carrier) = (signer(1), signer(3));
+    payload_of(1)
+}
+
+/// One payload of each origin, with the delegations verified before.
+pub(crate) fn known_payloads(origins: u16) -> Vec<Payload> {
+    (1..=origins).map(payload_of).map(known).collect()
+}
+
+pub(crate) fn with_bad_hop_signature() -> Payload {
+    let mut frame = payload().to_frame(|_| false);
+    // The frame ends with the hop signature; this is the lowest byte of its `s`.
+    frame
+        .iter_mut()
+        .rev()
+        .skip(31)
+        .take(1)
+        .for_each(|byte| *byte ^= 1);
+    Payload::from_frame(&frame).unwrap_or_else(|cause| panic!("{cause}"))
+}
+
+fn payload_of(origin: u16) -> Payload {
+    let (origin, carrier) = (signer(origin), signer(0));
     let life = Life {
         issued_ms: NOW_MS,
         ttl_ms: 600_000,

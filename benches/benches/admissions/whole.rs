@@ -2,19 +2,25 @@
 //! a core, one thread that drives the engine, one that owns the store. A batch waits for what is being verified as a
 //! node's does (`replay::Gather`).
 //!
-//! `verify_only` runs the same loop without engine and store: what the cores reach at most. The
-//! ratio of the two is what an admission costs beside its signatures.
+//! `verify_only` runs the same loop without engine and store. `verify_strict` is the yardstick: two
+//! calls of the library's strict check per element, on every core, with nothing else.
 
+use std::cell::Cell;
 use std::hint::black_box;
+use std::iter;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use ed25519_dalek::{Signer, SigningKey};
+use overlane_core::identity::VerifyContext;
 use overlane_core::replay::{Batch, BatchId};
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_core::transaction::Payload;
+use overlane_peer::driver::verify_batch_size;
 
-use crate::support::{Admissions, known, payload, verify_context};
+use crate::support::{Admissions, verify_context};
 
 /// What comes back to the driving thread.
 enum Done {
@@ -22,40 +28,76 @@ enum Done {
     Written(BatchId, Result<(), StoreError>),
 }
 
+fn cores() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Checks two signatures `count` times, shared among the cores.
+pub(crate) fn verify_strict(count: usize) -> Duration {
+    let (signer, message) = (SigningKey::from_bytes(&[1; 32]), [7; 32]);
+    let (key, signature) = (signer.verifying_key(), signer.sign(&message));
+    let taken = AtomicUsize::new(0);
+    let started = Instant::now();
+    thread::scope(|scope| {
+        for _ in 0..cores() {
+            scope.spawn(|| {
+                while taken.fetch_add(1, Ordering::Relaxed) < 2 * count {
+                    assert!(key.verify_strict(black_box(&message), &signature).is_ok());
+                }
+            });
+        }
+    });
+    started.elapsed()
+}
+
 /// A verification worker a core.
 pub(crate) struct Workers {
-    jobs: async_channel::Sender<Payload>,
-    payload: Payload,
+    jobs: async_channel::Sender<(Payload, VerifyContext)>,
+    payloads: Vec<Payload>,
+    submitted: Cell<usize>,
     done: Receiver<Done>,
     done_out: Sender<Done>,
 }
 
 impl Workers {
-    pub(crate) fn start() -> Self {
-        let (jobs, queue) = async_channel::unbounded::<Payload>();
+    /// The workers are given `payloads` in turn.
+    pub(crate) fn start(payloads: Vec<Payload>) -> Self {
+        let (jobs, queue) = async_channel::unbounded();
         let (done_out, done) = mpsc::channel();
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+        let workers = cores();
+        for _ in 0..workers {
             let (queue, done) = (queue.clone(), done_out.clone());
             thread::spawn(move || {
-                while let Ok(payload) = queue.recv_blocking() {
-                    assert!(black_box(payload.verify(&verify_context())).is_ok());
-                    if done.send(Done::Verified).is_err() {
-                        return;
+                while let Ok(first) = queue.recv_blocking() {
+                    let count = verify_batch_size(1 + queue.len(), workers);
+                    let batch = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
+                    for verified in Payload::verify_batch(batch.take(count).collect()) {
+                        assert!(black_box(verified).is_ok());
+                        if done.send(Done::Verified).is_err() {
+                            return;
+                        }
                     }
                 }
             });
         }
         Self {
             jobs,
-            payload: known(payload()),
+            payloads,
+            submitted: Cell::new(0),
             done,
             done_out,
         }
     }
 
     fn submit(&self, count: usize) {
-        for _ in 0..count {
-            assert!(self.jobs.try_send(self.payload.clone()).is_ok());
+        let first = self.submitted.replace(self.submitted.get() + count);
+        let payloads = self.payloads.iter().cycle();
+        for payload in payloads.skip(first % self.payloads.len()).take(count) {
+            assert!(
+                self.jobs
+                    .try_send((payload.clone(), verify_context()))
+                    .is_ok()
+            );
         }
     }
 

@@ -755,3 +755,44 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn law_a_batch_gives_each_payload_the_result_of_a_single_check() {
+    let frame = |origin: u8, carrier: u8| {
+        let transaction = Transaction::sign(&draft(Message::Control(b"x")), &signer(origin));
+        let relay = RelayFields::direct(signer(2).did());
+        let payload = Payload::carry(transaction.unwrap(), relay, &signer(carrier), LIFE);
+        payload.unwrap().to_frame(|_| false)
+    };
+    let good = [frame(1, 1), frame(1, 3), frame(4, 3)];
+    let good = good.map(|frame| (Payload::from_frame(&frame).unwrap(), NOW));
+    let target = frame(5, 3);
+    let mut refused = Vec::new();
+    for at in 0..=target.len() {
+        let mut changed = target.clone();
+        changed
+            .iter_mut()
+            .skip(at)
+            .take(1)
+            .for_each(|byte| *byte ^= 1);
+        let Ok(changed) = Payload::from_frame(&changed) else {
+            continue;
+        };
+        let mut batch = good.to_vec();
+        batch.insert(at % 4, (changed, NOW));
+        let single = batch.iter().map(|(it, now)| it.clone().verify(now));
+        let single: Vec<_> = single.collect();
+        assert_eq!(Payload::verify_batch(batch), single, "byte {at}");
+        refused.extend(single.into_iter().filter_map(Result::err));
+    }
+    let bad_hop = |error: &VerifyError| {
+        matches!(
+            error,
+            VerifyError::BadSignature {
+                role: Role::Hop,
+                ..
+            }
+        )
+    };
+    assert!(refused.iter().any(bad_hop));
+}

@@ -1,6 +1,7 @@
 //! The long-lived key pair, and its public half.
 
-use super::delegatee::{Signature, Verifier, strict_key};
+use super::Verifier;
+use super::delegatee::{Signature, strict_key};
 use crate::fault::{Coded, Fault};
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};

@@ -1,5 +1,6 @@
 //! The Ed25519 key that signs everything but delegations, and strict verification.
 
+use super::{Claim, Strict, Verifier};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
 use std::fmt;
@@ -82,6 +83,14 @@ impl DelegateeKey {
         self.verifies_by(&Strict, transcript, signature)
     }
 
+    pub(crate) const fn claim(&self, transcript: [u8; 32], signature: Signature) -> Claim {
+        Claim {
+            key: self.0,
+            transcript,
+            signature,
+        }
+    }
+
     pub(crate) fn verifies_by(
         &self,
         verifier: &impl Verifier,
@@ -123,19 +132,4 @@ pub(super) fn strict_key(bytes: &[u8; 32]) -> Option<VerifyingKey> {
         || middle.iter().any(|&byte| byte != 0xff);
     let key = VerifyingKey::from_bytes(bytes).ok()?;
     (reduced && !key.is_weak()).then_some(key)
-}
-
-/// Verifies Ed25519 signatures: [`Strict`] in a node, a cache in front of it in a simulation.
-pub(crate) trait Verifier {
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool;
-}
-
-/// RFC 8032 without cofactor: `R` compared as bytes, `s` below the order, no small-order point.
-pub(crate) struct Strict;
-
-impl Verifier for Strict {
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
-        let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
-        key.verify_strict(message, &signature).is_ok()
-    }
 }

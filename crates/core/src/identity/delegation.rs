@@ -1,9 +1,9 @@
 //! An account's word that a delegatee signs for it, on one network, for a while.
 
 use super::account::{ACCOUNT_SIGNATURE_MAX_BYTES, Account, AccountKey, KeyError};
-use super::delegatee::{Delegatee, DelegateeKey, Signature, Strict, Verifier};
+use super::delegatee::{Delegatee, DelegateeKey, Signature};
 use super::life::{Life, LifeError};
-use super::{Checked, Verified, VerifyContext, sealed, transcript};
+use super::{Checked, Strict, Verified, Verifier, VerifyContext, sealed, transcript};
 use crate::fault::{Coded, Fault};
 use crate::ids::{Did, NetworkId};
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer, to_vec};

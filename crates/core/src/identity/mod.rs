@@ -18,6 +18,7 @@ mod cache;
 mod delegatee;
 mod delegation;
 mod did_key;
+mod ed25519;
 mod life;
 mod request;
 mod signer;
@@ -41,7 +42,7 @@ pub use signer::{OtherDelegatee, Signer};
 pub use statement::{Statement, StatementError, StatementReason, Subject};
 pub use verified::{Checked, Verified, VerifyContext};
 
-pub(crate) use delegatee::{Strict, Verifier};
+pub(crate) use ed25519::{Claim, Strict, StrictBesides, Verifier};
 pub(crate) use verified::sealed;
 
 use crate::wire::cbor::{Encode, to_vec};

@@ -6,7 +6,7 @@
 //! Law (transferable): the data enters the digest as a hash, so a [`SignedHeader`], which is all but
 //! the data, is checked by anyone at any time. The header of whatever verified verifies too.
 //!
-//! Law (verified before use): `Verified<Payload>` comes from [`Payload::verify`] alone, after both
+//! Law (verified before use): `Verified<Payload>` comes from [`Payload::verify`] or its batch form, after both
 //! proofs, both delegations and every bound.
 //!
 //! Source: protocol decision 2, seed 1 "Stream and transcript". Beyond them, the class is in the
@@ -14,6 +14,7 @@
 //! rightly used one sequence; and the delegation's digest is signed, because a renewed delegation
 //! put in its place would outlive the instant at which the stream was taken for spent.
 
+mod batch;
 mod chunk;
 mod data;
 mod error;

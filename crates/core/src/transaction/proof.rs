@@ -2,8 +2,8 @@
 
 use super::error::{Role, VerifyError};
 use crate::identity::{
-    Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier, VerifyContext,
-    transcript,
+    Claim, Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier,
+    VerifyContext, transcript,
 };
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
@@ -164,6 +164,17 @@ impl Proof {
         }
         let did = delegation.did();
         Err(VerifyError::BadSignature { role, did })
+    }
+
+    /// The signature, for a later check.
+    pub(super) fn claim(
+        &self,
+        domain: &str,
+        subject: &impl Encode,
+        delegation: &Delegation,
+    ) -> Claim {
+        let signed = transcript(domain, &Signed(subject, delegation.digest(), self.life));
+        delegation.delegatee().claim(signed, self.signature)
     }
 }
 

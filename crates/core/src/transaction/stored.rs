@@ -8,7 +8,7 @@ use super::data::{Data, Message, Namespace};
 use super::error::VerifyError;
 use super::payload::Payload;
 use super::proof::DelegationRef;
-use crate::identity::{Verified, VerifyContext};
+use crate::identity::{StrictBesides, Verified, VerifyContext};
 use crate::replay::{Admitted, Verdict};
 use crate::seal::SEALED_NAMESPACE;
 use crate::wire::cbor::{Reader, Writer, to_vec};
@@ -54,8 +54,8 @@ impl Verified<Payload> {
 }
 
 impl Admitted<Verified<Payload>> {
-    /// Restores an admitted message from this node's own receive queue, checking both signatures
-    /// again. The ciphertext of a sealed message is not restored; its signed header is.
+    /// Restores an admitted message from this node's own receive queue, checking the origin's
+    /// signature again. The ciphertext of a sealed message is not restored; its signed header is.
     ///
     /// # Errors
     /// `stored` is corrupt, or `message` is not the plain message that was signed.
@@ -88,12 +88,19 @@ impl Admitted<Verified<Payload>> {
             .min()
             .unwrap_or_default();
         let context = VerifyContext { network, now_ms };
+        // The hop signature may have passed in a batch, which is less strict than a single check.
+        let verify = |payload: Payload| {
+            let hop = payload.hop_claim();
+            Verified::verify_by(payload, |it| {
+                it.check_by(&StrictBesides(hop.as_ref()), &context)
+            })
+        };
         if !opened {
             payload.transaction.data = message;
-            return Ok(Self::restored(payload.verify(&context)?, verdict));
+            return Ok(Self::restored(verify(payload)?, verdict));
         }
         payload.transaction.data.stand_for(signed_bytes, hash);
-        let mut payload = payload.verify(&context)?;
+        let mut payload = verify(payload)?;
         payload.set_open(message);
         Ok(Self::restored(payload, verdict))
     }

@@ -6,7 +6,9 @@ use super::error::{Role, VerifyError};
 use super::header::SignedHeader;
 use super::payload::{HopSubject, Payload};
 use super::proof::DelegationRef;
-use crate::identity::{Checked, Delegation, Strict, Verified, Verifier, VerifyContext, sealed};
+use crate::identity::{
+    Checked, Claim, Delegation, Strict, Verified, Verifier, VerifyContext, sealed,
+};
 use crate::ids::{Class, Did, StreamKey, TransactionDigest};
 use std::sync::Arc;
 
@@ -58,7 +60,18 @@ impl Checked for Payload {
 }
 
 impl Payload {
-    fn check_by(
+    /// The hop signature, if the frame's delegations are at hand.
+    pub(super) fn hop_claim(&self) -> Option<Claim> {
+        let origin = self.transaction.proof().delegation().delegation()?;
+        let carrier = match self.hop.delegation.digest() {
+            digest if digest == origin.digest() => origin,
+            _ => self.hop.delegation.delegation()?,
+        };
+        let subject = HopSubject(self.transaction.transcript(origin).digest(), &self.relay);
+        Some(self.hop.claim(Role::Hop.domain(), &subject, carrier))
+    }
+
+    pub(super) fn check_by(
         &self,
         verifier: &impl Verifier,
         context: &VerifyContext,

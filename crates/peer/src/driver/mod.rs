@@ -23,6 +23,14 @@ pub const SIGNAL_DEADLINE_MS: u64 = 10_000;
 /// the credit of the links then holds the far side.
 pub const VERIFY_OUTSTANDING_MAX: usize = 1_024;
 
+/// The most frames that a worker verifies as one batch.
+const VERIFY_BATCH_MAX: usize = 128;
+
+/// How many of the `waiting` jobs one of `workers` workers takes at once. It leaves the others their share.
+pub fn verify_batch_size(waiting: usize, workers: usize) -> usize {
+    waiting.div_ceil(workers.max(1)).min(VERIFY_BATCH_MAX)
+}
+
 /// Jobs that share a flush at most.
 pub const GATHERED_MAX: usize = 512;
 

@@ -7,9 +7,9 @@
 //! puts each lane's back in the order its frames arrived.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::thread;
+use std::{iter, thread};
 
-use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
+use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
 use overlane_peer::{
     DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, SealJob, SealResult, SealTicket, VerifyJob,
     VerifyResult, VerifyTicket,
@@ -54,7 +54,7 @@ impl Workers {
             let (queue, results) = (queue.clone(), results.clone());
             thread::Builder::new()
                 .name(format!("overlane-verify-{worker}"))
-                .spawn(move || run(&queue, &results))?;
+                .spawn(move || run(&queue, &results, cores))?;
         }
         Ok(Self { jobs })
     }
@@ -85,21 +85,32 @@ impl Workers {
     }
 }
 
-fn run(queue: &async_channel::Receiver<Job>, results: &UnboundedSender<Worked>) {
-    while let Ok(job) = queue.recv_blocking() {
+fn run(queue: &async_channel::Receiver<Job>, results: &UnboundedSender<Worked>, workers: usize) {
+    while let Ok(first) = queue.recv_blocking() {
+        let count = verify_batch_size(1 + queue.len(), workers);
+        let jobs = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
+        let (mut tickets, mut frames, mut done) = (Vec::new(), Vec::new(), Vec::new());
         // One hostile frame that found a way to panic must not stop the pool.
-        let worked = match job {
-            Job::Verify(ticket, job) => {
-                let result = catch_unwind(AssertUnwindSafe(|| job.run()));
-                let stopped = |_| Err(overlane_peer::Refusal::VerifierStopped);
-                Worked::Verified(ticket, result.unwrap_or_else(stopped))
+        for job in jobs.take(count) {
+            match job {
+                Job::Verify(ticket, job) => {
+                    tickets.push(ticket);
+                    frames.push(job);
+                }
+                Job::Seal(ticket, job) => {
+                    let result = catch_unwind(AssertUnwindSafe(|| job.run()));
+                    let result = result.unwrap_or_else(|_| SealResult::stopped());
+                    done.push(Worked::Sealed(ticket, result));
+                }
             }
-            Job::Seal(ticket, job) => {
-                let result = catch_unwind(AssertUnwindSafe(|| job.run()));
-                Worked::Sealed(ticket, result.unwrap_or_else(|_| SealResult::stopped()))
-            }
-        };
-        if results.send(worked).is_err() {
+        }
+        let verified = catch_unwind(AssertUnwindSafe(|| VerifyJob::run_batch(frames)));
+        let mut verified = verified.unwrap_or_default().into_iter();
+        done.extend(tickets.into_iter().map(|ticket| {
+            let stopped = Err(overlane_peer::Refusal::VerifierStopped);
+            Worked::Verified(ticket, verified.next().unwrap_or(stopped))
+        }));
+        if done.into_iter().any(|worked| results.send(worked).is_err()) {
             return;
         }
     }
@@ -146,7 +157,7 @@ mod tests {
         // A worker that comes at last does all of it, and ends with the pool.
         drop(workers);
         let (results, mut found) = mpsc::unbounded_channel();
-        run(&queue, &results);
+        run(&queue, &results, 1);
         drop(results);
         let mut done = Vec::new();
         while let Some(worked) = found.blocking_recv() {
