@@ -328,6 +328,45 @@ fn cli_api_tells_verdicts_over_time() {
 }
 
 #[test]
+fn cli_api_shows_the_url_of_the_running_node() {
+    let place = Place::with_node();
+    let url = || place.overlane(["api", "--json"]).json()["url"].clone();
+    assert_eq!(url(), Value::Null);
+    let (mut running, address, _) = on_tcp(&place);
+    assert_eq!(url(), format!("http://{address}"));
+    assert_eq!(running.terminate(), Some(0));
+    assert_eq!(url(), Value::Null);
+    // The dashboard's own port does not take the token file.
+    let _daemon = place.daemon();
+    assert_eq!(place.overlane(["dashboard"]).code, 0);
+    assert_eq!(url(), Value::Null);
+}
+
+#[test]
+fn cli_api_names_a_wrong_query_parameter() {
+    let place = Place::with_node();
+    let (_running, address, token) = on_tcp(&place);
+    let bearer = format!("Bearer {token}");
+    let headers = [
+        ("Host", address.as_str()),
+        ("Authorization", bearer.as_str()),
+    ];
+    for (line, cause) in [
+        (
+            "GET /v1/outbox?limt=1",
+            "invalid request: unknown query parameter `limt`",
+        ),
+        (
+            "GET /v1/outbox?limit=x",
+            "invalid request: query parameter limit: ",
+        ),
+    ] {
+        let answer = ask(&address, line, &headers, "");
+        assert!(answer.contains(cause), "{answer}");
+    }
+}
+
+#[test]
 fn cli_api_tells_in_its_document_what_it_answers() {
     let place = Place::with_node();
     let printed = place.overlane(["api", "--openapi"]);
@@ -368,6 +407,15 @@ fn cli_api_tells_in_its_document_what_it_answers() {
         .filter(|name| !schemas.contains_key(**name))
         .collect();
     assert!(missing.is_empty(), "{missing:?}");
+    for (schema, field, kind) in [
+        ("LinkReport", "peer_name", "string"),
+        ("RouteReport", "hops_names", "object"),
+    ] {
+        assert_eq!(
+            schemas[schema]["properties"][field]["type"], kind,
+            "{field}"
+        );
+    }
 
     let (_running, address, token) = on_tcp(&place);
     let bearer = format!("Bearer {token}");

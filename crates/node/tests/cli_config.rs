@@ -118,6 +118,14 @@ fn cli_config_check_names_every_mistake_its_line_and_what_was_meant() {
         .overlane(["run", "--json"])
         .is_refused(2, "home/config");
 
+    let misplaced = "[groups]\naccept = \"contacts\"\n";
+    fs::write(place.home().join("config.toml"), misplaced).expect("written");
+    let wrong = place.overlane(["config", "check"]);
+    assert!(
+        wrong.err.contains("move it above the first table") && !wrong.err.contains("config check"),
+        "{wrong:?}"
+    );
+
     fs::write(
         place.home().join("config.toml"),
         b"network = 1\nlog = \"\xff\"\n",

@@ -77,6 +77,13 @@ fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
     run(&["--set", "key.file=key.bin"]).is_refused(2, "home/key_locked");
     let mut running = place.start(["run", "--set", "key.passphrase_file=secret.txt", "--json"]);
     assert_eq!(running.line()["did"], did);
+    let doctor = place.overlane(["doctor"]);
+    assert!(
+        doctor
+            .out
+            .contains("neither config.toml nor the environment"),
+        "{doctor:?}"
+    );
     assert_eq!(running.terminate(), Some(0));
 
     // Another lock takes the one that is there, as its environment says.
@@ -121,6 +128,21 @@ fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
         "{imported:?}"
     );
     import("secret.txt").is_refused(2, "home/already_initialised");
+    place
+        .overlane(["--home", "third", "key", "import", "missing", "--json"])
+        .is_refused(2, "cli/read");
+
+    for said in ["is now decrypted", "is not encrypted"] {
+        let mut seal = place.command(["key", "seal"]);
+        let sealed = seal
+            .env("OVERLANE_KEY_FILE", "key.bin")
+            .output()
+            .expect("a process");
+        assert!(
+            String::from_utf8_lossy(&sealed.stdout).contains(said),
+            "{sealed:?}"
+        );
+    }
 }
 
 #[test]
@@ -280,8 +302,9 @@ fn cli_key_delegate_lets_a_node_sign_whose_account_is_kept_elsewhere() {
         .out
         .lines()
         .map(|it| serde_json::from_str(it).expect("a step"));
-    let ends = steps.rfind(|it: &serde_json::Value| it["step"] == "delegation");
-    let ends = ends.expect("the step");
+    let is_delegation = |it: &serde_json::Value| it["step"] == "delegation";
+    let ends = steps.find(is_delegation).expect("the step");
+    assert_eq!(steps.find(is_delegation), None, "it is reported once");
     assert_eq!(ends["finding"], "warning", "{ends}");
     assert!(
         ends["next"]

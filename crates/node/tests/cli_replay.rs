@@ -202,6 +202,9 @@ fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
         pair.send(&["again", "--class", "application", "--no-hold"]);
         let refused = event(&mut watch, "refused");
         assert_eq!(refused["error"], "replay/stream_unavailable", "{kind}");
+        let health = pair.there.overlane(["health"]);
+        assert_eq!(health.code, 1, "{kind}: {health:?}");
+        assert!(health.out.contains("damaged replay records"), "{health:?}");
         watch.kill();
         pair.send(&["again", "--class", "control"]);
         assert_eq!(pair.take()["verdict"], "Advance", "{kind}");
@@ -216,6 +219,9 @@ fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
         let verified = pair.there.overlane(["replay", "verify", "--json"]);
         assert_eq!(verified.code, 0, "{kind}: {verified:?}");
         assert_eq!(verified.json()["restores"]["receiver"], 1);
+        pair.receiver = pair.there.daemon();
+        let health = pair.there.overlane(["health"]);
+        assert_eq!(health.code, 0, "{kind}: {health:?}");
     }
 }
 

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use super::server::Shared;
 
 /// The fields that hold a DID, or a list of them. Other fields can hold a peer's text.
-const FIELDS: &[&str] = &[
+pub(super) const FIELDS: &[&str] = &[
     "account",
     "asks",
     "author",

@@ -37,10 +37,16 @@ pub(super) async fn document() -> Response {
 #[utoipa::path(get, path = "/v1/health",
     responses((status = 200, description = "success", body = HealthReport), Refused))]
 pub(super) async fn health(State(daemon): Shared) -> Answer<HealthReport> {
-    daemon
-        .full_status()
-        .await
-        .map(|status| Json(report::health(&status)))
+    let mut health = report::health(&daemon.full_status().await?);
+    let Json(overlay) = super::overlay::OverlayReport::of_running(&daemon);
+    if let Some(cause) = overlay.exclusion(health.links).filter(|_| health.healthy) {
+        health.healthy = false;
+        health.why = format!(
+            "the private overlay refuses this node: {} ({})",
+            cause.message, cause.error
+        );
+    }
+    Ok(Json(health))
 }
 
 /// Returns the log filter and the latest log lines.

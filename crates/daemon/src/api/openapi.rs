@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use utoipa::openapi::schema::{ObjectBuilder, Schema, SchemaType, Type};
+use utoipa::openapi::schema::{ArrayItems, Object, ObjectBuilder, Schema, SchemaType, Type};
 use utoipa::openapi::{ContentBuilder, OpenApi as Document, Ref, RefOr, Response, ResponseBuilder};
 use utoipa::{IntoResponses, OpenApi};
 
+use super::contact_names::FIELDS as DID_FIELDS;
 use super::error::REFUSED_WITH;
 use super::json::{SUFFIX, WIDE_FIELDS};
 use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
@@ -44,41 +45,82 @@ pub fn openapi() -> Document {
     let mut document = super::server::routes().into_openapi();
     document.merge(super::server::pages().into_openapi());
     let components = document.components.iter_mut();
-    components
-        .flat_map(|it| it.schemas.values_mut())
-        .for_each(add_string_fields);
+    for (name, schema) in components.flat_map(|it| &mut it.schemas) {
+        each_open_object(schema, add_string_fields);
+        if !name.ends_with("Request") {
+            each_open_object(schema, add_name_fields);
+        }
+    }
     document
 }
 
-/// Declares the `NAME_str` fields that [`to_json`](super::to_json) adds.
-fn add_string_fields(schema: &mut RefOr<Schema>) {
-    match schema {
+/// Changes the objects of a schema that allow further fields.
+fn each_open_object(schema: &mut RefOr<Schema>, change: fn(&mut Object)) {
+    let items = match schema {
         RefOr::T(Schema::Object(object)) if object.additional_properties.is_none() => {
-            for name in WIDE_FIELDS {
-                if object.properties.get(*name).is_some_and(is_integer) {
-                    let text = format!("`{name}` as a string, because the number can exceed 2^53.");
-                    let string = ObjectBuilder::new()
-                        .schema_type(Type::String)
-                        .description(Some(text));
-                    object
-                        .properties
-                        .insert(format!("{name}{SUFFIX}"), string.into());
-                }
-            }
+            return change(object);
         }
-        RefOr::T(Schema::OneOf(one_of)) => one_of.items.iter_mut().for_each(add_string_fields),
-        RefOr::T(Schema::AllOf(all_of)) => all_of.items.iter_mut().for_each(add_string_fields),
-        _ => {}
+        RefOr::T(Schema::OneOf(one_of)) => &mut one_of.items,
+        RefOr::T(Schema::AllOf(all_of)) => &mut all_of.items,
+        _ => return,
+    };
+    for item in items {
+        each_open_object(item, change);
     }
 }
 
-fn is_integer(schema: &RefOr<Schema>) -> bool {
+/// Declares the `NAME_str` fields that [`to_json`](super::to_json) adds.
+fn add_string_fields(object: &mut Object) {
+    for name in WIDE_FIELDS {
+        if object
+            .properties
+            .get(*name)
+            .is_some_and(|it| has_type(it, &Type::Integer))
+        {
+            let text = format!("`{name}` as a string, because the number can exceed 2^53.");
+            let string = string().description(Some(text));
+            object
+                .properties
+                .insert(format!("{name}{SUFFIX}"), string.into());
+        }
+    }
+}
+
+/// Declares the `FIELD_name` and `FIELD_names` fields that [`annotate`](super::annotate) adds.
+fn add_name_fields(object: &mut Object) {
+    for field in DID_FIELDS {
+        let (suffix, added, text) = match object.properties.get(*field) {
+            Some(one) if has_type(one, &Type::String) => {
+                let text = format!("The contact name for `{field}`, if that is a contact's DID.");
+                ("name", string(), text)
+            }
+            Some(RefOr::T(Schema::Array(list))) if matches!(&list.items, ArrayItems::RefOrSchema(it) if has_type(it, &Type::String)) =>
+            {
+                let map = ObjectBuilder::new().additional_properties(Some(string()));
+                (
+                    "names",
+                    map,
+                    format!("The names of the contacts in `{field}`, by DID."),
+                )
+            }
+            _ => continue,
+        };
+        let entry = object.properties.entry(format!("{field}_{suffix}"));
+        entry.or_insert(added.description(Some(text)).into());
+    }
+}
+
+fn string() -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::String)
+}
+
+fn has_type(schema: &RefOr<Schema>, wanted: &Type) -> bool {
     let RefOr::T(Schema::Object(object)) = schema else {
         return false;
     };
     match &object.schema_type {
-        SchemaType::Type(kind) => *kind == Type::Integer,
-        SchemaType::Array(kinds) => kinds.contains(&Type::Integer),
+        SchemaType::Type(kind) => kind == wanted,
+        SchemaType::Array(kinds) => kinds.contains(wanted),
         SchemaType::AnyValue => false,
     }
 }

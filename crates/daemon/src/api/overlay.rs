@@ -147,7 +147,15 @@ impl OverlayReport {
         }
     }
 
-    fn of_running(daemon: &Daemon) -> Json<Self> {
+    /// The refusal that keeps this node out of its overlay, given its number of open links. Any
+    /// dialled node can claim one, so it counts only without a link, and never for the owner.
+    pub fn exclusion(&self, links: usize) -> Option<&Cause> {
+        let is_isolated = links == 0 && matches!(self.role.as_str(), "member" | "invited");
+        let refusal = self.refusal.as_ref().filter(|_| is_isolated);
+        refusal.filter(|it| it.error != "overlay/other_overlay")
+    }
+
+    pub(super) fn of_running(daemon: &Daemon) -> Json<Self> {
         let refusal = daemon.node.overlay_refusal();
         Json(Self {
             refusal: refusal.map(|(error, message)| Cause { error, message }),

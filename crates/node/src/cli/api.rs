@@ -1,10 +1,11 @@
 //! `api`: where a node can be asked by programs, and what.
 
 use overlane_core::Fault;
-use overlane_node::api::openapi;
+use overlane_node::api::{Client, StatusReport, openapi};
 use overlane_node::home::Home;
 use serde_json::json;
 
+use super::ask;
 use super::config::config;
 use super::output::{Done, Failure, Output, Text};
 
@@ -22,10 +23,16 @@ pub(super) fn document(output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
-/// Shows where it is.
+/// Shows where the API is. A running node is asked, because its flags override the configuration.
 pub(super) fn api(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let listen = config(home)?.api.listen;
-    let url = listen.map(|address| format!("http://{address}"));
+    let client = Client::of(home);
+    let url = match ask(async { Ok(client.get::<StatusReport>("/v1/status").await) })? {
+        Ok(status) => status.api,
+        Err(_) => config(home)?
+            .api
+            .listen
+            .map(|address| format!("http://{address}")),
+    };
     let socket = home.socket_path().display().to_string();
     let token = home.token_path().display().to_string();
     let answer = json!({"socket": socket, "url": url, "token_file": token});

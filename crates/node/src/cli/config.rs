@@ -51,7 +51,11 @@ fn check(home: &Home, set: &Set, output: &Output) -> Result<Done, Failure> {
         let told = json!({"error": failure.code(), "message": failure.message()});
         output.answer(&told, |_| failure.message().to_owned())?;
     }
-    Err(last.clone().into())
+    let failure = Failure::from(last.clone());
+    Err(match failure.code() {
+        "home/config" => failure.with_remedy("correct each line, or remove it to use the default"),
+        _ => failure,
+    })
 }
 
 fn all_right(home: &Home, settings: &Settings, output: &Output) -> Result<Done, Failure> {

@@ -65,6 +65,9 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
     let next = match &init.delegated_by {
         Some(_) => "key request, then `overlane key delegate` on the machine with the account key",
         None if init.private => "run, then `overlane invite` for each member",
+        None if init.kind.as_deref() == Some("secp256k1") => {
+            "run; or keep this home offline, and sign a node's `key request` here with `key delegate`"
+        }
         None => "run",
     };
     output.answer(&made, |made| {

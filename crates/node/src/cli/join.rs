@@ -187,7 +187,7 @@ fn describe(joined: &Joined, overlane: &str) -> Text {
     }
     if joined.private {
         lines.push(format!(
-            "this node now links only to that overlay's members; to undo this: {overlane} member leave"
+            "this node now links only to that overlay's members; to undo this: {overlane} stop, then {overlane} member leave"
         ));
     }
     lines.into_iter().collect()

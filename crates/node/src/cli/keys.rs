@@ -53,12 +53,17 @@ fn show(home: &Home, output: &Output) -> Result<Done, Failure> {
 fn seal(home: &Home, asked: &Lock, output: &Output) -> Result<Done, Failure> {
     let with = opening(home, &config(home)?)?;
     let lock = asked.given()?;
+    let was_encrypted = home.account_key()?.1 != "nothing";
     if home.is_delegated()? {
         home.keep_delegated(&home.delegated(&with).map_err(still_locked)?, &lock)?;
     } else {
         home.seal_account(&home.account(&with).map_err(still_locked)?, &lock)?;
     }
     output.answer(&json!({"sealed_under": lock.name()}), |_| match lock {
+        KeyLock::Open if was_encrypted => format!(
+            "the key in {} is now decrypted; anyone who can read it can act as this account",
+            home.key_path().display()
+        ),
         KeyLock::Open => format!(
             "the key in {} is not encrypted; to encrypt it, give --passphrase-file or --key-file",
             home.key_path().display()
@@ -126,7 +131,14 @@ pub(super) fn sealed_under(lock: &KeyLock) -> String {
 
 fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done, Failure> {
     let lock = lock.given()?;
-    let account = Home::exported_account(file, &lock)?;
+    let account = Home::exported_account(file, &lock).map_err(|error| {
+        // The file is an argument, and no part of the home.
+        let failure = Failure::from(error);
+        match failure.code() {
+            "home/io" => Failure::new("cli/read", Fault::Usage, failure.message()),
+            _ => failure,
+        }
+    })?;
     home.init(&account, &Config::default(), &lock)?;
     let identity = Identity::of(account.key(), config(home)?.network);
     output.answer(&identity, |identity| {

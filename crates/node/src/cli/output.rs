@@ -132,7 +132,8 @@ impl Output {
 
     fn failure_in_words(&self, failure: &Failure, next: Option<&str>) -> io::Result<()> {
         let mut err = io::stderr().lock();
-        writeln!(err, "error: {}", escape_line(&failure.message))?;
+        let message = names::in_message(&failure.message);
+        writeln!(err, "error: {}", escape_line(&message))?;
         writeln!(err, "code:  {}", escape_line(&failure.code))?;
         next.map_or(Ok(()), |next| writeln!(err, "to do: {}", escape_line(next)))
     }
@@ -184,6 +185,12 @@ impl Failure {
 
     pub(super) fn with_remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedy = Some(remedy.into());
+        self
+    }
+
+    /// Exits with 1, like any other message that is rejected.
+    pub(super) fn into_rejection(mut self) -> Self {
+        self.exit = 1;
         self
     }
 

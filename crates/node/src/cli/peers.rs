@@ -196,7 +196,11 @@ pub(super) fn neighbour_in_words(neighbour: &NeighbourReport) -> String {
 
 /// A configured peer, indented, with the cause of its last failure.
 pub(super) fn in_words(peer: &PeerReport) -> Text {
-    let mut line = format!("  {}  {}", peer.url, peer.state);
+    let state = match peer.state.as_str() {
+        "dialing" => "dialling",
+        state => state,
+    };
+    let mut line = format!("  {}  {state}", peer.url);
     if let Some(in_ms) = peer.next_dial_ms {
         let (attempts, in_s) = (counted(peer.dials, "attempt"), in_ms.div_ceil(1_000));
         line += &format!(" ({attempts}; retrying in {in_s} s)");

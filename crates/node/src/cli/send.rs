@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::args::Send;
-use super::delivery::{notice, send_durably, send_lines};
+use super::delivery::{exclusion, notice, send_durably, send_lines};
 use super::files;
 use super::keep::{Keep, check_output_files};
 use super::output::{Done, Failure, Output, Text, size};
@@ -49,8 +49,25 @@ const BODY_HEAD_MAX_BYTES: usize = NAMESPACE_MAX_BYTES + 16 + SEALED_OVERHEAD_BY
 /// Sends.
 pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
     check_receipt_is_not_the_text(&send)?;
+    check_file_is_no_folder(&send, output)?;
     warn_of_plaintext(&send);
     check_output_files(&send)?;
+    // A single message in the outbox reports this in its own status.
+    if (send.lines || !send.uses_outbox())
+        && let Some(cause) = ask(async { Ok(exclusion(home).await) })?
+    {
+        notice(format_args!(
+            "warning: the private overlay refuses this node: {} ({})",
+            cause.message, cause.error
+        ));
+    }
+    dispatch(home, send, output).map_err(|failure| match failure.code() {
+        "overlay/removed" => failure.into_rejection(),
+        _ => failure,
+    })
+}
+
+fn dispatch(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
     if send.lines {
         return send_lines(home, &send, output);
     }
@@ -123,6 +140,22 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
         text
     })?;
     Ok(if missing { Done::No } else { Done::Yes })
+}
+
+fn check_file_is_no_folder(send: &Send, output: &Output) -> Result<(), Failure> {
+    let is_folder = |path: &&Path| !files::is_standard(path) && path.is_dir();
+    let Some(folder) = send.file.as_deref().filter(is_folder) else {
+        return Ok(());
+    };
+    let folder = folder.to_string_lossy();
+    let message = format!("{folder} is a folder, and --file takes one file");
+    Err(
+        Failure::new("cli/read", Fault::Usage, message).with_remedy(format!(
+            "run `{} share {}`, and send the ticket that it prints",
+            output.overlane,
+            shell_word(&folder)
+        )),
+    )
 }
 
 /// `--receipt FILE` parses as a flag and a body. With piped input, that is not what was meant.

@@ -264,9 +264,55 @@ fn cli_private_outsiders_are_refused_on_every_path() {
     }
     assert_eq!(member.place.overlane(["recv", "--timeout", "0"]).out, "");
 
-    member.fails(&["send", &removed.did, "out"], 3, "overlay/removed");
+    member.fails(&["send", &removed.did, "out"], 1, "overlay/removed");
     let doctor = member.place.overlane(["doctor", "peer", &removed.did]);
-    assert!(doctor.out.contains("overlay/removed"), "{doctor:?}");
+    assert_eq!(
+        doctor.out.matches("overlay/removed").count(),
+        1,
+        "{doctor:?}"
+    );
+}
+
+#[test]
+fn cli_private_a_removed_member_learns_why_its_messages_wait() {
+    let owner = Host::running(&["--private"]);
+    let cy = Host::member_of(&owner);
+    owner.ok(&["contact", "add", "cy", &cy.did]);
+    cy.tells(&owner, "still a member");
+    cy.ok(&["health"]);
+    owner.ok(&["member", "remove", "cy"]);
+    until("health names the removal", || {
+        let health = cy.place.overlane(["health"]);
+        health.code == 1 && health.out.contains("overlay/removed")
+    });
+    owner.ok(&["health"]);
+
+    let sent = cy.place.overlane(["send", &owner.did, "hi", "--wait", "0"]);
+    assert_eq!(sent.code, 0, "{sent:?}");
+    assert!(
+        sent.out.contains("overlay/removed") && !sent.out.contains("offline"),
+        "{sent:?}"
+    );
+    assert_eq!(
+        cy.ok(&["outbox", "list"])["messages"][0]["problem"],
+        "overlay/removed"
+    );
+    let single = cy
+        .place
+        .overlane(["send", &owner.did, "x", "--plain", "--wait", "0"]);
+    assert!(single.err.contains("overlay/removed"), "{single:?}");
+    let refused = owner.place.overlane(["send", "cy", "hi"]);
+    assert!(
+        refused.code == 1 && refused.err.contains("cy was removed"),
+        "{refused:?}"
+    );
+
+    cy.ok(&["join", &owner.invite(&[])]);
+    cy.ok(&["health"]);
+    let got = owner
+        .place
+        .overlane(["recv", "--count", "1", "--timeout", "60s"]);
+    assert_eq!(got.out.trim_end(), "hi", "{got:?}");
 }
 
 #[test]

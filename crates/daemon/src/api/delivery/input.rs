@@ -64,7 +64,13 @@ pub(super) fn bad_request(cause: impl ToString) -> ApiError {
 
 impl From<QueryRejection> for ApiError {
     fn from(rejection: QueryRejection) -> Self {
-        bad_request(rejection.body_text())
+        let text = rejection.body_text();
+        let cause = text.trim_start_matches("Failed to deserialize query string: ");
+        let reworded = ["unknown", "missing", "duplicate"].iter().find_map(|kind| {
+            let (_, name) = cause.split_once(&format!("{kind} field "))?;
+            Some(format!("{kind} query parameter {name}"))
+        });
+        bad_request(reworded.unwrap_or_else(|| format!("query parameter {cause}")))
     }
 }
 

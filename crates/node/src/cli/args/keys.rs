@@ -46,10 +46,15 @@ pub(in crate::cli) struct Init {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(in crate::cli) struct Lock {
-    /// The key is encrypted with the passphrase on the first line of this file (mode 600)
+    /// The new passphrase, on the first line of this file (mode 600); for `key import`, the copy's passphrase
+    ///
+    /// If this home's key is already encrypted, type its current passphrase at the prompt, or name
+    /// its file in OVERLANE_KEY_PASSPHRASE_FILE.
     #[arg(long, value_name = "FILE", value_parser = PathBufValueParser::new().map(file_or_stdin))]
     pub(in crate::cli) passphrase_file: Option<PathBuf>,
-    /// The key is encrypted with the contents of this file: at least 32 random bytes (mode 600)
+    /// The new secret, a file of at least 32 random bytes (mode 600); for `key import`, the copy's secret
+    ///
+    /// If this home's key is already encrypted with a key file, name that in OVERLANE_KEY_FILE.
     #[arg(long, value_name = "FILE", value_parser = PathBufValueParser::new().map(file_or_stdin))]
     pub(in crate::cli) key_file: Option<PathBuf>,
 }

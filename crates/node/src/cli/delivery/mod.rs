@@ -1,6 +1,7 @@
 //! The commands of the outbox and the receive queue.
 
 mod consumer;
+mod exclusion;
 mod exec;
 mod lines;
 mod outbox;
@@ -16,6 +17,7 @@ use super::args::Selection;
 pub(super) use super::output::notice;
 use super::output::{Done, Failure};
 pub(super) use consumer::{Consumer, interrupted, stopped};
+pub(super) use exclusion::exclusion;
 pub(super) use lines::send_lines;
 pub(super) use outbox::outbox;
 pub(super) use queue::{ack, queue};

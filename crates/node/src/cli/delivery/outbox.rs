@@ -6,6 +6,7 @@ use overlane_node::api::{Call, Client, counted, instant};
 use overlane_node::delivery::{MessageId, REFUSED};
 use overlane_node::home::Home;
 
+use super::exclusion::name_exclusion;
 use super::{failed, notice};
 use crate::cli::args::Outbox;
 use crate::cli::ask;
@@ -28,7 +29,8 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 let call = call
                     .optional("to", to.as_ref())
                     .optional("after", after.as_ref());
-                let list: OutboxList = connection.send(call).await.map_err(failed)?;
+                let mut list: OutboxList = connection.send(call).await.map_err(failed)?;
+                name_exclusion(home, &mut list.messages).await;
                 output.answer(&list, |list| match (list.messages.as_slice(), ended) {
                     ([], true) => Text::new("no message has failed in the last 7 days"),
                     ([], false) => Text::new("no messages are pending"),
@@ -47,7 +49,8 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
             }
             Outbox::Show { id, wait } => {
                 let call = Call::get(path(id)?).duration("wait", *wait);
-                let status: MessageStatus = connection.send(call).await.map_err(failed)?;
+                let mut status: MessageStatus = connection.send(call).await.map_err(failed)?;
+                name_exclusion(home, std::slice::from_mut(&mut status)).await;
                 output.answer(&status, details)?;
                 if wait.is_some() && status.state != "delivered" {
                     return Ok(Done::No);
@@ -76,7 +79,11 @@ pub(super) fn summary(status: &MessageStatus) -> String {
 
 fn reason(status: &MessageStatus) -> Option<String> {
     let others = status.held_by.iter().filter(|hold| !hold.here).count();
+    let code = status.problem.as_deref().unwrap_or_default();
     Some(match status.state.as_str() {
+        "held" | "queued" if code.starts_with("overlay/") => {
+            format!("{}: {code}; it stays in the outbox", problem(code))
+        }
         "held" if others == 0 => {
             "the destination is offline and only this node has a copy: keep it running".to_owned()
         }
@@ -117,6 +124,12 @@ fn problem(code: &str) -> &str {
         "delivery/unconfirmed" => "the destination has not confirmed an earlier attempt",
         "seal/no_key" => "no node knows the destination's key: check the DID, or use its did:key",
         "api/broken" | "api/not_running" | "node/closed" => "this node has stopped",
+        "overlay/removed" => {
+            "the owner removed this node or the destination from the private overlay"
+        }
+        code if code.starts_with("overlay/") => {
+            "the private overlay refuses this node or the destination"
+        }
         code => code,
     }
 }

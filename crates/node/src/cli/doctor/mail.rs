@@ -63,10 +63,12 @@ fn store(report: &InboxReport, output: &Output) -> Step {
 fn holders(report: &InboxReport) -> Step {
     let all = report.holders.len();
     let drained = report.holders.iter().filter(|it| it.drained).count();
-    let found = format!(
-        "{}; collected all mail from {drained}",
-        counted(all, "mail holder")
-    );
+    let holders = counted(all, "mail holder");
+    let found = match (all, all.saturating_sub(drained)) {
+        (0, _) => "no mail holders".to_owned(),
+        (_, 0) => format!("{holders}; all mail is collected"),
+        (_, left) => format!("{holders}; {left} may still have mail"),
+    };
     let step = Step::good(
         "holders",
         "list the nodes that hold mail for this one",

@@ -24,7 +24,7 @@ use serde_json::json;
 use super::args::{Doctor, DoctorOf, Health};
 use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
-use super::output::{Done, Failure, Output, Text, span};
+use super::output::{Done, Failure, Output, Text, names, span};
 use super::{ask, only_if_running};
 pub(super) use problems::problem_check;
 
@@ -98,14 +98,32 @@ impl Step {
         meaning: &str,
         output: &Output,
     ) -> Self {
-        let found = format!("{} ({})", failure.message(), failure.code());
+        let found = match (failure.message(), failure.code()) {
+            (message, code) if message.contains(code) => message.to_owned(),
+            (message, code) => format!("{message} ({code})"),
+        };
         let next = to_do(failure.code(), &output.overlane);
         Self::good(step, tried, found).but(Finding::Bad, meaning, next)
     }
 
+    /// The name in text. JSON has `step`, which is stable.
+    fn label(&self) -> &'static str {
+        match self.step {
+            "application" => "buffers",
+            "custody" => "inbox",
+            "slot" => "replay",
+            "ways" => "addresses",
+            step => step,
+        }
+    }
+
     /// `found` must make sense alone, because only `--verbose` shows `tried`.
     fn in_words(&self, verbose: bool) -> Text {
-        let (finding, step, found) = (self.finding.word(), self.step, &self.found);
+        let (finding, step, found) = (
+            self.finding.word(),
+            self.label(),
+            names::in_message(&self.found),
+        );
         let mut text = Text::new(format_args!("{finding:<8} {step:<11} {found}"));
         let notes = [
             ("check", verbose.then_some(&self.tried)),
@@ -113,7 +131,7 @@ impl Step {
             ("to do", self.next.as_ref()),
         ];
         for (label, note) in notes {
-            if let Some(note) = note {
+            if let Some(note) = note.map(|it| names::in_message(it)) {
                 text.line(format_args!("{:21}{label}: {note}", ""));
             }
         }
@@ -183,6 +201,8 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     steps.extend(storage::volatile(home));
     match settled_status(home, output)? {
         Some(status) => {
+            // The running node reports the delegation that it uses.
+            steps.retain(|step| step.step != "delegation");
             let found = format!("running for {}", span(status.uptime_ms));
             steps.push(Step::good("daemon", CHECK_DAEMON, found));
             let has_links = status.links.iter().any(|link| link.up);

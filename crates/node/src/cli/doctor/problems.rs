@@ -32,7 +32,7 @@ pub(in crate::cli) fn problem_check(home: &Home, output: &Output) -> ProblemChec
 fn problem(step: Step) -> Problem {
     let mut problem = Problem::default();
     problem.severity = step.finding.word().to_owned();
-    problem.summary = format!("{}: {}", step.step, step.found);
+    problem.summary = format!("{}: {}", step.label(), step.found);
     (problem.explanation, problem.remedy) = (step.meaning, step.next);
     problem
 }

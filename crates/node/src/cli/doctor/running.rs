@@ -108,7 +108,11 @@ fn clocks(status: &StatusReport) -> Option<Step> {
         .collect();
     let (first, last) = (skews.iter().min()?, skews.iter().max()?);
     let (peers, tried) = (skews.len(), "compare with the peers' clocks");
-    let found = format!("offset to {}: {first} to {last} ms", counted(peers, "peer"));
+    let largest_ms = first.unsigned_abs().max(last.unsigned_abs());
+    let found = format!(
+        "this clock is within {largest_ms} ms of {}",
+        counted(peers, "peer")
+    );
     Some(against(Step::good("clocks", tried, found), &skews))
 }
 

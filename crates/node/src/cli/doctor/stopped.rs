@@ -115,9 +115,9 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
         let step = Step::good(
             "unlock",
             tried,
-            "the key is encrypted, and no secret is configured",
+            "the key is encrypted, and neither config.toml nor the environment names its secret",
         );
-        let meaning = "the node cannot start unattended";
+        let meaning = "each start needs the secret, given with --set or typed as a passphrase";
         let next = "set `key.passphrase_file` or `key.file` in config.toml";
         return vec![step.but(Finding::Warning, meaning, next.to_owned())];
     }

@@ -26,7 +26,13 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
         links.find(|link| link.up).or(first)
     };
     let link = links(&route.destination);
-    let mut steps = Vec::from_iter(overlay::of_peer(home, &route.destination, output));
+    // For an account outside the overlay, the other checks would only repeat the cause.
+    if let Some(outside) = overlay::of_peer(home, &route.destination, output) {
+        let mut steps = vec![outside];
+        steps.extend(super::delivery::of_peer(home, &route.destination, output)?);
+        return Ok(steps);
+    }
+    let mut steps = Vec::new();
     let tried = "look for a link to the node";
     steps.push(match link {
         Some(link) if !link.up => Step::good("link", tried, "the link is not up").but(

@@ -350,7 +350,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "home/in_use",
         "Another process is using this home directory.",
-        "stop that process, or choose another directory with --home",
+        "stop the node with `{overlane} stop` or wait for the other command to end, or choose \
+         another directory with --home",
     ),
     entry(
         "home/io",

@@ -446,7 +446,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "send/reserved_namespace",
         "The namespace is reserved for the node's own protocols.",
-        "choose another with --namespace",
+        "choose another namespace with --namespace",
     ),
     entry(
         "send/to_itself",

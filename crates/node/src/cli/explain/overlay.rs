@@ -78,7 +78,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "overlay/removed",
         "The overlay's owner removed the named account. Its links, messages and mail are refused.",
-        "the account needs a ticket that the owner issues after the removal; `overlane member leave` makes its node an open one instead",
+        "the account needs a ticket that the owner issues after the removal; or its operator can make it an open node with `overlane stop`, then `overlane member leave`",
     ),
     entry(
         "overlay/too_many_invitations",

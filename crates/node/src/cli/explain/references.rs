@@ -345,7 +345,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "share/exists",
         "The output path already exists.",
-        "choose another with `{overlane} fetch TICKET -o PATH`",
+        "choose another path with `{overlane} fetch TICKET -o PATH`",
     ),
     entry(
         "share/io",

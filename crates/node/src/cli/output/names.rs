@@ -74,6 +74,17 @@ pub(super) fn in_text(result: &impl Serialize, text: String) -> String {
     current().and_then(named).unwrap_or(text)
 }
 
+/// An error or finding with names for its contacts, except those that it shows as `DID (name)`.
+pub(in crate::cli) fn in_message(message: &str) -> String {
+    let Some(list) = current() else {
+        return message.to_owned();
+    };
+    replace(message, |did| {
+        let name = list.name(did)?;
+        (!message.contains(&format!("{did} ({name})"))).then_some(name)
+    })
+}
+
 /// Whether a peer's own text contains the DID. That text must be shown unchanged.
 fn in_peer_text(value: &Value, did: &str) -> bool {
     match value {
@@ -90,10 +101,21 @@ fn in_peer_text(value: &Value, did: &str) -> bool {
     }
 }
 
-/// Replaces the DIDs that stand alone. Columns keep their width.
+/// Replaces the DIDs that stand alone. Names in a column are padded to the longest of them.
 fn replace<'a>(text: &str, name: impl Fn(Did) -> Option<&'a str>) -> String {
+    let (_, longest) = replace_padded(text, &name, 0);
+    replace_padded(text, &name, longest).0
+}
+
+/// Also returns the length of the longest name in a column.
+fn replace_padded<'a>(
+    text: &str,
+    name: impl Fn(Did) -> Option<&'a str>,
+    width: usize,
+) -> (String, usize) {
     const DIGITS: usize = 40;
     let (mut replaced, mut rest) = (String::with_capacity(text.len()), text);
+    let mut longest = 0;
     while let Some(letter) = rest.chars().next() {
         if replaced
             .chars()
@@ -103,15 +125,19 @@ fn replace<'a>(text: &str, name: impl Fn(Did) -> Option<&'a str>) -> String {
             && after.chars().next().is_none_or(|it| " \n,;:)".contains(it))
             && let Some(name) = word.parse().ok().and_then(&name)
         {
-            let width = if after.starts_with("  ") { DIGITS } else { 0 };
-            replaced += &format!("{name:width$}");
+            if after.starts_with("  ") {
+                longest = longest.max(name.chars().count());
+                replaced += &format!("{name:width$}");
+            } else {
+                replaced += name;
+            }
             rest = after;
         } else {
             replaced.push(letter);
             rest = rest.get(letter.len_utf8()..).unwrap_or_default();
         }
     }
-    replaced
+    (replaced, longest)
 }
 
 #[cfg(test)]
@@ -126,7 +152,10 @@ mod tests {
             replace(&text, |it| (it == did).then_some("ann")).replace(&did.to_string(), "DID")
         };
         assert_eq!(shown("DID answers, via DID; é"), "ann answers, via ann; é");
-        assert_eq!(shown("DID  linked"), format!("{:40}  linked", "ann"));
+        assert_eq!(shown("DID  linked"), "ann  linked");
+        let rows = format!("{did}  up\n{}  down", Did([2; 20]));
+        let rows = replace(&rows, |it| Some(if it == did { "ann" } else { "carol" }));
+        assert_eq!(rows, "ann    up\ncarol  down");
         for kept in ["1:DID>DID/application", "DID00", "DID#7"] {
             assert_eq!(shown(kept), kept);
         }

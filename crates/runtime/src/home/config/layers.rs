@@ -255,6 +255,12 @@ impl Reader<'_> {
                         format!("invalid type: \"{dotted}\" must be a table, as in [{dotted}]");
                     self.in_file(at, cause);
                 }
+                _ if !name.contains('.') && named(name).is_some() => {
+                    let cause = format!(
+                        "unknown key \"{dotted}\"; \"{name}\" belongs to no table, so move it above the first table"
+                    );
+                    self.in_file(at, cause);
+                }
                 _ => {
                     let cause = unknown(&dotted);
                     self.in_file(at, cause);
