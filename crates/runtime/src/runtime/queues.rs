@@ -176,7 +176,7 @@ impl Machine for QueueMachine {
         for action in &actions {
             match *action {
                 Action::Stored { ticket, .. } => {
-                    drop(backlog.entry(ticket).and_modify(|it| *it = None))
+                    backlog.entry(ticket).and_modify(|it| *it = None);
                 }
                 Action::Release(ticket) => drop(backlog.remove(&ticket)),
                 _ => {}

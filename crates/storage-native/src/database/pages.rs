@@ -270,8 +270,10 @@ fn leaf(page: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
     Some(keys.into_iter().zip(values).collect())
 }
 
-/// The children of a page, each but the last with the upper bound of its keys.
-fn branch(page: &[u8]) -> Option<Vec<(Link, Option<&[u8]>)>> {
+/// A child page and the upper bound of its keys, which the last child lacks.
+type Child<'a> = (Link, Option<&'a [u8]>);
+
+fn branch(page: &[u8]) -> Option<Vec<Child<'_>>> {
     let keys = strings(page).filter(|_| page.first() == Some(&BRANCH))?;
     let children = keys.len() + 1;
     let child = |index| {

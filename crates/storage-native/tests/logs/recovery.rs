@@ -135,8 +135,7 @@ fn law_the_write_back_covers_every_written_block_and_no_hole() {
         .args([&folder.path().join("."), killed.path()])
         .status();
     assert!(copy.unwrap().success());
-    let file = std::fs::File::open(killed.path().join("database")).unwrap();
-    let file = file.metadata().unwrap();
+    let file = killed.path().join("database").metadata().unwrap();
     assert!(file.blocks() * 512 < file.len() * 3 / 4, "not sparse");
 
     let meter = Arc::new(MeteredVfs::new(Arc::new(RealVfs)));

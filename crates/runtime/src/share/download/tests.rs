@@ -101,7 +101,8 @@ fn law_nothing_is_written_through_a_link() {
     let (dir, about, source) = shared();
     let (outside, elsewhere) = (dir.path().join("outside"), dir.path().join("elsewhere"));
     fs::create_dir(&elsewhere).unwrap();
-    let plants: [(&str, &dyn Fn(&Path) -> io::Result<()>); 6] = [
+    type Plant<'a> = &'a dyn Fn(&Path) -> io::Result<()>;
+    let plants: [(&str, Plant<'_>); 6] = [
         ("", &|at| symlink(&elsewhere, at)),
         ("content", &|at| symlink(&elsewhere, at)),
         ("content/a", &|at| symlink(&elsewhere, at)),
