@@ -122,6 +122,7 @@ fn law_a_clean_start_touches_little_and_an_unclean_one_writes_everything_back() 
 
 /// Filling the holes would need space that a nearly full disk does not have.
 #[cfg(target_os = "linux")]
+#[allow(clippy::disallowed_methods, reason = "it measures a real sparse file")]
 #[test]
 fn law_the_write_back_covers_every_written_block_and_no_hole() {
     use std::os::unix::fs::MetadataExt as _;
