@@ -453,5 +453,6 @@ await test("overview: rejections, pending messages and problems say what to do, 
   assert.deepEqual(page.wrong, []);
 });
 
+await ann.process.stop();
 await browser.end();
 end();
