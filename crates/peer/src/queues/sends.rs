@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use super::{QueuePort, QueueSubsystem};
 use crate::inbox::{Arrived, InboxError};
 use crate::subsystem::SendResult;
-use crate::{Ask, AskId, Now, Outgoing, Peer, SealSeed, SendId};
+use crate::{Ask, AskId, Now, Outgoing, Peer, SealSeed, SendError, SendId};
 
 /// Pings for the outbox at once. They share the ring's requests with its own maintenance.
 const PINGS_MAX: usize = 16;
@@ -176,6 +176,12 @@ impl Peer {
         now: Now,
     ) {
         let (id, _) = self.track(to, token, Step::Signing);
+        // After the clock steps back, the delegation is dated ahead until it is renewed. A signature
+        // under it would never verify, and this message is signed only once.
+        let delegation = self.signer.delegation();
+        if let Err(error) = delegation.check_live(&self.verify_context(now)) {
+            return self.sent(id, Err(SendError::NotDelegated(error)));
+        }
         let Some(data) = self.data_for(id, &String::from_utf8_lossy(namespace), body) else {
             return;
         };

@@ -54,6 +54,21 @@ fn the_invariants_hold_under_every_fault_and_a_seed_repeats() {
         && it.deduplicated > 0));
 }
 
+/// In this run a clock steps back just before a message to a node without queues is signed.
+#[test]
+fn nothing_is_signed_for_good_under_a_delegation_that_is_dated_ahead() {
+    let config = SimConfig {
+        nodes: 6,
+        minutes: 5,
+        seed: 9,
+        messages_per_minute: 5,
+        ..SimConfig::default()
+    };
+    let sim = Sim::new(config).unwrap();
+    let report = sim.with_deliveries(Deliveries::new(20)).unwrap().run();
+    assert_eq!(report.first, []);
+}
+
 /// Runs until the invariant is violated, or to the end.
 fn violates(Sim { mut world }: Sim<'_>, invariant: &str) -> bool {
     world.begin();
