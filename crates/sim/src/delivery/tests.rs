@@ -65,7 +65,10 @@ fn nothing_is_signed_for_good_under_a_delegation_that_is_dated_ahead() {
         ..SimConfig::default()
     };
     let sim = Sim::new(config).unwrap();
-    let report = sim.with_deliveries(Deliveries::new(20)).unwrap().run();
+    let report = sim
+        .with_deliveries(Deliveries::new(20))
+        .unwrap()
+        .run(|_| ());
     assert_eq!(report.first, []);
 }
 
