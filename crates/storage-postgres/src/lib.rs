@@ -1,0 +1,1 @@
+//! A node's stores in PostgreSQL.
