@@ -311,6 +311,14 @@ pub enum StoreError {
         /// What the rollback marker shows.
         cause: String,
     },
+    /// A database server failed or refused, or must not be used.
+    #[error("{message}")]
+    Database {
+        /// The stable code.
+        code: &'static str,
+        /// The database and the cause. It never contains a password.
+        message: String,
+    },
 }
 
 fn holder(pid: Option<u32>) -> String {
@@ -338,6 +346,7 @@ impl Coded for StoreError {
             Self::Damaged { .. } => "store/damaged",
             Self::RolledBack { .. } => "store/rolled_back",
             Self::UnknownRecord { .. } => "store/unknown_record",
+            Self::Database { code, .. } => code,
         }
     }
 
