@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::lane::bounds::{
-    LANE_PAYLOADS_MAX, LANE_WINDOW_DEFAULT_BYTES, QUEUED_MAX, QUEUED_MAX_BYTES, WINDOW_SCALE_MAX,
+    LANE_PAYLOADS_MAX, LINK_WINDOW_WIDE_BYTES, QUEUED_MAX, QUEUED_MAX_BYTES, WINDOW_SCALE_MAX,
 };
 use overlane_core::transaction::{Cutter, RelayFields};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
@@ -47,7 +47,7 @@ const _: () = assert!(
 const _: () = assert!(
     SIGNING_MAX_BYTES
         + (FRAME_MAX_BYTES + QUEUED_MAX_BYTES) as u64
-        + LANE_WINDOW_DEFAULT_BYTES as u64 * WINDOW_SCALE_MAX as u64
+        + LINK_WINDOW_WIDE_BYTES as u64 / 2 * WINDOW_SCALE_MAX as u64
         <= PIPE_BYTES,
     "in bytes too"
 );

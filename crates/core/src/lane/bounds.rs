@@ -74,6 +74,9 @@ pub const WINDOW_SCALE_MAX: u8 = 4;
 /// A receiver grants its windows once more for each so many milliseconds of the round trip.
 pub const WINDOW_SCALE_STEP_MS: u64 = 25;
 
+/// The same step for windows above [`LINK_WINDOW_DEFAULT_BYTES`], which are meant to fill fast paths.
+pub const WINDOW_SCALE_WIDE_STEP_MS: u64 = 4;
+
 /// Bytes that a transport carries at most in a millisecond. What a sender has under way beyond that, times the
 /// round trip, only waits in the transport's queues, and what is sent next on any lane waits behind it.
 pub const PIPE_BYTES_PER_MS: u64 = 128 * 1024;
@@ -149,6 +152,10 @@ pub const KNOWN_AGAIN_MS: u64 = 1_000;
 /// The default byte window of a link: what one receiver lets lie between the channels and itself.
 /// It fits a socket buffer of 4 MiB.
 pub const LINK_WINDOW_DEFAULT_BYTES: u32 = 512 * 1024;
+
+/// The byte window of a link whose transport paces its packets, so that they need not fit the socket buffer. At the
+/// largest scale, a lane's half of it is the most that a sender's margin under a quota allows.
+pub const LINK_WINDOW_WIDE_BYTES: u32 = 960 * 1024;
 
 /// The smallest byte window of a link, for a socket buffer of 208 KiB.
 pub const LINK_WINDOW_MIN_BYTES: u32 = 128 * 1024;
@@ -270,6 +277,13 @@ pub(super) const fn near(link_bytes: u64, early: bool) -> u64 {
 const NEAR_EARLY_BYTES: u64 = 2 * GRANT_EARLY_BYTES;
 /// Whether a peer so far away is near: its way asks for less than what is used however near it is.
 pub(super) const fn is_near(link_bytes: u64, round_trip_ms: u64) -> bool {
+    // A wide window must not make a longer path count as near.
+    let default_bytes = LINK_WINDOW_DEFAULT_BYTES as u64;
+    let link_bytes = if link_bytes < default_bytes {
+        link_bytes
+    } else {
+        default_bytes
+    };
     PIPE_BYTES_PER_MS.saturating_mul(round_trip_ms) < near(link_bytes, false)
 }
 /// What a sender can use at least of a byte window when everything was taken: grants may lag by

@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use super::bounds::{
     BATCH_MAX_FRAMES, FIN_DEADLINE_MS, HANDSHAKE_DEADLINE_MS, HELLO_RESEND_MAX_MS,
-    HELLO_RESEND_MIN_MS, HELLO_RESEND_SLOW_MS, LINGER_MS, MISSED_WAITS_MS, WINDOW_SCALE_MAX,
-    WINDOW_SCALE_STEP_MS,
+    HELLO_RESEND_MIN_MS, HELLO_RESEND_SLOW_MS, LINGER_MS, LINK_WINDOW_DEFAULT_BYTES,
+    MISSED_WAITS_MS, WINDOW_SCALE_MAX, WINDOW_SCALE_STEP_MS, WINDOW_SCALE_WIDE_STEP_MS,
 };
 use super::channel::{Channel, Fin, Kind};
 use super::control::{Hello, QuotaHint, Windows};
@@ -561,7 +561,12 @@ impl Session {
     /// Grants the windows as often as the round trip asks for.
     pub(super) fn widen(&mut self) {
         let round_trip_ms = self.liveness.round_trip_ms().unwrap_or(0);
-        let times = 1 + round_trip_ms / WINDOW_SCALE_STEP_MS;
+        let step_ms = match self.config.windows.link_bytes() > u64::from(LINK_WINDOW_DEFAULT_BYTES)
+        {
+            true => WINDOW_SCALE_WIDE_STEP_MS,
+            false => WINDOW_SCALE_STEP_MS,
+        };
+        let times = 1 + round_trip_ms / step_ms;
         let most = self.config.window_scale_max.clamp(1, WINDOW_SCALE_MAX);
         let scale = u8::try_from(times).unwrap_or(most).min(most);
         self.incoming.scale_to(scale);

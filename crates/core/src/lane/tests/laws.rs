@@ -5,8 +5,8 @@ use super::pair::{self, Broken, Net, Pair, Rng, Takes};
 use crate::ids::Class;
 use crate::lane::bounds::{
     BATCH_MAX_BYTES, BATCH_MAX_FRAMES, GONE_MS, LANE_IN_FLIGHT_MAX, LANE_RESERVE_BYTES,
-    LANE_WINDOW_FRAMES, LINK_WINDOW_DEFAULT_BYTES, LINK_WINDOW_MIN_BYTES, PIPE_BYTES_PER_MS,
-    PROBE_IDLE_MS, QUEUED_MAX, QUEUED_MAX_BYTES, WINDOW_SCALE_MAX, near,
+    LANE_WINDOW_FRAMES, LINK_WINDOW_DEFAULT_BYTES, LINK_WINDOW_MIN_BYTES, LINK_WINDOW_WIDE_BYTES,
+    PIPE_BYTES_PER_MS, PROBE_IDLE_MS, QUEUED_MAX, QUEUED_MAX_BYTES, WINDOW_SCALE_MAX, near,
 };
 use crate::lane::rules::Rules;
 use crate::lane::{CloseReason, PerLane, SendError, Violation, Windows};
@@ -297,6 +297,26 @@ fn law_a_far_peer_has_larger_windows_s17() -> Result<(), Broken> {
         );
     }
     Ok(())
+}
+
+#[test]
+fn wide_windows_let_one_lane_fill_200_mbit_at_40_ms() -> Result<(), Broken> {
+    let net = Net {
+        latency_ms: 20,
+        ..Net::default()
+    };
+    let windows = [Windows::sized(LINK_WINDOW_WIDE_BYTES); 2];
+    let mut pair = Pair::with_windows(1, net, HONEST, windows);
+    pair.run_until_open()?;
+    pair.run_for(100)?;
+    for _ in 0..2 {
+        fill(&mut pair, 0, Class::Application, 20, FRAME_MAX_BYTES);
+        pair.run_for(5)?;
+    }
+    // Grants lag by a quarter of the window, and the rest must cover a round trip at 25 kB per ms.
+    let sent_bytes = pair.ends[0].session.status().undrained_bytes;
+    assert!(sent_bytes * 3 / 4 > 25_000 * 40, "{sent_bytes}");
+    progress(&mut pair)
 }
 
 /// A pair so far apart that carried something, whose data lanes are full and whose channels bring nothing, and the bytes
