@@ -1,0 +1,109 @@
+import init, * as bindings from "./bindings.js";
+import { call, OverlaneError } from "./errors.js";
+import { Events } from "./events.js";
+import { OverlaneNode } from "./node.js";
+
+export { Download } from "./download.js";
+export { Group } from "./group.js";
+export { OverlaneError, OverlaneNode };
+
+/**
+ * @typedef {import("./records.js").Abortable} Abortable
+ * @typedef {import("./records.js").Body} Body
+ * @typedef {import("./records.js").Fault} Fault
+ * @typedef {import("./records.js").GroupInfo} GroupInfo
+ * @typedef {import("./records.js").Message} Message
+ * @typedef {import("./records.js").MessageInfo} MessageInfo
+ * @typedef {import("./records.js").NodeEvent} NodeEvent
+ * @typedef {import("./records.js").OpenOptions} OpenOptions
+ * @typedef {import("./records.js").Post} Post
+ * @typedef {import("./records.js").Selection} Selection
+ * @typedef {import("./records.js").SendOptions} SendOptions
+ * @typedef {import("./records.js").SendState} SendState
+ * @typedef {import("./records.js").SendStatus} SendStatus
+ * @typedef {import("./records.js").Status} Status
+ * @typedef {import("./records.js").TicketInfo} TicketInfo
+ * @typedef {import("./records.js").Usage} Usage
+ */
+
+/** @type {Promise<void> | undefined} */
+let loading;
+
+/**
+ * Downloads and compiles the wasm module, once. The other functions call this, so it is needed only to start
+ * the download early, or to name another location.
+ * @param {string | URL} [url]
+ * @returns {Promise<void>}
+ */
+export function load(url = new URL("./bindings_bg.wasm", import.meta.url)) {
+  loading ??= (async () => {
+    try {
+      const response = await fetch(url);
+      if (!response.ok) throw new Error(`HTTP status ${response.status}`);
+      await init({ module_or_path: response });
+    } catch (cause) {
+      loading = undefined;
+      throw new Error(`cannot load ${url} (${cause}); serve overlane/overlane.wasm there, or pass its URL to load()`, { cause });
+    }
+  })();
+  return loading;
+}
+
+/**
+ * Opens the node that this origin stores under `name`, and creates its identity on first use.
+ * @param {string} [name]
+ * @param {OpenOptions} [options]
+ * @returns {Promise<OverlaneNode>}
+ */
+export function open(name = "default", options = {}) {
+  const { signal } = options;
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const abort = () => reject(signal?.reason);
+    signal?.addEventListener("abort", abort);
+    openWhenUnlocked(name, options)
+      // Nobody gets a node that opens after the abort, so it must release its lock.
+      .then((node) => (signal?.aborted ? node.close() : resolve(node)))
+      .catch(reject)
+      .finally(() => signal?.removeEventListener("abort", abort));
+  });
+}
+
+/**
+ * @param {string} name
+ * @param {OpenOptions} options
+ */
+async function openWhenUnlocked(name, { signal, wait, ...options }) {
+  await load();
+  for (;;) {
+    signal?.throwIfAborted();
+    const events = new Events();
+    try {
+      const node = await call(() => bindings.openNode({ ...options, name, onEvent: (event) => events.publish(event) }));
+      return new OverlaneNode(node, events);
+    } catch (error) {
+      // Each attempt itself waits for the lock for a while.
+      if (!(wait && error instanceof OverlaneError && error.code === "store/locked")) throw error;
+    }
+  }
+}
+
+/**
+ * Deletes a closed node's identity and all of its data.
+ * @param {string} name
+ * @returns {Promise<void>}
+ */
+export async function deleteNode(name) {
+  await load();
+  await call(() => bindings.deleteNode(name));
+}
+
+/**
+ * Returns the kind of a ticket, and the network, node and URLs that it names.
+ * @param {string} ticket
+ * @returns {Promise<TicketInfo>}
+ */
+export async function describeTicket(ticket) {
+  await load();
+  return call(() => bindings.describeTicket(ticket));
+}

@@ -1,0 +1,275 @@
+import { BodyReader, decodeText } from "./bodies.js";
+import { Download } from "./download.js";
+import { call, callUnlessClosed, convert } from "./errors.js";
+import { Group } from "./group.js";
+
+/** @import { Received, WebNode } from "./bindings.js" */
+/** @import { Events } from "./events.js" */
+/** @import { Abortable, Body, CodedError, Message, Selection, SendOptions } from "./records.js" */
+
+/** After these events the network may have changed, or timers may have been suspended. */
+const WAKE_EVENTS = ["online", "pageshow", "resume", "visibilitychange"];
+
+/** The consumer of `receive`. Each iterator has its own, with a higher number. */
+const SINGLE_CONSUMER = 1;
+
+/** A peer that runs in this tab. `open` returns one. A peer argument is a DID, a `did:key` or a peer ID. */
+export class OverlaneNode {
+  #node;
+  #events;
+  #bodies = new BodyReader();
+  #lastConsumer = SINGLE_CONSUMER;
+
+  /**
+   * @param {WebNode} node
+   * @param {Events} events
+   */
+  constructor(node, events) {
+    this.#node = node;
+    this.#events = events;
+    /** @readonly This node's address. */
+    this.did = node.did;
+    /** @readonly The address with its public key, which `overlane group invite` takes. */
+    this.didKey = node.didKey;
+    /** @readonly */
+    this.network = node.network;
+    /** @readonly Whether `open` created the identity: on first use, or after the site's data was cleared. */
+    this.created = node.created;
+
+    const wake = () => node.wake();
+    for (const type of WAKE_EVENTS) globalThis.addEventListener(type, wake, true);
+    /**
+     * Resolves when the node has stopped: to the failure that stopped it, or to undefined after `close`.
+     * @readonly
+     * @type {Promise<CodedError | undefined>}
+     */
+    this.closed = new Promise((resolve) => {
+      events.listen((event) => {
+        if (event.type !== "closed") return;
+        for (const type of WAKE_EVENTS) globalThis.removeEventListener(type, wake, true);
+        resolve(event.error);
+      });
+    });
+  }
+
+  /**
+   * Links to a daemon and resolves to its DID. The node saves the peer and redials it, also after a reload.
+   * @param {string} ticket The output of `overlane invite`, or the daemon's URL.
+   * @param {Abortable} [options]
+   */
+  async join(ticket, { signal } = {}) {
+    return (await call(() => this.#node.join(ticket, signal))).did;
+  }
+
+  /**
+   * Forgets a saved peer and closes its link. Resolves to false if the peer was not saved.
+   * @param {string} url As listed in `status().peers`.
+   */
+  leave(url) {
+    return call(() => this.#node.leave(url));
+  }
+
+  /**
+   * Opens a direct link to a peer, such as another tab. Sending does not need one.
+   * @param {string} peer
+   * @param {Abortable} [options]
+   */
+  connect(peer, { signal } = {}) {
+    return call(() => this.#node.connect(peer, signal));
+  }
+
+  /**
+   * Resolves when the message is durable in the outbox. The node retransmits it until it is delivered or expires.
+   * Calls keep their order without being awaited, and concurrent calls share a commit.
+   * @param {string} to
+   * @param {Body} body
+   * @param {SendOptions} [options]
+   */
+  async send(to, body, options) {
+    const [status] = await this.sendBatch(to, [{ ...options, body }]);
+    return status;
+  }
+
+  /**
+   * Queues all of the messages or none.
+   * @param {string} to
+   * @param {({ body: Body } & SendOptions)[]} messages
+   */
+  sendBatch(to, messages) {
+    return call(() => {
+      const headers = messages.map(({ body, key, namespace, fileName, ttlMs, receipt }) => (
+        { key, namespace, ttlMs, alone: receipt, fileName: fileName ?? (body instanceof File ? body.name : undefined) }
+      ));
+      return this.#bodies.submit(
+        messages.map(({ body }) => body),
+        (bodies) => this.#node.send(to, bodies.map((body, n) => ({ ...headers[n], body }))),
+      );
+    });
+  }
+
+  /**
+   * Returns the current state of a sent message.
+   * @param {string} id
+   */
+  sendStatus(id) {
+    return call(() => this.#node.sendStatus(id, "now"));
+  }
+
+  /**
+   * Waits until a sent message is delivered, rejected, cancelled or expired. Aborting does not cancel the message.
+   * @param {string} id
+   * @param {Abortable} [options]
+   */
+  outcome(id, { signal } = {}) {
+    return call(() => this.#node.sendStatus(id, "final", signal));
+  }
+
+  /**
+   * Waits for the destination's signed receipt, which `overlane receipt verify` checks.
+   * @param {string} id A message that was sent with `receipt: true`.
+   * @param {Abortable} [options]
+   */
+  receipt(id, { signal } = {}) {
+    return call(() => this.#node.receipt(id, signal));
+  }
+
+  /**
+   * Stops retransmitting a message. If it had been transmitted, its state is `cancelled_unconfirmed`.
+   * @param {string} id
+   */
+  cancel(id) {
+    return call(() => this.#node.cancel(id));
+  }
+
+  /**
+   * Lists pending messages or, with `failed`, those that ended undelivered. `after` takes the last id of a page.
+   * @param {{ to?: string, failed?: boolean, after?: string, limit?: number }} [options]
+   */
+  outbox(options = {}) {
+    return call(() => this.#node.outbox(options));
+  }
+
+  /**
+   * Waits for one message. It returns to the queue if the node is closed before its `ack`.
+   * @param {Selection & Abortable} [options]
+   * @returns {Promise<Message>}
+   */
+  async receive({ from, namespace, signal } = {}) {
+    for (;;) {
+      const [received] = await call(() => this.#node.receive({ consumer: SINGLE_CONSUMER, limit: 1, from, namespace }, signal));
+      if (received) return this.#message(received, SINGLE_CONSUMER);
+    }
+  }
+
+  /**
+   * Yields messages until the node is closed. Unacknowledged messages return to the queue when the loop ends.
+   * @param {Selection & Abortable} [options]
+   * @returns {AsyncGenerator<Message, void, void>}
+   */
+  async *messages({ from, namespace, signal } = {}) {
+    const consumer = ++this.#lastConsumer;
+    /** @type {Received[] | undefined} */
+    let unread;
+    try {
+      while ((unread = await callUnlessClosed(() => this.#node.receive({ consumer, from, namespace }, signal)))) {
+        while (unread.length > 0 && !this.#events.ended) {
+          signal?.throwIfAborted();
+          yield this.#message(/** @type {Received} */ (unread.shift()), consumer);
+        }
+      }
+    } finally {
+      // These fail only if the node has stopped, which returns the messages too.
+      await Promise.allSettled([
+        unread?.length && this.#node.settle(unread.map(({ id }) => id), "unread", consumer),
+        this.#node.closeConsumer(consumer),
+      ]);
+    }
+  }
+
+  /**
+   * @param {Received} received
+   * @param {number} consumer
+   * @returns {Message}
+   */
+  #message(received, consumer) {
+    return {
+      ...received,
+      text: () => decodeText(received.body),
+      ack: () => this.ack([received.id]),
+      nack: async () => void (await call(() => this.#node.settle([received.id], "fail", consumer))),
+    };
+  }
+
+  /**
+   * Deletes messages from the receive queue, whether parked or not. Unknown ids are ignored.
+   * @param {string[]} ids
+   */
+  async ack(ids) {
+    await call(() => this.#node.settle(ids, "ack"));
+  }
+
+  /**
+   * Lists waiting or parked messages, without their bodies.
+   * @param {Selection & { parked?: boolean, limit?: number }} [options]
+   */
+  queue(options = {}) {
+    return call(() => this.#node.listQueue(options));
+  }
+
+  /**
+   * Returns parked messages to the receive queue.
+   * @param {string[]} ids
+   */
+  async retry(ids) {
+    await call(() => this.#node.settle(ids, "retry"));
+  }
+
+  /**
+   * Joins a group whose owner has invited this node's `didKey`.
+   * @param {string} ticket The output of `overlane group invite`.
+   * @param {{ name?: string } & Abortable} [options]
+   */
+  async joinGroup(ticket, { name, signal } = {}) {
+    return new Group(this.#node, this.#bodies, await call(() => this.#node.joinGroup(ticket, name, signal)));
+  }
+
+  /** Returns the groups that this node has joined. */
+  async groups() {
+    return (await call(() => this.#node.groups())).map((info) => new Group(this.#node, this.#bodies, info));
+  }
+
+  /**
+   * Starts to fetch a shared file. The signal also covers reading it.
+   * @param {string} ticket The output of `overlane share`.
+   * @param {Abortable} [options]
+   */
+  async fetch(ticket, { signal } = {}) {
+    return new Download(await call(() => this.#node.fetch(ticket, signal)), signal);
+  }
+
+  /** Returns the links, the saved peers and any failure. */
+  status() {
+    const status = this.#node.status();
+    for (const part of [status, ...status.peers]) part.error &&= convert(part.error);
+    return status;
+  }
+
+  /** Returns how much the outbox and the receive queue hold. */
+  usage() {
+    return call(() => this.#node.stats());
+  }
+
+  /**
+   * Yields events from now on. The last one is `closed`.
+   * @param {Abortable} [options]
+   */
+  events({ signal } = {}) {
+    return this.#events.subscribe(signal);
+  }
+
+  /** Commits pending writes, closes the links and lets another tab open the node. */
+  async close() {
+    await this.#bodies.drained();
+    await callUnlessClosed(() => this.#node.close());
+  }
+}
