@@ -1,0 +1,201 @@
+// Chat and file drop. With a bundler, import from "overlane".
+import { describeTicket, open, OverlaneError } from "../../package/index.js";
+import { openHistory } from "./history.js";
+import { element, select, selectedPeer, showDaemons, showEntry, showList, showProblem } from "./view.js";
+
+/** @import { Message } from "../../package/index.js" */
+/** @import { Entry } from "./history.js" */
+
+/** A longer message is offered as a download instead of being shown. */
+const TEXT_MAX_BYTES = 65_536;
+const FILE_MAX_BYTES = 60_000_000;
+
+addEventListener("unhandledrejection", (event) => {
+  event.preventDefault();
+  showProblem(event.reason);
+});
+
+/** Takes `join` and `to` from the address bar, because a ticket may be a secret. */
+function takeLink() {
+  const link = new URLSearchParams(location.hash.slice(1));
+  window.history.replaceState(null, "", location.pathname + location.search);
+  return link;
+}
+
+/** @param {string | null} ticket */
+async function openNode(ticket) {
+  const name = new URLSearchParams(location.search).get("as") ?? "chat";
+  const network = ticket ? (await describeTicket(ticket).catch(() => undefined))?.network : undefined;
+  try {
+    return await open(name, { network });
+  } catch (error) {
+    if (!(error instanceof OverlaneError && error.code === "store/locked")) throw error;
+    element("status").textContent = "This chat is open in another tab. Close that tab to continue here.";
+    return open(name, { network, wait: true });
+  }
+}
+
+const firstLink = takeLink();
+const node = await openNode(firstLink.get("join")).catch((error) => {
+  element("status").textContent = "Stopped";
+  showProblem(error);
+  throw error;
+});
+const history = await openHistory(node.did);
+
+let lastTimeMs = 0;
+/** Strictly increasing, because the history is ordered by it. */
+const nextTimeMs = () => (lastTimeMs = Math.max(Date.now(), lastTimeMs + 1));
+
+/**
+ * Sends a saved entry and records its outcome. The key makes it safe to repeat this after a crash.
+ * @param {Entry} entry
+ */
+async function deliver(entry) {
+  try {
+    entry.messageId ??= (await node.send(entry.peer, entry.content, { key: entry.id })).id;
+    await history.save(entry);
+    entry.outcome = (await node.outcome(entry.messageId)).state;
+  } catch (error) {
+    // After a storage failure the entry stays pending, and the next page load retries it.
+    if (!(error instanceof OverlaneError) || error.fault === "store_failed_closed") throw error;
+    entry.outcome = entry.messageId ? "unknown" : "not sent";
+    showProblem(error);
+  }
+  showEntry(entry);
+  await history.save(entry);
+}
+
+/** @param {string | File} content */
+async function send(content) {
+  showProblem();
+  if (!selectedPeer()) throw new Error("Choose a conversation first.");
+  if (content instanceof File && content.size > FILE_MAX_BYTES) throw new Error(`${content.name} is larger than 60 MB.`);
+  const entry = { id: crypto.randomUUID(), peer: selectedPeer(), own: true, timeMs: nextTimeMs(), content };
+  await history.save(entry);
+  showEntry(entry);
+  void deliver(entry);
+}
+
+/** @param {Message} message */
+function contentOf(message) {
+  if (message.fileName === undefined && message.bytes <= TEXT_MAX_BYTES) return message.text();
+  return new File([message.body], message.fileName ?? "message");
+}
+
+async function receive() {
+  for await (const message of node.messages()) {
+    const entry = { id: message.id, peer: message.from, own: false, timeMs: nextTimeMs(), content: contentOf(message) };
+    // Saving before the ack means that a crash repeats the message instead of losing it.
+    await history.save(entry);
+    void message.ack();
+    showEntry(entry, true);
+    if (!selectedPeer()) select(entry.peer);
+  }
+}
+
+function showStatus() {
+  const { links, peers } = node.status();
+  const offline = peers.length > 0 ? "Offline, reconnecting…" : "Not joined yet";
+  element("status").textContent = links.length > 0 ? "Online" : offline;
+  showDaemons(peers.flatMap(({ did }) => did ?? []));
+  const link = new URLSearchParams({ ...(peers[0] && { join: peers[0].url }), to: node.did });
+  const page = location.origin + location.pathname;
+  element("link").value = `${page}#${link}`;
+  element("second").setAttribute("href", `${page}?as=guest-${node.did.slice(0, 6)}#${link}`);
+}
+
+async function watch() {
+  for await (const event of node.events()) {
+    if (event.type !== "closed") showStatus();
+    else {
+      element("status").textContent = "Stopped. Reload the page to continue.";
+      showProblem(event.error);
+    }
+  }
+}
+
+/** @param {URLSearchParams} link */
+async function follow(link) {
+  const [ticket, to] = [link.get("join"), link.get("to")?.toLowerCase()];
+  showProblem();
+  if (to && !/^[0-9a-f]{40}$/.test(to)) throw new Error("An address has 40 hexadecimal digits. Paste the whole link or address.");
+  if (to && to !== node.did) select(to);
+  if (!ticket) return;
+  element("status").textContent = "Joining…";
+  await node.join(ticket).finally(showStatus);
+  if (!selectedPeer()) showList(true);
+}
+
+/**
+ * Clears the input, and restores it if the action fails.
+ * @param {string} form
+ * @param {string} input
+ * @param {(value: string) => Promise<void>} action
+ */
+function onSubmit(form, input, action) {
+  element(form).onsubmit = async (event) => {
+    event.preventDefault();
+    const { value } = element(input);
+    if (!value.trim()) return;
+    element(input).value = "";
+    await action(value).catch((error) => {
+      element(input).value ||= value;
+      showProblem(error);
+    });
+  };
+}
+
+/** @param {FileList | null | undefined} files */
+const sendFiles = (files) => Array.from(files ?? []).forEach((file) => void send(file));
+
+onSubmit("compose", "text", send);
+onSubmit("join", "ticket", (ticket) => follow(new URLSearchParams({ join: ticket.trim() })));
+onSubmit("add", "address", (text) => follow(new URLSearchParams(text.trim().split("#")[1] ?? { to: text.trim() })));
+element("text").onkeydown = (event) => {
+  if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+  event.preventDefault();
+  element("text").form?.requestSubmit();
+};
+element("attach").onclick = () => element("files").click();
+element("files").onchange = () => {
+  sendFiles(element("files").files);
+  element("files").value = "";
+};
+element("toggle").onclick = () => showList(!document.body.classList.contains("listing"));
+element("copy").onclick = async () => {
+  element("link").select();
+  await navigator.clipboard.writeText(element("link").value);
+  element("copy").textContent = "Copied";
+};
+element("copy").onblur = () => (element("copy").textContent = "Copy");
+addEventListener("hashchange", () => follow(takeLink()));
+addEventListener("dragleave", () => document.body.classList.remove("dropping"));
+addEventListener("dragover", (event) => {
+  if (!event.dataTransfer?.types.includes("Files")) return;
+  event.preventDefault();
+  document.body.classList.add("dropping");
+});
+addEventListener("drop", (event) => {
+  document.body.classList.remove("dropping");
+  if (!event.dataTransfer?.files.length) return;
+  event.preventDefault();
+  sendFiles(event.dataTransfer.files);
+});
+// Asks the browser not to evict the identity when the disk runs low.
+element("compose").addEventListener("submit", () => navigator.storage.persist(), { once: true });
+
+const entries = await history.all();
+for (const entry of entries) {
+  showEntry(entry);
+  if (entry.own && !entry.outcome) void deliver(entry);
+}
+const latest = entries.at(-1);
+element("did").textContent = node.did;
+element("side").inert = false;
+if (latest) select(latest.peer);
+else showList(true);
+showStatus();
+void watch();
+void receive();
+void follow(firstLink);
