@@ -1,0 +1,142 @@
+// The system's Chromium or Firefox, and tabs that run a node.
+import { readdirSync, readFileSync } from "node:fs";
+import { loadTool, required, scratch, TIMEOUT_MS } from "./support.mjs";
+
+/** @import { Browser, Page } from "puppeteer-core" */
+/** @import { OpenOptions, OverlaneNode } from "../package/index.js" */
+
+/** @type {typeof import("puppeteer-core")} */
+const puppeteer = loadTool("puppeteer-core");
+
+export const FIREFOX = process.env.ENGINE === "firefox";
+
+/** Starts a browser with a fresh profile and default WebRTC settings. Puppeteer turns Firefox's background services off. */
+export function launch() {
+  const common = { userDataDir: scratch(), protocolTimeout: TIMEOUT_MS, timeout: TIMEOUT_MS, acceptInsecureCerts: true };
+  if (FIREFOX) return puppeteer.launch({ ...common, browser: "firefox", executablePath: process.env.FIREFOX ?? "/usr/bin/firefox-esr" });
+  const args = ["--disable-background-networking", "--disable-component-update", "--disable-gpu"];
+  // Root cannot use the sandbox.
+  if (process.getuid?.() === 0) args.push("--no-sandbox");
+  return puppeteer.launch({ ...common, executablePath: required("CHROMIUM"), args });
+}
+
+/**
+ * Sends SIGKILL to every process that runs pages. The PID namespace contains no other browser.
+ */
+export function killTabs() {
+  let killed = 0;
+  for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+    try {
+      const command = readFileSync(`/proc/${pid}/cmdline`, "utf8").replaceAll("\0", " ");
+      const runsPages = FIREFOX
+        ? readFileSync(`/proc/${pid}/comm`, "utf8").startsWith("Isolated Web")
+        : command.includes("--type=renderer");
+      if (runsPages && process.kill(Number(pid), "SIGKILL")) killed += 1;
+    } catch {
+      // The process has already exited.
+    }
+  }
+  if (killed === 0) throw new Error("found no tab process to kill");
+}
+
+export class Tab {
+  did = "";
+  didKey = "";
+  /** Console output and uncaught errors, which a failed test prints. */
+  log = "";
+  /** @type {unknown[]} */
+  uncaught = [];
+
+  /** @param {Page} page */
+  constructor(page) {
+    this.page = page;
+    page.setDefaultTimeout(TIMEOUT_MS);
+    page.on("console", (message) => (this.log += `${message.text()}\n`));
+    page.on("pageerror", (error) => {
+      this.uncaught.push(error);
+      this.log += `uncaught: ${error instanceof Error ? error.stack : error}\n`;
+    });
+    // Puppeteer reports a killed tab as an error event.
+    page.on("error", () => {});
+  }
+
+  /**
+   * @param {Browser} browser
+   * @param {string} url
+   */
+  static async at(browser, url) {
+    const tab = new Tab(await browser.newPage());
+    await tab.page.goto(url);
+    return tab;
+  }
+
+  /**
+   * Opens a node in the test page. Returns whether its identity is new.
+   * @param {string} name
+   * @param {OpenOptions} [options]
+   */
+  async open(name, options = {}) {
+    const opened = await this.run(async (_, name, options) => {
+      const { did, didKey, created } = (window.node = await window.overlane.open(name, options));
+      return { did, didKey, created };
+    }, name, options);
+    this.did = opened.did;
+    this.didKey = opened.didKey;
+    return opened.created;
+  }
+
+  /**
+   * Runs a function in the test page. Arguments and the result are JSON, and an error keeps its code.
+   * @template {unknown[]} A
+   * @template R
+   * @param {(node: OverlaneNode, ...args: A) => R} operation
+   * @param {A} args
+   * @returns {Promise<Awaited<R>>}
+   */
+  async run(operation, ...args) {
+    const { value, error } = JSON.parse(String(await this.page.evaluate(`run(${operation}, ${JSON.stringify(args)})`)));
+    if (error) throw Object.assign(new Error(error.message), error);
+    return value;
+  }
+
+  /** @param {string} ticket */
+  join(ticket) {
+    return this.run((node, ticket) => node.join(ticket), ticket);
+  }
+
+  /**
+   * Sends a message and returns its final state.
+   * @param {string} to
+   * @param {string} text
+   */
+  deliver(to, text) {
+    return this.run(async (node, to, text) => (await node.outcome((await node.send(to, text)).id)).state, to, text);
+  }
+
+  /**
+   * Receives and acknowledges `count` messages.
+   * @param {number} count
+   */
+  receive(count) {
+    return this.run(async (node, count) => {
+      const received = [];
+      const acks = [];
+      for await (const message of node.messages()) {
+        const { id, from, sealed, mail, attempt, namespace } = message;
+        acks.push(message.ack());
+        if (received.push({ id, from, sealed, mail, attempt, namespace, text: message.text() }) === count) break;
+      }
+      await Promise.all(acks);
+      return received;
+    }, count);
+  }
+
+  links() {
+    return this.run((node) => node.status().links);
+  }
+
+  async close() {
+    // A killed tab may be gone already.
+    await this.page.close().catch(() => {});
+  }
+}

@@ -1,0 +1,42 @@
+// Runs the tests whose names contain one of the arguments, or all of them.
+import { setTimeout as sleep } from "node:timers/promises";
+import { FIREFOX, launch } from "./browser.mjs";
+import example from "./example.test.mjs";
+import faults from "./faults.test.mjs";
+import messages from "./messages.test.mjs";
+import packaging from "./package.test.mjs";
+import services from "./services.test.mjs";
+import { TIMEOUT_MS } from "./support.mjs";
+import { World } from "./world.mjs";
+
+const filters = process.argv.slice(2);
+const all = [...messages, ...services, ...faults, ...packaging, ...example];
+const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));
+if (selected.length === 0) {
+  console.error(`No test matches. The tests are:\n${all.map(({ name }) => `  ${name}`).join("\n")}`);
+  process.exit(2);
+}
+
+// A test that fails leaves calls behind, which reject when its tabs close.
+process.on("unhandledRejection", (error) => console.error(`note: a pending call failed: ${error}`));
+
+const browser = await launch();
+console.log(await browser.version());
+let failed = 0;
+for (const { name, run } of selected) {
+  const start = performance.now();
+  const world = await World.create(browser);
+  try {
+    const timeout = sleep(TIMEOUT_MS, undefined, { ref: false }).then(() => "timed out");
+    if ((await Promise.race([run(world), timeout])) === "timed out") throw new Error("timed out");
+    world.verify();
+    console.log(`ok ${name} (${((performance.now() - start) / 1000).toFixed(1)} s)`);
+  } catch (error) {
+    failed += 1;
+    console.log(`FAILED ${name}\n`, error, `\n${world.logs()}`);
+  }
+  await world.end();
+}
+await browser.close();
+console.log(`peer: ${selected.length - failed} passed, ${failed} failed`);
+process.exit(failed > 0 ? 1 : 0);
