@@ -98,6 +98,14 @@ pub enum DeliveryError {
         /// Its final state.
         state: SendState,
     },
+    /// Messages in this namespace go to SQL, and no other consumer may take them.
+    #[error(
+        "messages in the namespace {namespace:?} go to SQL: receive them with overlane.receive() in the database"
+    )]
+    RoutedToSql {
+        /// The namespace.
+        namespace: String,
+    },
     /// The node has shut down.
     #[error("the node has shut down")]
     Closed,
@@ -128,6 +136,7 @@ impl Coded for DeliveryError {
             Self::BadId { .. } => "delivery/bad_id",
             Self::Unknown(_) => "delivery/unknown_message",
             Self::NotPending { .. } => "delivery/not_pending",
+            Self::RoutedToSql { .. } => "delivery/routed_to_sql",
             Self::Closed => "node/closed",
         }
     }

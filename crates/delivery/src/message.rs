@@ -1,5 +1,6 @@
 //! Messages as programs send and receive them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -267,4 +268,8 @@ pub struct Filter {
     /// For readers that must never see a message twice: skips messages that such a reader may have
     /// seen before a crash or a restore. Those stay in the queue for other consumers.
     pub at_most_once: bool,
+    /// Not these senders'.
+    pub except_senders: BTreeSet<Did>,
+    /// Not those in these namespaces.
+    pub except_namespaces: Vec<String>,
 }

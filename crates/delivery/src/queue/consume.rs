@@ -65,6 +65,7 @@ fn select<'p>(
 ) -> impl Iterator<Item = (u64, &'p (Record, Mark))> {
     let source = &page.source;
     let selected = filter.from.is_none_or(|from| from == source.from)
+        && !filter.except_senders.contains(&source.from)
         && filter
             .digest
             .is_none_or(|digest| digest == source.carrier.digest)
@@ -77,10 +78,9 @@ fn select<'p>(
     };
     let entries = page.entries.iter().skip((from - page.first) as usize);
     (from..).zip(entries).filter(move |(_, (record, mark))| {
-        let named = filter
-            .namespace
-            .as_ref()
-            .is_none_or(|name| split_label(&record.namespace).0 == name.as_bytes());
+        let is_in = |name: &String| split_label(&record.namespace).0 == name.as_bytes();
+        let named = filter.namespace.as_ref().is_none_or(is_in)
+            && !filter.except_namespaces.iter().any(is_in);
         named && !mark.acked && !(filter.at_most_once && mark.shown)
     })
 }

@@ -82,6 +82,17 @@ fn an_at_most_once_reader_neither_repeats_nor_destroys_a_message() {
 }
 
 #[test]
+fn a_filter_leaves_excepted_senders_and_namespaces_to_others() {
+    let (mut node, mut filter) = three();
+    node.arrive(single(0, "sql", "d".into()));
+    node.arrive(single(1, "text", "e".into()));
+    filter.except_senders.insert(A);
+    filter.except_namespaces.push("sql".into());
+    assert_eq!(texts(&node.lease(1, &filter, 9)), ["e"]);
+    assert_eq!(texts(&node.drain()), ["a", "b", "c", "d"]);
+}
+
+#[test]
 fn a_filter_finds_its_message_behind_a_long_backlog() {
     let (mut node, mut filter) = three();
     for number in 0..1_500 {

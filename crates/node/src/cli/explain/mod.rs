@@ -20,6 +20,7 @@ mod references;
 mod remedies;
 mod retention;
 mod ring;
+mod sql;
 mod story;
 #[cfg(test)]
 mod tests;
@@ -74,6 +75,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         references::ENTRIES,
         retention::ENTRIES,
         ring::ENTRIES,
+        sql::ENTRIES,
     ];
     areas.into_iter().flatten()
 }
