@@ -1,0 +1,45 @@
+//! The versions of the schema.
+//!
+//! A released migration never changes. The first one creates the lease, and the others run under
+//! it, so the schema never changes beneath a running node.
+
+use overlane_core::store::StoreError;
+
+use crate::{Lease, Owner, Session};
+
+const MIGRATIONS: &[&str] = &[include_str!("sql/1_stores.sql")];
+
+/// The version of the schema that this release writes.
+pub const SCHEMA_VERSION: u32 = MIGRATIONS.len() as u32;
+
+/// The key of the advisory lock under which the schema is created: "overlane" in ASCII.
+const CREATION_LOCK: i64 = 0x6f76_6572_6c61_6e65;
+
+/// Creates version 1, unless another process has done so.
+pub(crate) fn create(session: &mut Session, owner: Owner, id: i64) -> Result<(), StoreError> {
+    let first = MIGRATIONS.first().copied().unwrap_or_default();
+    let did: String = owner.did.0.iter().map(|it| format!("{it:02x}")).collect();
+    let network = owner.network.0;
+    // One message, so a client that is paused cannot leave the lock held.
+    session.batch(&format!(
+        "SELECT pg_advisory_xact_lock({CREATION_LOCK});
+        DO $create$ BEGIN
+            IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'overlane_node') THEN
+                EXECUTE $first${first}$first$;
+                INSERT INTO overlane_node.node (version, id, did, network)
+                VALUES (1, {id}, decode('{did}', 'hex'), {network});
+            END IF;
+        END $create$"
+    ))
+}
+
+/// Applies the migrations after `version`, each in one transaction.
+pub(crate) fn upgrade(lease: &Lease, version: u32) -> Result<(), StoreError> {
+    for (next, migration) in (1_i32..).zip(MIGRATIONS).skip(version as usize) {
+        lease.writer("schema")?.transaction(|session| {
+            session.batch(migration)?;
+            session.query("UPDATE overlane_node.node SET version = $1", &[&next])
+        })?;
+    }
+    Ok(())
+}
