@@ -25,6 +25,25 @@ pub(crate) fn refs_frame(bytes: &[u8]) {
     }
 }
 
+/// Bytes are the stored form of an envelope, which the image then saves in the same form, or refused.
+fn log_row(bytes: &[u8]) {
+    let (log, seq) = (LogId([0; 32]), 1_u64);
+    let key = [&[1][..], &log.0, &seq.to_be_bytes()].concat();
+    let mut image = log::LogImage::default();
+    if image.restore(&key, bytes.to_vec()).is_ok()
+        && let (Ok(Some(entry)), Ok(Some(envelope))) =
+            (image.entry(&log, seq), image.envelope(&log, seq))
+    {
+        let mut again = log::LogImage::default();
+        let Ok(()) = again.commit(vec![log::Change::Append {
+            log,
+            entry,
+            envelope,
+        }]);
+        assert_eq!(again.take_unsaved(), [(key, Some(bytes.to_vec()))]);
+    }
+}
+
 /// Bytes are the one form of a folder's manifest, whose paths all stay inside it, or refused.
 pub(crate) fn manifest(bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).unwrap_or_default().to_be_bytes();
@@ -41,6 +60,7 @@ pub(crate) fn manifest(bytes: &[u8]) {
 
 /// Bytes are the one form of a log's frame, or refused.
 pub(crate) fn log_frame(bytes: &[u8]) {
+    log_row(bytes);
     if let Ok(frame) = log::Frame::from_bytes(bytes) {
         assert_eq!(frame.to_bytes(), bytes);
         assert!(from_slice::<Value>(bytes).is_ok());

@@ -30,6 +30,7 @@ mod exchange;
 mod frame;
 pub mod group;
 mod id;
+mod image;
 mod keep;
 mod logs;
 mod mutant;
@@ -50,6 +51,7 @@ pub use evicted::{BELOW_FLOOR, EVICTED, is_evicted};
 pub use frame::{Frame, Named, Refused, Space, Turn};
 pub(crate) use id::mail_id;
 pub use id::{EnvelopeId, LogId, address, shared_place};
+pub use image::{ImageIndex, LogImage};
 pub use logs::Logs;
 #[cfg(not(feature = "mutants"))]
 pub(crate) use mutant::Mutant;

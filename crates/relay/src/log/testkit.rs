@@ -1,10 +1,10 @@
 //! A store in memory that a test can make fail, and take a copy of as after a crash. For tests and
 //! measurements: it forgets everything with its process.
 
-use super::id::{EnvelopeId, LogId, shared_place};
+use super::id::{EnvelopeId, LogId};
+use super::image::{ImageIndex, LogImage};
 use super::store::{Change, Entry, LogStore, Row};
-use overlane_recon::{Fingerprint, Item, ItemSet, Record, Storage};
-use std::collections::BTreeMap;
+use overlane_recon::{Fingerprint, Record, Storage};
 use std::convert::Infallible;
 use std::ops::Range;
 
@@ -16,8 +16,7 @@ pub struct MadeToFail;
 /// Envelopes and rows in memory.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryLogs {
-    logs: BTreeMap<LogId, MemoryLog>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    image: LogImage,
     /// Commits so far.
     pub commits: u64,
     /// Rows read so far.
@@ -31,17 +30,9 @@ pub struct MemoryLogs {
     failed: bool,
 }
 
-#[derive(Debug, Clone, Default)]
-struct MemoryLog {
-    entries: BTreeMap<u64, (Entry, Vec<u8>)>,
-    ids: BTreeMap<EnvelopeId, u64>,
-    set: ItemSet,
-    shared: ItemSet,
-}
-
 /// The index of one log.
 #[derive(Debug)]
-pub struct MemoryIndex<'s>(&'s mut ItemSet);
+pub struct MemoryIndex<'s>(ImageIndex<'s>);
 
 impl MemoryLogs {
     /// The store as it is after the process ended.
@@ -55,12 +46,7 @@ impl MemoryLogs {
     /// Bytes of index records that were read or hashed so far, of the log in both orders.
     #[must_use]
     pub fn index_bytes(&self, log: &LogId) -> u64 {
-        let bytes = |log: &MemoryLog| log.set.work_bytes() + log.shared.work_bytes();
-        self.log(log).map_or(0, bytes)
-    }
-
-    fn log(&self, log: &LogId) -> Option<&MemoryLog> {
-        self.logs.get(log)
+        self.image.index_bytes(log)
     }
 
     fn check(&self) -> Result<(), MadeToFail> {
@@ -68,38 +54,11 @@ impl MemoryLogs {
     }
 
     fn apply(&mut self, change: Change) {
-        match change {
-            Change::Append {
-                log,
-                entry,
-                envelope,
-            } => {
-                let log = self.logs.entry(log).or_default();
-                let (seq, id) = (entry.seq, entry.id);
-                let held = log.entries.insert(seq, (entry, envelope));
-                assert!(held.is_none(), "number {seq} is taken");
-                let held = log.ids.insert(id, seq);
-                assert!(held.is_none(), "envelope {id} has a number");
-                for (set, seq) in [(&mut log.set, seq), (&mut log.shared, shared_place(&id))] {
-                    assert_eq!(set.insert(Item { seq, id }), Ok(true));
-                }
-            }
-            Change::Remove { log, seq, id } => {
-                if let Some(log) = self.logs.get_mut(&log) {
-                    log.entries.remove(&seq);
-                    log.ids.remove(&id);
-                    log.set.remove(&Item { seq, id });
-                    let seq = shared_place(&id);
-                    log.shared.remove(&Item { seq, id });
-                }
-            }
-            Change::Row { key, value } => {
-                match value {
-                    Some(value) => self.rows.insert(key, value),
-                    None => self.rows.remove(&key),
-                };
-            }
+        if let Change::Append { log, entry, .. } = &change {
+            let has_room = self.image.has_room_for(log, entry);
+            assert!(has_room, "the number or name of {entry:?} is taken");
         }
+        self.image.apply(change);
     }
 }
 
@@ -110,53 +69,44 @@ impl LogStore for MemoryLogs {
     fn index(&mut self, log: &LogId) -> Result<MemoryIndex<'_>, MadeToFail> {
         self.reads += 1;
         self.check()?;
-        Ok(MemoryIndex(&mut self.logs.entry(*log).or_default().set))
+        sure(self.image.index(log)).map(MemoryIndex)
     }
 
     fn shared_index(&mut self, log: &LogId) -> Result<MemoryIndex<'_>, MadeToFail> {
         self.reads += 1;
         self.check()?;
-        let log = self.logs.entry(*log).or_default();
-        Ok(MemoryIndex(&mut log.shared))
+        sure(self.image.shared_index(log)).map(MemoryIndex)
     }
 
     fn seq_of(&mut self, log: &LogId, id: &EnvelopeId) -> Result<Option<u64>, MadeToFail> {
         self.reads += 1;
         self.check()?;
-        Ok(self.log(log).and_then(|log| log.ids.get(id)).copied())
+        sure(self.image.seq_of(log, id))
     }
 
     fn entry(&mut self, log: &LogId, seq: u64) -> Result<Option<Entry>, MadeToFail> {
         self.reads += 1;
         self.check()?;
-        let found = self.log(log).and_then(|log| log.entries.get(&seq));
-        Ok(found.map(|it| it.0))
+        sure(self.image.entry(log, seq))
     }
 
     fn envelope(&mut self, log: &LogId, seq: u64) -> Result<Option<Vec<u8>>, MadeToFail> {
         self.reads += 1;
         self.check()?;
         self.envelopes_read += 1;
-        let found = self.log(log).and_then(|log| log.entries.get(&seq));
-        Ok(found.map(|it| it.1.clone()))
+        sure(self.image.envelope(log, seq))
     }
 
     fn entries(&mut self, log: &LogId, from: u64, most: usize) -> Result<Vec<Entry>, MadeToFail> {
         self.reads += 1;
         self.check()?;
-        let log = self.log(log).into_iter();
-        let entries = log.flat_map(|log| log.entries.range(from..));
-        Ok(entries.take(most).map(|(_, it)| it.0).collect())
+        sure(self.image.entries(log, from, most))
     }
 
     fn rows(&mut self, prefix: &[u8]) -> Result<Vec<Row>, MadeToFail> {
         self.reads += 1;
         self.check()?;
-        let rows = self.rows.range(prefix.to_vec()..);
-        let rows = rows.take_while(|(key, _)| key.starts_with(prefix));
-        let rows: Vec<_> = rows
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect();
+        let rows = sure(self.image.rows(prefix))?;
         self.rows_read += rows.len() as u64;
         Ok(rows)
     }
