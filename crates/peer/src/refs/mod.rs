@@ -16,14 +16,18 @@
 
 mod asks;
 mod book;
+mod call_error;
 mod calls;
 mod effect;
 mod epochs;
 mod error;
+#[doc(hidden)]
+pub mod files;
 mod open;
 mod recovery;
 mod routes;
 mod rows;
+mod ticket;
 mod view;
 mod wire;
 
@@ -40,11 +44,13 @@ use overlane_relay::refs::{Limits, LinkError};
 
 use super::Now;
 
+pub use call_error::CallError;
 pub use effect::{Ask, AskId, Call, Commit, CommitId, Effect, Handle, RefState, Reply, TakenBack};
 pub use error::ReferenceError;
 pub use open::OpenError;
 pub use routes::ROUTE_IDLE_MS;
 pub use rows::{CallId, Token};
+pub use ticket::{BadTicket, TICKET_MAX_CHARS, TICKET_URL_MAX_BYTES, Ticket};
 pub use view::{FarView, KeptView, ReferenceCounters};
 pub use wire::{REFERENCES_NAMESPACE, RESERVED_NAMESPACES, SEALED_REFERENCES_NAMESPACE};
 

@@ -8,23 +8,20 @@
 //! Law **nothing from a destructor**: dropping the last clone of a [`Ref`] only queues its release.
 
 mod call;
-mod error;
 mod handle;
 mod of_node;
 mod reach;
 mod service;
-mod ticket;
 
 pub use call::{Answer, Call, Pending, Reply};
-pub use error::CallError;
 pub use handle::Ref;
 pub use of_node::{RedeemError, ReferenceStatus};
 pub use service::Service;
-pub use ticket::{BadTicket, TICKET_MAX_CHARS, TICKET_URL_MAX_BYTES, Ticket};
 
 pub use overlane_peer::refs::{
-    CALLS_MAX, EXPORTS_MAX, FARS_MAX, FarView, KEPT_MAX, KeptView, NOTE_MAX_BYTES, RefState,
-    ReferenceCounters, ReferenceError, TICKETS_MAX, TakenBack, Token,
+    BadTicket, CALLS_MAX, CallError, EXPORTS_MAX, FARS_MAX, FarView, KEPT_MAX, KeptView,
+    NOTE_MAX_BYTES, RefState, ReferenceCounters, ReferenceError, TICKET_MAX_CHARS,
+    TICKET_URL_MAX_BYTES, TICKETS_MAX, TakenBack, Ticket, Token,
 };
 pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason};
 

@@ -144,11 +144,7 @@ impl Node {
         let url = self
             .current_url()
             .filter(|url| url.len() <= TICKET_URL_MAX_BYTES);
-        Ticket {
-            peer: self.did(),
-            url,
-            secret,
-        }
+        Ticket::new(self.did(), url, secret)
     }
 
     /// Exchanges a ticket for its reference. The issuing node is reached by a direct link if
@@ -209,7 +205,7 @@ impl Node {
         let mut tries = 1;
         loop {
             self.reach(ticket.peer, ticket.url.as_deref()).await?;
-            let ask = Ask::Redeem(ticket.peer, ticket.secret);
+            let ask = Ask::Redeem(ticket.peer, ticket.secret());
             match self.parts().refs.ask(ask, None, Vec::new()).await {
                 Ok(Given::Pending(pending)) => return Ok(pending),
                 Ok(_) => return Err(ReferenceError::Closed.into()),

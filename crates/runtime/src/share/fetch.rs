@@ -4,8 +4,8 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
 
-use super::note::{About, IS_FOLDER, Note, Wanted};
 use super::{PART_BYTES, PARTS_AHEAD, ShareError};
 use crate::node::Node;
 use crate::refs::{CallError, Reason, Ref, RefState, Reply, Ticket, Token};
@@ -27,7 +27,7 @@ impl Fetch {
     /// # Errors
     /// [`ShareError`]
     pub async fn of(node: &Node, ticket: &Ticket) -> Result<Self, ShareError> {
-        let digest = overlane_peer::refs::ticket_digest(&ticket.secret);
+        let digest = overlane_peer::refs::ticket_digest(&ticket.secret());
         let (file, token, about) = match kept(node, digest).await? {
             Some(kept) => kept,
             None => redeem(node, ticket, digest).await?,

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
 use tokio::task::spawn_blocking;
 
-use super::note::{About, IS_FOLDER, Note, Wanted};
 use super::source::{Source, Unavailable};
 use super::{FolderSummary, PART_BYTES, ShareError};
 use crate::node::Node;

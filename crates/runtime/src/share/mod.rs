@@ -12,8 +12,6 @@ mod error;
 mod fetch;
 mod file;
 mod folder;
-mod note;
-
 mod source;
 mod unpack;
 
@@ -23,24 +21,14 @@ pub use fetch::Fetch;
 pub(crate) use file::service_of;
 pub use file::{Offer, restore, share, share_with_summary, ticket};
 pub use folder::FolderSummary;
-pub use note::{About, Note};
+pub use overlane_peer::refs::files::{
+    About, NAME_MAX_BYTES, Note, PART_BYTES, PARTS_AHEAD, PATH_MAX_BYTES,
+};
 pub use source::{Unavailable, check};
 
 use crate::refs::BODY_MAX_BYTES;
 
-/// The most bytes in one part.
-pub const PART_BYTES: usize = 60 * 1024;
-
 const _: () = assert!(PART_BYTES <= BODY_MAX_BYTES, "a part fits an answer");
-
-/// Parts that one fetch requests ahead.
-pub const PARTS_AHEAD: usize = 8;
-
-/// The longest name of a shared file or folder, in bytes. A folder's includes its final `/`.
-pub const NAME_MAX_BYTES: usize = 255;
-
-/// The longest path of a shared file or folder, in bytes.
-pub const PATH_MAX_BYTES: usize = 3 * 1024;
 
 const _: () = assert!(
     PATH_MAX_BYTES + NAME_MAX_BYTES + 256 <= crate::refs::NOTE_MAX_BYTES,

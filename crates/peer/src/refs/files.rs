@@ -5,7 +5,17 @@ use std::path::PathBuf;
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
-use super::{NAME_MAX_BYTES, PATH_MAX_BYTES};
+/// The most bytes in one part.
+pub const PART_BYTES: usize = 60 * 1024;
+
+/// Parts that one fetch requests ahead.
+pub const PARTS_AHEAD: usize = 8;
+
+/// The longest name of a shared file or folder, in bytes. A folder's includes its final `/`.
+pub const NAME_MAX_BYTES: usize = 255;
+
+/// The longest path of a shared file or folder, in bytes.
+pub const PATH_MAX_BYTES: usize = 3 * 1024;
 
 /// The metadata of a shared file or folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +69,8 @@ impl Note {
     }
 
     /// Also returns the secret of the share's ticket, which version 0.1.0 did not store.
-    pub(super) fn read_with_secret(bytes: &[u8]) -> Option<(Self, Option<[u8; 32]>)> {
+    #[doc(hidden)]
+    pub fn read_with_secret(bytes: &[u8]) -> Option<(Self, Option<[u8; 32]>)> {
         let mut reader = Reader::new(bytes);
         if reader.expect_array(3).is_err() {
             return Some((from_slice(bytes).ok()?, None));
@@ -69,7 +80,8 @@ impl Note {
         reader.finish().ok().map(|()| (note, Some(secret)))
     }
 
-    pub(super) fn to_bytes_with(&self, secret: &[u8; 32]) -> Vec<u8> {
+    #[doc(hidden)]
+    pub fn to_bytes_with(&self, secret: &[u8; 32]) -> Vec<u8> {
         let mut writer = Writer::new();
         writer
             .array(3)
@@ -94,18 +106,22 @@ impl Note {
 
 /// A folder's refusal of [`Wanted::About`]. Version 0.1.0 shows it, instead of saving the folder's
 /// stream as a file; later versions recognise it. It is part of the protocol.
-pub(super) const IS_FOLDER: &str =
-    "this is a folder; fetching it needs a newer version of Overlane";
+pub const IS_FOLDER: &str = "this is a folder; fetching it needs a newer version of Overlane";
 
 /// A call to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub enum Wanted {
     /// What it is.
     About,
     /// Like `About`, from a node that can unpack a folder.
     Folder,
     /// Some of its bytes.
-    Part { at: u64, bytes: u32 },
+    Part {
+        /// The offset.
+        at: u64,
+        /// The most bytes to return.
+        bytes: u32,
+    },
 }
 
 impl Encode for About {

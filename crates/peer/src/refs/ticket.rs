@@ -32,7 +32,18 @@ pub struct Ticket {
     pub peer: Did,
     /// That node's URL, if it has one.
     pub url: Option<String>,
-    pub(crate) secret: [u8; 32],
+    secret: [u8; 32],
+}
+
+#[doc(hidden)]
+impl Ticket {
+    pub fn new(peer: Did, url: Option<String>, secret: [u8; 32]) -> Self {
+        Self { peer, url, secret }
+    }
+
+    pub fn secret(&self) -> [u8; 32] {
+        self.secret
+    }
 }
 
 /// The text is not a valid ticket.
