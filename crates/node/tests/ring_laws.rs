@@ -14,6 +14,7 @@ mod mesh;
 mod ring_access;
 mod ring_bounds;
 mod ring_hostile;
+mod ring_leaf;
 mod ring_seal;
 mod ring_session;
 

@@ -142,6 +142,7 @@ impl Subsystem for RelaySubsystem {
         if let Some(destination) = declined_destination(&payload.message())
             && peer.outbound.sends_to(destination)
             && peer.links.to(destination).is_none()
+            && !peer.was_refused_by(destination, now)
             && peer.relay.dialled.len() < PER_PERIOD_MAX
             && peer.relay.dialled.insert(destination)
         {

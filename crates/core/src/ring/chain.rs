@@ -35,6 +35,9 @@ impl Ring {
     /// # Errors
     /// [`RingError::TooManyRequests`].
     pub fn chain(&mut self, place: Did, now_ms: u64) -> Result<RequestId, RingError> {
+        if self.leaf.is_some() {
+            return self.chain_from_gateway(place, now_ms);
+        }
         let id = self.draw()?;
         match self.found(self.own, id, place) {
             RingMessage::Nearer { node, .. } if place != self.own => {
@@ -62,6 +65,9 @@ impl Ring {
         owners: &[Did],
         now_ms: u64,
     ) {
+        if let Some(leaf) = self.leaf.as_mut().filter(|_| place == self.own) {
+            leaf.before = Some(before);
+        }
         let found: Vec<Did> = owners.iter().copied().filter(|&it| it != place).collect();
         let behind = Behind {
             user,

@@ -6,6 +6,7 @@ use super::bounds::{FINGER_SLOTS, FOUND_BY_MAX, REQUEST_MS, STABILISE_QUICK_MS, 
 use super::chance::Chance;
 use super::error::{RingError, RingRefusal};
 use super::fingers::Fingers;
+use super::leaf::Leaf;
 use super::lookup::Aim;
 use super::members::Members;
 use super::message::{RequestId, RingMessage, WhyUnreachable};
@@ -104,6 +105,8 @@ pub struct Ring {
     pub(super) chance: Chance,
     pub(super) counters: Counters,
     pub(super) leaving: bool,
+    /// Set if this node is a leaf.
+    pub(super) leaf: Option<Leaf>,
     /// A lookup ended: the next finger is looked up at once.
     pub(super) lookup_ended: bool,
     /// Whether the first successor said last that this node is its predecessor.
@@ -133,6 +136,7 @@ impl Ring {
             chance,
             counters: Counters::default(),
             leaving: false,
+            leaf: None,
             lookup_ended: false,
             in_its_place: false,
             checked_ms: None,
@@ -270,6 +274,9 @@ impl Ring {
         message: RingMessage,
         now_ms: u64,
     ) -> Result<(), RingRefusal> {
+        if self.leaf_ignores(&message) {
+            return Ok(());
+        }
         if self.leaving && message.asks().is_some() {
             // Who leaves is nobody's neighbour any more.
             return Ok(());
@@ -337,7 +344,7 @@ impl Ring {
                 self.gave_no_answer(id, RingError::NoAnswer { to, waited_ms }, now_ms);
             }
         }
-        if self.rounds.next_ms <= now_ms && !self.leaving {
+        if self.rounds.next_ms <= now_ms && self.stabilises() {
             self.round(now_ms);
         }
         if std::mem::take(&mut self.lookup_ended) {
@@ -455,7 +462,7 @@ impl Ring {
         if self.lookup_ended {
             return Some(0);
         }
-        let round = (!self.leaving).then_some(self.rounds.next_ms);
+        let round = self.stabilises().then_some(self.rounds.next_ms);
         let due = [round, self.requests.due_ms(), self.wants.due_ms()];
         due.into_iter().flatten().min()
     }
@@ -642,7 +649,7 @@ impl Ring {
     }
 
     /// The next step of a trace under its own number.
-    fn follow(
+    pub(super) fn follow(
         &mut self,
         id: RequestId,
         mut trace: Trace,

@@ -18,6 +18,8 @@ mod error;
 #[cfg(test)]
 mod explore;
 mod fingers;
+mod leaf;
+mod leaf_message;
 mod lookup;
 mod machine;
 mod members;
@@ -33,6 +35,7 @@ mod wants;
 pub use chain::CHAIN_NAMED;
 pub use error::{RingError, RingRefusal};
 pub use fingers::Fingers;
+pub use leaf_message::LeafMessage;
 pub use machine::{Counters, Ring, RingAction, RingConfig};
 pub use members::Members;
 pub use message::{RING_MARKER, RequestId, RingMessage, WhyUnreachable};

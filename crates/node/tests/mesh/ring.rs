@@ -50,6 +50,15 @@ impl Mesh {
         self.drain(index);
     }
 
+    /// Has one node join as a leaf.
+    pub(crate) fn join_leaf(&mut self, index: usize) {
+        let mut seed = [0; 32];
+        seed[..8].copy_from_slice(&self.random.below(u64::MAX).to_le_bytes());
+        let now = self.now(index);
+        self.peer(index).join_as_leaf(seed, now);
+        self.drain(index);
+    }
+
     /// Lets so much time pass, and everything that happens in it.
     pub(crate) fn run_for(&mut self, ms: u64) {
         let until_ms = self.now_ms + ms;

@@ -145,6 +145,9 @@ impl Chains {
 impl Peer {
     /// Mail came for an account: it is kept if this node is in its chain.
     pub(super) fn take_deposit(&mut self, owner: Did, deposit: Deposit, now: Now) {
+        if self.is_leaf() {
+            return self.refuse_deposit(&deposit, Declined::NotAHolder.code(), now);
+        }
         let chains = &mut self.mail.chains;
         if let Some(chain) = chains.fresh(&owner, now.steady_ms) {
             let chain = chain.to_vec();

@@ -214,8 +214,7 @@ impl Peer {
 
     /// Whom the ring names to hold this node's inbox, if that changed. Whether it did.
     pub(super) fn note_holders(&mut self, now: Now) -> bool {
-        let successors = self.ring.ring.as_ref().map(|it| it.members().successors());
-        let holders = successors.unwrap_or_default();
+        let holders = self.ring.own_holders();
         let holders = holders.get(..CHAIN).unwrap_or(holders);
         if self.mail.owner.holders == holders {
             return false;

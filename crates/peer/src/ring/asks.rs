@@ -70,12 +70,16 @@ impl Peer {
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         let (Ask::Ping(to) | Ask::Way(to) | Ask::Offer(to, _)) = &ask;
         let to = *to;
+        let first_hop = self.ring.leaf_first_hop(to);
         let asked = match &mut self.ring.ring {
             _ if to == self.did => Err(RingError::ToItself { did: to }),
             None => Err(RingError::NotJoined),
             Some(ring) => match ask {
                 Ask::Ping(to) => ring.ping(to, now.steady_ms),
-                Ask::Way(to) => ring.trace(to, now.steady_ms),
+                Ask::Way(to) => match first_hop {
+                    Some(hop) => ring.trace_via(to, hop, now.steady_ms),
+                    None => ring.trace(to, now.steady_ms),
+                },
                 Ask::Offer(to, offer) => ring.offer(to, offer, now.steady_ms),
             },
         };
@@ -120,6 +124,7 @@ impl Peer {
         now: Now,
     ) {
         if self.key_answered(request, &result, now)
+            || self.leaf_answered(request, &result, now)
             || self.chain_answered(request, &result, now)
             || self.reference_ping_done(request, result.is_ok(), now)
         {

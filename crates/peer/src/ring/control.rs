@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::replay::Admitted;
 use overlane_core::ring::bounds::REQUESTS_MAX;
-use overlane_core::ring::{RingAction, RingMessage};
+use overlane_core::ring::{LeafMessage, RingAction, RingMessage};
 use overlane_core::transaction::{Data, HOP_BUDGET_MAX, Message};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did, TxId};
@@ -206,7 +206,21 @@ impl Peer {
         }
         let via = relay.reply_via;
         if let RingMessage::Offer { id, offer } = message {
-            self.take_offer((from, via, id), offer, carrier);
+            if LeafMessage::is_leaf_message(&offer) {
+                self.take_leaf_request((from, via, id), &offer, carrier, now);
+            } else {
+                self.take_offer((from, via, id), offer, carrier);
+            }
+            return Ok(());
+        }
+        if let RingMessage::Where {
+            id,
+            destination,
+            handed_off,
+        } = message
+            && let Some(there) = self.ring.leaf_there(id, destination, handed_off)
+        {
+            self.send_control(from, (via, None), &there, now);
             return Ok(());
         }
         if let RingMessage::KeyOf { id, account } = message {

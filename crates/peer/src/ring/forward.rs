@@ -48,6 +48,9 @@ impl Peer {
         payload: Verified<Payload>,
         now: Now,
     ) {
+        if self.is_leaf() {
+            return self.take_stray_message(link, lane, payload, now);
+        }
         if let Err(declined) = self.may_relay(&payload, now) {
             let code = declined.code();
             self.note_step(named(&payload), Step::Refused { code }, now);
@@ -55,29 +58,71 @@ impl Peer {
             return self.refuse(link, lane, declined.into());
         }
         match self.find_place(&payload, now) {
-            Ok((out, relay, course)) => {
-                let class = payload.class();
-                let carried = self.carry_on(payload, relay, now);
-                match carried {
-                    Ok(receipt) => {
-                        let neighbour = relay.next_hop;
-                        let step = Step::Way { neighbour, class };
-                        self.note_step(named_in(&receipt), step, now);
-                        let placing = Placing::forwarded(receipt, course);
-                        self.outbound.queue((out, class), placing);
-                        self.pump_out_lane((out, class), now);
-                    }
-                    Err(error) => tracing::error!(%error, "cannot forward a verified payload"),
-                }
-            }
-            Err(why) => {
-                let code = why.code();
-                self.note_step(named(&payload), Step::Refused { code }, now);
-                self.report(&Undelivered::of(&payload), why, now);
-                let destination = payload.stream().destination;
-                self.refuse(link, lane, Refusal::Route { destination, why });
-            }
+            Ok(way) => self.queue_forwarded(way, payload, now),
+            Err(why) => self.end_route(link, lane, &payload, why, now),
         }
+    }
+
+    /// Returns a message to the ring node that routed it to this leaf.
+    pub(super) fn send_back(
+        &mut self,
+        link: LinkId,
+        lane: InboundLane,
+        payload: Verified<Payload>,
+        now: Now,
+    ) {
+        let way = self.course(&payload).and_then(|course| {
+            let out = self.links.to(lane.0).ok_or(WhyUnreachable::NoRoute)?;
+            if self.outbound.forwarded((out, lane.1)) >= FORWARDED_MAX {
+                return Err(WhyUnreachable::Congested);
+            }
+            let relay = RelayFields {
+                next_hop: lane.0,
+                handed_off: true,
+                ..course.relay
+            };
+            Ok((out, relay, course))
+        });
+        match way {
+            Ok(way) => self.queue_forwarded(way, payload, now),
+            Err(why) => self.end_route(link, lane, &payload, why, now),
+        }
+    }
+
+    fn queue_forwarded(
+        &mut self,
+        (out, relay, course): (LinkId, RelayFields, Course),
+        payload: Verified<Payload>,
+        now: Now,
+    ) {
+        let class = payload.class();
+        match self.carry_on(payload, relay, now) {
+            Ok(receipt) => {
+                let neighbour = relay.next_hop;
+                let step = Step::Way { neighbour, class };
+                self.note_step(named_in(&receipt), step, now);
+                let placing = Placing::forwarded(receipt, course);
+                self.outbound.queue((out, class), placing);
+                self.pump_out_lane((out, class), now);
+            }
+            Err(error) => tracing::error!(%error, "cannot forward a verified payload"),
+        }
+    }
+
+    /// Drops a message for another node, and reports that to its origin.
+    pub(super) fn end_route(
+        &mut self,
+        link: LinkId,
+        lane: InboundLane,
+        payload: &Verified<Payload>,
+        why: WhyUnreachable,
+        now: Now,
+    ) {
+        let code = why.code();
+        self.note_step(named(payload), Step::Refused { code }, now);
+        self.report(&Undelivered::of(payload), why, now);
+        let destination = payload.stream().destination;
+        self.refuse(link, lane, Refusal::Route { destination, why });
     }
 
     /// The link and the relay fields of a transaction of this node's own, or one carried again.
@@ -88,6 +133,12 @@ impl Peer {
     ) -> Option<(LinkId, RelayFields)> {
         // Who hears by way of this node is sought from here.
         let via = via.filter(|&via| via != self.did);
+        let (via, reply_via) = match (self.ring.is_off_ring_link(destination), self.is_leaf()) {
+            (true, _) => (None, None),
+            // Replies and reports then reach a leaf even before it is registered.
+            (false, true) => (via, self.ring.linked.first().copied()),
+            (false, false) => (via, reply_via),
+        };
         let toward = via.unwrap_or(destination);
         let relay = RelayFields {
             next_hop: toward,
@@ -112,6 +163,8 @@ impl Peer {
     }
 
     fn next_hop(&self, Course { mut relay, around }: Course) -> Option<(LinkId, RelayFields)> {
+        self.ring.redirect(&mut relay);
+        let around = around.filter(|_| !self.ring.is_off_ring_link(relay.destination));
         let routed = match self.ring.ring.as_ref().zip(around) {
             Some((ring, origin)) => ring.route_around(origin, relay.destination, relay.handed_off),
             None => self.ring.route(relay.destination, relay.handed_off),
@@ -171,7 +224,12 @@ impl Peer {
             // It came by way of this node, and goes on to whom it is for.
             relay.destination = payload.stream().destination;
             relay.handed_off = false;
+            if self.ring.has_lost(relay.destination) {
+                return Err(WhyUnreachable::NoRoute);
+            }
         }
+        // The step from a leaf to its gateway is not part of the route.
+        relay.handed_off &= !self.ring.serving.has_leaf(payload.hop());
         let around = relay.reply_via.map(|_| payload.origin());
         Ok(Course { relay, around })
     }
@@ -222,6 +280,10 @@ impl Peer {
 
     /// A message of another's left by a lane.
     pub(crate) fn was_forwarded(&mut self, class: Class) {
+        if self.is_leaf() {
+            // It only went back to the node that sent it.
+            return;
+        }
         let forwarded = self.counters.forwarded.entry(class.name()).or_default();
         *forwarded = forwarded.saturating_add(1);
     }

@@ -11,6 +11,7 @@ mod asks;
 mod challenge;
 mod control;
 mod forward;
+mod leaf;
 mod reports;
 mod slots;
 
@@ -26,12 +27,14 @@ pub use asks::{Ask, AskId, OFFERS_MAX, OfferId};
 pub use control::OWN_SENDS_MAX;
 pub(super) use control::is_own;
 pub use forward::FORWARDED_MAX;
+pub use leaf::{LEAF_LEASE_MS, LEAF_ROUTES_MAX, LeafStatus};
 pub use reports::{RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS};
 pub use slots::{LINKS_DEFAULT_MAX, RING_RESERVE};
 
 use asks::Asks;
 use challenge::Challenges;
 use control::Controls;
+use leaf::{Leaf, Serving};
 use reports::Reports;
 
 /// Peers whose links failed, remembered with the last code.
@@ -41,11 +44,14 @@ const FAILURES_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct RingPart {
     own: Did,
-    /// Peers with a link that carries.
+    /// The next hops: linked peers that are not leaves. On a leaf, only its gateway.
     linked: BTreeSet<Did>,
     linked_high_water: usize,
     /// None until the peer is told to join.
     pub(super) ring: Option<Ring>,
+    /// Set if this node is a leaf.
+    leaf: Option<Leaf>,
+    serving: Serving,
     controls: Controls,
     challenges: Challenges,
     asks: Asks,
@@ -62,6 +68,8 @@ impl RingPart {
             linked: BTreeSet::new(),
             linked_high_water: 0,
             ring: None,
+            leaf: None,
+            serving: Serving::default(),
             controls: Controls::new([0; 32]),
             challenges: Challenges::default(),
             asks: Asks::default(),
@@ -86,8 +94,16 @@ impl RingPart {
 
     /// Where a message for `destination` goes from here.
     pub(super) fn route(&self, destination: Did, handed_off: bool) -> Route {
+        if self.is_off_ring_link(destination) {
+            return Route::On(destination);
+        }
         route(self.own, &self.linked, destination, handed_off)
     }
+}
+
+fn config_of(seed: [u8; 32]) -> RingConfig {
+    let [a, b, c, d, e, f, g, h, ..] = seed;
+    RingConfig::new(u64::from_le_bytes([a, b, c, d, e, f, g, h]))
 }
 
 impl Peer {
@@ -127,7 +143,8 @@ impl Peer {
 
     /// Where a message for `destination` goes from here.
     pub fn route(&self, destination: Did) -> Route {
-        self.ring.route(destination, false)
+        let gateway = self.ring.gateway_of(destination);
+        self.ring.route(gateway.unwrap_or(destination), false)
     }
 
     // What its user wants.
@@ -141,17 +158,19 @@ impl Peer {
     /// Like [`join_ring`](Self::join_ring), but passes the new ring through `prepare` first. A
     /// simulation injects faults this way.
     pub fn join_ring_with(&mut self, seed: [u8; 32], now: Now, prepare: impl FnOnce(Ring) -> Ring) {
-        let [a, b, c, d, e, f, g, h, ..] = seed;
-        let config = RingConfig::new(u64::from_le_bytes([a, b, c, d, e, f, g, h]));
-        let mut ring = prepare(Ring::new(self.did, config, now.steady_ms));
+        let mut ring = prepare(Ring::new(self.did, config_of(seed), now.steady_ms));
         for &peer in &self.ring.linked {
             ring.handle_linked(peer, now.steady_ms);
         }
+        self.start_ring(ring, seed);
+        self.settle(now);
+    }
+
+    fn start_ring(&mut self, ring: Ring, seed: [u8; 32]) {
         self.ring.ring = Some(ring);
         self.ring.controls = Controls::new(seed);
         self.ring.challenges = Challenges::new(&seed);
         self.seed_mail(&seed);
-        self.settle(now);
     }
 
     /// Leaves the ring: tells the neighbours, and asks for nothing any more.
@@ -182,10 +201,15 @@ impl Peer {
     /// The links to `peer` may have changed.
     pub(super) fn ring_links_changed(&mut self, peer: Did, now: Now) {
         self.outbound.strays = None;
-        let carries = self.links.to(peer).is_some();
+        if self.is_leaf() {
+            return self.leaf_links_changed(peer, now);
+        }
+        let link = self.links.to(peer);
+        self.ring.serving.link_changed(peer, link, now);
+        let carries = link.is_some() && !self.ring.serving.has_leaf(peer);
         let changed = if carries {
             let changed = self.ring.linked.insert(peer);
-            let high_water = self.ring.linked_high_water.max(self.ring.linked.len());
+            let high_water = self.ring.linked_high_water.max(self.ring.link_count());
             self.ring.linked_high_water = high_water;
             changed
         } else {
@@ -198,6 +222,7 @@ impl Peer {
             self.ring.failures.remove(&peer);
             ring.handle_linked(peer, now.steady_ms);
             self.make_room(peer, now);
+            self.evict_leaf_if_short(now);
             self.challenge(peer, now);
         } else {
             ring.handle_unlinked(peer, now.steady_ms);
@@ -208,9 +233,11 @@ impl Peer {
         if let Some(ring) = &mut self.ring.ring {
             ring.handle_timeout(now.steady_ms);
         }
+        self.leaf_timeout(now);
     }
 
     pub(super) fn ring_due_ms(&self) -> Option<u64> {
-        self.ring.ring.as_ref()?.poll_timeout()
+        let due = [self.ring.ring.as_ref()?.poll_timeout(), self.leaf_due_ms()];
+        due.into_iter().flatten().min()
     }
 }

@@ -12,7 +12,7 @@ use overlane_core::identity::Verified;
 use overlane_core::replay::{Bucket, QuotaLimits};
 use overlane_core::ring::{RequestId, RingMessage, WhyUnreachable};
 use overlane_core::transaction::{Message, Payload};
-use overlane_core::{Coded, Did, StreamKey, TransactionDigest};
+use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
 
 use super::super::counters::count;
 use super::super::story::Step;
@@ -112,6 +112,9 @@ impl Peer {
     /// reported.
     pub(crate) fn note_sent(&mut self, id: SendId, receipt: &Receipt, neighbour: Did) {
         let stream = &receipt.stream;
+        if stream.class != Class::Control {
+            self.note_leaf_link_used(neighbour);
+        }
         if stream.origin != self.did || stream.destination == neighbour {
             return;
         }

@@ -34,7 +34,7 @@ impl RingPart {
         Bound {
             name: "links.max",
             limit: self.links_max as u64,
-            current: self.linked.len() as u64,
+            current: self.link_count() as u64,
             high_water: self.linked_high_water as u64,
             unit: "links",
             at_limit: "the oldest link that the ring does not need is closed",
@@ -72,6 +72,9 @@ impl Peer {
     /// Whether a link to `peer` may take a place: while there are some for anybody, or because the ring
     /// needs it.
     pub(super) fn has_place_for(&self, peer: Did) -> bool {
+        if self.is_leaf() {
+            return self.leaf_has_place_for(peer);
+        }
         let linked = &self.ring.linked;
         if linked.contains(&peer) || linked.len() < self.ring.places_for_anybody() {
             return true;
@@ -87,7 +90,7 @@ impl Peer {
         }
         let spare = |peer: &Did| {
             let needed = self.is_needed(*peer) || self.is_shortly_before(*peer);
-            !needed && !self.ring.pinned.contains(peer)
+            !needed && !self.ring.pinned.contains(peer) && !self.is_leaf_link(*peer)
         };
         let linked = self.links.iter().map(|(_, peer)| peer);
         let mut spare = linked.filter(spare).collect::<Vec<_>>();

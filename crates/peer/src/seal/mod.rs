@@ -261,6 +261,7 @@ impl Peer {
         now: Now,
     ) {
         let payload = message.item();
+        self.note_correspondent(payload, now);
         let origin = (payload.origin(), payload.class());
         let secret = self.sealing.secret.as_ref();
         if let Some(secret) = secret.filter(|_| payload.is_sealed()) {

@@ -1,0 +1,113 @@
+//! The messages of the leaf role.
+//!
+//! Requests travel in Offer and replies in Answer. A node without the role cannot parse them as an
+//! offer and replies Decline, so a leaf learns in one round trip that the node cannot serve it.
+
+use crate::ids::Did;
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
+
+/// Starts every leaf message. A signed offer starts with a CBOR array instead.
+const MARKER: [u8; 4] = *b"OvLf";
+
+const VERSION: u8 = 1;
+
+/// A request from a leaf, or its reply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LeafMessage {
+    /// The sender of this link is a leaf.
+    Attach {
+        /// Whether it already has a gateway.
+        standby: bool,
+    },
+    /// Forward the sender's messages to its gateway.
+    Register {
+        /// The ring node that the sender is linked to.
+        gateway: Did,
+    },
+    /// A ring node accepts the request.
+    Accepted,
+    /// The receiver of Attach is a leaf too.
+    AlsoLeaf,
+}
+
+impl LeafMessage {
+    /// Whether the bytes of an Offer claim to be a leaf message.
+    pub fn is_leaf_message(bytes: &[u8]) -> bool {
+        bytes.starts_with(&MARKER)
+    }
+
+    /// The bytes for an Offer or Answer.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::append(MARKER.to_vec());
+        self.encode(&mut writer);
+        writer.into_bytes()
+    }
+
+    /// Decodes the bytes of an Offer or Answer.
+    ///
+    /// # Errors
+    /// They are not the canonical encoding of a leaf message of this version.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
+        match bytes.strip_prefix(&MARKER) {
+            Some(message) => from_slice(message),
+            None => Err(Reader::invalid(0, "leaf marker")),
+        }
+    }
+}
+
+impl Encode for LeafMessage {
+    fn encode(&self, writer: &mut Writer) {
+        match self {
+            Self::Attach { standby } => writer.array(3).value(&VERSION).uint(0).value(standby),
+            Self::Register { gateway } => writer.array(3).value(&VERSION).uint(1).value(gateway),
+            Self::Accepted => writer.array(2).value(&VERSION).uint(2),
+            Self::AlsoLeaf => writer.array(2).value(&VERSION).uint(3),
+        };
+    }
+}
+
+impl<'a> Decode<'a> for LeafMessage {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        Ok(match (reader.array()?, reader.u8()?, reader.u8()?) {
+            (3, VERSION, 0) => Self::Attach {
+                standby: reader.value()?,
+            },
+            (3, VERSION, 1) => Self::Register {
+                gateway: reader.value()?,
+            },
+            (2, VERSION, 2) => Self::Accepted,
+            (2, VERSION, 3) => Self::AlsoLeaf,
+            _ => return Err(Reader::invalid(at, "kind of leaf message")),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::signal::Offer;
+
+    #[test]
+    fn golden_leaf_messages_decode_and_are_never_an_offer() {
+        let gateway = Did([7; 20]);
+        let register = [&[0x83, 1, 1, 0x54][..], &gateway.0].concat();
+        for (message, cbor) in [
+            (
+                LeafMessage::Attach { standby: false },
+                &[0x83, 1, 0, 0xf4][..],
+            ),
+            (LeafMessage::Register { gateway }, &register),
+            (LeafMessage::Accepted, &[0x82, 1, 2]),
+            (LeafMessage::AlsoLeaf, &[0x82, 1, 3]),
+        ] {
+            let bytes = [b"OvLf", cbor].concat();
+            assert_eq!(message.to_bytes(), bytes);
+            assert_eq!(LeafMessage::from_bytes(&bytes), Ok(message));
+            assert!(Offer::from_bytes(&bytes).is_err());
+            assert!(LeafMessage::from_bytes(&[&bytes[..], &[0]].concat()).is_err());
+        }
+        assert!(LeafMessage::from_bytes(b"OvLf\x82\x02\x02").is_err());
+    }
+}

@@ -1,0 +1,306 @@
+//! A leaf's links: it announces its role on each, chooses a gateway, and links to other leaves.
+
+use std::collections::BTreeMap;
+
+use overlane_core::identity::Verified;
+use overlane_core::ring::{LeafMessage, RingAnswer, RingError, WhyUnreachable};
+use overlane_core::transaction::Payload;
+use overlane_core::{Class, Coded, Did};
+
+use super::{LeafRefusal, Request, reply_of};
+use crate::lanes::InboundLane;
+use crate::{Effect, LinkId, Now, Peer};
+
+/// Unanswered Attach requests after which a link is closed.
+const ATTACH_TRIES: u8 = 3;
+
+/// Messages for others that wait for the reply to Attach. More are reported as congested.
+const STRAYS_MAX: usize = 64;
+
+/// A link between two leaves is closed after a whole period of this length without a message.
+const IDLE_MS: u64 = 300_000;
+
+/// The least time between two dials of one leaf.
+const DIAL_AGAIN_MS: u64 = 60_000;
+
+/// Leaves that are dialled within that time. Others are reached through the ring meanwhile.
+const DIALS_MAX: usize = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct LeafLinks {
+    links: BTreeMap<Did, LeafLink>,
+    opened: u64,
+    /// Messages that a node routed here before it knew that this is a leaf.
+    strays: Vec<(LinkId, InboundLane, Verified<Payload>)>,
+    /// When each leaf was last dialled.
+    dialled: BTreeMap<Did, u64>,
+    idle_check_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LeafLink {
+    link: LinkId,
+    order: u64,
+    remote: Remote,
+}
+
+/// What is at the other end of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Remote {
+    /// Attach is unanswered.
+    Unknown { tries: u8 },
+    /// A ring node that accepted this leaf.
+    Ring,
+    /// Another leaf.
+    Leaf { used: bool },
+}
+
+impl LeafLinks {
+    pub(super) fn contains(&self, peer: Did) -> bool {
+        self.links.contains_key(&peer)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.links.len()
+    }
+
+    pub(super) fn is_leaf(&self, peer: Did) -> bool {
+        matches!(self.remote(peer), Some(Remote::Leaf { .. }))
+    }
+
+    pub(super) fn is_attaching(&self, peer: Did) -> bool {
+        matches!(self.remote(peer), Some(Remote::Unknown { .. }))
+    }
+
+    /// The ring node that accepted first. A stable choice keeps messages in order.
+    pub(super) fn gateway(&self) -> Option<Did> {
+        self.oldest(|remote| remote == Remote::Ring)
+    }
+
+    /// How many links lead to ring nodes, or may.
+    pub(super) fn ring_links(&self) -> usize {
+        let links = self.links.keys();
+        links.filter(|&&peer| !self.is_leaf(peer)).count()
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.idle_check_ms
+    }
+
+    /// The next hop for all unlinked nodes. Sends need not wait for the reply to Attach.
+    fn uplink(&self) -> Option<Did> {
+        let unknown = || self.oldest(|remote| matches!(remote, Remote::Unknown { .. }));
+        self.gateway().or_else(unknown)
+    }
+
+    fn oldest(&self, fits: impl Fn(Remote) -> bool) -> Option<Did> {
+        let fitting = self.links.iter().filter(|(_, it)| fits(it.remote));
+        fitting.min_by_key(|(_, it)| it.order).map(|it| *it.0)
+    }
+
+    fn remote(&self, peer: Did) -> Option<Remote> {
+        self.links.get(&peer).map(|it| it.remote)
+    }
+}
+
+impl Peer {
+    /// The links of this leaf to `peer` may have changed.
+    pub(in crate::ring) fn leaf_links_changed(&mut self, peer: Did, now: Now) {
+        let link = self.links.to(peer);
+        let Some(links) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.links) else {
+            return;
+        };
+        if links.links.get(&peer).map(|it| it.link) == link {
+            return;
+        }
+        links.links.remove(&peer);
+        if let Some(link) = link {
+            links.opened += 1;
+            let state = LeafLink {
+                link,
+                order: links.opened,
+                remote: Remote::Unknown { tries: 0 },
+            };
+            links.links.insert(peer, state);
+            links.dialled.remove(&peer);
+            self.ring.failures.remove(&peer);
+            self.send_attach(peer, now);
+            self.challenge(peer, now);
+        }
+        self.leaf_roles_changed(now);
+    }
+
+    /// Whether this leaf may link to one more node. Half of its slots stay free for gateways.
+    pub(in crate::ring) fn leaf_has_place_for(&self, peer: Did) -> bool {
+        self.ring.leaf.as_ref().is_some_and(|leaf| {
+            leaf.links.contains(peer) || leaf.links.count() < self.ring.leaves_max()
+        })
+    }
+
+    fn send_attach(&mut self, peer: Did, now: Now) {
+        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+            return;
+        };
+        let standby = leaf.links.gateway().is_some();
+        let Some(LeafLink {
+            link,
+            remote: Remote::Unknown { tries },
+            ..
+        }) = leaf.links.links.get_mut(&peer)
+        else {
+            return;
+        };
+        *tries += 1;
+        let attach = LeafMessage::Attach { standby }.to_bytes();
+        if *tries <= ATTACH_TRIES
+            && let Ok(id) = ring.offer(peer, attach, now.steady_ms)
+        {
+            leaf.requests.insert(id, Request::Attach(peer, *link));
+        } else {
+            self.attach_refused(peer, LeafRefusal::NoAnswer, now);
+        }
+    }
+
+    pub(super) fn attach_answered(
+        &mut self,
+        peer: Did,
+        link: LinkId,
+        result: &Result<RingAnswer, RingError>,
+        now: Now,
+    ) {
+        let Some(leaf) = &mut self.ring.leaf else {
+            return;
+        };
+        let Some(state) = leaf.links.links.get_mut(&peer).filter(|it| it.link == link) else {
+            return;
+        };
+        state.remote = match (reply_of(result), LeafRefusal::of(result)) {
+            (Some(LeafMessage::Accepted), _) => Remote::Ring,
+            (Some(LeafMessage::AlsoLeaf), _) => {
+                let at_ms = now.steady_ms.saturating_add(IDLE_MS);
+                leaf.links.idle_check_ms.get_or_insert(at_ms);
+                Remote::Leaf { used: true }
+            }
+            (_, LeafRefusal::NoAnswer) => return self.send_attach(peer, now),
+            (_, refusal) => return self.attach_refused(peer, refusal, now),
+        };
+        leaf.refusals.remove(&peer);
+        self.leaf_roles_changed(now);
+    }
+
+    /// A node that does not treat this one as a leaf would route through it, so the link must end.
+    fn attach_refused(&mut self, peer: Did, refusal: LeafRefusal, now: Now) {
+        if let Some(leaf) = &mut self.ring.leaf {
+            let code = refusal.code();
+            if leaf.links.gateway().is_none() {
+                tracing::warn!(%peer, code, "the node does not accept this leaf");
+            }
+            leaf.note_refusal(peer, refusal, now);
+        }
+        self.close_link_to(peer, now);
+    }
+
+    /// Updates the next hop, the registration and the waiting strays.
+    fn leaf_roles_changed(&mut self, now: Now) {
+        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+            return;
+        };
+        let uplink = leaf.links.uplink();
+        if self.ring.linked.first().copied() != uplink {
+            self.outbound.strays = None;
+            if let Some(former) = self.ring.linked.pop_first() {
+                ring.handle_unlinked(former, now.steady_ms);
+            }
+            if let Some(uplink) = uplink {
+                self.ring.linked.insert(uplink);
+                ring.handle_linked(uplink, now.steady_ms);
+            }
+        }
+        let high_water = self.ring.linked_high_water.max(leaf.links.count());
+        self.ring.linked_high_water = high_water;
+        for (link, lane, payload) in std::mem::take(&mut leaf.links.strays) {
+            self.take_stray_message(link, lane, payload, now);
+        }
+        self.refresh_registration(now);
+    }
+
+    /// A message for another node reached this leaf. A ring node sends these only until it has
+    /// processed Attach, and then gets them back.
+    pub(in crate::ring) fn take_stray_message(
+        &mut self,
+        link: LinkId,
+        lane: InboundLane,
+        payload: Verified<Payload>,
+        now: Now,
+    ) {
+        let Some(links) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.links) else {
+            return;
+        };
+        let is_waypoint = payload.relay().destination == self.did;
+        let why = match links.remote(lane.0).filter(|_| !is_waypoint) {
+            Some(Remote::Ring) => return self.send_back(link, lane, payload, now),
+            Some(Remote::Unknown { .. }) if links.strays.len() < STRAYS_MAX => {
+                return links.strays.push((link, lane, payload));
+            }
+            Some(Remote::Unknown { .. }) => WhyUnreachable::Congested,
+            _ => WhyUnreachable::NoRoute,
+        };
+        self.end_route(link, lane, &payload, why, now);
+    }
+
+    /// A leaf links to another leaf once it has admitted a message from it.
+    pub(crate) fn note_correspondent(&mut self, payload: &Verified<Payload>, now: Now) {
+        let origin = payload.origin();
+        if !self.is_leaf() || payload.class() == Class::Control {
+            return;
+        }
+        self.note_leaf_link_used(origin);
+        // Outside ring messages, only a leaf asks for replies through a waypoint.
+        let wanted = payload.relay().reply_via.is_some()
+            && self.links.to(origin).is_none()
+            && self.leaf_has_place_for(origin)
+            && self.accepts(origin).is_ok()
+            && !self.was_refused_by(origin, now);
+        let Some(leaf) = self.ring.leaf.as_mut().filter(|_| wanted) else {
+            return;
+        };
+        let dialled = &mut leaf.links.dialled;
+        dialled.retain(|_, at_ms| now.steady_ms.saturating_sub(*at_ms) < DIAL_AGAIN_MS);
+        if dialled.len() < DIALS_MAX && !dialled.contains_key(&origin) {
+            dialled.insert(origin, now.steady_ms);
+            self.effects.push_back(Effect::Connect { peer: origin });
+        }
+    }
+
+    pub(in crate::ring) fn note_leaf_link_used(&mut self, peer: Did) {
+        if let Some(leaf) = &mut self.ring.leaf
+            && let Some(state) = leaf.links.links.get_mut(&peer)
+            && let Remote::Leaf { used } = &mut state.remote
+        {
+            *used = true;
+        }
+    }
+
+    /// Closes idle links to other leaves.
+    pub(super) fn leaf_links_timeout(&mut self, now: Now) {
+        let Some(links) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.links) else {
+            return;
+        };
+        let due = links.idle_check_ms.take_if(|at_ms| *at_ms <= now.steady_ms);
+        if due.is_none() {
+            return;
+        }
+        let mut idle = Vec::new();
+        for (&peer, state) in &mut links.links {
+            if let Remote::Leaf { used } = &mut state.remote {
+                links.idle_check_ms = Some(now.steady_ms.saturating_add(IDLE_MS));
+                if !std::mem::take(used) && !self.ring.pinned.contains(&peer) {
+                    idle.push(peer);
+                }
+            }
+        }
+        for peer in idle {
+            self.close_link_to(peer, now);
+        }
+    }
+}

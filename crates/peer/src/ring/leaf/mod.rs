@@ -1,0 +1,318 @@
+//! The leaf role: a node that uses the overlay without a position in the ring.
+//!
+//! - A leaf announces its role on each link (`links`). The first ring node that accepts is its
+//!   **gateway** and carries its traffic.
+//! - Every route to a DID visits the ring nodes directly before and after it. The leaf registers
+//!   its gateway with these two **registrars** (`registration`), which redirect its messages there.
+//! - A ring node keeps its leaves and their registrations apart from the ring (`serving`).
+//!
+//! Invariant: once a link is known to lead to a leaf, it is no next hop for another destination and
+//! appears in no reply to a lookup. Closing it therefore changes no other route.
+
+mod links;
+mod registration;
+mod serving;
+
+use std::collections::BTreeMap;
+
+use overlane_core::ring::{LeafMessage, RequestId, Ring, RingAnswer, RingError};
+use overlane_core::{Coded, Did, Fault};
+
+use super::RingPart;
+use crate::{Effect, LinkId, Now, Peer};
+
+use links::LeafLinks;
+use registration::Registration;
+pub(super) use serving::Serving;
+pub use serving::{LEAF_LEASE_MS, LEAF_ROUTES_MAX};
+
+/// Nodes whose refusal a leaf remembers. The one that expires first is evicted.
+const REFUSALS_MAX: usize = 64;
+
+/// How long a leaf avoids a node that does not support leaves.
+const UNSUPPORTED_RETRY_MS: u64 = 300_000;
+
+/// How long it avoids a node after any other refusal.
+const REFUSED_RETRY_MS: u64 = 30_000;
+
+/// A leaf's connection to the overlay.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeafStatus {
+    /// The ring node that accepted this leaf and carries its traffic.
+    pub gateway: Option<Did>,
+    /// The ring nodes that redirect this leaf's messages to its gateway. Without one, only linked
+    /// nodes are sure to reach it.
+    pub registrars: Vec<Did>,
+    /// The nodes that recently refused to serve this leaf, each with the error code.
+    pub refused: Vec<(Did, &'static str)>,
+}
+
+/// Why a node does not serve a leaf.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LeafRefusal {
+    /// It does not know the leaf role, or this version of it.
+    Unsupported,
+    /// It has reached its limit of leaves or of registrations.
+    Full,
+    /// The leaf's DID is not next to it on the ring.
+    NotResponsible,
+    /// It did not reply.
+    NoAnswer,
+}
+
+impl LeafRefusal {
+    fn of(result: &Result<RingAnswer, RingError>) -> Self {
+        match result {
+            Err(RingError::Declined { code, .. }) => [Self::Full, Self::NotResponsible]
+                .into_iter()
+                .find(|it| it.code() == code)
+                .unwrap_or(Self::Unsupported),
+            Err(_) => Self::NoAnswer,
+            Ok(_) => Self::Unsupported,
+        }
+    }
+}
+
+impl Coded for LeafRefusal {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Unsupported => "leaf/unsupported",
+            Self::Full => "leaf/full",
+            Self::NotResponsible => "leaf/not_responsible",
+            Self::NoAnswer => "ring/no_answer",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Full => Fault::RefusedByBound,
+            _ => Fault::Unreachable,
+        }
+    }
+}
+
+/// What a leaf's request is for.
+#[derive(Debug, Clone, Copy)]
+enum Request {
+    Attach(Did, LinkId),
+    Lookup,
+    Register(Did),
+}
+
+/// The state of a node that is a leaf.
+#[derive(Debug, Default)]
+pub(super) struct Leaf {
+    links: LeafLinks,
+    registration: Registration,
+    requests: BTreeMap<RequestId, Request>,
+    /// Each refusal, and when the node may be tried again.
+    refusals: BTreeMap<Did, (LeafRefusal, u64)>,
+}
+
+impl Leaf {
+    fn note_refusal(&mut self, by: Did, refusal: LeafRefusal, now: Now) {
+        if self.refusals.len() >= REFUSALS_MAX
+            && let Some((&first, _)) = self.refusals.iter().min_by_key(|(_, it)| it.1)
+        {
+            self.refusals.remove(&first);
+        }
+        let retry_ms = match refusal {
+            LeafRefusal::Unsupported => UNSUPPORTED_RETRY_MS,
+            _ => REFUSED_RETRY_MS,
+        };
+        let until_ms = now.steady_ms.saturating_add(retry_ms);
+        self.refusals.insert(by, (refusal, until_ms));
+    }
+
+    /// The refusal of `node`, while it is to be avoided.
+    fn refusal(&self, node: Did, now: Now) -> Option<LeafRefusal> {
+        let &(refusal, until_ms) = self.refusals.get(&node)?;
+        (until_ms > now.steady_ms).then_some(refusal)
+    }
+}
+
+/// The leaf message in a reply.
+fn reply_of(result: &Result<RingAnswer, RingError>) -> Option<LeafMessage> {
+    match result {
+        Ok(RingAnswer::Answered(bytes)) => LeafMessage::from_bytes(bytes).ok(),
+        _ => None,
+    }
+}
+
+impl RingPart {
+    /// Whether `peer` is linked and one end of that link is a leaf.
+    pub(super) fn is_off_ring_link(&self, peer: Did) -> bool {
+        match &self.leaf {
+            Some(leaf) => leaf.links.contains(peer),
+            None => self.serving.has_leaf(peer),
+        }
+    }
+
+    /// The number of linked peers, leaves included.
+    pub(super) fn link_count(&self) -> usize {
+        match &self.leaf {
+            Some(leaf) => leaf.links.count(),
+            None => self.linked.len() + self.serving.leaf_count(),
+        }
+    }
+
+    /// The first hop of a trace to `destination`, if the leaf role decides it.
+    pub(super) fn leaf_first_hop(&self, destination: Did) -> Option<Did> {
+        if self.leaf.is_some() || self.is_off_ring_link(destination) {
+            return self.route(destination, false).next_hop();
+        }
+        self.gateway_of(destination)
+    }
+
+    /// The ring nodes that hold this node's mail, nearest first, and possibly more.
+    pub(crate) fn own_holders(&self) -> &[Did] {
+        match (&self.leaf, &self.ring) {
+            (Some(leaf), _) => leaf.registration.holders(),
+            (None, Some(ring)) => ring.members().successors(),
+            (None, None) => &[],
+        }
+    }
+}
+
+impl Peer {
+    /// Joins the overlay as a leaf, in place of [`join_ring`](Self::join_ring). A leaf is reachable
+    /// by its DID, but forwards nothing and holds no mail for others. `seed` must be random.
+    pub fn join_as_leaf(&mut self, seed: [u8; 32], now: Now) {
+        self.ring.leaf = Some(Leaf::default());
+        let linked = std::mem::take(&mut self.ring.linked);
+        let ring = Ring::new_leaf(self.did, super::config_of(seed), now.steady_ms);
+        self.start_ring(ring, seed);
+        for peer in linked {
+            self.ring_links_changed(peer, now);
+        }
+        self.settle(now);
+    }
+
+    /// Whether this node is a leaf.
+    pub fn is_leaf(&self) -> bool {
+        self.ring.leaf.is_some()
+    }
+
+    /// This leaf's connection to the overlay; `None` on a ring node.
+    pub fn leaf_status(&self) -> Option<LeafStatus> {
+        let leaf = self.ring.leaf.as_ref()?;
+        let refusals = leaf.refusals.iter();
+        Some(LeafStatus {
+            gateway: leaf.links.gateway(),
+            registrars: leaf.registration.registrars(),
+            refused: refusals.map(|(&by, it)| (by, it.0.code())).collect(),
+        })
+    }
+
+    /// Until when, on the monotonic clock, a driver should not redial a node that refused this leaf.
+    pub fn leaf_retry_ms(&self, node: Did) -> Option<u64> {
+        Some(self.ring.leaf.as_ref()?.refusals.get(&node)?.1)
+    }
+
+    /// Whether `peer` is a linked leaf.
+    pub fn is_leaf_link(&self, peer: Did) -> bool {
+        match &self.ring.leaf {
+            Some(leaf) => leaf.links.is_leaf(peer),
+            None => self.ring.serving.has_leaf(peer),
+        }
+    }
+
+    /// On a leaf, whether the link to `peer` still waits for its role to be accepted.
+    pub fn is_attaching(&self, peer: Did) -> bool {
+        let leaf = self.ring.leaf.as_ref();
+        leaf.is_some_and(|leaf| leaf.links.is_attaching(peer))
+    }
+
+    /// The linked leaves.
+    pub fn leaves(&self) -> Vec<Did> {
+        let mut leaves: Vec<Did> = self.links.iter().map(|(_, peer)| peer).collect();
+        leaves.retain(|&peer| self.is_leaf_link(peer));
+        leaves.sort_unstable();
+        leaves.dedup();
+        leaves
+    }
+
+    /// Whether some link leads to a node that is not known to be a leaf.
+    pub fn has_ring_link(&self) -> bool {
+        !self.ring.is_alone()
+    }
+
+    /// Whether this is a leaf that `node` has recently refused.
+    pub(crate) fn was_refused_by(&self, node: Did, now: Now) -> bool {
+        let leaf = self.ring.leaf.as_ref();
+        leaf.is_some_and(|leaf| leaf.refusal(node, now).is_some())
+    }
+
+    /// Answers a leaf's request. `carrier` is the linked peer that brought it.
+    pub(super) fn take_leaf_request(
+        &mut self,
+        (from, via, id): (Did, Option<Did>, RequestId),
+        bytes: &[u8],
+        carrier: Did,
+        now: Now,
+    ) {
+        let reply = match (LeafMessage::from_bytes(bytes), self.is_leaf()) {
+            // It describes a link, so it counts only on that link.
+            (Ok(LeafMessage::Attach { .. }), _) if carrier != from => return,
+            (Ok(LeafMessage::Attach { .. }), true) => Ok(LeafMessage::AlsoLeaf),
+            (Ok(LeafMessage::Attach { standby }), false) => self.attach_leaf(from, standby, now),
+            (Ok(LeafMessage::Register { .. }), true) => Err(LeafRefusal::NotResponsible),
+            (Ok(LeafMessage::Register { gateway }), false) => {
+                self.ring.register_leaf(from, gateway, now)
+            }
+            _ => Err(LeafRefusal::Unsupported),
+        };
+        if let Err(refusal) = reply {
+            crate::counters::count(&mut self.counters.offers_declined, refusal.code());
+        }
+        let reply = reply.map(|it| it.to_bytes());
+        if let Some(ring) = &mut self.ring.ring {
+            ring.answer(from, via, id, reply.map_err(|it| it.code().to_owned()));
+        }
+    }
+
+    /// Takes the result of a request. Returns whether the leaf role made it.
+    pub(super) fn leaf_answered(
+        &mut self,
+        id: RequestId,
+        result: &Result<RingAnswer, RingError>,
+        now: Now,
+    ) -> bool {
+        let leaf = self.ring.leaf.as_mut();
+        match leaf.and_then(|leaf| leaf.requests.remove(&id)) {
+            Some(Request::Attach(peer, link)) => self.attach_answered(peer, link, result, now),
+            Some(Request::Lookup) => self.lookup_answered(result, now),
+            Some(Request::Register(node)) => self.register_answered(node, result, now),
+            None => return false,
+        }
+        true
+    }
+
+    pub(super) fn leaf_due_ms(&self) -> Option<u64> {
+        match &self.ring.leaf {
+            Some(leaf) => {
+                let due = [leaf.links.due_ms(), leaf.registration.due_ms()];
+                due.into_iter().flatten().min()
+            }
+            None => self.ring.serving.due_ms(),
+        }
+    }
+
+    pub(super) fn leaf_timeout(&mut self, now: Now) {
+        if self.is_leaf() {
+            self.leaf_links_timeout(now);
+            self.refresh_registration(now);
+        } else {
+            self.serving_timeout(now);
+        }
+    }
+
+    fn close_link_to(&mut self, peer: Did, now: Now) {
+        if let Some(link) = self.links.to(peer) {
+            self.effects.push_back(Effect::Close { link });
+            self.links.gone(link);
+            self.ring_links_changed(peer, now);
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Keeps a leaf registered with the ring nodes on both sides of its DID.
+//!
+//! Each round looks the DID up and registers the gateway with both nodes. Either one is enough, so
+//! the leaf stays reachable while the other leaves, is superseded or does not support leaves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use overlane_core::ring::bounds::{CONNECT_AGAIN_MAX_MS, CONNECT_MS, REQUEST_MS};
+use overlane_core::ring::{LeafMessage, RingAnswer, RingError};
+use overlane_core::{Backoff, Did};
+
+use super::{LEAF_LEASE_MS, LeafRefusal, Request, reply_of};
+use crate::{Effect, Now, Peer};
+
+/// The time between rounds in a stable ring.
+const RENEW_MS: u64 = 15_000;
+
+/// Rounds slow down while nothing changes.
+const ROUNDS: Backoff = Backoff::new(1_000, RENEW_MS);
+
+/// The pauses between attempts to open a standby link.
+const STANDBY_DIALS: Backoff = Backoff::new(CONNECT_MS, CONNECT_AGAIN_MAX_MS);
+
+const _: () = assert!(
+    3 * (RENEW_MS + 2 * REQUEST_MS) < LEAF_LEASE_MS,
+    "a lease outlasts two failed rounds"
+);
+
+#[derive(Debug, Default)]
+pub(super) struct Registration {
+    /// The gateway that is being registered.
+    gateway: Option<Did>,
+    /// When the next round starts; `None` during a round, and without a gateway.
+    next_ms: Option<u64>,
+    quiet_rounds: u32,
+    /// The nodes after the leaf's DID, from the latest lookup.
+    chain: Vec<Did>,
+    /// The same, from when their replies can reach the leaf.
+    holders: Vec<Did>,
+    /// The nodes that accepted the gateway, and when each lease ends.
+    registrars: BTreeMap<Did, u64>,
+    /// The nodes whose reply this round still waits for.
+    waiting: BTreeSet<Did>,
+    standby_dials: u32,
+    standby_ms: u64,
+}
+
+impl Registration {
+    pub(super) fn holders(&self) -> &[Did] {
+        &self.holders
+    }
+
+    pub(super) fn registrars(&self) -> Vec<Did> {
+        self.registrars.keys().copied().collect()
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.next_ms
+    }
+
+    fn end_round(&mut self, now: Now) {
+        self.registrars.retain(|_, end_ms| *end_ms > now.steady_ms);
+        self.holders.clone_from(&self.chain);
+        let pause_ms = ROUNDS.next_ms(&mut self.quiet_rounds);
+        self.next_ms = Some(now.steady_ms.saturating_add(pause_ms));
+    }
+}
+
+impl Peer {
+    /// Starts a round if one is due or the gateway changed.
+    pub(super) fn refresh_registration(&mut self, now: Now) {
+        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+            return;
+        };
+        let gateway = leaf.links.gateway();
+        if gateway != leaf.registration.gateway {
+            // Forgetting the holders makes the leaf fetch the mail that arrived meanwhile.
+            leaf.registration = Registration {
+                gateway,
+                next_ms: gateway.map(|_| now.steady_ms),
+                ..Registration::default()
+            };
+            leaf.requests
+                .retain(|_, it| matches!(it, Request::Attach(..)));
+        }
+        let next_ms = &mut leaf.registration.next_ms;
+        if next_ms.take_if(|at_ms| *at_ms <= now.steady_ms).is_none() {
+            return;
+        }
+        leaf.refusals.retain(|_, it| it.1 > now.steady_ms);
+        match ring.chain(self.did, now.steady_ms) {
+            Ok(id) => drop(leaf.requests.insert(id, Request::Lookup)),
+            Err(_) => leaf.registration.end_round(now),
+        }
+    }
+
+    pub(super) fn lookup_answered(&mut self, result: &Result<RingAnswer, RingError>, now: Now) {
+        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+            return;
+        };
+        let Some(gateway) = leaf.registration.gateway else {
+            return;
+        };
+        let mut nodes = BTreeSet::new();
+        if let Ok(RingAnswer::Chain(chain)) = result {
+            nodes.extend(ring.node_before_leaf());
+            nodes.extend(chain.first());
+            let state = &mut leaf.registration;
+            state.registrars.retain(|node, _| nodes.contains(node));
+            if state.chain != *chain {
+                state.chain.clone_from(chain);
+                state.quiet_rounds = 0;
+            }
+        } else {
+            // A failed lookup says nothing against the known registrars.
+            nodes.extend(leaf.registration.registrars.keys());
+        }
+        let register = LeafMessage::Register { gateway }.to_bytes();
+        for node in nodes {
+            if leaf.refusal(node, now) != Some(LeafRefusal::Unsupported)
+                && let Ok(id) = ring.offer(node, register.clone(), now.steady_ms)
+            {
+                leaf.requests.insert(id, Request::Register(node));
+                leaf.registration.waiting.insert(node);
+            }
+        }
+        if leaf.registration.waiting.is_empty() {
+            leaf.registration.end_round(now);
+        }
+    }
+
+    pub(super) fn register_answered(
+        &mut self,
+        node: Did,
+        result: &Result<RingAnswer, RingError>,
+        now: Now,
+    ) {
+        let Some(leaf) = &mut self.ring.leaf else {
+            return;
+        };
+        let state = &mut leaf.registration;
+        let changed = if reply_of(result) == Some(LeafMessage::Accepted) {
+            state.holders.clone_from(&state.chain);
+            let end_ms = now.steady_ms.saturating_add(LEAF_LEASE_MS);
+            state.registrars.insert(node, end_ms).is_none()
+        } else {
+            state.registrars.remove(&node).is_some()
+        };
+        if changed {
+            state.quiet_rounds = 0;
+        }
+        state.waiting.remove(&node);
+        if state.waiting.is_empty() {
+            state.end_round(now);
+        }
+        if let Err(RingError::Declined { .. }) = result {
+            match LeafRefusal::of(result) {
+                // The ring is changing, and a later lookup names another node.
+                LeafRefusal::NotResponsible => {}
+                refusal => leaf.note_refusal(node, refusal, now),
+            }
+        }
+        self.dial_standby(now);
+    }
+
+    /// Opens a second link, to a registrar, so that the leaf outlives its gateway.
+    fn dial_standby(&mut self, now: Now) {
+        let has_room = self.ring.link_count() < self.ring.leaves_max();
+        let Some(leaf) = &mut self.ring.leaf else {
+            return;
+        };
+        let is_due = leaf.registration.standby_ms <= now.steady_ms;
+        if !is_due || !has_room || leaf.links.ring_links() > 1 {
+            return;
+        }
+        let mut nodes = leaf.registration.registrars();
+        nodes.retain(|&node| !leaf.links.contains(node) && leaf.refusal(node, now).is_none());
+        let state = &mut leaf.registration;
+        // Attempts alternate, because only one of them may be reachable.
+        let turn = (state.standby_dials as usize).checked_rem(nodes.len());
+        if let Some(&peer) = turn.and_then(|turn| nodes.get(turn)) {
+            let pause_ms = STANDBY_DIALS.next_ms(&mut state.standby_dials);
+            state.standby_ms = now.steady_ms.saturating_add(pause_ms);
+            self.effects.push_back(Effect::Connect { peer });
+        }
+    }
+}

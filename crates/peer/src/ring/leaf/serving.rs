@@ -1,0 +1,295 @@
+//! A ring node's side of the leaf role: gateway for linked leaves, and registrar for nearby DIDs.
+//!
+//! Invariant: leaves never take the last link slots. A leaf is accepted only while several slots
+//! stay free, and is evicted when ring links need them.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Did;
+use overlane_core::ring::{LeafMessage, RequestId, RingMessage, is_owned};
+use overlane_core::transaction::{HOP_BUDGET_MAX, RelayFields};
+
+use super::{LeafRefusal, RingPart};
+use crate::{LinkId, Now, Peer};
+
+/// How long a registration lasts unless the leaf renews it.
+pub const LEAF_LEASE_MS: u64 = 90_000;
+
+/// Registrations that a node keeps, and departed leaves that it remembers. A further registration
+/// is declined with `leaf/full`.
+pub const LEAF_ROUTES_MAX: usize = 1_024;
+
+/// Link slots that must stay free for a leaf to be accepted.
+const FREE_TO_ACCEPT: usize = 4;
+
+/// With fewer free link slots, a leaf is evicted. The gap to [`FREE_TO_ACCEPT`] lets a leaf link and
+/// be refused without evicting another.
+const FREE_TO_KEEP: usize = 2;
+
+/// A message that has used half of its hop budget is not redirected. This ends the loop between a
+/// registrar and a gateway that restarted and forgot the leaf.
+const REDIRECT_BUDGET_MIN: u8 = HOP_BUDGET_MAX / 2;
+
+/// The time between two sweeps for expired entries.
+const SWEEP_MS: u64 = 5_000;
+
+const _: () = assert!(FREE_TO_KEEP < FREE_TO_ACCEPT);
+
+/// The leaves that a ring node serves.
+#[derive(Debug, Default)]
+pub(in crate::ring) struct Serving {
+    leaves: BTreeMap<Did, Attached>,
+    /// Leaves whose link closed, until their registrations have expired.
+    departed: BTreeMap<Did, u64>,
+    /// The gateway of each registered leaf, and when its lease ends.
+    routes: BTreeMap<Did, (Did, u64)>,
+    sweep_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Attached {
+    link: LinkId,
+    standby: bool,
+    /// When it was refused. It is closed if it has not left by the next sweep.
+    refused_ms: Option<u64>,
+}
+
+impl Serving {
+    pub(in crate::ring) fn has_leaf(&self, peer: Did) -> bool {
+        self.leaves.contains_key(&peer)
+    }
+
+    pub(in crate::ring) fn leaf_count(&self) -> usize {
+        self.leaves.len()
+    }
+
+    /// `link` now leads to `peer`. A new link has no role until it brings its own Attach.
+    pub(in crate::ring) fn link_changed(&mut self, peer: Did, link: Option<LinkId>, now: Now) {
+        let attached = self.leaves.get(&peer);
+        if attached.is_none_or(|it| Some(it.link) == link) {
+            return;
+        }
+        self.leaves.remove(&peer);
+        if self.departed.len() < LEAF_ROUTES_MAX {
+            let until_ms = now.steady_ms.saturating_add(LEAF_LEASE_MS);
+            self.departed.insert(peer, until_ms);
+            self.sweep_later(now);
+        }
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.sweep_ms
+    }
+
+    fn sweep_later(&mut self, now: Now) {
+        let at_ms = now.steady_ms.saturating_add(SWEEP_MS);
+        self.sweep_ms.get_or_insert(at_ms);
+    }
+}
+
+impl RingPart {
+    /// The limit on linked leaves: half of the link limit.
+    pub(in crate::ring) fn leaves_max(&self) -> usize {
+        self.links_max / 2
+    }
+
+    /// Whether fewer than `slots` link slots are free. A small link limit reserves a quarter at most.
+    fn has_fewer_free(&self, slots: usize) -> bool {
+        let reserved = slots.min(self.links_max.div_ceil(4));
+        self.linked.len() + self.serving.leaves.len() + reserved > self.links_max
+    }
+
+    /// Whether `did` lies between this node and one of its neighbours, as far as it knows them.
+    fn is_next_to(&self, did: Did) -> bool {
+        let Some(members) = self.ring.as_ref().map(|ring| ring.members()) else {
+            return false;
+        };
+        let (before, after) = (members.predecessor(), members.first());
+        before.is_none_or(|before| is_owned(before, did, self.own))
+            || after.is_none_or(|after| is_owned(self.own, did, after))
+    }
+
+    pub(super) fn register_leaf(
+        &mut self,
+        leaf: Did,
+        gateway: Did,
+        now: Now,
+    ) -> Result<LeafMessage, LeafRefusal> {
+        if gateway == leaf || !self.is_next_to(leaf) {
+            self.serving.routes.remove(&leaf);
+            return Err(LeafRefusal::NotResponsible);
+        }
+        let routes = &mut self.serving.routes;
+        if routes.len() >= LEAF_ROUTES_MAX && !routes.contains_key(&leaf) {
+            return Err(LeafRefusal::Full);
+        }
+        routes.insert(leaf, (gateway, now.steady_ms.saturating_add(LEAF_LEASE_MS)));
+        self.serving.sweep_later(now);
+        Ok(LeafMessage::Accepted)
+    }
+
+    /// The gateway to which this node redirects messages for `destination`.
+    pub(in crate::ring) fn gateway_of(&self, destination: Did) -> Option<Did> {
+        let &(gateway, _) = self.serving.routes.get(&destination)?;
+        let linked = self.linked.contains(&destination) || self.serving.has_leaf(destination);
+        // A former registrar gets no updates, so its entry may be stale.
+        (gateway != self.own && !linked && self.is_next_to(destination)).then_some(gateway)
+    }
+
+    /// Makes the gateway of a registered leaf the message's waypoint.
+    pub(in crate::ring) fn redirect(&self, relay: &mut RelayFields) {
+        if relay.hop_budget >= REDIRECT_BUDGET_MIN
+            && let Some(gateway) = self.gateway_of(relay.destination)
+        {
+            (relay.destination, relay.handed_off) = (gateway, false);
+        }
+    }
+
+    /// Whether `leaf` was linked here, and no newer way to it is known. A message that was
+    /// redirected here must then end, or its registrar would send it back.
+    pub(in crate::ring) fn has_lost(&self, leaf: Did) -> bool {
+        self.serving.departed.contains_key(&leaf)
+            && !self.linked.contains(&leaf)
+            && !self.serving.has_leaf(leaf)
+            && self.gateway_of(leaf).is_none()
+    }
+
+    /// The reply to Where, if a leaf decides the next hop.
+    pub(in crate::ring) fn leaf_there(
+        &self,
+        id: RequestId,
+        destination: Did,
+        handed_off: bool,
+    ) -> Option<RingMessage> {
+        let next_hop = match self.gateway_of(destination) {
+            Some(gateway) => Some(gateway),
+            None if self.serving.has_leaf(destination) => Some(destination),
+            None if handed_off && self.has_lost(destination) => None,
+            None => return None,
+        };
+        Some(RingMessage::There {
+            id,
+            next_hop,
+            handed_off: true,
+        })
+    }
+}
+
+impl Peer {
+    /// The most leaves that this node links to at once: half of its link limit.
+    pub fn leaves_max(&self) -> usize {
+        self.ring.leaves_max()
+    }
+
+    /// Takes the link to `leaf` out of the ring, whether the leaf is accepted or not.
+    pub(super) fn attach_leaf(
+        &mut self,
+        leaf: Did,
+        standby: bool,
+        now: Now,
+    ) -> Result<LeafMessage, LeafRefusal> {
+        let link = self.links.to(leaf).ok_or(LeafRefusal::NoAnswer)?;
+        if !self.ring.serving.has_leaf(leaf) {
+            let mut attached = Attached {
+                link,
+                standby,
+                refused_ms: None,
+            };
+            // Standby links leave half of the slots to leaves that have no other way in.
+            let limit = self.ring.leaves_max() / if standby { 2 } else { 1 };
+            let leaves = self.ring.serving.leaves.values();
+            let accepted = leaves.filter(|it| it.refused_ms.is_none()).count();
+            if accepted >= limit || self.ring.has_fewer_free(FREE_TO_ACCEPT) {
+                attached.refused_ms = Some(now.steady_ms);
+                self.ring.serving.sweep_later(now);
+            }
+            self.ring.serving.leaves.insert(leaf, attached);
+            self.ring_links_changed(leaf, now);
+        }
+        match self.ring.serving.leaves.get(&leaf) {
+            Some(attached) if attached.refused_ms.is_none() => Ok(LeafMessage::Accepted),
+            _ => Err(LeafRefusal::Full),
+        }
+    }
+
+    /// Evicts a leaf if link slots are short: a refused one, else a standby, else the newest.
+    pub(in crate::ring) fn evict_leaf_if_short(&mut self, now: Now) {
+        if !self.ring.has_fewer_free(FREE_TO_KEEP) {
+            return;
+        }
+        let leaves = self.ring.serving.leaves.iter();
+        let victim = leaves.max_by_key(|(_, it)| (it.refused_ms.is_some(), it.standby, it.link));
+        if let Some((&leaf, _)) = victim {
+            self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
+            self.close_link_to(leaf, now);
+        }
+    }
+
+    pub(super) fn serving_timeout(&mut self, now: Now) {
+        let (serving, now_ms) = (&mut self.ring.serving, now.steady_ms);
+        if serving.sweep_ms.take_if(|at_ms| *at_ms <= now_ms).is_none() {
+            return;
+        }
+        serving.departed.retain(|_, until_ms| *until_ms > now_ms);
+        serving.routes.retain(|_, route| route.1 > now_ms);
+        let refused = serving.leaves.iter();
+        let refused: Vec<(Did, u64)> = refused
+            .filter_map(|(&leaf, it)| Some((leaf, it.refused_ms?)))
+            .collect();
+        if !(serving.departed.is_empty() && serving.routes.is_empty() && refused.is_empty()) {
+            serving.sweep_later(now);
+        }
+        for (leaf, refused_ms) in refused {
+            if now_ms.saturating_sub(refused_ms) >= SWEEP_MS {
+                self.close_link_to(leaf, now);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::ring::{Ring, RingConfig};
+
+    use super::*;
+
+    const NOW: Now = Now {
+        wall_ms: 0,
+        steady_ms: 0,
+    };
+
+    fn did(number: usize) -> Did {
+        let mut did = [1; 20];
+        did[..8].copy_from_slice(&(number as u64).to_be_bytes());
+        Did(did)
+    }
+
+    #[test]
+    fn registrations_are_bounded_and_a_full_table_still_renews() {
+        let (own, gateway) = (Did([0; 20]), Did([255; 20]));
+        let mut part = RingPart::new(own, 0);
+        part.ring = Some(Ring::new(own, RingConfig::new(1), 0));
+        for number in 0..LEAF_ROUTES_MAX {
+            assert!(part.register_leaf(did(number), gateway, NOW).is_ok());
+        }
+        let refused = part.register_leaf(did(LEAF_ROUTES_MAX), gateway, NOW);
+        assert_eq!(refused, Err(LeafRefusal::Full));
+        assert!(part.register_leaf(did(0), did(1), NOW).is_ok());
+        assert_eq!(part.gateway_of(did(0)), Some(did(1)));
+    }
+
+    #[test]
+    fn departed_leaves_are_bounded() {
+        let mut serving = Serving::default();
+        for number in 0..2 * LEAF_ROUTES_MAX {
+            let attached = Attached {
+                link: LinkId(1),
+                standby: false,
+                refused_ms: None,
+            };
+            serving.leaves.insert(did(number), attached);
+            serving.link_changed(did(number), None, NOW);
+        }
+        assert_eq!(serving.departed.len(), LEAF_ROUTES_MAX);
+    }
+}
