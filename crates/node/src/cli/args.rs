@@ -1,5 +1,6 @@
 //! Command-line arguments and their help.
 
+mod bench;
 mod contacts;
 mod delivery;
 mod groups;
@@ -19,6 +20,7 @@ use clap::{Args, Parser, Subcommand};
 use overlane_node::api::ClassName;
 use overlane_node::input::parse_duration;
 
+pub(super) use bench::Bench;
 pub(super) use contacts::Contact;
 use delivery::RECV_HELP;
 pub(super) use delivery::{Outbox, Queue, Recv, Selection};
@@ -307,6 +309,14 @@ pub(super) enum Command {
     /// Write man pages for all commands
     #[command(after_help = "Example: overlane man ~/.local/share/man/man1")]
     Man(Manual),
+    /// Measure latency, admissions, messages and throughput, here or to a consenting peer
+    ///
+    /// Both ends are temporary nodes, so a running node and its queues are not involved. Without PEER,
+    /// both run on this machine. Exit code 1 if it is interrupted.
+    #[command(
+        after_help = "Example: overlane bench\n         overlane bench --serve\n         overlane bench TICKET --time 10s"
+    )]
+    Bench(Bench),
     /// Show replay protection and a message surviving kill -9, with three nodes on loopback
     #[command(after_help = "Example: overlane demo --json")]
     Demo,

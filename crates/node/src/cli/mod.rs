@@ -5,6 +5,7 @@ mod advertise;
 mod api;
 mod args;
 mod backup;
+mod bench;
 mod bounds;
 mod config;
 mod contacts;
@@ -163,6 +164,7 @@ fn run(
         Command::Dashboard { open } => dashboard::dashboard(&home, open, &output),
         Command::Receipt(Receipt::Verify { file }) => receipts::verify(&file, &output),
         Command::Metrics(asked) => metrics::metrics(&home, &asked, &output),
+        Command::Bench(args) => bench::bench(&home, &args, &output),
         Command::Bounds => bounds::bounds(&home, &output),
         Command::Explain(asked) => explain::explain(Some(&home), &asked, &output),
         Command::Completions(asked) => pages::completions(&asked, &output),

@@ -2,7 +2,7 @@
 
 use overlane_core::Fault;
 
-use super::args::{Command, Contact, Groups, Key};
+use super::args::{Bench, Command, Contact, Groups, Key};
 use super::files;
 use super::output::{Failure, Output};
 
@@ -45,6 +45,13 @@ const SHARE: Kind = Kind {
     code: "refs/bad_ticket",
 };
 
+const BENCH: Kind = Kind {
+    prefix: super::bench::TICKET_PREFIX,
+    name: "a benchmark ticket",
+    command: "bench",
+    code: "bench/bad_ticket",
+};
+
 const REQUEST: Kind = Kind {
     prefix: "delegate:",
     name: "a delegation request",
@@ -74,6 +81,9 @@ pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Fail
         Command::Join { ticket, .. } => (ticket, NETWORK),
         Command::Group(Groups::Join { ticket, .. }) => (ticket, GROUP),
         Command::Fetch(fetch) => (&mut fetch.ticket, SHARE),
+        Command::Bench(Bench {
+            peer: Some(ticket), ..
+        }) => (ticket, BENCH),
         Command::Key(Key::Delegate { request, .. }) => (request, REQUEST),
         Command::Key(Key::Accept { delegation }) => (delegation, DELEGATION),
         // It takes a ticket of any kind.
@@ -81,7 +91,7 @@ pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Fail
         _ => return Ok(()),
     };
     read(text)?;
-    let mut kinds = [NETWORK, PRIVATE, GROUP, SHARE, REQUEST, DELEGATION].into_iter();
+    let mut kinds = [NETWORK, PRIVATE, GROUP, SHARE, BENCH, REQUEST, DELEGATION].into_iter();
     match kinds.find(|kind| text.starts_with(kind.prefix)) {
         Some(Kind { name, command, .. }) if command != expected.command => {
             let overlane = &output.overlane;

@@ -4,6 +4,7 @@
 //! Put commands and configuration keys in backticks. Tests check that they exist, and that the
 //! catalogue has exactly the codes that the sources use.
 
+mod bench;
 mod consumers;
 mod contacts;
 mod delivery;
@@ -60,6 +61,7 @@ const COMMAND: &str = "{overlane}";
 
 fn entries() -> impl Iterator<Item = &'static Entry> {
     let areas = [
+        bench::ENTRIES,
         consumers::ENTRIES,
         contacts::ENTRIES,
         local::ENTRIES,
