@@ -257,7 +257,10 @@ impl Peer {
         self.quota
             .charge(lane, payload.origin(), bytes, now.steady_ms);
         self.read_clock(&payload, now);
-        let ticket = self.engine.stage_admission(payload, introducer, now);
+        let ticket = match self.is_poll(&payload.message()) {
+            true => self.engine.stage_poll(payload, introducer, now),
+            false => self.engine.stage_admission(payload, introducer, now),
+        };
         self.staged
             .insert(ticket, Staged::Admission(link, lane, bytes));
     }

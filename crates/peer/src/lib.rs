@@ -38,6 +38,7 @@ mod neighbour;
 mod outbound;
 mod pace;
 pub mod policy;
+mod polls;
 mod queues;
 mod quota;
 mod receipts;

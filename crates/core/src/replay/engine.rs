@@ -238,9 +238,27 @@ impl<T: Candidate> Engine<T> {
 
     /// Stages the admission of a verified transaction whose final destination is this node.
     pub fn stage_admission(&mut self, item: T, introducer: Introducer, now: Now) -> Ticket {
+        self.stage_judged(item, now, |state, item| state.judge(item, introducer, now))
+    }
+
+    /// Like [`stage_admission`](Self::stage_admission), for a poll or its reply: a message of the
+    /// node's own protocols that is harmless to handle twice. On its origin's own connection it is
+    /// link-local, and so costs no write.
+    pub fn stage_poll(&mut self, item: T, introducer: Introducer, now: Now) -> Ticket {
+        self.stage_judged(item, now, |state, item| {
+            state.judge_poll(item, introducer, now)
+        })
+    }
+
+    fn stage_judged(
+        &mut self,
+        item: T,
+        now: Now,
+        judge: impl FnOnce(&mut State, &T) -> Result<Judged, Refusal>,
+    ) -> Ticket {
         let judged = self.check_open().and_then(|()| {
             self.state.retire_spent(now);
-            self.state.judge(&item, introducer, now)
+            judge(&mut self.state, &item)
         });
         let staged = match judged {
             Ok(Judged::Admit { verdict, local }) => Staged::Admit {

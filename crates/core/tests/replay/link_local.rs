@@ -173,3 +173,38 @@ fn namespaces_are_registered_up_to_their_bound() {
     assert!(!node.engine.delegate_replay("one more"));
     assert!(node.engine.delegate_replay(PINGS));
 }
+
+#[test]
+fn law_a_poll_is_link_local_only_on_its_origins_connection() {
+    let (mut node, slot) = connected();
+    let relay = Introducer::Slot(node.engine.claim_slot(did(8)).unwrap());
+    let own = Introducer::Slot(slot);
+    for (sequence, introducer, written, answer) in [
+        (5, own, false, "first"),
+        (5, own, false, "replay/replay"),
+        (6, own, false, "advance"),
+        (7, relay, true, "first"),
+        (7, relay, false, "replay/replay"),
+        (8, Introducer::Own, true, "advance"),
+    ] {
+        let item = node.item(stream_of(7, Class::Control), sequence, 1);
+        let ticket = node.engine.stage_poll(item, introducer, node.now);
+        assert_eq!(node.write(), written, "{sequence}");
+        assert_eq!(word(&node.answer(ticket)), answer, "{sequence}");
+    }
+}
+
+#[test]
+fn polls_alone_confirm_the_clock_so_that_spent_streams_retire() {
+    let (mut node, slot) = connected();
+    let spent = node.item(stream_of(9, Class::Control), 1, 1);
+    assert_eq!(word(&node.admit(spent, Introducer::Own)), "first");
+    node.pass(2 * overlane_core::replay::RIPE_MS);
+    for sequence in 1..=3 {
+        let item = node.item(stream_of(7, Class::Control), sequence, 1);
+        let own = Introducer::Slot(slot);
+        let ticket = node.engine.stage_poll(item, own, node.now);
+        node.answer(ticket);
+    }
+    assert_eq!(node.engine.receivers().count(), 0);
+}

@@ -104,6 +104,28 @@ impl State {
         }
     }
 
+    /// Judges a poll: link-locally if its origin brought it.
+    pub(super) fn judge_poll(
+        &mut self,
+        item: &impl Candidate,
+        introducer: Introducer,
+        now: Now,
+    ) -> Result<Judged, Refusal> {
+        let Some(slot) = self.origins_slot(item, introducer) else {
+            return self.judge(item, introducer, now);
+        };
+        let judged = self.judge_link_local(item, slot, now)?;
+        // An idle node hears nothing else, and retires no stream unless its clock is confirmed.
+        if let Judged::Admit {
+            verdict: Verdict::Advance { .. },
+            ..
+        } = judged
+        {
+            self.witness.hear(item.issued_ms(), now);
+        }
+        Ok(judged)
+    }
+
     /// Takes a mail out of custody.
     pub(super) fn take(&mut self, item: &impl Candidate) -> Result<(), Refusal> {
         let (stream, sequence) = (item.stream(), item.sequence());
@@ -266,15 +288,18 @@ impl State {
         }
     }
 
-    fn link_local(&self, item: &impl Candidate, introducer: Introducer) -> Option<Slot> {
+    /// The slot of the connection that brought a transaction, if its peer is the origin.
+    fn origins_slot(&self, item: &impl Candidate, introducer: Introducer) -> Option<Slot> {
         let Introducer::Slot(slot) = introducer else {
             return None;
         };
-        let stream = item.stream();
-        let own = self.tables.slots.peer(slot) == Some(stream.origin);
-        let local =
-            own && stream.class == Class::Application && self.volatile.delegates(item.namespace());
-        local.then_some(slot)
+        (self.tables.slots.peer(slot) == Some(item.stream().origin)).then_some(slot)
+    }
+
+    fn link_local(&self, item: &impl Candidate, introducer: Introducer) -> Option<Slot> {
+        self.origins_slot(item, introducer).filter(|_| {
+            item.stream().class == Class::Application && self.volatile.delegates(item.namespace())
+        })
     }
 
     fn judge_link_local(
