@@ -559,3 +559,25 @@ fn mail_that_was_taken_is_let_go_of_by_a_holder_that_was_away_meanwhile() {
         "{mail:?}"
     );
 }
+
+/// Only sequence leases are written, one for 64 messages.
+#[test]
+fn law_an_idle_node_with_four_links_sends_little_and_rarely_writes() {
+    let mut mesh = ring_of(5, 1, INBOX_MAILS);
+    let totals = |mesh: &mut Mesh| {
+        let of = |index| {
+            let frames = mesh.peer(index).counters().frames_received;
+            (frames, mesh.nodes[index].batches)
+        };
+        (0..5).map(of).fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1))
+    };
+    let before = totals(&mut mesh);
+    mesh.run_for(10 * MINUTE_MS);
+    let after = totals(&mut mesh);
+    let (frames, writes) = ((after.0 - before.0) / 5, (after.1 - before.1) / 5);
+    assert!((100..=220).contains(&frames), "{frames} frames a node");
+    assert!(writes <= 4, "{writes} writes a node");
+    for index in 0..5 {
+        assert_eq!(mesh.peer(index).ring().unwrap().linked().len(), 4);
+    }
+}

@@ -43,6 +43,12 @@ pub const CANDIDATES_PER_ROUND: u8 = 64;
 /// Rounds between two lookups of this node's own place by way of another peer.
 pub(super) const SELF_CHECK_ROUNDS: u64 = 2;
 
+/// Rounds without a change after which a node is at rest, if it has every link that it needs.
+pub(super) const REST_AFTER_ROUNDS: u32 = 6;
+
+/// Rounds between two lookups of a known finger, at rest. A stale finger only lengthens routes.
+pub(super) const FINGER_REST_ROUNDS: u64 = 4;
+
 /// Nodes that were named and did not answer, remembered so that they are not asked again at once.
 pub const SILENT_MAX: usize = 64;
 

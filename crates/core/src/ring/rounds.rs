@@ -7,8 +7,8 @@
 //! Source: protocol decision 7, failure story 23.
 
 use super::bounds::{
-    CANDIDATES_PER_ROUND, NEIGHBOUR_TRIES, REQUEST_MS, SELF_CHECK_ROUNDS, SILENT_MAX, SILENT_MS,
-    STABILISE_MS, STABILISE_QUICK_MS, SUCCESSORS_KEPT,
+    CANDIDATES_PER_ROUND, FINGER_REST_ROUNDS, NEIGHBOUR_TRIES, REQUEST_MS, REST_AFTER_ROUNDS,
+    SELF_CHECK_ROUNDS, SILENT_MAX, SILENT_MS, STABILISE_MS, STABILISE_QUICK_MS, SUCCESSORS_KEPT,
 };
 use super::error::RingRefusal;
 use super::machine::Ring;
@@ -56,7 +56,8 @@ impl Ring {
             (Some(_), _) => {
                 self.refresh(now_ms);
                 self.check_predecessor(now_ms);
-                self.look_for_finger(true, now_ms);
+                let due = self.rounds.number.is_multiple_of(FINGER_REST_ROUNDS);
+                self.look_for_finger(due || !self.is_at_rest(), now_ms);
                 let check = self.rounds.number.is_multiple_of(SELF_CHECK_ROUNDS);
                 if let (true, Some(contact)) = (check, contact) {
                     self.look_for_itself(contact, now_ms);
@@ -73,6 +74,11 @@ impl Ring {
             }
         }
         self.want_links(now_ms);
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.rounds.since_change >= REST_AFTER_ROUNDS
+            && self.needs().iter().all(|node| self.linked.contains(node))
     }
 
     /// The next round is soon.
