@@ -196,6 +196,8 @@ fn open_error(error: &impl fmt::Display) -> TransportError {
 struct State {
     gathered: bool,
     foreign_channel: bool,
+    /// An acknowledgement of outstanding data is late.
+    overdue: bool,
     /// Data is outstanding and none of it is being acknowledged.
     stalled: bool,
     /// The monitor gave up on the path.
@@ -288,7 +290,7 @@ async fn watch_state(
         }
         tokio::select! {
             changed = states.changed() => if changed.is_err() { return },
-            () = far.is_closed(), if disturbed => {
+            () = far.is_closed(), if disturbed || state.overdue => {
                 let _ = events.send(TransportEvent::Ended(Ended::Vanished)).await;
                 return;
             }

@@ -26,11 +26,12 @@ pub struct ConnectionConfig {
     pub ice_servers: IceServers,
     /// Whether a connection by way of a TURN server is refused.
     pub require_direct: bool,
-    /// Without a datagram for this long, a connection counts as disturbed.
+    /// Without a keepalive or its answer for this long, a connection counts as disturbed.
     pub disconnected_ms: u64,
     /// Disturbed for this long, a connection is lost.
     pub failed_ms: u64,
-    /// How often an idle connection is kept alive.
+    /// The time between keepalives while they go unanswered. After an answer, the next is due two
+    /// such intervals before `disconnected_ms`.
     pub keepalive_ms: u64,
     /// How often connectivity is tried while connecting.
     pub check_interval_ms: u64,
@@ -45,8 +46,8 @@ impl Default for ConnectionConfig {
             ports: Ports::default(),
             ice_servers: IceServers::default(),
             require_direct: false,
-            disconnected_ms: 2_000,
-            failed_ms: 8_000,
+            disconnected_ms: 6_000,
+            failed_ms: 4_000,
             keepalive_ms: 1_000,
             check_interval_ms: 50,
             receive_buffer_bytes: RECEIVE_BUFFER_WANTED_BYTES,
@@ -55,6 +56,12 @@ impl Default for ConnectionConfig {
 }
 
 impl ConnectionConfig {
+    /// How long no keepalive is needed after one was answered.
+    pub(super) fn quiet(&self) -> Duration {
+        let margin_ms = self.keepalive_ms.saturating_mul(2);
+        Duration::from_millis(self.disconnected_ms.saturating_sub(margin_ms))
+    }
+
     /// Whether a connection asks this server: no TURN server where links are to be direct.
     pub(super) fn asks(&self, server: &IceServer) -> bool {
         !(self.require_direct && server.is_turn())

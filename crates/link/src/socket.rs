@@ -35,11 +35,13 @@ use super::relay::Rounds;
 mod checks;
 mod datagrams;
 mod endpoint;
+mod keepalive;
 
 pub(crate) use checks::CheckPacer;
 use datagrams::LinkSocket;
 pub(crate) use datagrams::PeerPath;
 use endpoint::Endpoint;
+pub(crate) use keepalive::Keepalives;
 
 /// The receive buffer that every link socket asks for.
 pub const RECEIVE_BUFFER_WANTED_BYTES: usize = 4 * 1024 * 1024;

@@ -15,7 +15,7 @@ use crate::mtu::PathMtu;
 use crate::network::{is_loopback, route_source};
 use crate::ports::bind_error;
 use crate::sdp::{self, Candidate, Description, Reach};
-use crate::socket::{CheckPacer, PeerPath};
+use crate::socket::{CheckPacer, Keepalives, PeerPath};
 use crate::transport::TransportError;
 use crate::tried::Way;
 
@@ -64,6 +64,7 @@ impl Connection {
         let window = Duration::from_millis(config.disconnected_ms.saturating_add(config.failed_ms));
         self.runtime.set_peer(PeerPath {
             pacer: CheckPacer::new(addresses, relays, window),
+            keepalives: Keepalives::new(config.quiet()),
             mtu: remote.mtu_tag.map(|tag| PathMtu::new(self.mtu_tag, tag)),
         });
         let way = |it: &Candidate| Way {

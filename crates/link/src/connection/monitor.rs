@@ -18,7 +18,10 @@ use crate::socket::LinkRuntime;
 /// Time is counted in ticks, so that a suspended process does not blame the path.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Ticks without an acknowledgement until a connection is reported as disturbed.
+/// Ticks without an acknowledgement until the peer's host is asked whether the socket is closed.
+const OVERDUE_TICKS: u32 = 2;
+
+/// Ticks until a connection is reported as disturbed.
 const STALLED_TICKS: u32 = 4;
 
 /// Ticks until it is closed. SCTP retransmits after 1, 3, 7 and 15 s.
@@ -60,8 +63,11 @@ impl Monitor {
                 break "its path carries keepalives but no data";
             }
             let stalled = progress.stalled_ticks >= STALLED_TICKS;
+            let overdue = progress.stalled_ticks >= OVERDUE_TICKS;
             self.state.send_if_modified(|state| {
-                std::mem::replace(&mut state.stalled, stalled) != stalled
+                let before = *state;
+                (state.stalled, state.overdue) = (stalled, overdue);
+                *state != before
             });
         };
         tracing::info!("closing a link: {cause}");

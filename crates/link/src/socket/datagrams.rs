@@ -12,7 +12,7 @@ use webrtc::runtime::{AsyncUdpSocket, RecvMeta, Transmit};
 
 use super::checks::{Binding, CheckPacer};
 use super::endpoint::{Endpoint, datagrams};
-use super::{FarEnd, LinkRuntime};
+use super::{FarEnd, Keepalives, LinkRuntime};
 use crate::driver::lock;
 use crate::ice::Gathering;
 use crate::mtu::{self, PathMtu, Received};
@@ -26,6 +26,7 @@ const REPLIES_QUEUED_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct PeerPath {
     pub(crate) pacer: CheckPacer,
+    pub(crate) keepalives: Keepalives,
     /// `None` if the peer cannot reassemble fragments.
     pub(crate) mtu: Option<PathMtu>,
 }
@@ -103,6 +104,9 @@ impl LinkSocket {
         {
             return false;
         }
+        if !path.keepalives.admit(route, contents, now) {
+            return false;
+        }
         let Some(mtu) = &mut path.mtu else {
             return true;
         };
@@ -130,8 +134,9 @@ impl LinkSocket {
         };
         let mut path = lock(&self.path);
         if !mtu::is_packet(data) {
-            if Binding::of(data).is_some() {
+            if let Some(binding) = Binding::of(data) {
                 path.pacer.answered(route.peer);
+                path.keepalives.receive(&binding, Instant::now());
             }
             return lock(&self.inbound).push_back((from, datagram.to_vec()));
         }

@@ -44,7 +44,7 @@ pub(super) struct Liveness {
 impl Liveness {
     pub(super) fn of(config: &ConnectionConfig) -> Self {
         Self {
-            ping_interval: Duration::from_millis(config.keepalive_ms.max(1)),
+            ping_interval: Duration::from_millis(config.keepalive_ms.max(1)).max(config.quiet()),
             disturbed_after: Duration::from_millis(config.disconnected_ms),
             lost_after: Duration::from_millis(config.failed_ms),
         }
