@@ -38,6 +38,10 @@ const TIMER_CHECK_MS: u64 = 60_000;
 const COMPACT_IDLE_MS: u64 = 1_000;
 const COMPACT_MIN_BYTES: u64 = 1 << 20;
 
+/// Changes that no output waits for, such as the effect of an acknowledgement, wait this long to
+/// share a commit. Their own commit would delay the next message.
+const COMMIT_DELAY_MS: u64 = 10;
+
 /// The token of a send whose result matters only if it fails.
 pub(crate) const UNTRACKED: u64 = 0;
 
@@ -119,6 +123,8 @@ pub struct Queues {
     round_bytes: usize,
     peak_bytes: u64,
     committed_ms: u64,
+    /// When changes are committed even if no output waits for them.
+    commit_at_ms: Option<u64>,
     failure: Option<StoreError>,
     outputs: VecDeque<Output>,
 }
@@ -204,6 +210,7 @@ impl Queues {
             retransmittable: Vec::new(),
             round_bytes: 0,
             committed_ms: now.steady_ms,
+            commit_at_ms: None,
             failure: None,
             outputs: VecDeque::new(),
         })
@@ -444,6 +451,15 @@ impl Queues {
         self.outputs.extend(released.map(Output::Action));
     }
 
+    /// Commits what the last [`flush`](Self::flush) left for later. Call it before a shutdown.
+    pub fn close(&mut self) {
+        if self.failure.is_none()
+            && let Err(error) = self.cx.rows.commit()
+        {
+            self.fail(error);
+        }
+    }
+
     fn commit(&mut self) -> Stored {
         for _ in 0..ROUND_TIMERS_MAX {
             let Some(keys) = self.cx.rows.pop_timer(self.cx.now.wall_ms)? else {
@@ -461,6 +477,13 @@ impl Queues {
         self.queue.advance(&mut self.cx)?;
         self.peak_bytes = self.peak_bytes.max(self.bytes());
         let now_ms = self.cx.now.steady_ms;
+        if self.cx.rows.is_urgent()
+            && self.cx.staged.is_empty()
+            && *self.commit_at_ms.get_or_insert(now_ms + COMMIT_DELAY_MS) > now_ms
+        {
+            return Ok(());
+        }
+        self.commit_at_ms = None;
         if self.cx.rows.commit()? {
             self.committed_ms = now_ms;
         } else if self.compact_at_ms().is_some_and(|at_ms| at_ms <= now_ms) {
@@ -526,7 +549,7 @@ impl Queues {
             timer,
             self.outbox.due_ms(),
             self.queue.due_ms(),
-            self.compact_at_ms(),
+            self.commit_at_ms.or(self.compact_at_ms()),
         ];
         due.into_iter()
             .flatten()

@@ -206,6 +206,11 @@ impl Rows {
             }))
     }
 
+    /// Whether [`commit`](Self::commit) would write.
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.urgent
+    }
+
     /// Commits if an output may depend on it, and says whether it did.
     pub(crate) fn commit(&mut self) -> Stored<bool> {
         let urgent = std::mem::take(&mut self.urgent);

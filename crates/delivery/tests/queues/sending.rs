@@ -395,3 +395,27 @@ fn a_node_without_a_queue_gets_a_file_as_a_plain_body_also_by_mail() {
     assert_eq!(send(&mut pair), SendState::Held);
     assert!(pair.signed.iter().all(|it| it.namespace == "text"));
 }
+
+#[test]
+fn an_acknowledgement_shares_a_later_commit_and_is_durable_before_it_shows() {
+    type Later = fn(&mut Pair, MessageId);
+    let laters: [Later; 3] = [
+        |pair, id| assert_eq!(pair.a.status(id).state, SendState::Delivered),
+        |pair, _| pair.a.pass(10),
+        |pair, _| pair.a.queues.close(),
+    ];
+    for later in laters {
+        let mut pair = Pair::acquainted();
+        let id = pair.send(["one", "two"])[1];
+        let accepted = pair.a.backup().rows;
+        for from in [A, B] {
+            for action in std::mem::take(&mut pair.node(from).actions) {
+                pair.act(from, action);
+            }
+        }
+        assert_eq!(pair.a.backup().rows, accepted, "no commit of its own");
+        later(&mut pair, id);
+        pair.a.restart();
+        assert_eq!(pair.a.status(id).state, SendState::Delivered);
+    }
+}

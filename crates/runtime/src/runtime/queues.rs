@@ -216,6 +216,10 @@ impl Machine for QueueMachine {
         while self.poll_output().is_some() {}
         Err(failure)
     }
+
+    fn close(&mut self) {
+        self.queues.close();
+    }
 }
 
 #[cfg(test)]
