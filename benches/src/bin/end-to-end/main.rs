@@ -7,15 +7,17 @@ mod daemon;
 mod http;
 mod latency;
 mod nats;
+mod singles;
 mod throughput;
 mod window;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use daemon::Pair;
 use window::Load;
@@ -24,6 +26,8 @@ use window::Load;
 enum Part {
     /// Sustained rates over HTTP and from `send --lines` to `recv`
     Rates,
+    /// Sealed transactions without the outbox, over the baseline's burst rate
+    Singles,
     /// One-way latency of a lone message
     Latency,
     /// Memory, start time and disk space with a million queued messages
@@ -38,12 +42,15 @@ enum Part {
 struct Options {
     /// The overlane program
     program: PathBuf,
-    /// An overlane program without queues, to compare the latency with
+    /// An overlane program without queues, to compare latency and single transactions with
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// How long each rate is sustained
     #[arg(long, default_value_t = 30)]
     seconds: u64,
+    /// Runs of each rate; the median and the range are printed
+    #[arg(long, default_value_t = NonZeroUsize::MIN)]
+    runs: NonZeroUsize,
     /// Body sizes in bytes
     #[arg(long, value_delimiter = ',', default_value = "100,1024,16384")]
     sizes: Vec<usize>,
@@ -70,9 +77,50 @@ impl Options {
         println!("{name:<32} {}", figures.join(", "));
     }
 
-    fn compare(&self, name: &str, ours: f64, theirs: f64) {
-        let figures = json!({ "overlane_per_s": ours as u64, "jetstream_per_s": theirs as u64, "ratio": rounded(ours / theirs) });
-        self.print(name, figures);
+    /// Runs `measure`, which returns our rate and theirs in turn, and prints both.
+    fn compare(
+        &self,
+        name: &str,
+        other: &str,
+        mut measure: impl FnMut() -> Result<(f64, f64)>,
+    ) -> Result<(Rate, Rate)> {
+        let runs = (0..self.runs.get()).map(|_| measure());
+        let (ours, theirs) = runs.collect::<Result<_>>()?;
+        let (ours, theirs) = (Rate::of(ours), Rate::of(theirs));
+        self.print_rates(name, ours, (other, theirs));
+        Ok((ours, theirs))
+    }
+
+    fn print_rates(&self, name: &str, ours: Rate, (other, theirs): (&str, Rate)) {
+        let mut figures = Map::new();
+        for (system, rate) in [("overlane", ours), (other, theirs)] {
+            figures.insert(format!("{system}_per_s"), json!(rate.median as u64));
+            figures.insert(format!("{system}_range"), json!(rate.range));
+        }
+        figures.insert("ratio".into(), json!(rounded(ours.median / theirs.median)));
+        self.print(name, figures.into());
+    }
+}
+
+/// Messages per second over several runs.
+#[derive(Clone, Copy, Default)]
+struct Rate {
+    median: f64,
+    range: [u64; 2],
+}
+
+impl Rate {
+    fn of(mut runs: Vec<f64>) -> Self {
+        runs.sort_by(f64::total_cmp);
+        let at = |index: usize| runs.get(index).copied().unwrap_or_default();
+        Self {
+            median: at(runs.len() / 2),
+            range: [0, runs.len().saturating_sub(1)].map(|index| at(index) as u64),
+        }
+    }
+
+    fn max(self, other: Self) -> Self {
+        std::cmp::max_by(self, other, |a, b| a.median.total_cmp(&b.median))
     }
 }
 
@@ -83,24 +131,42 @@ fn rounded(value: f64) -> f64 {
 fn rates(options: &Options) -> Result<()> {
     eprintln!("Overlane seals, signs and fsyncs at both ends. JetStream does none of these.");
     let duration = Duration::from_secs(options.seconds);
+    let pair = || Pair::start(&options.program);
     for &bytes in &options.sizes {
-        let mut best = 0.0_f64;
+        let (mut our_best, mut their_best) = (Rate::default(), Rate::default());
         for &in_flight in &options.in_flight {
             let load = Load {
                 bytes,
                 in_flight,
                 duration,
             };
-            let ours = throughput::over_http(&Pair::start(&options.program)?, load)?;
-            let theirs = nats::rate(load)?;
-            best = best.max(theirs);
-            options.compare(&format!("{bytes} B, {in_flight} in flight"), ours, theirs);
+            let name = format!("{bytes} B, {in_flight} in flight");
+            let (ours, theirs) = options.compare(&name, "jetstream", || {
+                let ours = throughput::over_http(&pair()?, load)?;
+                Ok((ours, nats::rate(load)?))
+            })?;
+            (our_best, their_best) = (our_best.max(ours), their_best.max(theirs));
         }
+        let theirs = ("jetstream", their_best);
         if options.sizes.first() == Some(&bytes) {
-            let ours = throughput::over_pipes(&Pair::start(&options.program)?, bytes, duration)?;
-            options.compare(&format!("{bytes} B, send --lines to recv"), ours, best);
+            let run = |_| throughput::over_pipes(&pair()?, bytes, duration);
+            let ours = Rate::of((0..options.runs.get()).map(run).collect::<Result<_>>()?);
+            options.print_rates(&format!("{bytes} B, send --lines to recv"), ours, theirs);
+            our_best = our_best.max(ours);
         }
+        options.print_rates(&format!("{bytes} B, best over best"), our_best, theirs);
     }
+    Ok(())
+}
+
+fn singles(options: &Options) -> Result<()> {
+    let duration = Duration::from_secs(options.seconds);
+    options.compare("single transactions", "baseline", || {
+        let ours = singles::sustained(&Pair::start(&options.program)?, duration)?;
+        let burst = |program: &PathBuf| singles::burst(&Pair::start(program)?);
+        let theirs = options.baseline.as_ref().map(burst).transpose()?;
+        Ok((ours, theirs.unwrap_or(f64::NAN)))
+    })?;
     Ok(())
 }
 
@@ -109,6 +175,9 @@ fn main() -> Result<()> {
     let runs = |part| options.only.is_none_or(|only| only == part);
     if runs(Part::Rates) {
         rates(&options)?;
+    }
+    if runs(Part::Singles) {
+        singles(&options)?;
     }
     if runs(Part::Latency) {
         options.print(
