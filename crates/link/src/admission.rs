@@ -1,7 +1,4 @@
-//! Credentials of a private overlay in offers and answers.
-//!
-//! A credential is one more attribute of the session description, so the description's signature
-//! covers it on every signalling path. Nodes of an open network ignore the attribute.
+//! Admission to a private overlay during the handshake.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,14 +6,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use overlane_core::Did;
 use overlane_core::overlay::Credential;
+use overlane_peer::driver::link::credential::extract;
 use overlane_peer::membership::Denied;
 use overlane_peer::policy::PolicyRefusal;
 
 use super::error::LinkError;
 use super::links::Links;
-
-/// Precedes [`Credential::to_text`].
-const ATTRIBUTE: &str = "a=x-overlane-member:";
 
 /// Decides which accounts may link. `peer` has signed the description that held `credential`.
 #[async_trait]
@@ -80,38 +75,5 @@ impl Links {
         };
         let judged = admission.answer(peer, extract(sdp)).await;
         Ok(judged.map_err(PolicyRefusal::from)?)
-    }
-}
-
-/// Appends `credential` to a description.
-pub(super) fn attach(sdp: String, credential: Option<Credential>) -> String {
-    match credential.map(|it| it.to_text()) {
-        Some(value) => format!("{}\r\n{ATTRIBUTE}{value}\r\n", sdp.trim_end()),
-        None => sdp,
-    }
-}
-
-/// The description's credential. A malformed one counts as none.
-fn extract(sdp: &str) -> Option<Credential> {
-    let value = sdp.lines().find_map(|line| line.strip_prefix(ATTRIBUTE))?;
-    Credential::from_text(value)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_credential_is_one_attribute_and_an_open_node_adds_none() {
-        let plain = "v=0\r\na=sendrecv\r\n";
-        assert_eq!(attach(plain.to_owned(), None), plain);
-        let credential = Credential::new(Did([7; 20]));
-        let sdp = attach(plain.to_owned(), Some(credential.clone()));
-        let value = credential.to_text();
-        assert_eq!(sdp, format!("{plain}a=x-overlane-member:{value}\r\n"));
-        assert_eq!(extract(&sdp), Some(credential));
-        for bad in ["", "zz", "85", &value[1..], &value.repeat(200)] {
-            assert_eq!(extract(&format!("{plain}{ATTRIBUTE}{bad}\r\n")), None);
-        }
     }
 }

@@ -3,30 +3,21 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use overlane_core::Backoff;
-use overlane_core::lane::CloseReason;
+use overlane_peer::driver::link::fallback::{
+    WEBRTC_RETRY, fallback_delay, is_webrtc_failure, with_fallback_cause,
+};
 use overlane_peer::driver::registry::{Direction, Stage};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::driver::lock;
-use super::error::{DownReason, LinkError};
+use super::error::LinkError;
 use super::handshake::{Place, Target};
 use super::http::client::within;
 use super::http::{NodeUrl, Posted};
 use super::links::{LinkUp, Links};
 use super::web::WebSocketMode;
 use super::{LinkId, websocket};
-
-/// How long WebRTC may take after the answer before a WebSocket is tried, on a fast path.
-const FALLBACK_DELAY: Duration = Duration::from_secs(4);
-
-/// On a slow path WebRTC gets this many times the duration of signalling in addition. Signalling
-/// takes at least two round trips; ICE, DTLS and SCTP together take about eight.
-const FALLBACK_SIGNALLING_FACTOR: u32 = 4;
-
-/// When WebRTC is retried beside a WebSocket link.
-const WEBRTC_RETRY: Backoff = Backoff::new(5_000, 300_000);
 
 impl Links {
     /// Links to the node at `url` and waits until the link is open.
@@ -64,13 +55,13 @@ impl Links {
     async fn dial_at(&self, dialled: &str, at: &NodeUrl) -> Result<LinkUp, LinkError> {
         self.ice_servers().network().dialing(&at.to_string());
         match self.web().websocket {
-            WebSocketMode::Fallback => self.dial_with_fallback(dialled, at).await,
             WebSocketMode::Always => self.dial_websocket(dialled, at).await,
             WebSocketMode::Off => {
                 let attempts = self.config().dial_attempts;
                 self.dial_by(Target::Url(dialled), attempts, |offer| self.post(at, offer))
                     .await
             }
+            _ => self.dial_with_fallback(dialled, at).await,
         }
     }
 
@@ -83,7 +74,7 @@ impl Links {
         };
         let overdue = async {
             answered.notified().await;
-            sleep(FALLBACK_DELAY + started.elapsed() * FALLBACK_SIGNALLING_FACTOR).await;
+            sleep(fallback_delay(started.elapsed())).await;
         };
         let mut webrtc = pin!(self.dial_by(target, 1, post));
         let websocket = self.dial_websocket(dialled, at);
@@ -175,29 +166,5 @@ impl Links {
                 tracing::debug!(%peer, %error, "WebRTC still fails; keeping the WebSocket link");
             }
         }
-    }
-}
-
-/// Whether the failure is particular to WebRTC, so that a WebSocket may work.
-fn is_webrtc_failure(error: &LinkError) -> bool {
-    match error {
-        LinkError::NotOpened { reason, .. } => reason.may_pass(),
-        LinkError::Transport(_) => true,
-        LinkError::RefusedByPeer { code, .. } => {
-            code.starts_with("sdp/") || code.starts_with("transport/")
-        }
-        _ => false,
-    }
-}
-
-/// Adds why the WebSocket failed to the error of a link that did not open.
-fn with_fallback_cause(error: LinkError, fallback_error: &LinkError) -> LinkError {
-    match error {
-        LinkError::NotOpened { peer, reason } if reason.may_pass() => {
-            let causes = format!("WebRTC: {reason}; WebSocket: {fallback_error}");
-            let reason = DownReason::Session(CloseReason::Transport(causes));
-            LinkError::NotOpened { peer, reason }
-        }
-        error => error,
     }
 }

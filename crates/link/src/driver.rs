@@ -394,17 +394,8 @@ impl Driver {
     }
 
     fn down_reason(&mut self, reason: CloseReason) -> DownReason {
-        match reason {
-            CloseReason::Local => lock(&self.link.fate)
-                .take()
-                .unwrap_or(DownReason::Session(reason)),
-            CloseReason::Transport(_) => self
-                .transport_ended
-                .take()
-                .or_else(|| lock(&self.link.fate).take())
-                .unwrap_or(DownReason::Session(reason)),
-            reason => DownReason::Session(reason),
-        }
+        let fate = lock(&self.link.fate).take();
+        DownReason::of(reason, fate, self.transport_ended.take())
     }
 
     /// Moves what the session wants sent towards the channels, each in order.

@@ -7,10 +7,12 @@
 use std::sync::Arc;
 
 use overlane_core::Did;
-use overlane_core::identity::{Life, Signer, Verified, VerifyContext};
 use overlane_core::lane::{Session, SessionConfig, Windows};
-use overlane_core::signal::{Answer, Offer, SIGNAL_TTL_DEFAULT_MS, Source};
+use overlane_core::signal::Source;
 use overlane_peer::LinkId;
+use overlane_peer::driver::link::handshake::{Signing, mark};
+use overlane_peer::driver::link::listening;
+use overlane_peer::driver::link::transport::tunnel_key;
 use overlane_peer::driver::registry::Direction;
 use overlane_peer::driver::rule::Mark;
 use tokio::sync::oneshot;
@@ -21,7 +23,6 @@ use super::error::{DownReason, LinkError};
 use super::links::{ClockWitness, LinkUp, Links, Shared, Stopping};
 use super::transport::Transport;
 use super::transport::{Opened, TransportError};
-use super::{admission, listening, websocket};
 
 impl Links {
     /// As [`dial`](Self::dial), to the node of this account: `carry` brings the offer there and the
@@ -95,29 +96,20 @@ impl Links {
         websocket: Option<Opened>,
     ) -> Result<Vec<u8>, LinkError> {
         let place = Place::begin(&self.shared, Direction::Inbound(source))?;
-        let signer = self.shared.identity.signer();
-        let now_ms = self.shared.identity.now_ms();
-        let context = VerifyContext {
-            network: signer.network(),
-            now_ms,
-        };
-        let offer = Offer::from_bytes(offer)?.verify(&context)?;
+        let signing = self.signing();
+        let offer = signing.verify_offer(offer, from)?;
         let peer = offer.signer();
-        if peer == signer.did() {
-            return Err(LinkError::Itself);
-        }
-        is_by(from, peer)?;
         self.may_connect(peer, false)?;
         let credential = self.admit_offer(peer, offer.sdp()).await?;
         // What refuses and forgets goes before the guard, which must remember.
         let connector = &self.shared.connector;
         place.may_admit(peer, mark(&offer))?;
         if websocket.is_some() {
-            websocket::peer_key(offer.sdp())?;
+            tunnel_key(offer.sdp())?;
         } else {
             connector.check(offer.sdp()).map_err(TransportError::from)?;
         }
-        lock(&self.shared.guard).admit(&offer, source, now_ms)?;
+        lock(&self.shared.guard).admit(&offer, source, signing.now_ms)?;
         place.admit(peer, mark(&offer))?;
         let Opened { transport, events } = match websocket {
             Some(opened) => opened,
@@ -127,10 +119,8 @@ impl Links {
             let answer = transport.answer(offer.sdp());
             let sdp = self.within_signal_deadline(answer).await?;
             let sdp = listening::told(sdp, self.shared.config.listens);
-            let sdp = admission::attach(sdp, credential);
-            let life = self.life();
             let nonce = self.shared.identity.nonce();
-            Ok(Answer::sign(offer.digest(), sdp, nonce, life, &signer)?)
+            self.signing().answer(&offer, sdp, credential, nonce)
         };
         match self.unless_stopping(answered).await {
             Ok(answer) => {
@@ -224,29 +214,21 @@ impl Links {
     where
         F: Future<Output = Result<Vec<u8>, LinkError>>,
     {
-        let identity = &self.shared.identity;
-        let signer = identity.signer();
         let sdp = self.within_signal_deadline(offer).await?;
         let sdp = listening::told(sdp, self.shared.config.listens);
-        let sdp = admission::attach(sdp, self.credential());
-        let offer = Offer::sign(sdp, identity.nonce(), self.life(), &signer)?;
+        let nonce = self.shared.identity.nonce();
+        let (offer, mark) = self.signing().offer(sdp, self.credential(), nonce)?;
         let answer = carry(offer.to_bytes()).await;
-        let answer = Answer::from_bytes(&answer.inspect_err(|it| self.note_refusal(it))?)?;
-        let context = VerifyContext {
-            network: signer.network(),
-            now_ms: identity.now_ms(),
-        };
-        let answer = answer.verify(offer.digest(), &context)?;
+        let answer = answer.inspect_err(|it| self.note_refusal(it))?;
+        let answer = self
+            .signing()
+            .verify_answer(&answer, &offer, target.peer())?;
         let peer = answer.signer();
-        if peer == signer.did() {
-            return Err(LinkError::Itself);
-        }
-        is_by(target.peer(), peer)?;
         if target.peer().is_none() {
             self.may_connect(peer, true)?;
         }
         self.admit_answer(peer, answer.sdp()).await?;
-        place.admit(peer, own_mark(&signer, &offer))?;
+        place.admit(peer, mark)?;
         // It is signed over the digest of our offer, which holds a nonce of now.
         let witness = ClockWitness {
             issued_ms: answer.life().issued_ms,
@@ -306,10 +288,10 @@ impl Links {
         Ok(described.unwrap_or(Err(TransportError::Closed))?)
     }
 
-    fn life(&self) -> Life {
-        Life {
-            issued_ms: self.shared.identity.now_ms(),
-            ttl_ms: SIGNAL_TTL_DEFAULT_MS,
+    fn signing(&self) -> Signing {
+        Signing {
+            signer: self.shared.identity.signer(),
+            now_ms: self.shared.identity.now_ms(),
         }
     }
 
@@ -379,29 +361,6 @@ impl<'a> Target<'a> {
             Self::Url(_) => None,
             Self::Peer(peer) | Self::PeerAt(peer, _) => Some(peer),
         }
-    }
-}
-
-fn is_by(wanted: Option<Did>, found: Did) -> Result<(), LinkError> {
-    match wanted {
-        Some(wanted) if wanted != found => Err(LinkError::OtherSigner { wanted, found }),
-        _ => Ok(()),
-    }
-}
-
-fn mark(offer: &Verified<Offer>) -> Mark {
-    Mark {
-        offerer: offer.signer(),
-        issued_ms: offer.life().issued_ms,
-        nonce: *offer.nonce(),
-    }
-}
-
-fn own_mark(signer: &Signer, offer: &Offer) -> Mark {
-    Mark {
-        offerer: signer.did(),
-        issued_ms: offer.life().issued_ms,
-        nonce: *offer.nonce(),
     }
 }
 

@@ -17,21 +17,17 @@ pub mod connection;
 pub mod count;
 mod dial;
 mod driver;
-mod error;
 mod forwarded;
 mod handshake;
 pub mod http;
 pub mod ice;
 mod links;
-mod listening;
 mod mtu;
 pub mod network;
-mod path;
 pub mod ports;
 mod probe;
 mod queued;
 mod relay;
-pub mod sdp;
 mod segments;
 pub mod server;
 mod settings;
@@ -44,6 +40,8 @@ pub mod tried;
 mod web;
 mod websocket;
 
+use overlane_peer::driver::link::{error, path};
+
 #[doc(hidden)]
 pub use admission::Admission;
 pub use config::LinkConfig;
@@ -51,5 +49,7 @@ pub use error::{DownReason, LinkError};
 pub use forwarded::TrustedProxies;
 pub use links::{ClockWitness, LinkEvent, LinkHandle, LinkIdentity, LinkStatus, LinkUp, Links};
 pub use overlane_peer::LinkId;
+#[doc(inline)]
+pub use overlane_peer::driver::link::sdp;
 pub use overlane_peer::driver::rule::CROSSING_MS;
 pub use web::{WebConfig, WebSocketMode};

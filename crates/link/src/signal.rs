@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, FromRequest, Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderName, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -32,6 +32,10 @@ use super::websocket;
 
 /// How long a browser may cache a preflight response.
 const PREFLIGHT_MAX_AGE_SECONDS: &str = "7200";
+
+/// Browsers with Private Network Access require it before a public page may reach a local address.
+const ALLOW_PRIVATE_NETWORK: HeaderName =
+    HeaderName::from_static("access-control-allow-private-network");
 
 /// The routes that other nodes call.
 pub fn router(links: Links) -> Router {
@@ -69,6 +73,7 @@ async fn preflight() -> impl IntoResponse {
         (header::ACCESS_CONTROL_ALLOW_METHODS, "POST"),
         (header::ACCESS_CONTROL_ALLOW_HEADERS, "content-type"),
         (header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE_SECONDS),
+        (ALLOW_PRIVATE_NETWORK, "true"),
     ];
     (StatusCode::NO_CONTENT, headers)
 }

@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use overlane_core::Class;
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
-use overlane_core::{Class, Coded, Fault};
 use tokio::sync::mpsc;
 
 use super::ice::LinkPath;
 use super::sdp::SdpError;
+
+pub use overlane_peer::driver::link::transport::{Ended, TransportError};
 
 /// What a channel holds unacknowledged before a send waits, in bytes.
 pub const SEND_BUFFER_MAX_BYTES: usize = 256 * 1024;
@@ -125,109 +127,4 @@ pub enum TransportEvent {
     Disturbed(bool),
     /// The connection is over, and why.
     Ended(Ended),
-}
-
-/// How a transport ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Ended {
-    /// The other side closed it.
-    #[error("the peer closed the connection")]
-    Closed,
-    /// Nothing was heard for too long, or the handshake of the transport failed.
-    #[error("the peer stopped responding")]
-    Lost,
-    /// Its socket is closed, as its host says: the process ended without a word.
-    #[error("the peer's process exited without closing the link")]
-    Vanished,
-    /// The certificate is not the one whose fingerprint was signed.
-    #[error("the peer's certificate does not match its signed fingerprint")]
-    WrongCertificate,
-    /// It goes by way of a TURN server, and links are to be direct.
-    #[error("the link would be relayed by a TURN server, and links.require is \"direct\"")]
-    Relayed,
-    /// The other side opened a channel that is none of the four.
-    #[error("the peer opened an unexpected data channel")]
-    ForeignChannel,
-}
-
-impl Coded for Ended {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Closed => "transport/closed_by_peer",
-            Self::Lost => "transport/lost",
-            Self::Vanished => "transport/vanished",
-            Self::WrongCertificate => "transport/wrong_certificate",
-            Self::Relayed => "transport/relayed",
-            Self::ForeignChannel => "transport/foreign_channel",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Closed | Self::Lost | Self::Vanished => Fault::Unreachable,
-            Self::Relayed => Fault::RefusedByBound,
-            Self::WrongCertificate | Self::ForeignChannel => Fault::PeerMisbehaved,
-        }
-    }
-}
-
-/// Why a transport refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum TransportError {
-    /// No connection could be made: no socket, no file descriptor, no certificate.
-    #[error("cannot open a connection: {0}")]
-    Open(String),
-    /// The other side's session description is refused.
-    #[error(transparent)]
-    Sdp(#[from] SdpError),
-    /// The WebRTC stack refused.
-    #[error("cannot {action}: {cause}")]
-    Negotiation {
-        /// What was being done.
-        action: &'static str,
-        /// The stack's words.
-        cause: String,
-    },
-    /// The send buffer stayed full.
-    #[error(
-        "send on the {class} channel timed out after {deadline_ms} ms: the peer is not reading"
-    )]
-    SendDeadline {
-        /// The channel.
-        class: Class,
-        /// How long was waited.
-        deadline_ms: u64,
-    },
-    /// Longer than [`FRAME_MAX_BYTES`].
-    #[error("message too large: {bytes} bytes (limit {FRAME_MAX_BYTES})")]
-    MessageTooLong {
-        /// Its length.
-        bytes: usize,
-    },
-    /// The connection is closed.
-    #[error("the connection is closed")]
-    Closed,
-}
-
-impl Coded for TransportError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Open(_) => "transport/open",
-            Self::Sdp(error) => error.code(),
-            Self::Negotiation { .. } => "transport/negotiation",
-            Self::SendDeadline { .. } => "transport/send_deadline",
-            Self::MessageTooLong { .. } => "transport/message_too_long",
-            Self::Closed => "transport/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Open(_) => Fault::RefusedByBound,
-            Self::Sdp(error) => error.fault(),
-            Self::Negotiation { .. } | Self::SendDeadline { .. } => Fault::PeerMisbehaved,
-            Self::MessageTooLong { .. } => Fault::Usage,
-            Self::Closed => Fault::Unreachable,
-        }
-    }
 }

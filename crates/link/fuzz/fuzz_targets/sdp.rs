@@ -2,24 +2,24 @@
 #![no_main]
 
 #[allow(dead_code, unused_imports)]
-#[path = "../../src"]
+#[path = "../../../peer/src/driver/link"]
 mod link {
     pub mod listening;
-    pub mod mtu;
     pub mod path;
     pub mod sdp;
 }
 
 use link::sdp::{Description, SdpError};
-use link::{mtu, path};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let Ok(first) = Description::parse(&String::from_utf8_lossy(input)) else {
         return;
     };
     let text = first.to_sdp();
-    let mut bytes = text.split("\r\n").flat_map(str::bytes);
-    assert!(bytes.all(|byte| matches!(byte, b' '..=b'~')));
+    for text in [&text, &first.to_browser_sdp(true)] {
+        let mut bytes = text.split("\r\n").flat_map(str::bytes);
+        assert!(bytes.all(|byte| matches!(byte, b' '..=b'~')));
+    }
     match Description::parse(&text) {
         Ok(second) => assert_eq!(second.to_sdp(), text),
         Err(error) => assert!(matches!(error, SdpError::TooLong { .. })),

@@ -12,10 +12,11 @@ use hyper::client::conn::http1;
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
+use overlane_peer::driver::link::url::is_local;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
-use super::url::is_local;
+use super::redirect::redirected;
 use super::{
     CONTENT_TYPE, Failure, HttpError, NodeUrl, OFFER_PATH, Posted, Roots, eyeballs, judge,
 };
@@ -131,7 +132,7 @@ impl Client {
             let Some(location) = reply.location() else {
                 return Ok(reply);
             };
-            url = url.redirected(call.route, location).map_err(|cause| {
+            url = redirected(&url, call.route, location).map_err(|cause| {
                 Failure::unreachable(format!("redirect not followed, as {cause}: {location}"))
             })?;
         }

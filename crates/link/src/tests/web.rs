@@ -198,6 +198,11 @@ async fn only_the_offer_route_allows_other_origins() {
             "access-control-allow-headers: content-type",
             true,
         ),
+        (
+            "OPTIONS /v1/offer",
+            "access-control-allow-private-network: true",
+            true,
+        ),
         ("POST /v1/offer", "signal/malformed", true),
         ("GET /v1/link", "signal/no_upgrade", false),
         ("OPTIONS /v1/link", " 405 ", false),

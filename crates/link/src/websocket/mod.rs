@@ -32,7 +32,7 @@ use crate::http::{Failure, LINK_PATH, NodeUrl, Posted, Refusal};
 use crate::links::{Links, Stopping};
 use crate::transport::Ended;
 use pump::Pump;
-pub(crate) use transport::{open, peer_key};
+pub(crate) use transport::open;
 
 /// The longest WebSocket message: a reply byte and an answer.
 const MESSAGE_MAX_BYTES: usize = 1 + SIGNAL_MAX_BYTES;

@@ -6,8 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use overlane_core::Class;
 use overlane_core::lane::bounds::{LANES, LINK_WINDOW_DEFAULT_BYTES, WINDOW_SCALE_MAX};
-use overlane_core::tunnel::{Keys, Message, PeerKey};
+use overlane_core::tunnel::{Keys, Message};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
+use overlane_peer::driver::link::transport::tunnel_key;
 use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio::sync::{mpsc, watch};
 use zeroize::Zeroizing;
@@ -49,14 +50,6 @@ fn secret() -> Result<Zeroizing<[u8; 32]>, TransportError> {
     Ok(secret)
 }
 
-/// The key in the peer's verified description.
-pub(crate) fn peer_key(description: &str) -> Result<PeerKey, TransportError> {
-    PeerKey::from_description(description).map_err(|error| TransportError::Negotiation {
-        action: "open a WebSocket link",
-        cause: error.to_string(),
-    })
-}
-
 #[derive(Debug)]
 struct WebSocketTransport {
     description: String,
@@ -71,12 +64,13 @@ impl Transport for WebSocketTransport {
     }
 
     async fn answer(&self, offer: &str) -> Result<String, TransportError> {
-        self.state.send_replace(State::Verified(peer_key(offer)?));
+        self.state.send_replace(State::Verified(tunnel_key(offer)?));
         Ok(self.description.clone())
     }
 
     async fn conclude(&self, answer: &str) -> Result<(), TransportError> {
-        self.state.send_replace(State::Verified(peer_key(answer)?));
+        self.state
+            .send_replace(State::Verified(tunnel_key(answer)?));
         Ok(())
     }
 

@@ -1,6 +1,7 @@
-//! Rules and limits shared by every driver of a [`Peer`](crate::Peer): the tokio runtime and the
-//! simulator. Not part of the stable API.
+//! Rules and limits shared by every driver of a [`Peer`](crate::Peer): the tokio runtime, the
+//! browser node and the simulator. Not part of the stable API.
 
+pub mod link;
 mod reason;
 mod redial;
 pub mod registry;

@@ -4,10 +4,11 @@
 //! other end is proved by its signature and DTLS, whoever carried the two. Tasks hold the driver's
 //! inbox weakly, so that none keeps a node running.
 
-use overlane_core::ring::{RingAnswer, RingError};
+use overlane_core::ring::RingError;
 use overlane_core::signal::Source;
 use overlane_core::{Coded, Did};
 use overlane_link::{LinkError, Links};
+use overlane_peer::driver::link::handshake::overlay_answer;
 use overlane_peer::{Ask, OfferId};
 use tokio::sync::{mpsc, oneshot};
 
@@ -82,14 +83,7 @@ impl Courier {
         let (reply, answer) = oneshot::channel();
         self.tell(Command::Ask(Ask::Offer(peer, offer), reply))
             .await;
-        match answer.await {
-            Ok(Ok(RingAnswer::Answered(answer))) => Ok(answer),
-            Ok(Err(RingError::Declined { code, .. })) if code == CROSSED => {
-                Err(LinkError::Crossed { peer })
-            }
-            Ok(Err(error)) => Err(error.into()),
-            Ok(Ok(_)) | Err(_) => Err(LinkError::ShuttingDown),
-        }
+        overlay_answer(peer, answer.await.map_err(|_| LinkError::ShuttingDown)?)
     }
 
     async fn tell(&self, command: Command) {
@@ -99,6 +93,3 @@ impl Courier {
         }
     }
 }
-
-/// The code of an offer that gives way to the peer's own, whose link is to be waited for.
-const CROSSED: &str = "link/crossed";

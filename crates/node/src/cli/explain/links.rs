@@ -132,6 +132,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "raise `links.max`, or remove a peer with `{overlane} peer drop URL`",
     ),
     entry(
+        "link/mixed_content",
+        "A page served over HTTPS was given the http URL of a node on another machine. Browsers block such requests.",
+        "put the node behind an HTTPS reverse proxy, and make the ticket with `overlane invite --url` and that URL",
+    ),
+    entry(
         "link/not_a_node",
         "The server at the URL is not an Overlane node.",
         "use the URL that `overlane run` prints on the other node, and check any proxy in between",

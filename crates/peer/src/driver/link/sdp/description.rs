@@ -4,15 +4,21 @@
 //! each checked, and candidates that are written anew from their parsed form.
 
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU16;
 
 use overlane_core::wire::bounds::SDP_MAX_BYTES;
 
+use super::super::path::LinkPath;
 use super::{Fingerprint, Found, Reach, SDP_MAX_LINES, SdpError};
-use crate::mtu::Tag;
-use crate::path::LinkPath;
+
+/// The random value that marks MTU probes and fragments for one receiver.
+type Tag = [u8; 8];
 
 /// The most candidates that a connection offers, and the most of its peer's that it tries.
 pub const CANDIDATES_MAX: usize = 16;
+
+/// The longest label of a DNS name (RFC 1035).
+const DNS_LABEL_MAX_BYTES: usize = 63;
 
 const CANDIDATE: &str = "a=candidate:";
 
@@ -38,15 +44,15 @@ const ATTRIBUTES_KEPT: [&str; 9] = [
 
 /// A UDP candidate with a literal address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Candidate {
-    pub(crate) kind: LinkPath,
-    pub(crate) address: SocketAddr,
+pub struct Candidate {
+    pub kind: LinkPath,
+    pub address: SocketAddr,
     priority: u32,
 }
 
 impl Candidate {
     /// A lower `rank` is preferred among candidates of one kind (RFC 8445, section 5.1.2).
-    pub(crate) fn new(kind: LinkPath, address: SocketAddr, rank: u8) -> Self {
+    pub fn new(kind: LinkPath, address: SocketAddr, rank: u8) -> Self {
         let preference = match kind {
             LinkPath::Host => 126,
             LinkPath::Reflexive => 100,
@@ -88,7 +94,7 @@ impl Candidate {
     }
 
     /// The usable candidates of a description, each address once.
-    pub(crate) fn all_in(sdp: &str) -> Vec<Self> {
+    pub fn all_in(sdp: &str) -> Vec<Self> {
         let mut all = Vec::new();
         for candidate in sdp.lines().filter_map(Self::parse) {
             candidate.add_to(&mut all);
@@ -97,13 +103,13 @@ impl Candidate {
     }
 
     /// Appends it, unless the list has its address.
-    pub(crate) fn add_to(self, list: &mut Vec<Self>) {
+    pub fn add_to(self, list: &mut Vec<Self>) {
         if list.iter().all(|it| it.address != self.address) {
             list.push(self);
         }
     }
 
-    pub(crate) fn ip(&self) -> IpAddr {
+    pub fn ip(&self) -> IpAddr {
         self.address.ip()
     }
 
@@ -123,8 +129,12 @@ impl Candidate {
 pub struct Description {
     lines: Vec<String>,
     fingerprint: Fingerprint,
-    pub(crate) candidates: Vec<Candidate>,
-    pub(crate) mtu_tag: Option<Tag>,
+    #[doc(hidden)]
+    pub candidates: Vec<Candidate>,
+    #[doc(hidden)]
+    pub mtu_tag: Option<Tag>,
+    /// Host candidates with an mDNS name, which only a browser resolves.
+    named: Vec<String>,
 }
 
 impl Description {
@@ -163,6 +173,7 @@ impl Description {
             fingerprint: found.fingerprint.ok_or(missing)?,
             candidates: Candidate::all_in(sdp),
             mtu_tag: tag.map(u64::to_be_bytes),
+            named: Vec::from_iter(sdp.lines().filter_map(named_candidate).take(CANDIDATES_MAX)),
         })
     }
 
@@ -181,6 +192,46 @@ impl Description {
             .chain(candidates)
             .collect()
     }
+
+    /// The text for a browser: at most [`CANDIDATES_MAX`] candidates, including those with an mDNS
+    /// name. Loopback candidates are left out unless `loopback` is set.
+    #[doc(hidden)]
+    pub fn to_browser_sdp(&self, loopback: bool) -> String {
+        let mut text = PREAMBLE.to_owned();
+        for line in &self.lines {
+            text += &format!("{line}\r\n");
+            if line.starts_with("m=") {
+                // Firefox requires a connection line.
+                text += "c=IN IP4 0.0.0.0\r\n";
+            }
+        }
+        let mut literal = self.candidates.clone();
+        literal.retain(|it| Reach::Network.allows(it.ip()) || (loopback && it.ip().is_loopback()));
+        // The limit must not displace the candidates that cross NATs.
+        literal.sort_by_key(|it| it.kind == LinkPath::Host);
+        let named = self.named.iter().zip(literal.len()..);
+        let named = named.map(|(rest, index)| format!("{CANDIDATE}{index} {rest}\r\n"));
+        let literal = literal.iter().enumerate();
+        let literal = literal.map(|(index, it)| it.line(CANDIDATE, index));
+        text.extend(literal.chain(named).take(CANDIDATES_MAX));
+        text
+    }
+}
+
+/// A UDP host candidate with an mDNS name, rewritten without its foundation.
+fn named_candidate(line: &str) -> Option<String> {
+    let words: Vec<_> = line.strip_prefix(CANDIDATE)?.split(' ').take(8).collect();
+    let &[_, "1", transport, priority, name, port, "typ", "host"] = words.as_slice() else {
+        return None;
+    };
+    let label = name.strip_suffix(".local")?;
+    let is_label = (1..=DNS_LABEL_MAX_BYTES).contains(&label.len())
+        && label
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || it == b'-');
+    let (priority, port): (u32, NonZeroU16) = (priority.parse().ok()?, port.parse().ok()?);
+    let usable = is_label && transport.eq_ignore_ascii_case("udp");
+    usable.then(|| format!("1 udp {priority} {name} {port} typ host"))
 }
 
 fn is_kept(line: &str) -> bool {
@@ -195,12 +246,7 @@ fn is_kept(line: &str) -> bool {
 
 /// Replaces the candidates in the library's description. Those after the first `standard` go into
 /// the extension attribute.
-pub(crate) fn write_local(
-    sdp: &str,
-    candidates: &[Candidate],
-    standard: usize,
-    tag: Tag,
-) -> String {
+pub fn write_local(sdp: &str, candidates: &[Candidate], standard: usize, tag: Tag) -> String {
     let mut text: String = sdp
         .split_inclusive('\n')
         .filter(|line| !line.starts_with(CANDIDATE) && !line.starts_with("a=end-of-candidates"))
@@ -252,6 +298,36 @@ mod tests {
             Description::parse(&sdp(&[FINGERPRINT])).unwrap().candidates,
             []
         );
+    }
+
+    #[test]
+    fn a_browser_gets_mdns_and_extra_candidates_and_loopback_only_on_request() {
+        let offered = sdp(&[
+            FINGERPRINT,
+            HOST,
+            "a=x-overlane-candidate:1 1 udp 7 192.0.2.1 9 typ host",
+            "a=candidate:77 1 UDP 7 d3ad-b33f.local 9 typ host generation 0",
+            "a=candidate:1 1 TCP 7 d3ad-b33f.local 9 typ host tcptype active",
+            "a=candidate:1 1 udp 7 example.org 9 typ host",
+            "a=candidate:1 1 udp 7 a\r.local 9 typ host",
+            "a=candidate:1 1 udp 7 224.0.0.1 9 typ host",
+        ]);
+        let read = Description::parse(&offered).unwrap();
+        let text = read.to_browser_sdp(false);
+        assert_eq!(
+            Vec::from_iter(text.lines().filter(|it| it.starts_with(CANDIDATE))),
+            [
+                "a=candidate:0 1 udp 7 192.0.2.1 9 typ host",
+                "a=candidate:1 1 udp 7 d3ad-b33f.local 9 typ host"
+            ]
+        );
+        assert!(text.contains("webrtc-datachannel\r\nc=IN IP4"));
+        assert!(read.to_browser_sdp(true).contains("127.0.0.1"));
+
+        let many = ["a=candidate:1 1 udp 7 a.local 9 typ host"; CANDIDATES_MAX + 1].join("\r\n");
+        let read = Description::parse(&sdp(&[FINGERPRINT, HOST, &many])).unwrap();
+        let text = read.to_browser_sdp(true);
+        assert_eq!(text.matches(CANDIDATE).count(), CANDIDATES_MAX);
     }
 
     #[test]

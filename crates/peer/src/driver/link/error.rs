@@ -4,12 +4,12 @@ use overlane_core::lane::{CloseReason, SendError};
 use overlane_core::ring::RingError;
 use overlane_core::signal::SignalError;
 use overlane_core::{Coded, Did, Fault};
-use overlane_peer::LinkId;
-use overlane_peer::driver::registry::{EndReason, HandshakeError};
-use overlane_peer::policy::PolicyRefusal;
 
 use super::http::HttpError;
 use super::transport::{Ended, TransportError};
+use crate::LinkId;
+use crate::driver::registry::{EndReason, HandshakeError};
+use crate::policy::PolicyRefusal;
 
 /// Why a call on links failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -174,8 +174,21 @@ pub enum DownReason {
 }
 
 impl DownReason {
+    /// The most specific cause for a session that ended with `reason`. `local` is why this node
+    /// ended it, and `transport` how its transport ended, if either did.
+    #[doc(hidden)]
+    pub fn of(reason: CloseReason, local: Option<Self>, transport: Option<Self>) -> Self {
+        let cause = match reason {
+            CloseReason::Local => local,
+            CloseReason::Transport(_) => transport.or(local),
+            _ => None,
+        };
+        cause.unwrap_or(Self::Session(reason))
+    }
+
     /// Whether another attempt may do better: the network lost something, or the peer was slow.
-    pub(super) const fn may_pass(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn may_pass(&self) -> bool {
         matches!(
             self,
             Self::Session(CloseReason::HandshakeTimeout { .. })

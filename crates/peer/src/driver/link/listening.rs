@@ -12,7 +12,7 @@ use super::sdp::SdpError;
 const ATTRIBUTE: &str = "x-overlane-listens";
 
 /// A description that says the port as well. It is the last line, and as short as a candidate.
-pub(super) fn told(sdp: String, port: Option<NonZeroU16>) -> String {
+pub fn told(sdp: String, port: Option<NonZeroU16>) -> String {
     match port {
         Some(port) => format!("{}\r\na={ATTRIBUTE}:{port}\r\n", sdp.trim_end()),
         None => sdp,
@@ -20,7 +20,7 @@ pub(super) fn told(sdp: String, port: Option<NonZeroU16>) -> String {
 }
 
 /// The port in a description that was checked.
-pub(super) fn said(sdp: &str) -> Option<NonZeroU16> {
+pub fn said(sdp: &str) -> Option<NonZeroU16> {
     sdp.lines().find_map(|line| {
         let (name, value) = line.strip_prefix("a=")?.split_once(':')?;
         port(name, value).ok()?

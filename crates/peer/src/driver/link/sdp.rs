@@ -19,7 +19,8 @@ use super::listening;
 mod description;
 
 pub use description::{CANDIDATES_MAX, Description};
-pub(crate) use description::{Candidate, write_local};
+#[doc(hidden)]
+pub use description::{Candidate, write_local};
 
 /// The most lines of a session description.
 pub const SDP_MAX_LINES: usize = 96;
@@ -59,7 +60,9 @@ impl Reach {
         }
     }
 
-    pub(crate) fn allows(self, address: IpAddr) -> bool {
+    /// Whether `address` is within this reach.
+    #[doc(hidden)]
+    pub fn allows(self, address: IpAddr) -> bool {
         // An IPv4 address in IPv6 dress goes where the IPv4 address goes.
         let address = address.to_canonical();
         match self {

@@ -3,10 +3,11 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use axum::http::Uri;
+use http::Uri;
 use overlane_core::ring::TICKET_URLS_MAX;
+use overlane_core::{Coded, Fault};
 
-use super::{HttpError, OFFER_PATH, URL_MAX_BYTES, printable};
+use super::http::{HttpError, OFFER_PATH, URL_MAX_BYTES, printable};
 
 /// Separates the alternative URLs of one node.
 pub const URL_SEPARATOR: &str = ",";
@@ -47,7 +48,9 @@ impl NodeUrl {
         urls.map(Self::parse).collect()
     }
 
-    fn read(text: &str) -> Result<Self, &'static str> {
+    /// As [`parse`](Self::parse), with only the cause as the error.
+    #[doc(hidden)]
+    pub fn read(text: &str) -> Result<Self, &'static str> {
         if text.len() > URL_MAX_BYTES {
             return Err("it is too long");
         }
@@ -106,38 +109,43 @@ impl NodeUrl {
     }
 
     /// Whether the host is `localhost` or an address that always means this machine.
-    pub(crate) fn is_local(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_local(&self) -> bool {
         self.host.eq_ignore_ascii_case("localhost") || self.host().parse().is_ok_and(is_local)
     }
 
-    pub(super) fn host_and_port(&self) -> String {
+    #[doc(hidden)]
+    pub fn host_and_port(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
 
     /// The value of the `Host` header.
-    pub(super) fn authority(&self) -> String {
+    #[doc(hidden)]
+    pub fn authority(&self) -> String {
         match (self.tls, self.port) {
             (false, HTTP_PORT) | (true, HTTPS_PORT) => self.host.clone(),
             _ => self.host_and_port(),
         }
     }
 
-    pub(super) fn path(&self, route: &str) -> String {
+    #[doc(hidden)]
+    pub fn path(&self, route: &str) -> String {
         format!("{}{route}", self.prefix)
     }
 
-    /// The node that a redirect of `route` names. It must keep the route, so that a server cannot
-    /// make this node post to an arbitrary path.
-    pub(super) fn redirected(&self, route: &str, location: &str) -> Result<Self, &'static str> {
-        let target = ::url::Url::parse(&format!("{self}{route}")).and_then(|it| it.join(location));
-        let target = target.map_err(|_| "it is not a URL")?;
-        let base = target.as_str().strip_suffix(route);
-        let next =
-            Self::read(base.ok_or("it is not a node's route; a login page may be in the way")?)?;
-        if self.tls && !next.tls {
-            return Err("it downgrades https to http");
+    /// Checks that a page served over HTTPS may request this URL. Browsers exempt loopback.
+    ///
+    /// # Errors
+    /// [`MixedContent`].
+    #[doc(hidden)]
+    pub fn check_from_https(&self) -> Result<(), MixedContent> {
+        let last_label = self.host.trim_end_matches('.').rsplit('.').next();
+        let is_loopback = last_label.is_some_and(|it| it.eq_ignore_ascii_case("localhost"))
+            || self.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        match self.tls || is_loopback {
+            true => Ok(()),
+            false => Err(MixedContent(self.clone())),
         }
-        Ok(next)
     }
 }
 
@@ -152,8 +160,25 @@ impl fmt::Display for NodeUrl {
     }
 }
 
+/// An `http` URL that a page served over HTTPS may not request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "an https page cannot reach {0}: put the node behind an HTTPS reverse proxy, and join with its https:// URL"
+)]
+pub struct MixedContent(NodeUrl);
+
+impl Coded for MixedContent {
+    fn code(&self) -> &'static str {
+        "link/mixed_content"
+    }
+
+    fn fault(&self) -> Fault {
+        Fault::Usage
+    }
+}
+
 /// Whether a connection to `address` always stays on this machine.
-pub(super) fn is_local(address: IpAddr) -> bool {
+pub fn is_local(address: IpAddr) -> bool {
     let address = address.to_canonical();
     address.is_loopback() || address.is_unspecified()
 }
@@ -167,8 +192,6 @@ fn invalid(text: &str, cause: &str) -> HttpError {
 
 #[cfg(test)]
 mod tests {
-    use overlane_core::Coded;
-
     use super::*;
 
     #[test]
@@ -238,22 +261,18 @@ mod tests {
     }
 
     #[test]
-    fn redirects_keep_the_route_and_tls() {
-        let from = NodeUrl::parse("https://a/old").unwrap();
-        for (location, expected) in [
-            ("/new/v1/offer", Some("https://a/new")),
-            ("../../v1/offer", Some("https://a")),
-            ("//b:1/v1/offer", Some("https://b:1")),
-            ("http://a/v1/offer", None),
-            ("/login", None),
-            ("/admin?next=/v1/offer", None),
-            ("file:///v1/offer", None),
+    fn an_https_page_reaches_only_https_and_loopback() {
+        let check = |url| NodeUrl::parse(url).unwrap().check_from_https();
+        for url in [
+            "https://a",
+            "http://127.0.0.2:1",
+            "http://[::1]:1",
+            "http://a.localhost",
         ] {
-            let next = from
-                .redirected(OFFER_PATH, location)
-                .ok()
-                .map(|it| it.to_string());
-            assert_eq!(next.as_deref(), expected, "{location}");
+            assert_eq!(check(url), Ok(()), "{url}");
+        }
+        for url in ["http://a", "http://192.0.2.1:7420", "http://localhost.a"] {
+            assert_eq!(check(url).unwrap_err().code(), "link/mixed_content");
         }
     }
 }

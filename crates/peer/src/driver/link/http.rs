@@ -1,0 +1,208 @@
+//! The routes of HTTP signalling, and the refusal that may come back instead of an answer.
+
+use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::{Coded, Did, Fault};
+
+use super::error::LinkError;
+
+/// The one path that offers are posted to.
+pub const OFFER_PATH: &str = "/v1/offer";
+
+/// The path of WebSocket links.
+pub const LINK_PATH: &str = "/v1/link";
+
+/// The content type of every body.
+pub const CONTENT_TYPE: &str = "application/cbor";
+
+/// The longest code in a refusal, in bytes.
+pub const REFUSAL_CODE_MAX_BYTES: usize = 64;
+
+/// The longest message in a refusal, in bytes.
+pub const REFUSAL_MESSAGE_MAX_BYTES: usize = 1024;
+
+/// The longest URL of a node, in bytes.
+pub const URL_MAX_BYTES: usize = 512;
+
+const _: () = assert!(REFUSAL_CODE_MAX_BYTES + REFUSAL_MESSAGE_MAX_BYTES < SIGNAL_MAX_BYTES);
+
+/// What a node that refuses an offer says: the stable code, and words for a person.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    /// The stable code.
+    pub code: String,
+    /// Words.
+    pub message: String,
+    /// Who refuses, so that a dialler whose offer crossed another knows whose link to wait for. It
+    /// is not proved, and used for nothing else.
+    pub refuser: Did,
+}
+
+impl Refusal {
+    /// The refusal that tells of `error`.
+    pub fn of(error: &(impl Coded + std::fmt::Display), refuser: Did) -> Self {
+        let mut message: String = error.to_string();
+        message.retain(|letter| !may_disorder(letter));
+        let longest = (0..=REFUSAL_MESSAGE_MAX_BYTES).rev();
+        let fits = longest.into_iter().find(|&at| message.is_char_boundary(at));
+        message.truncate(fits.unwrap_or(message.len()));
+        Self {
+            code: error.code().to_owned(),
+            message,
+            refuser,
+        }
+    }
+}
+
+impl Refusal {
+    /// The error of the one who was refused at `url`.
+    #[doc(hidden)]
+    pub fn into_error(self, url: &str) -> LinkError {
+        let crossed = LinkError::Crossed { peer: self.refuser };
+        if self.code == crossed.code() {
+            crossed
+        } else if self.code == LinkError::Itself.code() {
+            LinkError::Itself
+        } else {
+            LinkError::RefusedByPeer {
+                url: url.to_owned(),
+                code: self.code,
+                message: self.message,
+            }
+        }
+    }
+}
+
+impl Encode for Refusal {
+    fn encode(&self, writer: &mut Writer) {
+        writer
+            .array(3)
+            .text(&self.code)
+            .text(&self.message)
+            .bytes(&self.refuser.0);
+    }
+}
+
+impl<'a> Decode<'a> for Refusal {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(3)?;
+        Ok(Self {
+            code: words(reader, REFUSAL_CODE_MAX_BYTES, "refusal code")?,
+            message: words(reader, REFUSAL_MESSAGE_MAX_BYTES, "refusal message")?,
+            refuser: Did(reader.byte_array()?),
+        })
+    }
+}
+
+/// Whether a letter can move a terminal's cursor, or show others in another order or not at all:
+/// controls, line and paragraph separators, and the formatting that turns or hides text.
+fn may_disorder(letter: char) -> bool {
+    letter.is_control()
+        || matches!(
+            letter,
+            '\u{61c}'
+                | '\u{200b}'..='\u{200f}'
+                | '\u{2028}'..='\u{202e}'
+                | '\u{2060}'..='\u{206f}'
+                | '\u{feff}'
+        )
+}
+
+/// Untrusted text, shortened and safe to print in a terminal.
+pub fn printable(text: &str) -> String {
+    let letters = text.chars().filter(|letter| !may_disorder(*letter));
+    letters.take(URL_MAX_BYTES).collect()
+}
+
+/// Bounded text that cannot move a terminal's cursor or turn what stands beside it.
+fn words(
+    reader: &mut Reader<'_>,
+    max_bytes: usize,
+    what: &'static str,
+) -> Result<String, CborError> {
+    let at = reader.at();
+    let text = reader.text()?;
+    if text.len() > max_bytes || text.chars().any(may_disorder) {
+        return Err(Reader::invalid(at, what));
+    }
+    Ok(text.to_owned())
+}
+
+/// Why a node could not be asked.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HttpError {
+    /// Not the URL of a node.
+    #[error("invalid node URL {url:?}: {cause}")]
+    Url {
+        /// What was given.
+        url: String,
+        /// What is wrong with it.
+        cause: String,
+    },
+    /// Nobody answered there.
+    #[error("cannot reach {url}: {cause}")]
+    Unreachable {
+        /// Where.
+        url: String,
+        /// The platform's words.
+        cause: String,
+    },
+    /// Somebody answered who does not speak this protocol.
+    #[error("{url} is not an Overlane node (HTTP status {status})")]
+    NotANode {
+        /// Where.
+        url: String,
+        /// The status of the HTTP response.
+        status: u16,
+    },
+}
+
+impl Coded for HttpError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Url { .. } => "link/url",
+            Self::Unreachable { .. } => "link/unreachable",
+            Self::NotANode { .. } => "link/not_a_node",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Url { .. } => Fault::Usage,
+            Self::Unreachable { .. } | Self::NotANode { .. } => Fault::Unreachable,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::wire::cbor::{from_slice, to_vec};
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_bounded_and_cannot_move_a_cursor() {
+        let refusal = |code: &str, message: &str| Refusal {
+            code: code.to_owned(),
+            message: message.to_owned(),
+            refuser: Did([7; 20]),
+        };
+        let full = refusal(
+            &"c".repeat(REFUSAL_CODE_MAX_BYTES),
+            &"m".repeat(REFUSAL_MESSAGE_MAX_BYTES),
+        );
+        assert_eq!(from_slice::<Refusal>(&to_vec(&full)), Ok(full.clone()));
+        for bad in [
+            refusal(&format!("{}c", full.code), ""),
+            refusal("", &format!("{}m", full.message)),
+            refusal("a/b", "\u{1b}[2J"),
+            refusal("a\n", ""),
+            refusal("a/b", "\u{202e}desufer"),
+            refusal("a/b", "\u{2066}x\u{2069}"),
+            refusal("a/b", "\u{61c}"),
+            refusal("a\u{200f}b", ""),
+        ] {
+            assert!(from_slice::<Refusal>(&to_vec(&bad)).is_err(), "{bad:?}");
+        }
+    }
+}
