@@ -55,7 +55,9 @@ impl Monitor {
                     break "its local address was removed";
                 },
             }
-            let silent = self.state.borrow().connection == RTCPeerConnectionState::Disconnected;
+            let overdue = progress.stalled_ticks >= OVERDUE_TICKS;
+            let silent =
+                overdue || self.state.borrow().connection == RTCPeerConnectionState::Disconnected;
             if silent && path.as_ref().is_some_and(LocalPath::was_rerouted) {
                 break "the route to its peer changed";
             }
@@ -63,7 +65,6 @@ impl Monitor {
                 break "its path carries keepalives but no data";
             }
             let stalled = progress.stalled_ticks >= STALLED_TICKS;
-            let overdue = progress.stalled_ticks >= OVERDUE_TICKS;
             self.state.send_if_modified(|state| {
                 let before = *state;
                 (state.stalled, state.overdue) = (stalled, overdue);
