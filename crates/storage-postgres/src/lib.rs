@@ -14,6 +14,7 @@
 //!
 //! Every call blocks, and panics if it is made from an asynchronous task.
 
+pub mod application;
 mod database;
 mod error;
 mod lease;

@@ -7,7 +7,11 @@ use overlane_core::store::StoreError;
 
 use crate::{Lease, Owner, Session};
 
-const MIGRATIONS: &[&str] = &[include_str!("sql/1_stores.sql")];
+const MIGRATIONS: &[&str] = &[
+    include_str!("sql/1_stores.sql"),
+    include_str!("sql/2_receive.sql"),
+    include_str!("sql/3_send.sql"),
+];
 
 /// The version of the schema that this release writes.
 pub const SCHEMA_VERSION: u32 = MIGRATIONS.len() as u32;

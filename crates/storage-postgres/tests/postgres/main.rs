@@ -11,6 +11,7 @@
 mod connections;
 mod faults;
 mod fencing;
+mod functions;
 mod models;
 mod proxy;
 mod records;

@@ -1,0 +1,299 @@
+//! The node's side of the tables behind the SQL functions that applications call.
+//!
+//! `sql/2_receive.sql` and `sql/3_send.sql` define them. Every write is fenced, and every call blocks.
+//! After an error, open the table again.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+use std::time::Duration;
+
+use overlane_core::Did;
+use overlane_core::store::StoreError;
+use overlane_delivery::{
+    BATCH_MAX_BYTES, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
+};
+use tokio_postgres::types::FromSql;
+
+use crate::{Cause, Lease, Row, Session, Writer};
+
+type Stored<T = ()> = Result<T, StoreError>;
+
+/// Pending sends that are read at a time.
+const PENDING_MAX: i32 = 2_048;
+
+fn damaged(cause: impl ToString) -> StoreError {
+    let cause = cause.to_string();
+    Cause::Failed.error(format_args!(
+        "a table of the SQL functions holds an invalid value: {cause}"
+    ))
+}
+
+fn column<'r, T: FromSql<'r>>(row: &'r Row, index: usize) -> Stored<T> {
+    row.try_get(index).map_err(damaged)
+}
+
+fn parsed<T: FromStr<Err: ToString>>(row: &Row, index: usize) -> Stored<T> {
+    column::<&str>(row, index)?.parse().map_err(damaged)
+}
+
+/// A number that is zero instead of negative.
+fn unsigned(row: &Row, index: usize) -> Stored<u64> {
+    Ok(u64::try_from(column::<i64>(row, index)?).unwrap_or_default())
+}
+
+fn ids(rows: &[Row]) -> Stored<Vec<MessageId>> {
+    rows.iter().map(|row| parsed(row, 0)).collect()
+}
+
+fn texts(dids: &BTreeSet<Did>) -> Vec<String> {
+    dids.iter().map(Did::to_string).collect()
+}
+
+/// Where received messages go.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Routes {
+    /// The name and number of each namespace that goes to SQL.
+    pub namespaces: Vec<(String, i32)>,
+    /// The latest messages that were moved from other namespaces. The receive queue may still hold them.
+    pub moved: Vec<MessageId>,
+}
+
+/// Sets the namespaces that go to SQL, and after how many failures a message is parked.
+///
+/// # Errors
+/// The database fails, or the lease has ended.
+pub fn route(lease: &Lease, namespaces: &[String], failures_max: u32) -> Stored<Routes> {
+    const ROUTED: &str = "SELECT name, id FROM overlane_node.sql_namespaces WHERE routed";
+    const MOVED: &str = "SELECT unnest(moved) FROM overlane_node.sql_namespaces WHERE NOT routed";
+    let failures_max = i32::try_from(failures_max).unwrap_or(i32::MAX);
+    let mut writer = lease.writer("sql-route")?;
+    writer.write(&[(
+        "SELECT overlane_node.sql_route($1, $2)",
+        &[&namespaces, &failures_max],
+    )])?;
+    let routed = writer.read(ROUTED, &[])?;
+    let routed = routed
+        .iter()
+        .map(|row| Ok((column(row, 0)?, column(row, 1)?)));
+    Ok(Routes {
+        namespaces: routed.collect::<Stored<_>>()?,
+        moved: ids(&writer.read(MOVED, &[])?)?,
+    })
+}
+
+/// The received messages of one namespace. Every method fails if the database does, or the lease has
+/// ended.
+#[derive(Debug)]
+pub struct MessageTable {
+    writer: Writer,
+    namespace: i32,
+}
+
+impl MessageTable {
+    /// Connects. An earlier append to this namespace has then either committed, or never will.
+    pub fn open(lease: &Lease, namespace: i32) -> Stored<Self> {
+        let writer = lease.writer(&format!("sql-receive-{namespace}"))?;
+        Ok(Self { writer, namespace })
+    }
+
+    /// The ids of the last batch that was appended.
+    pub fn moved(&mut self) -> Stored<Vec<MessageId>> {
+        const SQL: &str = "SELECT unnest(moved) FROM overlane_node.sql_namespaces WHERE id = $1";
+        ids(&self.writer.read(SQL, &[&self.namespace])?)
+    }
+
+    /// Appends a batch, records its ids and notifies workers, in one transaction.
+    pub fn append(&mut self, messages: &[QueuedMessage]) -> Stored {
+        fn each<'m, T>(all: &'m [QueuedMessage], of: impl Fn(&'m QueuedMessage) -> T) -> Vec<T> {
+            all.iter().map(of).collect()
+        }
+        let runs = messages.chunk_by(|one, next| one.from == next.from);
+        let runs: Vec<_> = runs
+            .filter_map(|run| Some((run.first()?.from.to_string(), run.len())))
+            .collect();
+        let senders: Vec<&str> = runs
+            .iter()
+            .flat_map(|(sender, count)| std::iter::repeat_n(sender.as_str(), *count))
+            .collect();
+        let statement = "SELECT overlane_node.sql_append($1, $2, $3, $4, $5, $6, $7)";
+        self.writer.write(&[(
+            statement,
+            &[
+                &self.namespace,
+                &each(messages, |it| it.id.to_string()),
+                &senders,
+                &each(messages, |it| lane(it.from)),
+                &each(messages, |it| it.source.received_ms.cast_signed()),
+                &each(messages, QueuedMessage::file_name),
+                &each(messages, |it| &it.body[..]),
+            ],
+        )])
+    }
+
+    /// Each sender's number of messages and of body bytes, parked messages included.
+    pub fn usage(&mut self) -> Stored<Vec<(Did, u64, u64)>> {
+        const SQL: &str = "SELECT sender, count(*), sum(octet_length(body)) \
+            FROM (SELECT namespace, sender, body FROM overlane_node.sql_messages \
+                UNION ALL SELECT namespace, sender, body FROM overlane_node.sql_parked) m \
+            WHERE namespace = $1 GROUP BY sender";
+        let rows = self.writer.read(SQL, &[&self.namespace])?;
+        let usage = |row| Ok((parsed(row, 0)?, unsigned(row, 1)?, unsigned(row, 2)?));
+        rows.iter().map(usage).collect()
+    }
+
+    /// Notifies workers if messages wait, and says whether any do, or are parked.
+    pub fn remind(&mut self) -> Stored<bool> {
+        const SQL: &str = "SELECT (SELECT pg_notify('overlane', n.name) FROM overlane_node.sql_messages m \
+                WHERE m.namespace = n.id LIMIT 1) IS NOT NULL \
+            OR EXISTS (SELECT FROM overlane_node.sql_parked p WHERE p.namespace = n.id) \
+            FROM overlane_node.sql_namespaces n WHERE n.id = $1";
+        let rows = self.writer.read(SQL, &[&self.namespace])?;
+        rows.first().map_or(Ok(false), |row| column(row, 0))
+    }
+
+    /// Frees the space of acknowledged messages. Autovacuum comes too rarely for a busy queue.
+    pub fn vacuum(&mut self) -> Stored {
+        const SQL: &str = "VACUUM (SKIP_LOCKED, TRUNCATE false) overlane_node.sql_messages";
+        self.writer.read(SQL, &[]).map(drop)
+    }
+}
+
+/// 62 bits of the sender's DID, which is a hash. Two senders with one lane would share a worker.
+fn lane(sender: Did) -> i64 {
+    let head = sender.0.first_chunk().copied().unwrap_or_default();
+    (u64::from_be_bytes(head) >> 2).cast_signed()
+}
+
+/// A send that an application committed, and that is not known to be in the outbox.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PendingSend {
+    /// Its number in SQL.
+    pub ticket: i64,
+    /// Its destination.
+    pub to: Did,
+    /// The message, with a key and the rest of its time to live, which is zero if it has expired.
+    pub message: NewMessage,
+    /// How long ago the application sent it.
+    pub age_ms: u64,
+}
+
+/// The state of a send, to be recorded.
+#[derive(Debug)]
+pub struct Outcome {
+    /// Its number in SQL.
+    pub ticket: i64,
+    /// Its destination.
+    pub to: Did,
+    /// Its state.
+    pub state: SendState,
+    /// Its id, if the outbox accepted it.
+    pub id: Option<MessageId>,
+    /// Why it failed, as an error code.
+    pub problem: Option<&'static str>,
+}
+
+impl Outcome {
+    /// What the outbox reports. Only final states are kept up to date, so all others are `Queued`.
+    pub fn of(ticket: i64, status: &SendStatus) -> Self {
+        let is_final = status.state.is_final();
+        Self {
+            ticket,
+            to: status.to,
+            state: if is_final {
+                status.state
+            } else {
+                SendState::Queued
+            },
+            id: Some(status.id),
+            problem: status.problem.filter(|_| is_final),
+        }
+    }
+}
+
+/// The sends of applications. Every method fails if the database does, or the lease has ended.
+#[derive(Debug)]
+pub struct SendTable {
+    writer: Writer,
+    listener: Session,
+}
+
+impl SendTable {
+    /// Connects, and fences the previous connection.
+    pub fn open(lease: &Lease) -> Stored<Self> {
+        let mut listener = lease.session("sql-listen")?;
+        listener.batch("LISTEN overlane_sends")?;
+        let writer = lease.writer("sql-send")?;
+        Ok(Self { writer, listener })
+    }
+
+    /// Waits until a send commits; `false` after the timeout.
+    pub fn wait(&mut self, timeout: Duration) -> Stored<bool> {
+        self.listener.wait_notification(timeout)
+    }
+
+    /// The highest ticket that has committed.
+    pub fn last_ticket(&mut self) -> Stored<i64> {
+        const SQL: &str = "SELECT coalesce(max(ticket), 0) FROM overlane_node.sql_sends";
+        let rows = self.writer.read(SQL, &[])?;
+        rows.first().map_or(Ok(0), |row| column(row, 0))
+    }
+
+    /// The ticket, destination and id of each send that is in the outbox.
+    pub fn queued(&mut self) -> Stored<Vec<(i64, Did, MessageId)>> {
+        const SQL: &str = "SELECT ticket, destination, message_id FROM overlane_node.sql_sends WHERE state = 'queued'";
+        let rows = self.writer.read(SQL, &[])?;
+        let queued = |row| Ok((column(row, 0)?, parsed(row, 1)?, parsed(row, 2)?));
+        rows.iter().map(queued).collect()
+    }
+
+    /// A batch of the oldest pending sends, except those to `skipped`.
+    pub fn pending(&mut self, skipped: &BTreeSet<Did>) -> Stored<Vec<PendingSend>> {
+        const SQL: &str = "SELECT * FROM overlane_node.sql_pending($1, $2, $3)";
+        let limits = (PENDING_MAX, BATCH_MAX_BYTES as i32);
+        let rows = self
+            .writer
+            .read(SQL, &[&texts(skipped), &limits.0, &limits.1])?;
+        let pending = |row| {
+            let mut message = NewMessage::new(column::<Vec<u8>>(row, 5)?);
+            (message.namespace, message.file_name) = (column(row, 2)?, column(row, 3)?);
+            (message.key, message.ttl_ms) = (column(row, 4)?, unsigned(row, 7)?);
+            Ok(PendingSend {
+                ticket: column(row, 0)?,
+                to: parsed(row, 1)?,
+                message,
+                age_ms: unsigned(row, 6)?,
+            })
+        };
+        rows.iter().map(pending).collect()
+    }
+
+    /// Records states, at most one for each ticket, and deletes the oldest outcomes.
+    pub fn record(&mut self, outcomes: &[Outcome]) -> Stored {
+        fn each<T>(all: &[Outcome], of: impl Fn(&Outcome) -> T) -> Vec<T> {
+            all.iter().map(of).collect()
+        }
+        self.writer.write(&[(
+            "SELECT overlane_node.sql_record($1, $2, $3, $4, $5)",
+            &[
+                &each(outcomes, |it| it.ticket),
+                &each(outcomes, |it| it.state.name()),
+                &each(outcomes, |it| it.state.is_final()),
+                &each(outcomes, |it| it.id.map(|id| id.to_string())),
+                &each(outcomes, |it| it.problem),
+            ],
+        )])
+    }
+
+    /// Sets the destinations that `overlane.send` refuses.
+    pub fn set_congested(&mut self, destinations: &BTreeSet<Did>) -> Stored {
+        self.writer.write(&[
+            ("DELETE FROM overlane_node.sql_congested", &[]),
+            (
+                "INSERT INTO overlane_node.sql_congested SELECT unnest($1::text[])",
+                &[&texts(destinations)],
+            ),
+        ])
+    }
+}
