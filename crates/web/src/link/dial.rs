@@ -1,0 +1,136 @@
+//! Choosing how to dial: among a node's URLs, between WebRTC and a WebSocket, or through the overlay.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use futures_util::future::{Either, join, select};
+use overlane_core::Did;
+use overlane_peer::driver::link::error::LinkError;
+use overlane_peer::driver::link::fallback::{
+    WebSocketMode, fallback_delay, is_webrtc_failure, with_fallback_cause,
+};
+use overlane_peer::driver::link::url::NodeUrl;
+use overlane_peer::driver::rule::CROSSING_MS;
+
+use super::Links;
+use super::handshake::Target;
+use super::http::{first_reachable, post_offer};
+use super::platform::{sleep, steady_ms};
+use super::webrtc::Gather;
+
+impl Links {
+    /// Opens a direct link to `peer` through overlay signalling, and waits until the node has it.
+    pub(crate) async fn link_to(&self, peer: Did) -> Result<(), LinkError> {
+        let link = async {
+            if self.link_to_peer(peer).is_none() {
+                self.dial_overlay(peer).await?;
+            }
+            self.fed().await
+        };
+        self.unless_stopping(link).await
+    }
+
+    pub(super) async fn dial_overlay(&self, peer: Did) -> Result<Did, LinkError> {
+        let target = Target {
+            did: Some(peer),
+            has_url: false,
+        };
+        let carry = async |offer| self.ask(peer, offer).await;
+        self.dial_webrtc(target, Gather::Full, carry).await
+    }
+
+    /// Links to the node that has these URLs. Returns it and the URL that worked.
+    pub(super) async fn dial(
+        &self,
+        urls: &[NodeUrl],
+        did: Option<Did>,
+    ) -> Result<(Did, NodeUrl), LinkError> {
+        let target = Target { did, has_url: true };
+        let (mut untried, mut first_error) = (urls.to_vec(), None);
+        while let Some((first, others)) = untried.split_first() {
+            let url = match others.is_empty() {
+                true => first.clone(),
+                false => match first_reachable(first, others).await {
+                    Ok(url) => url,
+                    Err(error) => return Err(first_error.unwrap_or(error)),
+                },
+            };
+            untried.retain(|it| *it != url);
+            match self.dial_at(target, &url).await {
+                Ok(peer) => return Ok((peer, url)),
+                // A private address may lead to another server here.
+                Err(LinkError::Http(_) | LinkError::OtherSigner { .. }) if !untried.is_empty() => {}
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        Err(first_error.unwrap_or(LinkError::ShuttingDown))
+    }
+
+    async fn dial_at(&self, target: Target, url: &NodeUrl) -> Result<Did, LinkError> {
+        if url.is_local() {
+            self.0.uses_loopback.set(true);
+        }
+        let has_fallback = self.0.options.websocket != WebSocketMode::Off;
+        let attempt = async |gather| match has_fallback {
+            true => self.dial_or_fall_back(target, url).await,
+            false => self.dial_by_post(target, url, gather).await,
+        };
+        match attempt(Gather::Quick).await {
+            // After a reload, the peer's offer to the previous page wins for a moment.
+            Err(LinkError::Crossed { .. }) => sleep(CROSSING_MS).await,
+            Err(LinkError::NotOpened { reason, .. }) if !has_fallback && reason.may_pass() => {}
+            result => return result,
+        }
+        attempt(Gather::Full).await
+    }
+
+    /// Dials WebRTC with HTTP signalling.
+    pub(super) async fn dial_by_post(
+        &self,
+        target: Target,
+        url: &NodeUrl,
+        gather: Gather,
+    ) -> Result<Did, LinkError> {
+        let post = async |offer: Vec<u8>| post_offer(url, &offer).await;
+        self.dial_webrtc(target, gather, post).await
+    }
+
+    async fn dial_or_fall_back(&self, target: Target, url: &NodeUrl) -> Result<Did, LinkError> {
+        let websocket = Box::pin(self.dial_websocket(target, url));
+        if self.0.options.websocket == WebSocketMode::Always {
+            return websocket.await;
+        }
+        let (answered, signalling) = oneshot::channel();
+        let post = async |offer: Vec<u8>| {
+            let started_ms = steady_ms();
+            let answer = post_offer(url, &offer).await?;
+            let _ = answered.send(Duration::from_millis(steady_ms() - started_ms));
+            Ok(answer)
+        };
+        let overdue = pin!(async {
+            match signalling.await {
+                // On loopback a slow handshake means a busy machine, so WebRTC gets its full deadline.
+                Ok(took) if !url.is_local() => sleep(fallback_delay(took).as_millis() as u64).await,
+                _ => std::future::pending().await,
+            }
+        });
+        let webrtc = Box::pin(self.dial_webrtc(target, Gather::Quick, post));
+        let results = match select(webrtc, overdue).await {
+            Either::Left((Err(error), _)) if is_webrtc_failure(&error) => {
+                (Err(error), websocket.await)
+            }
+            Either::Left((result, _)) => return result,
+            // The newer offer replaces the WebRTC attempt only if the peer accepts it.
+            Either::Right(((), webrtc)) => join(webrtc, websocket).await,
+        };
+        match results {
+            (_, Ok(peer)) | (Ok(peer), _) => Ok(peer),
+            (Err(error @ LinkError::NotOpened { .. }), Err(fallback_error)) => {
+                Err(with_fallback_cause(error, &fallback_error))
+            }
+            // Without WebRTC in this browser, only the WebSocket has reached the network.
+            (Err(LinkError::Transport(_)), Err(error)) | (Err(error), Err(_)) => Err(error),
+        }
+    }
+}

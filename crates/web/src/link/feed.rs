@@ -1,0 +1,172 @@
+//! The boundary between the links and the [`Peer`]: inputs for it, and its effects on links.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use overlane_core::lane::{CloseReason, QuotaHint};
+use overlane_core::ring::{RingAnswer, RingError};
+use overlane_core::{Class, Coded, Did};
+use overlane_peer::driver::link::error::{DownReason, LinkError};
+use overlane_peer::driver::link::handshake::overlay_answer;
+use overlane_peer::{Ask, AskId, Effect, LaneAnswer, LinkId, Now, OfferId, Peer};
+
+use super::Links;
+use super::connection::Link;
+use super::platform::steady_ms;
+
+/// The first id of an offer through the overlay. The driver counts its requests from 0, and the
+/// peer uses the upper half of the range.
+const ASK_ID_FIRST: u64 = 1 << 62;
+
+type AskReply = oneshot::Sender<Result<RingAnswer, RingError>>;
+
+/// Something that the peer has yet to be told.
+pub(super) enum Input {
+    Up {
+        link: Link,
+        quota: QuotaHint,
+        /// The link was replaced, and only delivers what it has already received.
+        is_leaving: bool,
+    },
+    Frames(LinkId, Class, Vec<Bytes>),
+    Room(LinkId, Class),
+    Down(Link, DownReason),
+    Offer(Did, Vec<u8>, AskReply),
+    Answered(OfferId, Result<Vec<u8>, &'static str>),
+    ConnectFailed(Did, &'static str),
+    MembershipChanged,
+    /// Signalled when every earlier input has been fed.
+    Barrier(oneshot::Sender<()>),
+}
+
+/// The offers that wait for an answer through the overlay. The peer ends each with a result.
+#[derive(Default)]
+pub(super) struct Asks {
+    count: u64,
+    replies: BTreeMap<AskId, AskReply>,
+}
+
+impl Links {
+    /// Gives the peer one input, of at most one batch of frames. Returns `false` if there is none.
+    /// While the driver does not call this, credit holds the other ends back.
+    pub(crate) fn feed(&self, peer: &mut Peer, now: Now) -> bool {
+        while let Some((from, roster)) = peer.poll_roster() {
+            self.adopt_roster(from, roster);
+        }
+        let Some(input) = self.0.inputs.borrow_mut().pop_front() else {
+            return false;
+        };
+        match input {
+            Input::Up {
+                link,
+                quota,
+                is_leaving,
+            } => {
+                let remote = link.remote();
+                peer.learn(&remote.account, now);
+                if remote.is_pinned {
+                    peer.pin(remote.did);
+                }
+                let advanced = |(issued_ms, at_ms): (u64, u64)| {
+                    issued_ms.saturating_add(steady_ms().saturating_sub(at_ms))
+                };
+                peer.handle_link_up(link.id(), remote.did, remote.witness_ms.map(advanced), now);
+                peer.handle_quota_hint(remote.did, quota);
+                if is_leaving {
+                    peer.handle_link_leaving(link.id());
+                }
+            }
+            Input::Frames(link, class, frames) => {
+                for frame in frames {
+                    peer.handle_frame(link, class, &frame, now);
+                }
+            }
+            Input::Room(link, class) => peer.handle_lane_room(link, class, now),
+            Input::Down(link, reason) => {
+                let did = link.remote().did;
+                peer.handle_link_down(link.id(), &reason.to_string(), now);
+                if !peer.links().any(|(_, linked)| linked == did) {
+                    peer.unpin(did);
+                }
+            }
+            Input::Offer(to, offer, reply) => {
+                let mut asks = self.0.asks.borrow_mut();
+                let id = AskId(ASK_ID_FIRST + asks.count);
+                asks.count += 1;
+                asks.replies.insert(id, reply);
+                peer.ask(id, Ask::Offer(to, offer), now);
+            }
+            Input::Answered(offer, answer) => peer.handle_offer_answered(offer, answer, now),
+            Input::ConnectFailed(did, code) => peer.handle_connect_failed(did, code, now),
+            Input::MembershipChanged => peer.handle_membership_changed(now),
+            Input::Barrier(fed) => {
+                let _ = fed.send(());
+            }
+        }
+        true
+    }
+
+    /// Carries out an effect that concerns links, and returns any other.
+    pub(crate) fn handle_effect(
+        &self,
+        peer: &mut Peer,
+        effect: Effect,
+        now: Now,
+    ) -> Option<Effect> {
+        match effect {
+            Effect::Send { link, class, frame } => {
+                let answer = self.link(link).map(|it| it.send(class, frame));
+                peer.handle_lane(link, class, answer.unwrap_or(LaneAnswer::Gone), now);
+            }
+            Effect::Taken { link, class } => self.link(link)?.taken(class),
+            Effect::Close { link } => {
+                let mut registry = self.0.registry.borrow_mut();
+                registry.leave(link, CloseReason::Local.into());
+            }
+            Effect::Cut { link, code } => {
+                let mut registry = self.0.registry.borrow_mut();
+                registry.cut(link, DownReason::Payload { code });
+            }
+            Effect::Connect { peer } => self.spawn(async move |links| {
+                if let Err(error) = links.dial_overlay(peer).await {
+                    links.push(Input::ConnectFailed(peer, error.code()));
+                }
+            }),
+            Effect::Offered {
+                offer,
+                from,
+                by,
+                bytes,
+            } => self.spawn(async move |links| {
+                let answer = links.answer(from, by, &bytes).await;
+                links.push(Input::Answered(offer, answer.map_err(|it| it.code())));
+            }),
+            Effect::Asked { id, result } => match self.0.asks.borrow_mut().replies.remove(&id) {
+                Some(reply) => drop(reply.send(result)),
+                None => return Some(Effect::Asked { id, result }),
+            },
+            other => return Some(other),
+        }
+        None
+    }
+
+    pub(super) fn push(&self, input: Input) {
+        self.0.inputs.borrow_mut().push_back(input);
+        self.0.host.wake();
+    }
+
+    /// Sends an offer through the overlay, and returns the unverified answer.
+    pub(super) async fn ask(&self, peer: Did, offer: Vec<u8>) -> Result<Vec<u8>, LinkError> {
+        let (reply, result) = oneshot::channel();
+        self.push(Input::Offer(peer, offer, reply));
+        overlay_answer(peer, result.await.map_err(|_| LinkError::ShuttingDown)?)
+    }
+
+    /// Waits until the peer has been told everything that has happened so far.
+    pub(super) async fn fed(&self) -> Result<(), LinkError> {
+        let (barrier, fed) = oneshot::channel();
+        self.push(Input::Barrier(barrier));
+        fed.await.map_err(|_| LinkError::ShuttingDown)
+    }
+}

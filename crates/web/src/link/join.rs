@@ -1,0 +1,122 @@
+//! Joining by ticket, invitation or URL.
+
+use overlane_core::overlay::Invitation;
+use overlane_core::ring::{NotATicket, Ticket};
+use overlane_core::{Coded, Did, Fault, NetworkId};
+use overlane_peer::driver::link::error::LinkError;
+use overlane_peer::driver::link::url::{MixedContent, NodeUrl, URL_SEPARATOR};
+use overlane_peer::membership::MembershipError;
+
+use super::Links;
+
+/// The node that a tab has joined.
+#[derive(Debug, Clone)]
+pub(crate) struct Joined {
+    pub(crate) peer: Did,
+    /// Its URLs in canonical form, for [`Links::keep`].
+    pub(crate) url: String,
+}
+
+/// Why a tab cannot join a node.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum JoinError {
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    #[error(transparent)]
+    MixedContent(#[from] MixedContent),
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+    #[error(transparent)]
+    Ticket(#[from] NotATicket),
+    #[error("the ticket is for network {ticket}, but this node is on network {own}")]
+    OtherNetwork { ticket: NetworkId, own: NetworkId },
+}
+
+impl Coded for JoinError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Link(error) => error.code(),
+            Self::MixedContent(error) => error.code(),
+            Self::Membership(error) => error.code(),
+            Self::Ticket(error) => error.code(),
+            Self::OtherNetwork { .. } => "ticket/other_network",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Link(error) => error.fault(),
+            Self::Membership(error) => error.fault(),
+            Self::MixedContent(_) | Self::Ticket(_) | Self::OtherNetwork { .. } => Fault::Usage,
+        }
+    }
+}
+
+/// The URLs of one node.
+#[derive(Debug, Clone)]
+pub(super) struct Address {
+    /// All of them, in canonical form.
+    pub(super) text: String,
+    /// Those that this page may request; at least one.
+    pub(super) urls: Vec<NodeUrl>,
+}
+
+impl Address {
+    pub(super) fn parse(text: &str) -> Result<Self, JoinError> {
+        let mut urls = NodeUrl::parse_list(text).map_err(LinkError::from)?;
+        let text = Vec::from_iter(urls.iter().map(NodeUrl::to_string)).join(URL_SEPARATOR);
+        if is_https_page() {
+            let blocked = urls.iter().find_map(|it| it.check_from_https().err());
+            urls.retain(|it| it.check_from_https().is_ok());
+            if let Some(blocked) = blocked.filter(|_| urls.is_empty()) {
+                return Err(blocked.into());
+            }
+        }
+        Ok(Self { text, urls })
+    }
+}
+
+fn is_https_page() -> bool {
+    web_sys::window().is_some_and(|it| it.origin().starts_with("https:"))
+}
+
+/// The ticket in `text`, with its invitation if it is one.
+fn parse_ticket(text: &str) -> Result<(Ticket, Option<Invitation>), NotATicket> {
+    if !Invitation::is_invitation(text) {
+        return Ok((text.parse()?, None));
+    }
+    let invitation: Invitation = text.parse()?;
+    Ok((invitation.ticket().clone(), Some(invitation)))
+}
+
+impl Links {
+    /// Links to the node of a ticket, an invitation or URLs, and keeps that link from then on.
+    ///
+    /// An invitation makes this node private, also if its owner then refuses it.
+    pub(crate) async fn join(&self, text: &str) -> Result<Joined, JoinError> {
+        let text = text.trim();
+        let (address, did) = if text.contains("://") {
+            (Address::parse(text)?, None)
+        } else {
+            let (ticket, invitation) = parse_ticket(text)?;
+            let own = self.0.host.signer().network();
+            if ticket.network != own {
+                let ticket = ticket.network;
+                return Err(JoinError::OtherNetwork { ticket, own });
+            }
+            let address = Address::parse(&ticket.urls.join(URL_SEPARATOR))?;
+            if let Some(invitation) = invitation {
+                self.accept(&invitation).await?;
+            }
+            (address, Some(ticket.did))
+        };
+        let link = async {
+            let dialled = self.dial_once(&address, did).await?;
+            self.fed().await.map(|()| dialled)
+        };
+        let dialled = self.unless_stopping(link).await?;
+        let (peer, url) = (dialled.0, address.text.clone());
+        self.keep_address(address, Some(dialled))?;
+        Ok(Joined { peer, url })
+    }
+}

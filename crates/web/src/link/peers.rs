@@ -1,0 +1,232 @@
+//! Keeps a link to each joined node: redials with backoff, and retries WebRTC beside a WebSocket.
+
+use std::collections::btree_map::Entry;
+use std::rc::Rc;
+
+use futures_util::future::{AbortHandle, Abortable};
+use overlane_core::Did;
+use overlane_core::lane::CloseReason;
+use overlane_peer::driver::link::error::LinkError;
+use overlane_peer::driver::link::fallback::{WEBRTC_RETRY, WebSocketMode};
+use overlane_peer::driver::link::url::NodeUrl;
+use overlane_peer::driver::{PEERS_DEFAULT_MAX, QUICK_PAUSE_MS, Redial};
+
+use super::handshake::Target;
+use super::join::{Address, JoinError};
+use super::platform::{Listener, jitter, race, sleep, steady_ms};
+use super::webrtc::Gather;
+use super::{Links, websocket};
+
+/// The most nodes that a tab stays linked to by URL.
+const KEPT_MAX: usize = PEERS_DEFAULT_MAX;
+
+/// A joined node.
+#[derive(Debug, Clone)]
+pub(crate) struct PeerStatus {
+    pub(crate) url: String,
+    /// Known once it has answered.
+    pub(crate) did: Option<Did>,
+    pub(crate) linked: bool,
+    pub(crate) last_error: Option<JoinError>,
+}
+
+/// The state of a joined node. Dropping it ends its task.
+pub(super) struct Kept {
+    /// The node that last answered, and at which URL.
+    dialled: Option<(Did, NodeUrl)>,
+    last_error: Option<JoinError>,
+    /// Whether a dial is in progress. A second offer would replace its link.
+    is_dialling: bool,
+    /// Whether the current backoff is to end early.
+    is_hurried: bool,
+    task: AbortHandle,
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Links {
+    /// Dials `url` in the background, now and whenever its link is lost.
+    pub(crate) fn keep(&self, url: &str) -> Result<(), JoinError> {
+        self.keep_address(Address::parse(url)?, None)
+    }
+
+    /// Stops redialling `url` and closes its link. Returns whether it was kept.
+    pub(crate) fn forget(&self, url: &str) -> bool {
+        let canonical = Address::parse(url).map(|it| it.text);
+        let url = canonical.as_deref().unwrap_or(url);
+        let link = self
+            .dialled(url)
+            .and_then(|(did, _)| self.link_to_peer(did));
+        if let Some(link) = link {
+            let mut registry = self.0.registry.borrow_mut();
+            registry.leave(link.id(), CloseReason::Local.into());
+        }
+        self.0.kept.borrow_mut().remove(url).is_some()
+    }
+
+    /// The joined nodes.
+    pub(crate) fn peers(&self) -> Vec<PeerStatus> {
+        let status = |(url, kept): (&String, &Kept)| {
+            let did = kept.dialled.as_ref().map(|it| it.0);
+            let linked = did.is_some_and(|did| self.link_to_peer(did).is_some());
+            PeerStatus {
+                url: url.clone(),
+                did,
+                linked,
+                last_error: kept.last_error.clone().filter(|_| !linked),
+            }
+        };
+        self.0.kept.borrow().iter().map(status).collect()
+    }
+
+    /// Ends the backoff of every joined node that is not linked.
+    pub(crate) fn redial_now(&self) {
+        for kept in self.0.kept.borrow_mut().values_mut() {
+            kept.is_hurried = true;
+        }
+        self.changed();
+    }
+
+    /// Redials when the network or the page comes back.
+    pub(super) fn watch_page(&self) -> Vec<Listener> {
+        let Some(window) = web_sys::window() else {
+            return Vec::new();
+        };
+        let redial = |target: &web_sys::EventTarget, name| {
+            let shared = Rc::downgrade(&self.0);
+            Listener::new(target, name, move |_| {
+                if let Some(shared) = shared.upgrade() {
+                    Self(shared).redial_now();
+                }
+            })
+        };
+        let mut listeners = Vec::from(["online", "pageshow"].map(|name| redial(&window, name)));
+        if let Some(document) = window.document() {
+            listeners.extend(["resume", "visibilitychange"].map(|name| redial(&document, name)));
+        }
+        listeners
+    }
+
+    /// Dials `address`, unless its background task is about to link or has done so.
+    pub(super) async fn dial_once(
+        &self,
+        address: &Address,
+        did: Option<Did>,
+    ) -> Result<(Did, NodeUrl), LinkError> {
+        let is_dialling = || self.with_kept(&address.text, |it| it.is_dialling);
+        self.until(|| (is_dialling() != Some(true)).then_some(()))
+            .await;
+        match self.dialled(&address.text) {
+            Some((peer, url)) if did.is_none_or(|it| it == peer) && self.is_linked(peer) => {
+                Ok((peer, url))
+            }
+            _ => self.dial(&address.urls, did).await,
+        }
+    }
+
+    pub(super) fn keep_address(
+        &self,
+        address: Address,
+        dialled: Option<(Did, NodeUrl)>,
+    ) -> Result<(), JoinError> {
+        let mut all = self.0.kept.borrow_mut();
+        let is_full = all.len() >= KEPT_MAX;
+        match all.entry(address.text.clone()) {
+            Entry::Occupied(kept) if dialled.is_some() => kept.into_mut().dialled = dialled,
+            Entry::Occupied(_) => {}
+            Entry::Vacant(_) if is_full => {
+                return Err(LinkError::LinksFull { max: KEPT_MAX }.into());
+            }
+            Entry::Vacant(entry) => {
+                let (task, registration) = AbortHandle::new_pair();
+                entry.insert(Kept {
+                    is_dialling: dialled.is_none(),
+                    dialled,
+                    last_error: None,
+                    is_hurried: false,
+                    task,
+                });
+                self.spawn(async move |links| {
+                    let _ = Abortable::new(links.stay_linked(&address), registration).await;
+                });
+            }
+        }
+        self.changed();
+        Ok(())
+    }
+
+    async fn stay_linked(&self, address: &Address) {
+        let (url, mut backoff) = (address.text.as_str(), Redial::default());
+        let linked = || self.dialled(url).filter(|(did, _)| self.is_linked(*did));
+        loop {
+            if linked().is_none() {
+                self.redial(address).await;
+            }
+            if let Some((did, at)) = linked() {
+                let since_ms = steady_ms();
+                let lost = self.until(|| linked().is_none().then_some(()));
+                race(lost, self.retry_webrtc(did, &at)).await;
+                // A peer that closes each link at once is not redialled in a tight loop.
+                if steady_ms() - since_ms >= QUICK_PAUSE_MS {
+                    backoff.reset();
+                    continue;
+                }
+            }
+            self.with_kept(url, |it| it.is_hurried = false);
+            let is_hurried = || self.with_kept(url, |it| it.is_hurried) == Some(true);
+            let early = self.until(|| (is_hurried() || linked().is_some()).then_some(()));
+            race(early, sleep(backoff.pause(jitter()).as_millis() as u64)).await;
+            if is_hurried() {
+                backoff.reset();
+            }
+        }
+    }
+
+    async fn redial(&self, address: &Address) {
+        self.with_kept(&address.text, |it| it.is_dialling = true);
+        let result = self.dial(&address.urls, None).await;
+        let error = result.as_ref().err().cloned().map(JoinError::from);
+        self.with_kept(&address.text, |kept| {
+            (kept.is_dialling, kept.last_error) = (false, error.clone());
+            kept.dialled = result.ok().or(kept.dialled.take());
+        });
+        self.changed();
+        if let Some(error) = error {
+            self.0.host.dial_failed(&address.text, &error);
+        }
+    }
+
+    /// Dials WebRTC while the link to `peer` is a WebSocket. A link that opens replaces it. Never
+    /// returns.
+    async fn retry_webrtc(&self, peer: Did, url: &NodeUrl) {
+        let target = Target {
+            did: Some(peer),
+            has_url: true,
+        };
+        let is_websocket = |it: super::Link| it.status().transport == websocket::NAME;
+        let mut retries = 0;
+        while self.0.options.websocket == WebSocketMode::Fallback
+            && self.link_to_peer(peer).is_some_and(is_websocket)
+        {
+            sleep(WEBRTC_RETRY.next_ms(&mut retries)).await;
+            let _ = self.dial_by_post(target, url, Gather::Full).await;
+        }
+        std::future::pending().await
+    }
+
+    fn is_linked(&self, peer: Did) -> bool {
+        self.link_to_peer(peer).is_some()
+    }
+
+    fn dialled(&self, url: &str) -> Option<(Did, NodeUrl)> {
+        self.with_kept(url, |it| it.dialled.clone())?
+    }
+
+    fn with_kept<T>(&self, url: &str, access: impl FnOnce(&mut Kept) -> T) -> Option<T> {
+        self.0.kept.borrow_mut().get_mut(url).map(access)
+    }
+}
