@@ -8,7 +8,7 @@
 //! Laws: release (a result only on the transaction's `complete`, of a transaction that says it is
 //! `strict`), atomicity (a batch is one transaction), budget (a row too many is refused, nothing is
 //! evicted), one owner (a Web Lock, for as long as the store is open). Source: seed 1, "Persistence
-//! and bounds"; what each browser's strict commit promises is in `docs/browser.md`.
+//! and bounds"; what each browser's strict commit promises is in `docs/browser-store.md`.
 
 pub mod rows;
 
