@@ -134,6 +134,33 @@ impl Idb {
         Ok(rows.collect())
     }
 
+    /// Lets `read` make requests in one read-only transaction.
+    pub(crate) async fn read<T>(
+        &self,
+        read: impl AsyncFnOnce(&IdbObjectStore) -> Result<T, JsValue>,
+    ) -> Result<T, StoreError> {
+        let read = async {
+            let transaction =
+                self.database
+                    .transaction_with(OBJECT_STORE, "readonly", &object(&[]))?;
+            read(&transaction.object_store(OBJECT_STORE)?).await
+        };
+        read.await.map_err(|error| self.failed("read", &error))
+    }
+
+    /// The source of the database's events.
+    pub(crate) fn events(&self) -> &web_sys::EventTarget {
+        &self.database
+    }
+
+    /// The error for a row that this crate did not write.
+    pub(crate) fn foreign(&self) -> StoreError {
+        StoreError::WrongKind {
+            path: self.path.clone(),
+            cause: "it holds rows of another program".into(),
+        }
+    }
+
     /// Lets `change` put and delete in one strict transaction, and ends when that is complete.
     pub(crate) async fn change<T>(
         &self,
@@ -154,7 +181,8 @@ impl Idb {
         drop(ended);
         match (JsFuture::from(done).await, changed) {
             (Ok(_), Ok(changed)) => Ok(changed),
-            (_, Err(error)) => Err(failed(&error)),
+            // A request of an aborted transaction does not name the cause, such as the quota.
+            (_, Err(error)) => Err(failed(&transaction.error().map_or(error, JsValue::from))),
             (Err(event), Ok(_)) => Err(match transaction.error() {
                 Some(error) => failed(&error),
                 None => failed(&event),

@@ -24,11 +24,15 @@ mod platform;
 mod runtime;
 #[cfg(target_family = "wasm")]
 mod store;
+#[cfg(target_family = "wasm")]
+mod table;
 
 #[cfg(target_family = "wasm")]
 pub use runtime::{Replay, SEAL_AFTER_MS, now};
 #[cfg(target_family = "wasm")]
 pub use store::{Cleared, WebConfig, WebStore, WebSummary};
+#[cfg(target_family = "wasm")]
+pub use table::{WebTable, delete};
 
 /// How many records a store takes: what all bounds of replay protection together allow (seed 1), so
 /// that a full node never meets it.

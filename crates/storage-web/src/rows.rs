@@ -6,6 +6,7 @@
 //! | a number, from 1 on | a [`frame`]: one batch that is not in the rows yet |
 //! | `directory/a`, `directory/b` | the [`directory`] twice: every name that has, or should have, a row |
 //! | `seal` | the number and names of the newest frame, written when the store is idle |
+//! | `owner` | the DID of the node that signs from this store, if a node runs on it |
 //! | `bad/NAME` | why the record is bad, where its row does not say so |
 //! | `kept/NUMBER` | a frame that was found damaged |
 //! | `cleared/NAME/NUMBER` | what an operator moved aside |
@@ -51,6 +52,9 @@ pub const DIRECTORIES: [&str; 2] = ["directory/a", "directory/b"];
 
 /// The key of the seal.
 pub const SEAL: &str = "seal";
+
+/// The key of the owner's DID.
+pub const OWNER: &str = "owner";
 
 /// What begins the key of a record that was moved aside.
 pub const CLEARED: &str = "cleared/";

@@ -24,6 +24,7 @@ use crate::rows::{self, ApplyDeltas, Base, DIRECTORIES, Loaded};
 use crate::{FRAME_BYTES_MAX, FRAMES_MAX, LOCK_WAIT_MS, RECORDS_MAX};
 
 mod admin;
+mod node;
 
 pub use admin::{Cleared, WebSummary};
 
@@ -456,6 +457,6 @@ fn directory_rows(directory: &Directory) -> Vec<(JsValue, JsValue)> {
 }
 
 /// The database of a node's replay store.
-fn database_name(node: &str) -> String {
+pub(crate) fn database_name(node: &str) -> String {
     format!("overlane-replay/{node}")
 }

@@ -144,7 +144,7 @@ impl Sorted {
             self.bad.insert(key, bytes);
         } else if key.starts_with(CLEARED) {
             self.cleared = self.cleared.saturating_add(1);
-        } else if !key.starts_with("kept/") {
+        } else if !key.starts_with("kept/") && key != super::OWNER {
             self.foreign = self.foreign.saturating_add(1);
         }
     }
