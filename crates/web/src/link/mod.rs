@@ -37,7 +37,6 @@ use overlane_peer::membership::Gate;
 pub(crate) use join::{JoinError, Joined};
 pub(crate) use overlane_peer::driver::link::error::LinkError;
 pub(crate) use overlane_peer::driver::link::fallback::WebSocketMode;
-pub(crate) use peers::PeerStatus;
 pub(crate) use webrtc::IceServer;
 
 use connection::Link;

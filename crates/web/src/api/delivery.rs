@@ -1,0 +1,179 @@
+//! Sending and receiving.
+
+use js_sys::Promise;
+use overlane_delivery::{
+    BATCH_MAX, ConsumerId, Disposition, Filter, NewMessage, Request, Response, Until,
+};
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::future_to_promise;
+
+use super::abort::abortable;
+use super::args::Arg;
+use super::{WebNode, values};
+use crate::error::{Error, Result};
+
+/// The default number of messages in a batch or a listing.
+const LIMIT_DEFAULT: usize = 256;
+
+/// The most messages in a batch. They are all converted in one task.
+const RECEIVE_MAX: usize = 1_024;
+
+impl WebNode {
+    /// Only the wait can be aborted: once messages are leased, they reach the caller.
+    fn request(&self, request: Result<Request>, signal: JsValue) -> Promise {
+        let node = self.node.clone();
+        future_to_promise(async move {
+            node.check_open()?;
+            let request = request?;
+            let is_receive = matches!(request, Request::Receive { .. });
+            let is_single = matches!(request, Request::Status(..) | Request::Cancel(_));
+            Ok(match abortable(signal, node.request(request)).await? {
+                Response::Statuses(mut statuses) if is_single => {
+                    values::send_status(statuses.pop().ok_or_else(Error::closed)?)
+                }
+                // Its consumer was closed.
+                Response::Done if is_receive => js_sys::Array::new().into(),
+                response => values::response(&node, response).await?,
+            })
+        })
+    }
+}
+
+#[wasm_bindgen]
+impl WebNode {
+    /// Puts all of these messages in the outbox or none, and resolves once they are durable.
+    pub fn send(&self, to: JsValue, messages: JsValue) -> Promise {
+        let request = || {
+            let (to, key) = Arg("to", to).peer()?;
+            key.into_iter().for_each(|key| self.node.learn(key));
+            Ok(Request::Send(
+                to,
+                Arg("messages", messages).list(new_message)?,
+            ))
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
+    /// The state of a sent message: `now`, once it is `settled`, or once it is `final`.
+    #[wasm_bindgen(js_name = sendStatus)]
+    pub fn send_status(&self, id: JsValue, until: JsValue, signal: JsValue) -> Promise {
+        let request = || {
+            let choices = [
+                ("now", Until::Now),
+                ("settled", Until::Settled),
+                ("final", Until::Final),
+            ];
+            let until = Arg("until", until).choice(&choices)?;
+            Ok(Request::Status(Arg("id", id).parsed()?, until))
+        };
+        self.request(request(), signal)
+    }
+
+    /// Stops retransmitting a message.
+    pub fn cancel(&self, id: JsValue) -> Promise {
+        let request = Arg("id", id).parsed().map(Request::Cancel);
+        self.request(request, JsValue::UNDEFINED)
+    }
+
+    /// Lists pending messages, or those that ended without delivery.
+    pub fn outbox(&self, options: JsValue) -> Promise {
+        let options = Arg("options", options);
+        let request = || {
+            Ok(Request::ListOutbox {
+                to: options.get("to").optional(Arg::did)?,
+                failed: options.get("failed").optional(Arg::flag)? == Some(true),
+                after: options.get("after").optional(Arg::parsed)?,
+                limit: limit(&options, BATCH_MAX)?,
+            })
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
+    /// The destination's signed receipt for a message that was sent `alone`.
+    pub fn receipt(&self, id: JsValue, signal: JsValue) -> Promise {
+        self.promise((Arg("id", id).parsed(), signal), async |node, id| {
+            Ok(values::bytes(&node.receipt(id).await?))
+        })
+    }
+
+    /// Leases the oldest messages to a consumer.
+    pub fn receive(&self, options: JsValue, signal: JsValue) -> Promise {
+        let options = Arg("options", options);
+        let request = || {
+            Ok(Request::Receive {
+                consumer: ConsumerId(options.get("consumer").number()?),
+                filter: filter(&options)?,
+                limit: limit(&options, RECEIVE_MAX)?,
+                lease_ms: options.get("leaseMs").optional(Arg::number)?,
+                wait: options.get("wait").optional(Arg::flag)? != Some(false),
+            })
+        };
+        self.request(request(), signal)
+    }
+
+    /// Acknowledges messages or returns them to the queue. Resolves to the ids that this did not apply to.
+    pub fn settle(&self, ids: JsValue, how: JsValue, consumer: JsValue) -> Promise {
+        let request = || {
+            let how = Arg("how", how).choice(&[
+                ("ack", Disposition::Ack),
+                ("fail", Disposition::Fail),
+                ("unread", Disposition::Unread),
+                ("retry", Disposition::Retry),
+            ])?;
+            let consumer = Arg("consumer", consumer).optional(Arg::number)?;
+            let ids = Arg("ids", ids).list(Arg::parsed)?;
+            Ok(Request::Settle(ids, how, consumer.map(ConsumerId)))
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
+    /// Ends a consumer's leases and its waiting `receive` calls.
+    #[wasm_bindgen(js_name = closeConsumer)]
+    pub fn close_consumer(&self, consumer: JsValue) -> Promise {
+        let consumer = Arg("consumer", consumer).number().map(ConsumerId);
+        self.request(consumer.map(Request::Close), JsValue::UNDEFINED)
+    }
+
+    /// Lists received messages without their bodies.
+    #[wasm_bindgen(js_name = listQueue)]
+    pub fn list_queue(&self, options: JsValue) -> Promise {
+        let options = Arg("options", options);
+        let request = || {
+            Ok(Request::ListQueue {
+                filter: filter(&options)?,
+                parked: options.get("parked").optional(Arg::flag)? == Some(true),
+                limit: limit(&options, BATCH_MAX)?,
+            })
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
+    /// The depths of the outbox and the receive queue.
+    pub fn stats(&self) -> Promise {
+        self.request(Ok(Request::Stats), JsValue::UNDEFINED)
+    }
+}
+
+fn new_message(arg: &Arg) -> Result<NewMessage> {
+    let mut message = NewMessage::new(arg.get("body").bytes()?);
+    if let Some(namespace) = arg.get("namespace").optional(Arg::text)? {
+        message.namespace = namespace;
+    }
+    message.key = arg.get("key").optional(Arg::text)?;
+    message.file_name = arg.get("fileName").optional(Arg::text)?;
+    message.ttl_ms = (arg.get("ttlMs").optional(Arg::number)?).unwrap_or(message.ttl_ms);
+    message.alone = arg.get("alone").optional(Arg::flag)? == Some(true);
+    Ok(message)
+}
+
+fn filter(options: &Arg) -> Result<Filter> {
+    let mut filter = Filter::default();
+    filter.from = options.get("from").optional(Arg::did)?;
+    filter.namespace = options.get("namespace").optional(Arg::text)?;
+    Ok(filter)
+}
+
+fn limit(options: &Arg, most: usize) -> Result<usize> {
+    let limit = options.get("limit").optional(Arg::number)?;
+    Ok(limit.unwrap_or(LIMIT_DEFAULT).min(most))
+}

@@ -1,0 +1,122 @@
+//! The functions that JavaScript calls. The npm package wraps them, and documents them for users.
+//!
+//! Arguments are read before a call returns, so the caller may reuse its buffers. Calls take effect in order. A
+//! failure is an `Error` with `code` and `fault`.
+
+mod abort;
+mod args;
+mod delivery;
+mod fetch;
+mod groups;
+mod open;
+mod values;
+
+use futures_util::future::LocalBoxFuture;
+use js_sys::Promise;
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::future_to_promise;
+
+use crate::error::{Error, Result};
+use crate::node::Node;
+use abort::abortable;
+use args::Arg;
+use values::{object, text};
+
+pub use fetch::WebFetch;
+pub use open::{delete_node, describe_ticket, open_node};
+
+/// A running node.
+#[wasm_bindgen]
+pub struct WebNode {
+    node: Node,
+    is_new: bool,
+}
+
+impl WebNode {
+    /// A promise for `call`, which is rejected if the arguments are invalid, the node is closed or `signal` fires.
+    fn promise<A: 'static>(
+        &self,
+        (args, signal): (Result<A>, JsValue),
+        call: impl AsyncFnOnce(&Node, A) -> Result<JsValue> + 'static,
+    ) -> Promise {
+        let node = self.node.clone();
+        let call = async move {
+            node.check_open()?;
+            call(&node, args?).await
+        };
+        // One instance of `abortable` serves all calls.
+        let call: LocalBoxFuture<'static, _> = Box::pin(call);
+        future_to_promise(abortable(signal, call))
+    }
+}
+
+#[wasm_bindgen]
+impl WebNode {
+    /// The node's DID.
+    #[wasm_bindgen(getter)]
+    pub fn did(&self) -> String {
+        self.node.identity().key().did().to_string()
+    }
+
+    /// The node's public key, which a group's owner invites.
+    #[wasm_bindgen(getter, js_name = didKey)]
+    pub fn did_key(&self) -> String {
+        self.node.identity().key().to_string()
+    }
+
+    /// The network number.
+    #[wasm_bindgen(getter)]
+    pub fn network(&self) -> u32 {
+        self.node.identity().network.0
+    }
+
+    /// Whether opening created the identity.
+    #[wasm_bindgen(getter)]
+    pub fn created(&self) -> bool {
+        self.is_new
+    }
+
+    /// Links to the node of a ticket, an invitation or a URL, and saves it as a peer.
+    pub fn join(&self, ticket: JsValue, signal: JsValue) -> Promise {
+        let ticket = Arg("ticket", ticket).text();
+        self.promise((ticket, signal), async |node, ticket| {
+            let (did, url) = node.join(&ticket).await?;
+            Ok(object! {"did": text(did), "url": url})
+        })
+    }
+
+    /// Deletes a saved peer and closes its link.
+    pub fn leave(&self, url: JsValue) -> Promise {
+        let url = Arg("url", url).text();
+        self.promise((url, JsValue::UNDEFINED), async |node, url| {
+            Ok(node.leave(&url).await?.into())
+        })
+    }
+
+    /// Opens a direct link through overlay signalling.
+    pub fn connect(&self, peer: JsValue, signal: JsValue) -> Promise {
+        self.promise((Arg("peer", peer).did(), signal), async |node, peer| {
+            node.links.link_to(peer).await.map_err(Error::from)?;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Links, saved peers, membership and counters.
+    pub fn status(&self) -> JsValue {
+        values::status(&self.node)
+    }
+
+    /// Dials the unlinked peers now.
+    pub fn wake(&self) {
+        self.node.links.redial_now();
+    }
+
+    /// Shuts down gracefully, and releases the lock.
+    pub fn close(&self) -> Promise {
+        let node = self.node.clone();
+        future_to_promise(async move {
+            node.close().await;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+}

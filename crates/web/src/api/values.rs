@@ -1,0 +1,263 @@
+//! Turns results into JavaScript values.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use js_sys::{Array, Object, Reflect, Uint8Array};
+use overlane_core::Fault;
+use overlane_delivery::{Depth, QueuedMessage, Response, SendStatus};
+use overlane_peer::groups::{GroupView, Page, Reply};
+use wasm_bindgen::prelude::*;
+
+use crate::error::{Error, Result};
+use crate::node::{Event, Node};
+
+/// The bytes of a body that one task copies.
+const COPY_STEP_BYTES: usize = 4 << 20;
+
+/// A plain object with these fields.
+macro_rules! object {
+    ($($name:literal: $value:expr),* $(,)?) => {
+        $crate::api::values::with_fields(
+            js_sys::Object::new().into(),
+            &[$(($name, wasm_bindgen::JsValue::from($value))),*],
+        )
+    };
+}
+pub(super) use object;
+
+/// A property name. Names are cached, because decoding one costs more than setting the property.
+pub(super) fn key(name: &'static str) -> JsValue {
+    thread_local! {
+        static KEYS: RefCell<BTreeMap<&'static str, JsValue>> = RefCell::default();
+    }
+    KEYS.with_borrow_mut(|keys| keys.entry(name).or_insert_with(|| name.into()).clone())
+}
+
+/// Sets the fields that are not `undefined`.
+pub(super) fn with_fields(object: JsValue, fields: &[(&'static str, JsValue)]) -> JsValue {
+    for (name, value) in fields.iter().filter(|it| !it.1.is_undefined()) {
+        // Setting a field of an ordinary object does not throw.
+        let _ = Reflect::set(&object, &key(name), value);
+    }
+    object
+}
+
+pub(super) fn text(value: impl Display) -> JsValue {
+    value.to_string().into()
+}
+
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "counts and times are below 2^53"
+)]
+pub(super) fn number(value: u64) -> JsValue {
+    (value as f64).into()
+}
+
+pub(super) fn bytes(value: &[u8]) -> JsValue {
+    Uint8Array::from(value).into()
+}
+
+pub(super) fn list<T>(
+    items: impl IntoIterator<Item = T>,
+    value: impl FnMut(T) -> JsValue,
+) -> JsValue {
+    items.into_iter().map(value).collect::<Array>().into()
+}
+
+impl From<Error> for JsValue {
+    fn from(error: Error) -> Self {
+        let fault = match error.fault {
+            Fault::PeerMisbehaved => "peer_misbehaved",
+            Fault::RefusedByBound => "refused_by_bound",
+            Fault::StoreFailedClosed => "store_failed_closed",
+            Fault::Usage => "usage",
+            Fault::Unreachable => "unreachable",
+        };
+        let fields = [("code", error.code.into()), ("fault", fault.into())];
+        with_fields(js_sys::Error::new(&error.message).into(), &fields)
+    }
+}
+
+pub(super) fn event(event: Event) -> JsValue {
+    match event {
+        Event::LinkUp(peer) => object! {"type": "link_up", "peer": text(peer)},
+        Event::LinkDown(peer, reason) => {
+            object! {"type": "link_down", "peer": text(peer), "reason": reason}
+        }
+        Event::DialFailed(url, error) => {
+            object! {"type": "dial_failed", "url": url, "error": error}
+        }
+        Event::Group(group) => object! {"type": "group", "group": text(group)},
+        Event::Closed(error) => object! {"type": "closed", "error": error.map(JsValue::from)},
+    }
+}
+
+pub(super) fn status(node: &Node) -> JsValue {
+    let links = list(node.links.status(), |link| {
+        object! {
+            "peer": text(link.peer),
+            "transport": link.transport,
+        }
+    });
+    let peers = list(node.links.peers(), |peer| {
+        object! {
+            "url": peer.url,
+            "did": peer.did.map(text),
+            "linked": peer.linked,
+            "error": peer.last_error.map(|it| JsValue::from(Error::from(it))),
+        }
+    });
+    let overlay = node.gate().current();
+    let overlay =
+        overlay.map(|it| object! {"owner": text(it.overlay().owner), "admitted": it.is_admitted()});
+    let (refused, unread, reachable) = node
+        .look(|peer, unread| {
+            let refused = peer.counters().refused.iter();
+            let refused = Vec::from_iter(refused.map(|(code, count)| (*code, number(*count))));
+            let leaf = peer.leaf_status();
+            (
+                refused,
+                unread,
+                leaf.is_some_and(|it| !it.registrars.is_empty()),
+            )
+        })
+        .unwrap_or_default();
+    object! {
+        "links": links,
+        "peers": peers,
+        "overlay": overlay,
+        "reachable": reachable,
+        "unread": number(unread),
+        "refused": with_fields(Object::new().into(), &refused),
+        "error": node.failure().map(JsValue::from),
+    }
+}
+
+/// A response of the queues. It takes several tasks if it has a large body.
+pub(super) async fn response(node: &Node, response: Response) -> Result<JsValue> {
+    Ok(match response {
+        Response::Statuses(statuses) => list(statuses, send_status),
+        Response::Messages(messages) => self::messages(node, messages).await?,
+        Response::Ids(ids) => list(ids, text),
+        Response::Stats(stats) => {
+            let depth =
+                |it: Depth| object! {"messages": number(it.messages), "bytes": number(it.bytes)};
+            object! {"outbox": depth(stats.outbox), "queue": depth(stats.queue)}
+        }
+        _ => JsValue::UNDEFINED,
+    })
+}
+
+pub(super) fn send_status(status: SendStatus) -> JsValue {
+    let holds = Some(status.held_by).filter(|it| !it.is_empty());
+    let holds = holds.map(|holds| {
+        list(
+            holds,
+            |it| object! {"did": text(it.by), "untilMs": number(it.until_ms)},
+        )
+    });
+    let object = object! {
+        "id": text(status.id),
+        "to": hex::encode(status.to.0),
+        "state": key(status.state.name()),
+        "final": status.state.is_final(),
+        "duplicate": status.duplicate,
+        "problem": status.problem,
+        "heldBy": holds,
+    };
+    let Some(info) = status.info else {
+        return object;
+    };
+    let fields = [
+        ("namespace", info.namespace.into()),
+        ("fileName", info.file_name.into()),
+        ("bytes", number(info.bytes)),
+        ("ackedBytes", number(info.acked_bytes)),
+    ];
+    with_fields(object, &fields)
+}
+
+async fn messages(node: &Node, messages: Vec<QueuedMessage>) -> Result<JsValue> {
+    let array = Array::new();
+    // Neighbouring messages mostly share these.
+    let (mut from, mut namespace) = (None, None);
+    for message in &messages {
+        let body = match message.body.len() > COPY_STEP_BYTES {
+            true => large_body(node, &message.body).await?,
+            false => bytes(&message.body),
+        };
+        array.push(&object! {
+            "id": text(message.id),
+            "from": cached_text(&mut from, message.from),
+            "body": body,
+            "bytes": number(message.bytes),
+            "namespace": cached_text(&mut namespace, message.namespace()),
+            "fileName": message.file_name(),
+            "attempt": message.attempt,
+            "sealed": message.source.sealed,
+            "mail": message.source.mail.is_some(),
+            "receivedMs": number(message.source.received_ms),
+        });
+    }
+    Ok(array.into())
+}
+
+fn cached_text<T: Display + PartialEq + Copy>(
+    cache: &mut Option<(T, JsValue)>,
+    value: T,
+) -> JsValue {
+    cache.take_if(|it| it.0 != value);
+    cache.get_or_insert_with(|| (value, text(value))).1.clone()
+}
+
+async fn large_body(node: &Node, body: &[u8]) -> Result<JsValue> {
+    let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+    let (array, mut at) = (Uint8Array::new_with_length(length(body)), 0);
+    for step in body.chunks(COPY_STEP_BYTES) {
+        node.yield_now().await?;
+        array.subarray(at, at + length(step)).copy_from(step);
+        at += length(step);
+    }
+    Ok(array.into())
+}
+
+pub(super) fn group_reply(reply: Reply) -> JsValue {
+    match reply {
+        Reply::Group(view) => group(*view),
+        Reply::Groups(views) => list(views, group),
+        Reply::Posted(posts) => list(
+            posts,
+            |it| object! {"id": text(it.id), "seq": it.seq.map(number)},
+        ),
+        _ => JsValue::UNDEFINED,
+    }
+}
+
+fn group(view: GroupView) -> JsValue {
+    object! {
+        "id": text(view.group),
+        "name": view.name,
+        "owner": text(view.owner),
+        "members": list(view.members, text),
+        "hosts": list(view.hosts, text),
+        "member": view.member,
+        "posts": number(view.posts),
+        "waiting": view.waiting,
+    }
+}
+
+pub(super) fn page(page: Page) -> JsValue {
+    let posts = list(page.posts, |post| {
+        object! {
+            "seq": number(post.seq),
+            "id": text(post.id),
+            "author": text(post.author),
+            "writtenMs": number(post.written_ms),
+            "body": post.body.as_deref().map(bytes),
+        }
+    });
+    object! {"posts": posts, "next": page.next.map(number)}
+}

@@ -1,0 +1,40 @@
+//! The one error type that JavaScript sees.
+
+use std::fmt::Display;
+
+use overlane_core::{Coded, Fault};
+
+/// An error of any part of the node, reduced to its code, category and message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Error {
+    pub(crate) code: &'static str,
+    pub(crate) fault: Fault,
+    pub(crate) message: String,
+}
+
+pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
+
+impl Error {
+    pub(crate) fn new(code: &'static str, fault: Fault, message: impl Display) -> Self {
+        Self {
+            code,
+            fault,
+            message: message.to_string(),
+        }
+    }
+
+    /// The caller passed something invalid.
+    pub(crate) fn usage(code: &'static str, message: impl Display) -> Self {
+        Self::new(code, Fault::Usage, message)
+    }
+
+    pub(crate) fn closed() -> Self {
+        Self::usage("node/closed", "the node is closed: open it again")
+    }
+}
+
+impl<E: Coded + Display> From<E> for Error {
+    fn from(error: E) -> Self {
+        Self::new(error.code(), error.fault(), error)
+    }
+}

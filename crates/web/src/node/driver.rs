@@ -1,0 +1,284 @@
+//! Drives the peer and the stores on the page's thread, in short turns.
+//!
+//! The daemon has threads for cryptography and for each store. Here all of it shares one, so the work is cut into
+//! steps, and a turn ends after [`TURN_MS`].
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use futures_channel::mpsc::UnboundedSender;
+use overlane_core::group::GroupId;
+use overlane_core::identity::Signer;
+use overlane_core::replay::Batch;
+use overlane_delivery::{self as delivery, Changes, RequestId};
+use overlane_peer::groups::{self, GroupsError};
+use overlane_peer::{
+    Admission, AskId, Effect, Keeper, Now, Peer, ReceivedReceipt, SealJob, SealTicket, VerifyJob,
+    VerifyTicket,
+};
+use overlane_storage_web::now;
+
+use super::delivery::Requester;
+use super::references::Calls;
+use super::{Event, Node, Reply};
+use crate::error::Error;
+use crate::link::Links;
+use crate::scheduler::Deadline;
+use crate::stores::{Input, Output, Stores};
+
+/// When a turn stops taking steps. The promises that it settled run in the same task, which must stay under 50 ms.
+const TURN_MS: f64 = 6.0;
+
+/// How long a round of the stores takes inputs.
+const ROUND_MS: f64 = 4.0;
+
+/// The most calls that one turn answers.
+const ANSWERS_MAX: usize = 256;
+
+/// Frames whose signatures are checked in one step. Links are not read while this many wait.
+const VERIFY_STEP: usize = 8;
+
+/// Returns whether it is finished.
+type Watcher = Box<dyn FnMut(&Driver) -> bool>;
+
+pub(super) struct Driver {
+    pub(super) peer: Peer,
+    pub(super) stores: Stores,
+    signer: Arc<Signer>,
+    batches: UnboundedSender<Batch>,
+    changes: UnboundedSender<Changes>,
+    verifying: VecDeque<(VerifyTicket, VerifyJob)>,
+    sealing: VecDeque<(SealTicket, SealJob)>,
+    pub(super) requests: BTreeMap<RequestId, Requester>,
+    pub(super) receipts: Vec<(Admission, Reply<ReceivedReceipt>)>,
+    pub(super) saves: BTreeMap<u64, Reply<()>>,
+    pub(super) pings: BTreeMap<AskId, Reply<bool>>,
+    pub(super) group_asks: BTreeMap<groups::AskId, Reply<Result<groups::Reply, GroupsError>>>,
+    pub(super) group_readers: Vec<(GroupId, Reply<()>)>,
+    pub(super) calls: Calls,
+    watchers: Vec<Watcher>,
+    pub(super) events: Vec<Event>,
+    /// Calls answered in this turn.
+    answers: usize,
+    failure: Option<Error>,
+}
+
+impl Node {
+    /// One task of the page.
+    pub(super) fn turn(&self) {
+        let shared = &self.shared;
+        shared.scheduler.begin();
+        let mut slot = shared.driver.borrow_mut();
+        let Some(driver) = slot.as_mut() else { return };
+        driver.sign_with(shared.current_signer());
+        let has_more = driver.run(self);
+        driver.run_watchers();
+        let due_ms = if has_more { 0 } else { driver.due_ms() };
+        shared.scheduler.wake_at(due_ms, now().steady_ms);
+        let (events, failure) = (std::mem::take(&mut driver.events), driver.failure.take());
+        drop(slot);
+        if let Some(failure) = failure {
+            self.stop(failure);
+        }
+        events.into_iter().for_each(&shared.on_event);
+    }
+}
+
+impl Driver {
+    pub(super) fn new(
+        (peer, stores): (Peer, Stores),
+        signer: Arc<Signer>,
+        (batches, changes): (UnboundedSender<Batch>, UnboundedSender<Changes>),
+    ) -> Self {
+        Self {
+            peer,
+            stores,
+            signer,
+            batches,
+            changes,
+            verifying: VecDeque::new(),
+            sealing: VecDeque::new(),
+            requests: BTreeMap::new(),
+            receipts: Vec::new(),
+            saves: BTreeMap::new(),
+            pings: BTreeMap::new(),
+            group_asks: BTreeMap::new(),
+            group_readers: Vec::new(),
+            calls: Calls::default(),
+            watchers: Vec::new(),
+            events: Vec::new(),
+            answers: 0,
+            failure: None,
+        }
+    }
+
+    /// Whether nothing is on its way to a database.
+    pub(super) fn is_durable(&self) -> bool {
+        self.stores.is_idle() && self.peer.is_durable() && self.sealing.is_empty()
+    }
+
+    pub(super) fn watch<T: 'static>(
+        &mut self,
+        check: impl Fn(&Self) -> Option<T> + 'static,
+        reply: Reply<T>,
+    ) {
+        let mut reply = Some(reply);
+        self.watchers.push(Box::new(move |driver| {
+            if let Some(value) = check(driver)
+                && let Some(reply) = reply.take()
+            {
+                let _ = reply.send(value);
+            }
+            reply.as_ref().is_none_or(Reply::is_canceled)
+        }));
+    }
+
+    fn run_watchers(&mut self) {
+        let mut watchers = std::mem::take(&mut self.watchers);
+        watchers.retain_mut(|watcher| !watcher(self));
+        self.watchers = watchers;
+    }
+
+    fn sign_with(&mut self, signer: Arc<Signer>) {
+        if !Arc::ptr_eq(&signer, &self.signer) && self.peer.rotate(Arc::clone(&signer)) {
+            self.stores.sign_with(Arc::clone(&signer));
+            self.signer = signer;
+        }
+    }
+
+    fn due_ms(&self) -> u64 {
+        let due = [self.peer.poll_timeout(), self.stores.poll_timeout()];
+        due.into_iter().flatten().min().unwrap_or(u64::MAX)
+    }
+
+    /// Takes steps until the turn is over. Returns whether more are left.
+    fn run(&mut self, node: &Node) -> bool {
+        let (deadline, links) = (Deadline::after(TURN_MS), &node.links);
+        self.answers = 0;
+        for command in node.shared.commands.take() {
+            command(self);
+        }
+        let started = now();
+        if self
+            .peer
+            .poll_timeout()
+            .is_some_and(|it| it <= started.steady_ms)
+        {
+            self.peer.handle_timeout(started);
+        }
+        // A write starts as early as possible, so that the disk works while this thread does.
+        self.round(started);
+        loop {
+            let now = now();
+            self.do_effects(node, now);
+            if self.failure.is_some() || !deadline.has_time() || self.answers >= ANSWERS_MAX {
+                return true;
+            }
+            if !self.step(links, now) && !self.round(now) {
+                return false;
+            }
+        }
+    }
+
+    /// Does a small piece of work, if there is any. Work that is further along goes first.
+    fn step(&mut self, links: &Links, now: Now) -> bool {
+        if let Some(output) = self.stores.poll_output() {
+            self.handle_output(output, now);
+        } else if let Some((ticket, job)) = self.sealing.pop_front() {
+            self.peer.handle_sealed(ticket, job.run(), now);
+        } else if self.verifying.len() >= VERIFY_STEP || !links.feed(&mut self.peer, now) {
+            let count = self.verifying.len().min(VERIFY_STEP);
+            if count == 0 {
+                return false;
+            }
+            let (tickets, jobs): (Vec<_>, Vec<_>) = self.verifying.drain(..count).unzip();
+            for (ticket, result) in tickets.into_iter().zip(VerifyJob::run_batch(jobs)) {
+                self.peer.handle_verified(ticket, result, now);
+            }
+        }
+        true
+    }
+
+    /// Runs a round of the stores. Returns whether it may have left something to do.
+    fn round(&mut self, now: Now) -> bool {
+        let is_due = self
+            .stores
+            .poll_timeout()
+            .is_some_and(|it| it <= now.steady_ms);
+        let deadline = Deadline::after(ROUND_MS);
+        if let Some(changes) = self.stores.round(now, || deadline.has_time()) {
+            // The writer ends only when the node stops.
+            let _ = self.changes.unbounded_send(changes);
+        }
+        if let Some(error) = self.stores.failure() {
+            self.failure = Some(error.clone().into());
+        }
+        is_due
+    }
+
+    fn handle_output(&mut self, output: Output, now: Now) {
+        match output {
+            Output::Queues(delivery::Output::Action(action)) => {
+                self.peer.handle_queue_action(action, now);
+            }
+            Output::Queues(delivery::Output::Response(id, response)) => {
+                self.answers += 1;
+                self.respond(id, response);
+            }
+            Output::Mail(told) => self.peer.handle_kept(told, now),
+            Output::Groups(effect) => self.do_group_effect(effect, now),
+            Output::References(id) => self.peer.handle_committed(id, Ok(()), now),
+            Output::Saved(id) => {
+                let _ = self.saves.remove(&id).map(|reply| reply.send(()));
+            }
+        }
+    }
+
+    fn do_effects(&mut self, node: &Node, now: Now) {
+        while let Some(effect) = self.peer.poll_effect() {
+            if let Some(effect) = node.links.handle_effect(&mut self.peer, effect, now) {
+                self.do_effect(node, effect, now);
+            }
+        }
+        while let Some(input) = self.peer.poll_queue_input() {
+            self.stores.push(Input::Queues(input));
+        }
+    }
+
+    fn do_effect(&mut self, node: &Node, effect: Effect, now: Now) {
+        match effect {
+            Effect::Verify { ticket, job } => self.verifying.push_back((ticket, job)),
+            Effect::Seal { ticket, job } => self.sealing.push_back((ticket, job)),
+            Effect::Write(batch) => drop(self.batches.unbounded_send(batch)),
+            Effect::Commit(commit) => self.stores.push(Input::References(commit)),
+            Effect::Keep(work) => self.stores.push(Input::Mail(work)),
+            Effect::Keeper(Keeper::Groups, heard) => self.stores.push(Input::Heard(heard)),
+            Effect::References(effect) => self.do_reference_effect(node, effect, now),
+            // Messages go to the receive queue, and a tab accepts no Noise sessions.
+            Effect::Dispatch { place, .. } | Effect::InSession { place, .. } => {
+                self.peer.handle_dispatch_taken(place, now);
+            }
+            Effect::Asked { id, result } => {
+                let _ = self.pings.remove(&id).map(|it| it.send(result.is_ok()));
+            }
+            Effect::Receipt { of, receipt } => {
+                for (_, reply) in self.receipts.extract_if(.., |it| it.0 == of) {
+                    let _ = reply.send(receipt.clone());
+                }
+            }
+            Effect::Event(event) => self.observe(event),
+            // The links took theirs, and the rest answer calls that a tab does not make.
+            _ => {}
+        }
+    }
+
+    fn observe(&mut self, event: overlane_peer::Event) {
+        use overlane_peer::Event::{LinkDown, LinkUp, StoreFailed};
+        match event {
+            LinkUp { peer, .. } => self.events.push(Event::LinkUp(peer)),
+            LinkDown { peer, reason, .. } => self.events.push(Event::LinkDown(peer, reason)),
+            StoreFailed { error } => self.failure = Some(error.into()),
+            _ => {}
+        }
+    }
+}

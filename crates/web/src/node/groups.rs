@@ -1,0 +1,122 @@
+//! Requests about groups.
+
+use overlane_core::Fault;
+use overlane_core::group::GroupId;
+use overlane_peer::groups::{Ask, AskId, Effect, GroupEvent, GroupTicket, Page, Reply};
+use overlane_peer::{Keeper, Now};
+
+use super::{Driver, Event, Node};
+use crate::error::{Error, Result};
+use crate::stores::Input;
+
+/// The most groups of a tab, which holds their posts in memory.
+const GROUPS_MAX: usize = 32;
+
+impl Driver {
+    pub(super) fn do_group_effect(&mut self, effect: Effect, now: Now) {
+        match effect {
+            Effect::Say { to, data } => self.peer.say_for(Keeper::Groups, to, data, now),
+            Effect::Taken => self.peer.handle_keeper_took(Keeper::Groups, now),
+            Effect::Answer(id, answer) => {
+                let _ = self.group_asks.remove(&id).map(|it| it.send(answer));
+            }
+            Effect::Event(
+                GroupEvent::Kept { group, .. }
+                | GroupEvent::PostRefused { group, .. }
+                | GroupEvent::Complete { group, .. }
+                | GroupEvent::Keys { group }
+                | GroupEvent::Roster { group, .. },
+            ) => self.group_changed(group),
+            // Every later request fails with the cause.
+            Effect::Failed { .. } => {
+                for (_, reader) in self.group_readers.drain(..) {
+                    let _ = reader.send(());
+                }
+            }
+        }
+    }
+
+    fn group_changed(&mut self, group: GroupId) {
+        for (_, reader) in self.group_readers.extract_if(.., |it| it.0 == group) {
+            let _ = reader.send(());
+        }
+        if !self.events.contains(&Event::Group(group)) {
+            self.events.push(Event::Group(group));
+        }
+    }
+}
+
+impl Node {
+    pub(crate) async fn ask_groups(&self, ask: Ask) -> Result<Reply> {
+        let id = AskId(self.shared.next_id());
+        let answer = self.ask(move |driver, reply| {
+            driver.group_asks.insert(id, reply);
+            driver.stores.push(Input::Groups(id, ask));
+        });
+        Ok(answer.await??)
+    }
+
+    /// Joins a group. A tab without a network joins that of the ticket's node first.
+    pub(crate) async fn join_group(
+        &self,
+        ticket: GroupTicket,
+        name: Option<String>,
+    ) -> Result<Reply> {
+        let (found, own) = (ticket.network, self.identity().network);
+        if found != own {
+            let message =
+                format_args!("the group is on network {found}, but this node is on network {own}");
+            return Err(Error::usage("api/group_of_other_network", message));
+        }
+        if matches!(self.ask_groups(Ask::Numbers).await?, Reply::Numbers(it) if it.groups >= GROUPS_MAX)
+        {
+            let message = format_args!("too many groups (limit {GROUPS_MAX}): leave one first");
+            return Err(Error::new("group/full", Fault::RefusedByBound, message));
+        }
+        if let Some(url) = &ticket.url {
+            let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
+            let has_peers = !self.links.peers().is_empty();
+            if !has_peers || !self.ping(host).await? {
+                match self.join(url).await {
+                    Err(error) if !has_peers => return Err(error),
+                    // The host may come online in the network that this node has.
+                    _ => {}
+                }
+            }
+        }
+        self.ask_groups(Ask::Join { ticket, name }).await
+    }
+
+    pub(crate) async fn leave_group(&self, group: GroupId) -> Result {
+        self.ask_groups(Ask::Leave { group }).await?;
+        self.shared.post(move |it| it.group_changed(group));
+        Ok(())
+    }
+
+    /// Reads stored posts. With `wait`, the page has no gaps and at least one post.
+    pub(crate) async fn read_group(
+        &self,
+        group: GroupId,
+        (from, most): (u64, usize),
+        wait: bool,
+    ) -> Result<Page> {
+        loop {
+            // Subscribes before it reads, so that it misses no change.
+            let changed = self.shared.ask(move |driver, reply| {
+                driver.group_readers.retain(|it| !it.1.is_canceled());
+                driver.group_readers.push((group, reply));
+            });
+            let read = Ask::Read {
+                group,
+                from,
+                most,
+                complete: wait,
+            };
+            match self.ask_groups(read).await? {
+                Reply::Page(page) if wait && page.posts.is_empty() => self.answer(changed).await?,
+                Reply::Page(page) => return Ok(page),
+                _ => return Err(Error::closed()),
+            }
+        }
+    }
+}

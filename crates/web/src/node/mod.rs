@@ -1,0 +1,252 @@
+//! A running node: the handle that the API calls, and the driver behind it.
+//!
+//! The handle never touches the state machines. It posts closures to the driver, which runs them in order in its next
+//! turn. Destructors and callbacks from JavaScript are therefore safe at any time.
+//!
+//! A failed write stops the whole node, because its images in memory are then ahead of the database. Opening it again
+//! is the same recovery as after a killed tab.
+
+mod delivery;
+mod driver;
+mod fetch;
+mod groups;
+mod open;
+mod peers;
+mod references;
+mod writers;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_channel::oneshot;
+use futures_util::future::LocalBoxFuture;
+use overlane_core::group::GroupId;
+use overlane_core::identity::Signer;
+use overlane_core::{Did, Fault};
+use overlane_peer::Peer;
+use overlane_peer::driver::is_rotation_due;
+use overlane_peer::membership::Gate;
+use overlane_storage_web::now;
+use wasm_bindgen_futures::spawn_local;
+
+use crate::error::{Error, Result};
+use crate::identity::Identity;
+use crate::link::platform::{self, timeout};
+use crate::link::{Host, JoinError, Links};
+use crate::scheduler::Scheduler;
+use crate::stores::Input;
+use driver::Driver;
+pub(crate) use fetch::Fetch;
+pub(crate) use open::Options;
+
+/// How long closing waits for neighbours to be notified, and then for writes in flight.
+const CLOSE_STEP_MS: u64 = 2_000;
+
+/// What the application can watch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Event {
+    LinkUp(Did),
+    LinkDown(Did, String),
+    /// A saved peer at this URL could not be dialled, and will be retried.
+    DialFailed(String, Error),
+    /// A group has new posts or a new roster.
+    Group(GroupId),
+    /// The node has released its stores, because of this error if it failed.
+    Closed(Option<Error>),
+}
+
+type Command = Box<dyn FnOnce(&mut Driver)>;
+
+/// Takes the answer to a call. Dropping it fails the call with the reason that the node stopped.
+type Reply<T> = oneshot::Sender<T>;
+
+/// A handle to a node. The node runs until it is closed or fails, even without a handle.
+#[derive(Clone)]
+pub(crate) struct Node {
+    shared: Rc<Shared>,
+    pub(crate) links: Links,
+}
+
+struct Shared {
+    identity: Identity,
+    signer: RefCell<Arc<Signer>>,
+    gate: Gate,
+    /// `None` once the node has stopped.
+    driver: RefCell<Option<Driver>>,
+    commands: RefCell<VecDeque<Command>>,
+    scheduler: Scheduler,
+    next_id: Cell<u64>,
+    is_closing: Cell<bool>,
+    /// Why the node stopped, if it did.
+    stopped: RefCell<Option<Error>>,
+    /// Callers that wait for the stores to be released; `None` once they are.
+    releases: RefCell<Option<Vec<Reply<()>>>>,
+    /// The URLs that are redialled, and why.
+    kept: RefCell<BTreeMap<String, peers::Kept>>,
+    on_event: Box<dyn Fn(Event)>,
+}
+
+impl Shared {
+    /// The current delegatee. It is rotated here, so that a tab that wakes never signs with an expired one.
+    fn current_signer(&self) -> Arc<Signer> {
+        let (mut signer, wall_ms) = (self.signer.borrow_mut(), now().wall_ms);
+        if is_rotation_due(signer.delegation().life(), wall_ms)
+            && let Ok(next) = random().and_then(|seed| self.identity.delegate(seed.into(), wall_ms))
+        {
+            *signer = next;
+        }
+        Arc::clone(&signer)
+    }
+
+    fn next_id(&self) -> u64 {
+        self.next_id.replace(self.next_id.get() + 1)
+    }
+
+    fn post(&self, command: impl FnOnce(&mut Driver) + 'static) {
+        if self.stopped.borrow().is_none() {
+            self.commands.borrow_mut().push_back(Box::new(command));
+            self.scheduler.wake();
+        }
+    }
+
+    fn ask<T: 'static>(
+        &self,
+        command: impl FnOnce(&mut Driver, Reply<T>) + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (reply, answer) = oneshot::channel();
+        self.post(move |driver| command(driver, reply));
+        answer
+    }
+
+    fn save(&self, name: String, value: Option<Vec<u8>>) -> oneshot::Receiver<()> {
+        let id = self.next_id();
+        self.ask(move |driver, reply| {
+            driver.saves.insert(id, reply);
+            driver.stores.push(Input::Setting(id, name, value));
+        })
+    }
+}
+
+impl Host for Shared {
+    fn signer(&self) -> Signer {
+        Signer::clone(&self.current_signer())
+    }
+
+    fn wake(&self) {
+        self.scheduler.wake();
+    }
+
+    fn save_membership(&self, bytes: Vec<u8>) -> LocalBoxFuture<'static, Result<(), String>> {
+        let saved = self.save(open::MEMBERSHIP.to_owned(), Some(bytes));
+        Box::pin(async { saved.await.map_err(|_| Error::closed().message) })
+    }
+
+    fn dial_failed(&self, url: &str, error: &JoinError) {
+        let event = Event::DialFailed(url.to_owned(), error.clone().into());
+        self.post(|driver| driver.events.push(event));
+    }
+}
+
+/// Secret random bytes.
+fn random() -> Result<[u8; 32]> {
+    platform::random().map_err(|cause| Error::new("node/random", Fault::Usage, cause))
+}
+
+impl Node {
+    pub(crate) fn identity(&self) -> &Identity {
+        &self.shared.identity
+    }
+
+    pub(crate) fn gate(&self) -> &Gate {
+        &self.shared.gate
+    }
+
+    /// Fails once the node is closing or has stopped.
+    pub(crate) fn check_open(&self) -> Result {
+        match self.shared.is_closing.get() {
+            true => Err(self.stop_reason()),
+            false => Ok(()),
+        }
+    }
+
+    /// Why the node stopped, unless it was closed or still runs.
+    pub(crate) fn failure(&self) -> Option<Error> {
+        Some(self.stop_reason()).filter(|it| *it != Error::closed())
+    }
+
+    fn stop_reason(&self) -> Error {
+        let stopped = self.shared.stopped.borrow().clone();
+        stopped.unwrap_or_else(Error::closed)
+    }
+
+    /// Shows the peer and the number of unacknowledged messages, unless the node has stopped.
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&Peer, u64) -> T) -> Option<T> {
+        let driver = self.shared.driver.try_borrow().ok()?;
+        driver.as_ref().map(|it| look(&it.peer, it.stores.unread()))
+    }
+
+    async fn answer<T>(&self, answer: oneshot::Receiver<T>) -> Result<T> {
+        answer.await.map_err(|_| self.stop_reason())
+    }
+
+    async fn ask<T: 'static>(
+        &self,
+        command: impl FnOnce(&mut Driver, Reply<T>) + 'static,
+    ) -> Result<T> {
+        self.answer(self.shared.ask(command)).await
+    }
+
+    /// Waits until `check` returns a value. It runs after every turn of the driver.
+    async fn until<T: 'static>(&self, check: impl Fn(&Driver) -> Option<T> + 'static) -> Result<T> {
+        self.ask(|driver, reply| driver.watch(check, reply)).await
+    }
+
+    /// Continues in a later task of the page.
+    pub(crate) async fn yield_now(&self) -> Result {
+        self.until(|_| Some(())).await
+    }
+
+    /// Finishes the calls made so far, closes the links and releases the stores.
+    pub(crate) async fn close(&self) {
+        if !self.shared.is_closing.replace(true) {
+            self.shared.post(|driver| driver.stores.push(Input::Close));
+            let is_durable = |it: &Driver| it.is_durable().then_some(());
+            timeout(CLOSE_STEP_MS, self.until(is_durable)).await;
+            self.shared.post(|driver| driver.peer.leave_ring(now()));
+            let has_left = self.until(|it| it.peer.has_left().then_some(()));
+            timeout(CLOSE_STEP_MS, has_left).await;
+            self.links.shutdown().await;
+            // Nothing arrives any more, so only the disk can delay this.
+            let _ = self.until(is_durable).await;
+            self.stop(Error::closed());
+        }
+        let (reply, released) = oneshot::channel();
+        match &mut *self.shared.releases.borrow_mut() {
+            Some(releases) => releases.push(reply),
+            None => return,
+        }
+        let _ = released.await;
+    }
+
+    /// Drops the driver, which fails every pending call with `reason` and ends the writers.
+    fn stop(&self, reason: Error) {
+        let shared = &self.shared;
+        if shared.stopped.borrow().is_some() {
+            return;
+        }
+        shared.stopped.replace(Some(reason));
+        shared.is_closing.set(true);
+        shared.scheduler.stop();
+        drop((shared.driver.take(), shared.commands.take()));
+        let links = self.links.clone();
+        spawn_local(async move { links.shutdown().await });
+    }
+
+    /// The writers have closed the databases and released the lock.
+    fn handle_released(&self) {
+        drop(self.shared.releases.take());
+        (self.shared.on_event)(Event::Closed(self.failure()));
+    }
+}

@@ -1,0 +1,190 @@
+//! Opens a node: takes the lock, reads both databases, and starts the driver.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_channel::mpsc::unbounded;
+use overlane_core::identity::Signer;
+use overlane_core::store::{Scan, StoreError};
+use overlane_core::{Fault, NetworkId};
+use overlane_delivery::QueueLimits;
+use overlane_peer::groups::Own;
+use overlane_peer::membership::{Gate, Membership};
+use overlane_peer::policy::Policies;
+use overlane_peer::refs::{self, References};
+use overlane_peer::{Keeper, Limits, Peer};
+use overlane_storage_web::{WebConfig, WebStore, WebTable, now};
+use wasm_bindgen_futures::spawn_local;
+use zeroize::Zeroizing;
+
+use super::{Driver, Event, Node, Shared, peers, random, writers};
+use crate::error::{Error, Result};
+use crate::identity::Identity;
+use crate::link::{LinkOptions, Links};
+use crate::scheduler::Scheduler;
+use crate::stores::{Image, Setup, Stores, setting_key};
+
+/// The setting that holds the account's Ed25519 secret, then its network as four big-endian bytes.
+const IDENTITY: &str = "identity";
+
+/// The setting that holds the membership of a private overlay.
+pub(super) const MEMBERSHIP: &str = "membership";
+
+const DEFAULT_NETWORK: NetworkId = NetworkId(1);
+
+/// The memory for reassembling large transactions that did not come from an outbox.
+const CHUNKS_MAX_BYTES: u64 = 64 << 20;
+
+pub(crate) struct Options {
+    pub(crate) name: String,
+    /// `None` accepts the network of an existing identity.
+    pub(crate) network: Option<NetworkId>,
+    pub(crate) lock_wait_ms: u32,
+    pub(crate) limits: QueueLimits,
+    pub(crate) links: LinkOptions,
+    pub(crate) on_event: Box<dyn Fn(Event)>,
+}
+
+impl Node {
+    /// Also returns whether the identity is new.
+    pub(crate) async fn open(options: Options) -> Result<(Self, bool)> {
+        let config = WebConfig {
+            lock_wait_ms: options.lock_wait_ms,
+            ..WebConfig::default()
+        };
+        let mut store = WebStore::open(&options.name, config).await?;
+        let mut table = store.open_table(&options.name).await?;
+        let mut image = Image::default();
+        table.read(|row| image.restore(row)).await?;
+        let saved = image.settings.remove(IDENTITY).map(Zeroizing::new);
+        let identity = match &saved {
+            Some(saved) => load_identity(saved, options.network, &store).await?,
+            None => create_identity(options.network, &mut store, &mut table).await?,
+        };
+        let gate = Gate::default();
+        if let Some(membership) = image.settings.get(MEMBERSHIP) {
+            gate.publish(Membership::from_bytes(membership)?);
+        }
+        let urls = peers::saved_urls(&image);
+        let signer = identity.delegate(random()?.into(), now().wall_ms)?;
+        let rows = (store.scan().await?, image);
+        let machines = restore(rows, (&identity, &signer), &gate, options.limits)?;
+
+        let ((batches, batches_in), (changes, changes_in)) = (unbounded(), unbounded());
+        let driver = Driver::new(machines, Arc::clone(&signer), (batches, changes));
+        let scheduler = Scheduler::new().map_err(|_| {
+            Error::new(
+                "node/broken",
+                Fault::Usage,
+                "the page has no MessageChannel",
+            )
+        })?;
+        let shared = Rc::new(Shared {
+            identity,
+            signer: RefCell::new(signer),
+            gate: gate.clone(),
+            driver: RefCell::new(Some(driver)),
+            commands: RefCell::default(),
+            scheduler,
+            next_id: Cell::default(),
+            is_closing: Cell::default(),
+            stopped: RefCell::default(),
+            releases: RefCell::new(Some(Vec::new())),
+            kept: RefCell::default(),
+            on_event: options.on_event,
+        });
+        let links = Links::new(options.links, gate, Rc::clone(&shared) as _)?;
+        let node = Self { shared, links };
+        let running = node.clone();
+        node.shared.scheduler.start(move || running.turn());
+        spawn_local(writers::run(
+            node.clone(),
+            (store, table),
+            (batches_in, changes_in),
+        ));
+        node.redial_saved(urls);
+        Ok((node, saved.is_none()))
+    }
+}
+
+async fn create_identity(
+    network: Option<NetworkId>,
+    store: &mut WebStore,
+    table: &mut WebTable,
+) -> Result<Identity> {
+    let (secret, network) = (
+        Zeroizing::new(random()?),
+        network.unwrap_or(DEFAULT_NETWORK),
+    );
+    let row = [&secret[..], &network.0.to_be_bytes()].concat();
+    let identity = Identity::new(secret, network)?;
+    // In this order, a saved identity always finds its mark, unless its replay records were deleted.
+    store.set_owner(identity.key().did()).await?;
+    let changes = [(setting_key(IDENTITY), Some(row))];
+    table.write(changes.into()).await?;
+    Ok(identity)
+}
+
+async fn load_identity(
+    saved: &[u8],
+    wanted: Option<NetworkId>,
+    store: &WebStore,
+) -> Result<Identity> {
+    let parts = saved.split_first_chunk::<32>();
+    let parts = parts.and_then(|(secret, network)| Some((*secret, network.try_into().ok()?)));
+    let (secret, network) = parts.ok_or_else(|| StoreError::Damaged {
+        path: "the node's database".to_owned(),
+        cause: "cannot decode the identity".to_owned(),
+    })?;
+    let network = NetworkId(u32::from_be_bytes(network));
+    if let Some(wanted) = wanted.filter(|it| *it != network) {
+        let message = format_args!(
+            "this node is on network {network}, not {wanted}: open a node with another name"
+        );
+        return Err(Error::usage("ticket/other_network", message));
+    }
+    let identity = Identity::new(secret.into(), network)?;
+    store.check_owner(identity.key().did()).await?;
+    Ok(identity)
+}
+
+/// The state machines, wired as in the daemon.
+fn restore(
+    (scan, mut image): (Scan, Image),
+    (identity, signer): (&Identity, &Arc<Signer>),
+    gate: &Gate,
+    limits: QueueLimits,
+) -> Result<(Peer, Stores)> {
+    let now = now();
+    let policies = Policies::default().holding_mail(false);
+    let policies = policies.in_overlay(gate.clone());
+    let rows = std::mem::take(&mut image.references);
+    let references = References::open(signer.did(), refs::limits(), &rows, now)?;
+    let setup = Setup {
+        own: Own {
+            signer: Arc::clone(signer),
+            secret: identity.group_secret(),
+            seed: random()?.into(),
+        },
+        policies: policies.clone(),
+        limits,
+        queue_seed: random()?,
+    };
+    let (stores, receiptable) = Stores::open(image, setup, now)?;
+
+    let mut peer = Peer::new(Arc::clone(signer), Some(scan), now);
+    peer.carry(references, random()?);
+    peer.open_inbox(random()?, now);
+    peer.attach_keeper(Keeper::Groups, random()?);
+    peer.attach_queues(receiptable, random()?, now);
+    peer.set_limits(&Limits {
+        chunks_max_bytes: CHUNKS_MAX_BYTES,
+        ..Limits::default()
+    });
+    peer.open_with(Arc::new(identity.sealing()?));
+    peer.ask_policy(policies);
+    peer.name_own_messages(random()?);
+    peer.join_as_leaf(random()?, now);
+    Ok((peer, stores))
+}

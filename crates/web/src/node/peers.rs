@@ -1,0 +1,142 @@
+//! Joins a network, and remembers whom to dial at the next start.
+
+use overlane_core::identity::AccountKey;
+use overlane_core::{Did, Fault};
+use overlane_peer::{Ask, AskId};
+use overlane_storage_web::now;
+
+use super::{Driver, Node};
+use crate::error::{Error, Result};
+use crate::link::Joined;
+use crate::link::platform::timeout;
+use crate::stores::Image;
+
+/// A setting with this prefix and a URL saves that peer. Its value is empty.
+const PEER_PREFIX: &str = "peer/";
+
+/// How long a linked node may take to accept this one as a leaf.
+const ACCEPT_MS: u64 = 15_000;
+
+/// The reasons to stay linked to a URL.
+#[derive(Debug, Default)]
+pub(super) struct Kept {
+    is_saved: bool,
+    dials: usize,
+}
+
+/// Keeps a link for as long as it lives.
+pub(super) struct Dialled {
+    node: Node,
+    pub(super) joined: Joined,
+}
+
+impl Drop for Dialled {
+    fn drop(&mut self) {
+        self.node.change_kept(&self.joined.url, |it| it.dials -= 1);
+    }
+}
+
+pub(super) fn saved_urls(image: &Image) -> Vec<String> {
+    let names = image.settings.keys();
+    let urls = names.filter_map(|name| name.strip_prefix(PEER_PREFIX));
+    urls.map(str::to_owned).collect()
+}
+
+impl Driver {
+    pub(super) fn is_linked(&self, peer: Did) -> bool {
+        self.peer.links().any(|(_, linked)| linked == peer)
+    }
+
+    /// Whether this node can use the network now that it is linked to `dialled`, or the code of that node's refusal.
+    fn acceptance(&self, dialled: Did) -> Option<Result<(), &'static str>> {
+        let status = self.peer.leaf_status()?;
+        match status.refused.iter().find(|it| it.0 == dialled) {
+            Some((_, code)) => Some(Err(code)),
+            None => status.gateway.map(|_| Ok(())),
+        }
+    }
+}
+
+impl Node {
+    /// Links to the node of a ticket, an invitation or a URL, and saves it as a peer.
+    pub(crate) async fn join(&self, text: &str) -> Result<(Did, String)> {
+        let dialled = self.dial(text).await?;
+        let (peer, url) = (dialled.joined.peer, dialled.joined.url.clone());
+        let accepted = timeout(ACCEPT_MS, self.until(move |it| it.acceptance(peer))).await;
+        if let Err(code) = accepted.unwrap_or(Ok(Err("ring/no_answer")))? {
+            let remedy = match code {
+                "leaf/unsupported" => "upgrade it, or join through another node",
+                _ => "retry later, or join through another node",
+            };
+            let message = format_args!("{url} did not accept this tab as a leaf: {remedy}");
+            return Err(Error::new(code, Fault::Unreachable, message));
+        }
+        let saved = self.shared.save(setting(&url), Some(Vec::new()));
+        self.change_kept(&url, |it| it.is_saved = true);
+        self.answer(saved).await?;
+        Ok((peer, url))
+    }
+
+    /// Deletes a saved peer and closes its link. Returns whether it was saved.
+    pub(crate) async fn leave(&self, url: &str) -> Result<bool> {
+        if !self
+            .shared
+            .kept
+            .borrow()
+            .get(url)
+            .is_some_and(|it| it.is_saved)
+        {
+            return Ok(false);
+        }
+        self.change_kept(url, |it| it.is_saved = false);
+        self.answer(self.shared.save(setting(url), None)).await?;
+        Ok(true)
+    }
+
+    /// Notes a public key, so that the first message can be sealed while its node is offline.
+    pub(crate) fn learn(&self, key: AccountKey) {
+        self.shared.post(move |it| it.peer.learn(&key, now()));
+    }
+
+    pub(super) fn redial_saved(&self, urls: Vec<String>) {
+        for url in urls {
+            self.change_kept(&url, |it| it.is_saved = true);
+            // It was dialled from this origin before.
+            let _ = self.links.keep(&url);
+        }
+    }
+
+    pub(super) async fn dial(&self, text: &str) -> Result<Dialled> {
+        let joined = self.links.join(text).await;
+        let joined = joined.map_err(|error| self.failure().unwrap_or_else(|| error.into()))?;
+        self.change_kept(&joined.url, |it| it.dials += 1);
+        let node = self.clone();
+        Ok(Dialled { node, joined })
+    }
+
+    /// Whether `peer` answers through the overlay.
+    pub(super) async fn ping(&self, peer: Did) -> Result<bool> {
+        let id = AskId(self.shared.next_id());
+        self.ask(move |driver, reply| {
+            driver.pings.insert(id, reply);
+            driver.peer.ask(id, Ask::Ping(peer), now());
+        })
+        .await
+    }
+
+    /// Changes the reasons to stay linked to `url`, and closes its link if none is left.
+    fn change_kept<T>(&self, url: &str, change: impl FnOnce(&mut Kept) -> T) -> T {
+        let mut all = self.shared.kept.borrow_mut();
+        let kept = all.entry(url.to_owned()).or_default();
+        let result = change(kept);
+        if !kept.is_saved && kept.dials == 0 {
+            all.remove(url);
+            self.links.forget(url);
+        }
+        result
+    }
+}
+
+fn setting(url: &str) -> String {
+    format!("{PEER_PREFIX}{url}")
+}

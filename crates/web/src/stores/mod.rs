@@ -1,0 +1,245 @@
+//! The state machines that block on their stores, run over images in memory.
+//!
+//! IndexedDB cannot block. So the outbox, the receive queue, mail and groups read from memory, and their commits are
+//! only recorded. A round gives them their inputs, and returns all recorded changes as one transaction.
+//!
+//! Invariant: no output of a round is released before its transaction is complete, and no round starts before that.
+//! To the rest of the node, the stores therefore behave like blocking ones on a thread of their own.
+
+mod image;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use overlane_core::identity::Signer;
+use overlane_core::store::StoreError;
+use overlane_core::transaction::Message;
+use overlane_core::{Did, Fault, TransactionDigest};
+use overlane_delivery::{self as delivery, Changes, QueueLimits, Queues, Request, RequestId};
+use overlane_peer::groups::{self, Groups, Own};
+use overlane_peer::inbox::{Keeper, Told, Work};
+use overlane_peer::policy::Policies;
+use overlane_peer::refs::{Commit, CommitId};
+use overlane_peer::{Heard, Now};
+use overlane_relay::inbox::bounds::INBOX_MAILS;
+use overlane_relay::log::{LogImage, Retention};
+
+use crate::error::{Error, Result};
+pub(crate) use image::{Image, setting_key};
+use image::{Journal, QueueImage, Table};
+
+/// The default budget of the outbox, and of the receive queue. One sender may fill half of the queue, which is room for
+/// the largest message.
+pub(crate) const QUEUE_DEFAULT_BYTES: u64 = 128 << 20;
+
+const _: () = assert!(QUEUE_DEFAULT_BYTES / 2 > delivery::BODY_MAX_BYTES as u64);
+
+/// How much of each group a tab keeps. Older posts are evicted here, and stay with the hosts.
+const GROUP_RETENTION: Retention = Retention {
+    entries: 16_384,
+    bytes: 8 << 20,
+    ..Retention::GROUP
+};
+
+/// An input of the next round.
+pub(crate) enum Input {
+    Queues(delivery::Input),
+    Request(RequestId, Request),
+    Mail(Work),
+    Heard(Heard),
+    Groups(groups::AskId, groups::Ask),
+    References(Commit),
+    /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
+    Setting(u64, String, Option<Vec<u8>>),
+    /// From now on the queues defer no commit.
+    Close,
+}
+
+/// An output whose changes are durable.
+#[derive(Debug)]
+pub(crate) enum Output {
+    Queues(delivery::Output),
+    Mail(Vec<Told>),
+    Groups(groups::Effect),
+    References(CommitId),
+    Saved(u64),
+}
+
+/// What the machines need besides their rows.
+pub(crate) struct Setup {
+    pub(crate) own: Own,
+    pub(crate) policies: Policies,
+    pub(crate) limits: QueueLimits,
+    /// Random and secret.
+    pub(crate) queue_seed: [u8; 32],
+}
+
+pub(crate) struct Stores {
+    queues: Queues,
+    mail: Keeper<LogImage>,
+    groups: Groups<LogImage>,
+    journal: Journal,
+    /// The peer bounds its inputs by dispatch slots, and the application's are its pending promises.
+    inputs: VecDeque<Input>,
+    /// The outputs of the latest round.
+    outputs: VecDeque<Output>,
+    is_writing: bool,
+    /// The first round saves and reports what opening did.
+    has_run: bool,
+    is_closing: bool,
+}
+
+impl Stores {
+    /// Also returns the transactions that can still get a receipt.
+    pub(crate) fn open(
+        image: Image,
+        setup: Setup,
+        now: Now,
+    ) -> Result<(Self, Vec<(Did, TransactionDigest)>)> {
+        let (did, network) = (setup.own.signer.did(), setup.own.signer.network());
+        let journal = Journal::default();
+        let store = Box::new(QueueImage {
+            rows: image.queues,
+            journal: journal.clone(),
+        });
+        let mut queues = Queues::open(store, did, setup.limits, setup.queue_seed, now)?;
+        let receiptable = queues.receiptable()?;
+        let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
+            .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
+        mail.ask_policy(setup.policies);
+        let mut groups = Groups::open(image.groups, setup.own, now)?;
+        groups.set_retention(GROUP_RETENTION);
+        let stores = Self {
+            queues,
+            mail,
+            groups,
+            journal,
+            inputs: VecDeque::new(),
+            outputs: VecDeque::new(),
+            is_writing: false,
+            has_run: false,
+            is_closing: false,
+        };
+        Ok((stores, receiptable))
+    }
+
+    pub(crate) fn push(&mut self, input: Input) {
+        self.inputs.push_back(input);
+    }
+
+    pub(crate) fn sign_with(&mut self, signer: Arc<Signer>) {
+        self.groups.sign_with(signer);
+    }
+
+    /// When the next round is due, on the monotonic clock. `None` also while the last one is unfinished.
+    pub(crate) fn poll_timeout(&self) -> Option<u64> {
+        if self.is_writing || !self.outputs.is_empty() {
+            return None;
+        }
+        let at_once = (!self.inputs.is_empty() || !self.has_run).then_some(0);
+        let due = [
+            at_once,
+            self.queues.poll_timeout(),
+            self.groups.poll_timeout(),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    /// Runs a round if one is due. It takes at least one input, and more while `has_time` allows. Write the changes
+    /// that it returns, then call [`handle_written`](Self::handle_written).
+    pub(crate) fn round(&mut self, now: Now, has_time: impl Fn() -> bool) -> Option<Changes> {
+        self.poll_timeout().filter(|due| *due <= now.steady_ms)?;
+        let mut has_mail = !std::mem::replace(&mut self.has_run, true);
+        self.groups.handle_timeout(now);
+        while let Some(input) = self.inputs.pop_front() {
+            has_mail |= matches!(input, Input::Mail(_));
+            self.handle(input, now);
+            if self.queues.is_full() || self.groups.is_full() || !has_time() {
+                break;
+            }
+        }
+        if has_mail {
+            let told = self.mail.flush(now.wall_ms);
+            self.outputs.push_back(Output::Mail(told));
+            let rows = self.mail.inboxes().logs().store().take_unsaved();
+            self.journal.record(Table::Mail, rows);
+        }
+        self.queues.flush(now);
+        if self.is_closing {
+            self.queues.close();
+        }
+        let outputs = std::iter::from_fn(|| self.queues.poll_output());
+        self.outputs.extend(outputs.map(Output::Queues));
+        self.groups.flush(now);
+        let effects = std::iter::from_fn(|| self.groups.poll_effect());
+        self.outputs.extend(effects.map(Output::Groups));
+        let rows = self.groups.logs().store().take_unsaved();
+        self.journal.record(Table::Groups, rows);
+
+        let changes = self.journal.take();
+        self.is_writing = !changes.is_empty();
+        self.is_writing.then_some(changes)
+    }
+
+    fn handle(&mut self, input: Input, now: Now) {
+        match input {
+            Input::Queues(input) => self.queues.handle(input, now),
+            Input::Request(id, request) => self.queues.request(id, request, now),
+            Input::Mail(work) => self.mail.handle(work),
+            Input::Heard(Heard::Message { delivery, .. }) => {
+                let payload = delivery.item();
+                match payload.message() {
+                    Message::Application { body, .. } => {
+                        self.groups.handle_message(payload.origin(), body, now);
+                    }
+                    _ => self
+                        .outputs
+                        .push_back(Output::Groups(groups::Effect::Taken)),
+                }
+            }
+            Input::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
+            Input::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
+            Input::Heard(Heard::Said { to, result }) => self.groups.handle_said(to, result, now),
+            Input::Groups(id, ask) => self.groups.ask(id, ask, now),
+            Input::References(Commit { id, changes }) => {
+                let rows = changes.into_iter().map(|it| (it.key, it.value));
+                self.journal.record(Table::References, rows);
+                self.outputs.push_back(Output::References(id));
+            }
+            Input::Close => self.is_closing = true,
+            Input::Setting(id, name, value) => {
+                self.journal.record(Table::Settings, [(name, value)]);
+                self.outputs.push_back(Output::Saved(id));
+            }
+        }
+    }
+
+    /// The changes of the latest round are durable. After a failed write, drop the stores instead.
+    pub(crate) fn handle_written(&mut self) {
+        self.is_writing = false;
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        match self.is_writing {
+            true => None,
+            false => self.outputs.pop_front(),
+        }
+    }
+
+    /// Whether every input so far is durable and answered.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.is_writing && self.inputs.is_empty() && self.outputs.is_empty()
+    }
+
+    /// Why the queues failed, which in memory means that a row is corrupt.
+    pub(crate) fn failure(&self) -> Option<&StoreError> {
+        self.queues.failure()
+    }
+
+    /// The number of unacknowledged messages.
+    pub(crate) fn unread(&self) -> u64 {
+        self.queues.unread().0
+    }
+}

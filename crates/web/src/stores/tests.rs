@@ -1,0 +1,120 @@
+use std::collections::BTreeMap;
+
+use overlane_core::NetworkId;
+use overlane_delivery::{NewMessage, Response};
+
+use super::*;
+use crate::identity::Identity;
+
+const NOW: Now = Now {
+    wall_ms: 1_900_000_000_000,
+    steady_ms: 0,
+};
+
+/// What IndexedDB would hold.
+#[derive(Default)]
+struct Database(BTreeMap<Vec<u8>, Vec<u8>>);
+
+impl Database {
+    fn image(&self) -> Image {
+        let mut image = Image::default();
+        for row in self.0.clone() {
+            image.restore(row).unwrap();
+        }
+        image
+    }
+
+    fn open(&self, seed: u8) -> Stores {
+        let identity = Identity::new([1; 32].into(), NetworkId(1)).unwrap();
+        let setup = Setup {
+            own: Own {
+                signer: identity.delegate([seed; 32].into(), NOW.wall_ms).unwrap(),
+                secret: identity.group_secret(),
+                seed: [seed; 32].into(),
+            },
+            policies: Policies::default(),
+            limits: QueueLimits::default(),
+            queue_seed: [seed; 32],
+        };
+        Stores::open(self.image(), setup, NOW).unwrap().0
+    }
+
+    /// Runs a whole round, and returns its outputs.
+    fn round(&mut self, stores: &mut Stores, input: Input) -> Vec<Output> {
+        stores.push(input);
+        for (key, value) in stores.round(NOW, || true).unwrap_or_default() {
+            match value {
+                Some(value) => self.0.insert(key, value),
+                None => self.0.remove(&key),
+            };
+        }
+        stores.handle_written();
+        std::iter::from_fn(|| stores.poll_output()).collect()
+    }
+}
+
+fn send(key: &str) -> Input {
+    let mut message = NewMessage::new("body");
+    message.key = Some(key.to_owned());
+    Input::Request(RequestId(1), Request::Send(Did([2; 20]), vec![message]))
+}
+
+fn is_duplicate(outputs: Vec<Output>) -> bool {
+    let status = outputs.into_iter().find_map(|output| match output {
+        Output::Queues(delivery::Output::Response(_, Ok(Response::Statuses(mut it)))) => it.pop(),
+        _ => None,
+    });
+    status.unwrap().duplicate
+}
+
+#[test]
+fn law_nothing_is_released_and_no_round_starts_during_a_write() {
+    let mut stores = Database::default().open(1);
+    stores.push(send("a"));
+    assert!(stores.round(NOW, || true).is_some());
+    stores.push(Input::Setting(7, "name".to_owned(), Some(vec![1])));
+    assert!(stores.poll_output().is_none());
+    assert_eq!(stores.poll_timeout(), None);
+    assert_eq!(stores.round(NOW, || true), None);
+
+    stores.handle_written();
+    let outputs = Vec::from_iter(std::iter::from_fn(|| stores.poll_output()));
+    assert!(!outputs.iter().any(|it| matches!(it, Output::Saved(_))));
+    assert!(!is_duplicate(outputs));
+    let next = Changes::from([(setting_key("name"), Some(vec![1]))]);
+    assert_eq!(stores.round(NOW, || true), Some(next));
+}
+
+#[test]
+fn crash_a_reopened_node_has_exactly_the_written_rounds() {
+    let mut database = Database::default();
+    let mut stores = database.open(1);
+    assert!(!is_duplicate(database.round(&mut stores, send("written"))));
+    let (name, hosts) = ("notes".to_owned(), Vec::new());
+    let create = groups::Ask::Create { name, hosts };
+    database.round(&mut stores, Input::Groups(groups::AskId(1), create));
+    stores.push(send("lost"));
+    assert!(stores.round(NOW, || true).is_some());
+
+    let mut stores = database.open(2);
+    assert!(is_duplicate(database.round(&mut stores, send("written"))));
+    assert!(!is_duplicate(database.round(&mut stores, send("lost"))));
+    assert_eq!(stores.groups.numbers().groups, 1);
+}
+
+#[test]
+fn a_round_without_time_takes_one_input() {
+    let mut stores = Database::default().open(1);
+    stores.push(send("a"));
+    stores.push(send("b"));
+    assert!(stores.round(NOW, || false).is_some());
+    assert_eq!(stores.inputs.len(), 1);
+}
+
+#[test]
+fn a_row_of_an_unknown_table_is_reported_as_damage() {
+    for key in [vec![], vec![5], vec![0, 0xff], vec![4, 9]] {
+        let restored = Image::default().restore((key, Vec::new()));
+        assert!(matches!(restored, Err(StoreError::Damaged { .. })));
+    }
+}
