@@ -44,10 +44,11 @@ pub(crate) struct Daemon {
     pub(crate) did: String,
     program: PathBuf,
     address: String,
+    environment: Vec<(&'static str, String)>,
 }
 
 impl Daemon {
-    fn new(program: &Path) -> Result<Self> {
+    fn new(program: &Path, environment: &[(&'static str, String)]) -> Result<Self> {
         let (home, address) = (TempDir::new()?, format!("127.0.0.1:{}", free_port()?));
         let mut daemon = Self {
             process: None,
@@ -55,6 +56,7 @@ impl Daemon {
             did: String::new(),
             program: program.into(),
             address,
+            environment: environment.to_vec(),
         };
         let made: Value = serde_json::from_slice(&daemon.run(&[
             "init",
@@ -103,6 +105,7 @@ impl Daemon {
         let start = Instant::now();
         self.process = Some(Process(
             self.command(&["run"])
+                .envs(self.environment.clone())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()?,
@@ -134,7 +137,18 @@ pub(crate) struct Pair {
 
 impl Pair {
     pub(crate) fn start(program: &Path) -> Result<Self> {
-        let (sender, receiver) = (Daemon::new(program)?, Daemon::new(program)?);
+        Self::with_receiver(program, &[])
+    }
+
+    /// The receiver runs with these environment variables.
+    pub(crate) fn with_receiver(
+        program: &Path,
+        environment: &[(&'static str, String)],
+    ) -> Result<Self> {
+        let (sender, receiver) = (
+            Daemon::new(program, &[])?,
+            Daemon::new(program, environment)?,
+        );
         receiver.run(&["peer", "add", &format!("http://{}", sender.address)])?;
         until(|| sender.run(&["peer", "ping", &receiver.did]))?;
         Ok(Self { sender, receiver })

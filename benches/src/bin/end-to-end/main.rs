@@ -7,6 +7,7 @@ mod daemon;
 mod http;
 mod latency;
 mod nats;
+mod postgres;
 mod singles;
 mod throughput;
 mod window;
@@ -15,7 +16,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
@@ -32,6 +33,8 @@ enum Part {
     Latency,
     /// Memory, start time and disk space with a million queued messages
     Backlog,
+    /// A node in PostgreSQL against bare SQL. Runs only if named, under `scripts/postgres run`
+    Postgres,
 }
 
 /// Measures delivery between two daemons with default settings. Needs `nats-server` on the PATH.
@@ -170,9 +173,26 @@ fn singles(options: &Options) -> Result<()> {
     Ok(())
 }
 
+fn in_postgres(options: &Options) -> Result<()> {
+    ensure!(
+        std::env::var_os("TEST_POSTGRES_URL").is_some(),
+        "TEST_POSTGRES_URL names no server: start this command with `scripts/postgres run`"
+    );
+    let duration = Duration::from_secs(options.seconds);
+    for _ in 0..options.runs.get() {
+        options.print("replay commits, 512 in flight", postgres::replay(duration)?);
+        let delivered = postgres::end_to_end(&options.program, duration)?;
+        options.print("100 B into PostgreSQL", delivered);
+    }
+    Ok(())
+}
+
 fn main() -> Result<()> {
     let options = Options::parse();
     let runs = |part| options.only.is_none_or(|only| only == part);
+    if options.only == Some(Part::Postgres) {
+        return in_postgres(&options);
+    }
     if runs(Part::Rates) {
         rates(&options)?;
     }
