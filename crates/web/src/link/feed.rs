@@ -89,6 +89,9 @@ impl Links {
                 if !peer.links().any(|(_, linked)| linked == did) {
                     peer.unpin(did);
                 }
+                if let Some(retry_ms) = peer.leaf_retry_ms(did) {
+                    self.hold_off(did, retry_ms.saturating_sub(now.steady_ms));
+                }
             }
             Input::Offer(to, offer, reply) => {
                 let mut asks = self.0.asks.borrow_mut();

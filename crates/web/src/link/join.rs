@@ -5,7 +5,7 @@ use overlane_core::ring::{NotATicket, Ticket};
 use overlane_core::{Coded, Did, Fault, NetworkId};
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::url::{MixedContent, NodeUrl, URL_SEPARATOR};
-use overlane_peer::membership::MembershipError;
+use overlane_peer::membership::{Denied, MembershipError};
 
 use super::Links;
 
@@ -35,6 +35,21 @@ pub(crate) enum JoinError {
 impl Coded for JoinError {
     fn code(&self) -> &'static str {
         match self {
+            // The page can act on why an overlay refused it, so that code is passed on.
+            Self::Link(error @ LinkError::RefusedByPeer { code, .. }) => {
+                let denials = [
+                    Denied::NotMember(Did([0; 20])),
+                    Denied::Removed(Did([0; 20])),
+                    Denied::OtherOverlay(Did([0; 20])),
+                    Denied::InvitationExpired,
+                    Denied::InvitationUsed,
+                    Denied::InvitationRevoked,
+                    Denied::Full,
+                    Denied::Unavailable,
+                ];
+                let mut codes = denials.iter().map(Denied::code);
+                codes.find(|it| it == code).unwrap_or(error.code())
+            }
             Self::Link(error) => error.code(),
             Self::MixedContent(error) => error.code(),
             Self::Membership(error) => error.code(),

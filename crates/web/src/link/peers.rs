@@ -39,6 +39,8 @@ pub(super) struct Kept {
     is_dialling: bool,
     /// Whether the current backoff is to end early.
     is_hurried: bool,
+    /// How long the node asked not to be dialled, when it last refused this leaf.
+    holdoff_ms: u64,
     task: AbortHandle,
 }
 
@@ -89,6 +91,15 @@ impl Links {
             kept.is_hurried = true;
         }
         self.changed();
+    }
+
+    /// Delays the next background dial of `peer`, whose link has just ended.
+    pub(super) fn hold_off(&self, peer: Did, holdoff_ms: u64) {
+        for kept in self.0.kept.borrow_mut().values_mut() {
+            if kept.dialled.as_ref().is_some_and(|it| it.0 == peer) {
+                kept.holdoff_ms = holdoff_ms;
+            }
+        }
     }
 
     /// Redials when the network or the page comes back.
@@ -148,6 +159,7 @@ impl Links {
                     dialled,
                     last_error: None,
                     is_hurried: false,
+                    holdoff_ms: 0,
                     task,
                 });
                 self.spawn(async move |links| {
@@ -170,6 +182,12 @@ impl Links {
                 let since_ms = steady_ms();
                 let lost = self.until(|| linked().is_none().then_some(()));
                 race(lost, self.retry_webrtc(did, &at)).await;
+                // The node reports a holdoff when it is fed the end of the link.
+                let _ = self.fed().await;
+                let holdoff_ms = self.with_kept(url, |it| std::mem::take(&mut it.holdoff_ms));
+                if let Some(holdoff_ms @ 1..) = holdoff_ms {
+                    race(self.until(|| linked().map(drop)), sleep(holdoff_ms)).await;
+                }
                 // A peer that closes each link at once is not redialled in a tight loop.
                 if steady_ms() - since_ms >= QUICK_PAUSE_MS {
                     backoff.reset();
