@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rtc::stun::attributes::{ATTR_NONCE, ATTR_REALM, ATTR_USERNAME};
 use rtc::stun::error_code::{CODE_BAD_REQUEST, CODE_STALE_NONCE, CODE_UNAUTHORIZED, ErrorCode};
+use rtc::stun::integrity::MessageIntegrity;
 use rtc::stun::message::{
     CLASS_ERROR_RESPONSE, CLASS_INDICATION, CLASS_SUCCESS_RESPONSE, Getter, METHOD_ALLOCATE,
     METHOD_BINDING, METHOD_CHANNEL_BIND, METHOD_CREATE_PERMISSION, METHOD_DATA, METHOD_REFRESH,
@@ -151,8 +152,11 @@ impl Desk {
                 Err(code) => (CLASS_ERROR_RESPONSE, self.refusal(code)),
             };
             let id = request.transaction_id;
-            let answer = message(request.typ.method, class, id, attributes);
-            self.socket.send_to(&answer, from).await.unwrap();
+            let mut answer = message(request.typ.method, class, id, attributes);
+            if class == CLASS_SUCCESS_RESPONSE && request.contains(ATTR_USERNAME) {
+                sign(&mut answer);
+            }
+            self.socket.send_to(&answer.raw, from).await.unwrap();
             self.count.send_replace(self.clients.len());
         }
     }
@@ -274,14 +278,30 @@ fn indication(peer: SocketAddr, data: Vec<u8>) -> Vec<u8> {
         TransactionId::new(),
         attributes,
     )
+    .raw
 }
 
-fn message(method: Method, class: MessageClass, id: TransactionId, more: Attributes) -> Vec<u8> {
+/// A client discards an unsigned success response to a signed request (RFC 8489, section 9.2.5).
+fn sign(response: &mut Message) {
+    let provider = rtc::crypto::default_provider().unwrap();
+    let [user, realm, password] = ["me", "test", "s3cret"].map(str::to_owned);
+    MessageIntegrity::new_long_term_integrity_with_provider(
+        user,
+        realm,
+        password,
+        provider.crypto(),
+    )
+    .unwrap()
+    .add_to(response)
+    .unwrap();
+}
+
+fn message(method: Method, class: MessageClass, id: TransactionId, more: Attributes) -> Message {
     let mut setters: Attributes = vec![Box::new(id), Box::new(MessageType::new(method, class))];
     setters.extend(more);
     let mut message = Message::new();
     message.build(&setters).unwrap();
-    message.raw
+    message
 }
 
 /// Links that ask these servers.
