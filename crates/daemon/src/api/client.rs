@@ -88,6 +88,7 @@ impl Client {
             client: self.clone(),
             body,
             buffer: Vec::new(),
+            consumed: 0,
         })
     }
 
@@ -123,6 +124,7 @@ impl Client {
             client: self.clone(),
             body,
             buffer: Vec::new(),
+            consumed: 0,
         })
     }
 
@@ -211,6 +213,8 @@ pub struct Lines {
     client: Client,
     body: Incoming,
     buffer: Vec<u8>,
+    /// Bytes at the start of `buffer` that were returned.
+    consumed: usize,
 }
 
 impl Lines {
@@ -220,24 +224,55 @@ impl Lines {
     /// [`ClientError::Broken`] if the connection breaks or a line cannot be decoded.
     pub async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ClientError> {
         loop {
-            if let Some(end) = self.buffer.iter().position(|&byte| byte == b'\n') {
-                let line: Vec<u8> = self.buffer.drain(..=end).collect();
-                let line = serde_json::from_slice(&line);
+            if let Some(end) = self.unread().iter().position(|&byte| byte == b'\n') {
+                let line = serde_json::from_slice(self.consume(end + 1));
                 return line.map(Some).map_err(|cause| self.client.broken(&cause));
             }
-            if self.buffer.len() > LINE_MAX_BYTES {
-                let socket = self.client.socket.clone();
-                let cause = format!("response line too long (limit {LINE_MAX_BYTES} bytes)");
-                return Err(ClientError::Broken { socket, cause });
-            }
-            let Some(frame) = self.body.frame().await else {
+            if !self.fill().await? {
                 return Ok(None);
-            };
-            let frame = frame.map_err(|cause| self.client.broken(&cause))?;
-            if let Ok(data) = frame.into_data() {
-                self.buffer.extend_from_slice(&data);
             }
         }
+    }
+
+    /// Returns the raw bytes that the last line announced, or `None` if the stream ends first.
+    ///
+    /// # Errors
+    /// [`ClientError::Broken`] if the connection breaks or `length` exceeds the limit of a line.
+    pub async fn next_bytes(&mut self, length: usize) -> Result<Option<&[u8]>, ClientError> {
+        while self.unread().len() < length {
+            if !self.fill().await? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(self.consume(length)))
+    }
+
+    fn unread(&self) -> &[u8] {
+        self.buffer.get(self.consumed..).unwrap_or_default()
+    }
+
+    fn consume(&mut self, length: usize) -> &[u8] {
+        let start = self.consumed;
+        self.consumed += length;
+        self.buffer.get(start..self.consumed).unwrap_or_default()
+    }
+
+    /// Reads more of the response. Returns `false` at its end.
+    async fn fill(&mut self) -> Result<bool, ClientError> {
+        self.buffer.drain(..std::mem::take(&mut self.consumed));
+        if self.buffer.len() > LINE_MAX_BYTES {
+            let socket = self.client.socket.clone();
+            let cause = format!("response line too long (limit {LINE_MAX_BYTES} bytes)");
+            return Err(ClientError::Broken { socket, cause });
+        }
+        let Some(frame) = self.body.frame().await else {
+            return Ok(false);
+        };
+        let frame = frame.map_err(|cause| self.client.broken(&cause))?;
+        if let Ok(data) = frame.into_data() {
+            self.buffer.extend_from_slice(&data);
+        }
+        Ok(true)
     }
 }
 

@@ -117,7 +117,7 @@ pub use openapi::openapi;
 pub use overlay::{InvitationReport, InviteReport, InviteRequest, MemberReport, OverlayReport};
 pub use queue_status::{BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
 pub use references::{
-    DropRequest, FetchLine, FetchRequest, FileReport, ReasonReport, ReferenceReport,
+    DropRequest, FetchLine, FetchRequest, FileReport, RawPart, ReasonReport, ReferenceReport,
     ReferencesReport, RevokeRequest, ShareRequest, SharedContent, SharedReport, TicketReport,
     TicketRequest,
 };

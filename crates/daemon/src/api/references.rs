@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::extract::{Query, State};
+use axum::http::HeaderValue;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
-use futures_util::stream::{StreamExt, once};
+use futures_util::stream::{StreamExt, iter, once};
 use overlane_runtime::Node;
 use overlane_runtime::refs::{
     KeptView, Reason, RefState, ReferenceCounters, ReferenceError, ReferenceStatus, Ticket, Token,
 };
 use overlane_runtime::share::{self, About, Fetch, Note};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
+use super::delivery::Params;
 use super::error::ApiError;
 use super::json::Json;
 use super::object::Object;
@@ -196,6 +199,25 @@ pub enum FetchLine {
     Failed(Refusal),
 }
 
+/// The line that replaces [`FetchLine::Part`] with `/v1/fetch?raw=true`. The block's bytes follow it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "event", rename = "raw")]
+#[non_exhaustive]
+pub struct RawPart {
+    /// The block's byte offset.
+    pub at: u64,
+    /// Its length in bytes.
+    pub length: usize,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct FetchParams {
+    /// Send each block as the line `{"event":"raw","at":…,"length":…}` and then its bytes, which is much faster than hexadecimal.
+    #[param(nullable = false)]
+    raw: Option<bool>,
+}
+
 /// Lists the stored references.
 #[utoipa::path(get, path = "/v1/refs",
     responses((status = 200, description = "success", body = ReferencesReport), Refused))]
@@ -272,12 +294,16 @@ pub(super) async fn share_ticket(
 }
 
 /// Streams a shared file in blocks until it is complete, the client disconnects, or the node stops.
-#[utoipa::path(post, path = "/v1/fetch", request_body = FetchRequest,
-    responses((status = 200, description = "success", body = FetchLine, content_type = "application/x-ndjson"), Refused))]
+#[utoipa::path(post, path = "/v1/fetch", params(FetchParams), request_body = FetchRequest,
+    responses((status = 200, description = "success", content(
+        (FetchLine = "application/x-ndjson"), (String = "application/octet-stream"))), Refused))]
 pub(super) async fn fetch(
     State(daemon): Shared,
+    params: Params<FetchParams>,
     asked: Asked<FetchRequest>,
 ) -> Result<Response, ApiError> {
+    let Query(params) = params?;
+    let raw = params.raw.unwrap_or_default();
     let Json(Object(FetchRequest { ticket, from })) = asked?;
     let ticket: Ticket = ticket.parse().map_err(ApiError::Ticket)?;
     let fetch = Fetch::of(&daemon.node, &ticket).await?;
@@ -287,28 +313,40 @@ pub(super) async fn fetch(
         file: file(fetch.about(), None),
     };
     let size = fetch.about().size;
-    let parts = fetch.parts(from.unwrap_or(size)).map(|part| match part {
-        Ok((at, bytes)) => FetchLine::Part {
-            at,
-            bytes: hex::encode(bytes),
-        },
-        Err(error) => FetchLine::Failed(Refusal::of(&error)),
+    let parts = fetch.parts(from.unwrap_or(size)).map(Some);
+    let mut failed = false;
+    let parts = parts
+        .chain(once(std::future::ready(None)))
+        .take_while(move |part| {
+            let go_on = !failed;
+            failed = matches!(part, Some(Err(_)));
+            std::future::ready(go_on)
+        });
+    let rest = parts.flat_map(move |part| {
+        iter(match part {
+            Some(Ok((at, bytes))) if raw => {
+                let length = bytes.len();
+                vec![line(&RawPart { at, length }), Ok(bytes)]
+            }
+            Some(Ok((at, bytes))) => {
+                let bytes = hex::encode(bytes);
+                vec![line(&FetchLine::Part { at, bytes })]
+            }
+            Some(Err(error)) => vec![line(&FetchLine::Failed(Refusal::of(&error)))],
+            None => vec![line(&FetchLine::End)],
+        })
     });
     let mut stopping = daemon.stopping.clone();
     let stopped = async move {
         let _ = stopping.wait_for(|stopping| *stopping).await;
     };
-    let all = once(std::future::ready(begin))
-        .chain(parts)
-        .chain(once(std::future::ready(FetchLine::End)));
-    let mut failed = false;
-    let until_it_fails = all.take_while(move |line| {
-        let go_on = !failed;
-        failed = matches!(line, FetchLine::Failed(_));
-        std::future::ready(go_on)
-    });
-    let stopped = Box::pin(until_it_fails.take_until(Box::pin(stopped)));
-    Ok(lines(stopped.map(|each| line(&each))))
+    let all = once(std::future::ready(line(&begin))).chain(rest);
+    let mut response = lines(all.take_until(stopped));
+    if raw {
+        let kind = HeaderValue::from_static("application/octet-stream");
+        response.headers_mut().insert(CONTENT_TYPE, kind);
+    }
+    Ok(response)
 }
 
 /// What references come to, for the status: why their store failed, and numbers by name.

@@ -1,5 +1,6 @@
 //! `share` and `fetch`.
 
+use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,12 +9,12 @@ use axum::http::Method;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use overlane_core::Fault;
 use overlane_node::api::{
-    Client, DropRequest, FetchLine, FetchRequest, FileReport, Lines, ReferenceReport, ShareRequest,
-    SharedContent, counted,
+    Client, DropRequest, FetchLine, FetchRequest, FileReport, Lines, RawPart, ReferenceReport,
+    ShareRequest, SharedContent, counted,
 };
 use overlane_node::home::Home;
 use overlane_node::share::{About, Download, ShareError};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::args::{Fetch, Share};
 use super::ask;
@@ -196,9 +197,10 @@ impl Transfer<'_> {
     ) -> Result<(), Failure> {
         let (mut lines, ..) = begin(self.client, self.ticket, Some(position)).await?;
         let (began, bar) = (Instant::now(), bar(self.about.size, position));
-        while let FetchLine::Part { at, bytes } = next(&mut lines).await? {
-            let bytes = hex::decode(bytes).ok().filter(|_| at == position);
-            let bytes = bytes.ok_or_else(interrupted)?;
+        while let Some((at, bytes)) = next_part(&mut lines).await? {
+            if at != position {
+                return Err(interrupted());
+            }
             write(&bytes)?;
             position += bytes.len() as u64;
             bar.set_position(position);
@@ -219,20 +221,42 @@ async fn begin(
 ) -> Result<(Lines, u64, String, FileReport), Failure> {
     let ticket = ticket.to_owned();
     let lines = client
-        .call_lines("/v1/fetch", &FetchRequest { ticket, from })
+        .call_lines("/v1/fetch?raw=true", &FetchRequest { ticket, from })
         .await;
     let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
     match next(&mut lines).await? {
-        FetchLine::File { number, from, file } => Ok((lines, number, from, file)),
+        Line::Other(FetchLine::File { number, from, file }) => Ok((lines, number, from, file)),
         _ => Err(interrupted()),
     }
 }
 
-async fn next(lines: &mut Lines) -> Result<FetchLine, Failure> {
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Line {
+    Raw(RawPart),
+    Other(FetchLine),
+}
+
+/// The next block and its offset, or `None` after the last.
+async fn next_part(lines: &mut Lines) -> Result<Option<(u64, Cow<'_, [u8]>)>, Failure> {
+    let (at, bytes) = match next(lines).await? {
+        Line::Raw(RawPart { at, length, .. }) => {
+            let bytes = lines.next_bytes(length).await;
+            let bytes = bytes.map_err(|error| Failure::of_daemon(&error))?;
+            (at, bytes.map(Cow::Borrowed))
+        }
+        // A daemon of version 0.1.0 ignores `raw`.
+        Line::Other(FetchLine::Part { at, bytes }) => (at, hex::decode(bytes).ok().map(Cow::Owned)),
+        Line::Other(_) => return Ok(None),
+    };
+    Ok(Some((at, bytes.ok_or_else(interrupted)?)))
+}
+
+async fn next(lines: &mut Lines) -> Result<Line, Failure> {
     let line = lines.next().await;
     let line = line.map_err(|error| Failure::of_daemon(&error))?;
     match line.ok_or_else(interrupted)? {
-        FetchLine::Failed(refusal) => Err(Failure::of_refusal(&refusal)),
+        Line::Other(FetchLine::Failed(refusal)) => Err(Failure::of_refusal(&refusal)),
         line => Ok(line),
     }
 }
