@@ -5,13 +5,11 @@
 //!
 //! * it parks more than 256 undrained messages of a channel and may then sleep: every channel has
 //!   something of its own that drains it at once, and credit keeps the burst smaller;
-//! * its send buffer is unbounded: [`SEND_BUFFER_MAX_BYTES`] is always set, and every send has a
-//!   deadline;
+//! * its send buffer is unbounded: `send_buffer` bounds it, and every send has a deadline;
 //! * it tells of a vanished peer after half a minute: its ICE timeouts are shortened, its state
 //!   ends the link, and a disturbed connection asks whether the far socket is still there
 //!   (`probe`);
-//! * what it hands to its TURN client waits for something else to wake it, and a channel that it bound
-//!   on the server is lost with an old nonce (`relay`);
+//! * a channel that it bound on a TURN server is lost with an old nonce (`relay`);
 //! * dropping a connection does not stop its driver: the last handle closes it;
 //! * Ed25519 certificates fail in DTLS: the certificate is ECDSA on P-256, one a connection.
 
@@ -24,6 +22,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use overlane_core::Class;
+use overlane_core::lane::bounds::{LINK_WINDOW_WIDE_BYTES, WINDOW_SCALE_MAX};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use rtc::peer_connection::certificate::CertificateParams;
 use tokio::sync::{mpsc, watch};
@@ -44,19 +43,19 @@ use super::mtu::Tag;
 use super::network::scope::Scope;
 use super::network::wildcard;
 use super::probe;
-use super::relay::Rounds;
+use super::relay::Relayed;
 use super::sdp::{Description, Fingerprint, SdpError};
 use super::settings::{servers, settings};
 use super::socket::{FarEnd, LinkRuntime, byte_window, window_scale_max};
 use super::transport::{
-    Connector, EVENTS_MAX, Ended, Opened, SEND_BUFFER_MAX_BYTES, Transport, TransportError,
-    TransportEvent,
+    Connector, EVENTS_MAX, Ended, Opened, Transport, TransportError, TransportEvent,
 };
 use super::tried::{Attempt, AttemptEnd, Attempts};
 
 mod bound;
 mod describe;
 mod monitor;
+mod send_buffer;
 
 pub use super::settings::{CHECKS_PER_OFFER_MAX, ConnectionConfig};
 
@@ -109,7 +108,7 @@ impl WebRtc {
             Far {
                 bind: scope.pinned.then_some(self.config.bind),
                 end: runtime.far_end(),
-                rounds: runtime.rounds().clone(),
+                relayed: runtime.relayed().clone(),
                 tries: Tries {
                     gathering: runtime.gathering().clone(),
                     attempts: self.config.ice_servers.attempts().clone(),
@@ -136,6 +135,7 @@ impl WebRtc {
             scope,
             mtu_tag: mtu_tag.to_be_bytes(),
             sent_bytes,
+            send_turn: tokio::sync::Mutex::default(),
             peer_listens_on_loopback: AtomicBool::new(false),
             config: self.config.clone(),
             runtime,
@@ -315,7 +315,7 @@ async fn watch_state(
                 let taken = taken(peer_connection.as_ref()).await;
                 let path = taken.map(|it| it.path);
                 if let Some(taken) = taken {
-                    far.rounds.set_relays(taken.by_own_relay);
+                    far.relayed.set(taken.by_own_relay);
                     if let Some(host) = taken.far_host {
                         // As with the way: the first one stands.
                         let _ = far.host.set(host);
@@ -369,11 +369,11 @@ impl Tries {
     }
 }
 
-/// The other end's socket, where to ask from, the rounds of the driver in between, and what was tried to get there.
+/// The other end's socket, where to ask from, whether this node's server relays, and what was tried to get there.
 struct Far {
     bind: Option<IpAddr>,
     end: FarEnd,
-    rounds: Rounds,
+    relayed: Relayed,
     tries: Tries,
     /// Its address, once the way is known and no server stands between.
     host: Arc<OnceLock<IpAddr>>,
@@ -446,6 +446,8 @@ pub(crate) struct Connection {
     scope: Scope,
     mtu_tag: Tag,
     sent_bytes: Arc<AtomicU64>,
+    /// Makes the data channels take turns.
+    send_turn: tokio::sync::Mutex<()>,
     peer_listens_on_loopback: AtomicBool,
     config: ConnectionConfig,
     runtime: Arc<LinkRuntime>,
@@ -526,16 +528,16 @@ impl Transport for Connection {
             .channels
             .get(usize::from(class.index()))
             .ok_or(TransportError::Closed)?;
-        let bytes = message.len() as u64;
-        let sent =
-            tokio::time::timeout(deadline, channel.send(BytesMut::from(Bytes::from(message))))
-                .await;
-        match sent {
-            Ok(Ok(())) => {
-                self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
-                Ok(())
-            }
-            Ok(Err(_)) => Err(TransportError::Closed),
+        let bytes = message.len();
+        let send = async {
+            self.reserve((class, channel.as_ref()), bytes).await?;
+            let sent = channel.send(BytesMut::from(Bytes::from(message))).await;
+            sent.map_err(|_| TransportError::Closed)?;
+            self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            Ok(())
+        };
+        match tokio::time::timeout(deadline, send).await {
+            Ok(sent) => sent,
             Err(_) => Err(TransportError::SendDeadline {
                 class,
                 deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
@@ -557,17 +559,24 @@ impl Transport for Connection {
     }
 
     fn byte_window(&self) -> u32 {
-        byte_window(self.runtime.granted_bytes())
+        match self.runtime.has_flow() {
+            true => LINK_WINDOW_WIDE_BYTES,
+            false => byte_window(self.runtime.granted_bytes()),
+        }
     }
 
     fn window_scale_max(&self) -> u8 {
-        window_scale_max(self.runtime.granted_bytes())
+        match self.runtime.has_flow() {
+            true => WINDOW_SCALE_MAX,
+            false => window_scale_max(self.runtime.granted_bytes()),
+        }
     }
 
     async fn close(&self) {
         if self.closed.swap(true, Ordering::AcqRel) {
             return;
         }
+        self.runtime.polled().notify_waiters();
         if let Err(error) = self.peer_connection.close().await {
             tracing::debug!(%error, "closing a connection");
         }

@@ -1,9 +1,5 @@
-//! What the crate's TURN client needs around it. Four of its habits are mended here:
+//! What the crate's TURN client needs around it. Three of its habits are mended here:
 //!
-//! * What a driver hands to its TURN client in one round leaves in its next, and nothing wakes the
-//!   driver for it: each relayed datagram waits for another to come, or for a timer. A relayed link
-//!   takes 4 s longer to open for it, and each message waits. So a driver that worked goes round once
-//!   more before it sleeps ([`Rounds`]).
 //! * It binds a channel to each peer, and forgets it when its refresh meets a nonce that is no longer
 //!   fresh, as servers demand every ten minutes or so. What the server sends on that channel is then
 //!   thrown away. So no channel is bound ([`is_channel_bind`]): datagrams travel in indications, which
@@ -17,7 +13,6 @@
 //! Source: RFC 8656, sections 9 (permissions), 11 (Send and Data), 12 (channels).
 
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -101,6 +96,11 @@ impl Route {
         Self { peer, server: None }
     }
 
+    #[cfg(test)]
+    pub(super) fn is_relayed(self) -> bool {
+        self.server.is_some()
+    }
+
     /// The route and payload of a Send or Data indication.
     pub(super) fn decapsulate(server: SocketAddr, datagram: &[u8]) -> Option<(Self, Vec<u8>)> {
         let mut message = Message::new();
@@ -141,63 +141,17 @@ impl Route {
     }
 }
 
-pub(super) type Sleeping = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
-
-tokio::task_local! {
-    /// Set in the task of a driver: others sleep by the same runtime, and go no rounds.
-    static DRIVER: ();
-}
-
-/// The rounds of one connection's driver. Clones share it.
+/// Whether a connection is, or may become, relayed by a server of this node's. Clones share it.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Rounds(Arc<State>);
+pub(super) struct Relayed(Arc<AtomicBool>);
 
-#[derive(Debug, Default)]
-struct State {
-    /// The connection is, or may become, relayed by a server of this node's.
-    relays: AtomicBool,
-    /// Something left for a server since the driver slept last.
-    sent: AtomicBool,
-    /// The last sleep was none, and ran out: the round after it was the one more.
-    once_more: AtomicBool,
-}
-
-impl Rounds {
-    /// Whether a relayed datagram may wait for a round.
-    pub(super) fn set_relays(&self, relays: bool) {
-        self.0.relays.store(relays, Ordering::Relaxed);
+impl Relayed {
+    pub(super) fn set(&self, relayed: bool) {
+        self.0.store(relayed, Ordering::Relaxed);
     }
 
-    /// Whether the connection is, or may become, relayed by a server of this node's.
-    pub(super) fn relays(&self) -> bool {
-        self.0.relays.load(Ordering::Relaxed)
-    }
-
-    /// Something left for a server.
-    pub(super) fn sent(&self) {
-        self.0.sent.store(true, Ordering::Relaxed);
-    }
-
-    /// A driver, known for one while it runs.
-    pub(super) fn driver(driver: Sleeping) -> Sleeping {
-        Box::pin(DRIVER.scope((), driver))
-    }
-
-    /// What the driver that asks for `sleeping` gets: no sleep at all, if it owes another round.
-    pub(super) fn sleep(&self, sleeping: impl FnOnce() -> Sleeping) -> Sleeping {
-        let is_driver = DRIVER.try_with(|()| ()).is_ok();
-        if !(is_driver && self.owes_one_more()) {
-            return sleeping();
-        }
-        let rounds = self.clone();
-        Box::pin(async move { rounds.0.once_more.store(true, Ordering::Relaxed) })
-    }
-
-    /// It worked since it slept, or its last round sent something, which may have made more.
-    fn owes_one_more(&self) -> bool {
-        let worked = !self.0.once_more.swap(false, Ordering::Relaxed);
-        let sent = self.0.sent.swap(false, Ordering::Relaxed);
-        (worked || sent) && self.relays()
+    pub(super) fn get(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
     }
 }
 
@@ -272,55 +226,5 @@ mod tests {
         let renewal = permission(&["10.0.20.2", "198.51.100.20"]);
         assert!(!asks_in_vain(&renewal, outside));
         assert!(!asks_in_vain(&permission(&["10.0.20.2"])[..19], outside));
-    }
-
-    /// How many of the sleeps that are asked for are slept.
-    async fn slept(rounds: &Rounds, asked: usize) -> usize {
-        let (slept, count) = (
-            Arc::new(std::sync::atomic::AtomicUsize::new(0)),
-            rounds.clone(),
-        );
-        let counted = Arc::clone(&slept);
-        Rounds::driver(Box::pin(async move {
-            for _ in 0..asked {
-                let counted = Arc::clone(&counted);
-                let sleep = count.sleep(|| {
-                    Box::pin(async move {
-                        counted.fetch_add(1, Ordering::Relaxed);
-                    })
-                });
-                sleep.await;
-            }
-        }))
-        .await;
-        slept.load(Ordering::Relaxed)
-    }
-
-    #[tokio::test]
-    async fn law_a_driver_that_may_relay_goes_round_once_more_before_it_sleeps() {
-        let rounds = Rounds::default();
-        assert_eq!(slept(&rounds, 6).await, 6, "nothing is relayed");
-        rounds.set_relays(true);
-        assert_eq!(slept(&rounds, 6).await, 3, "every other round");
-        // One that sends has perhaps not sent all.
-        rounds.sent();
-        assert_eq!(slept(&rounds, 3).await, 1);
-        rounds.sent();
-        assert_eq!(slept(&rounds, 1).await, 0);
-        rounds.sent();
-        assert_eq!(slept(&rounds, 1).await, 0, "it sent in the round after");
-        assert_eq!(slept(&rounds, 1).await, 1, "then it sleeps");
-    }
-
-    #[tokio::test]
-    async fn what_sleeps_beside_a_driver_sleeps() {
-        let rounds = Rounds::default();
-        rounds.set_relays(true);
-        let slept = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&slept);
-        rounds
-            .sleep(|| Box::pin(async move { told.store(true, Ordering::Relaxed) }))
-            .await;
-        assert!(slept.load(Ordering::Relaxed));
     }
 }

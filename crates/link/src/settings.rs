@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use overlane_core::lane::bounds::{LINK_WINDOW_WIDE_BYTES, WINDOW_SCALE_MAX};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use rtc::ice::mdns::MulticastDnsMode;
 use rtc::peer_connection::configuration::setting_engine::SctpMaxMessageSize;
@@ -13,6 +14,11 @@ use super::ports::Ports;
 use super::relay::{ALLOCATION_REFRESH, RELAY_ACCEPTED_AFTER};
 use super::sdp::CANDIDATES_MAX;
 use super::socket::RECEIVE_BUFFER_WANTED_BYTES;
+
+/// SCTP's receive window. It is fixed before the path is known, so it covers the largest link window.
+pub(super) const SCTP_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+
+const _: () = assert!(LINK_WINDOW_WIDE_BYTES * WINDOW_SCALE_MAX as u32 <= SCTP_WINDOW_BYTES);
 
 /// How connections are made.
 #[derive(Debug, Clone)]
@@ -109,6 +115,7 @@ pub(super) fn settings(config: &ConnectionConfig) -> SettingEngine {
         .with_turn_allocation_refresh_interval_cap(ALLOCATION_REFRESH)
         .with_include_loopback_candidate(true)
         .with_multicast_dns_mode(MulticastDnsMode::Disabled)
+        .with_sctp_max_receive_buffer_size(SCTP_WINDOW_BYTES)
         .with_sctp_max_message_size(SctpMaxMessageSize::Bounded(FRAME_MAX_BYTES as u32))
         .build()
 }

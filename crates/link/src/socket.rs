@@ -7,6 +7,7 @@
 //!   back what the kernel granted, and the link's byte window is chosen from that.
 //! * A connection that is dropped without being closed leaves its driver running. Drivers and
 //!   sockets are counted, so that a leak shows, and file descriptors have a bound.
+//! * It repairs loss slowly and does not pace (`flow`).
 //! * It sends the datagrams of a message one by one (`segments.rs`).
 //! * Those of its TURN client (`relay.rs`), and that it sets the address of a TURN server
 //!   without the brackets that an IPv6 address needs.
@@ -21,6 +22,7 @@ use std::time::{Duration, Instant};
 use overlane_core::lane::bounds::{
     LINK_WINDOW_DEFAULT_BYTES, LINK_WINDOW_MIN_BYTES, WINDOW_SCALE_MAX,
 };
+use tokio::sync::Notify;
 use webrtc::runtime::{
     AsyncInterval, AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, JoinHandle, Runtime,
     TokioRuntime,
@@ -30,17 +32,19 @@ use super::beside::Beside;
 use super::count::Held;
 use super::driver::lock;
 use super::ice::Gathering;
-use super::relay::Rounds;
+use super::relay::Relayed;
 
 mod checks;
 mod datagrams;
 mod endpoint;
+mod flow;
 mod keepalive;
 
 pub(crate) use checks::CheckPacer;
 use datagrams::LinkSocket;
 pub(crate) use datagrams::PeerPath;
 use endpoint::Endpoint;
+pub(crate) use flow::Flow;
 pub(crate) use keepalive::Keepalives;
 
 /// The receive buffer that every link socket asks for.
@@ -104,6 +108,16 @@ fn size_receive_buffer(socket: &UdpSocket, wanted_bytes: usize) -> io::Result<us
     })
 }
 
+/// The receive buffer that the system grants to a link's socket, which asks for
+/// [`RECEIVE_BUFFER_WANTED_BYTES`].
+///
+/// # Errors
+/// No UDP socket can be opened.
+pub fn granted_receive_buffer_bytes() -> io::Result<usize> {
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None)?;
+    size_receive_buffer(&socket.into(), RECEIVE_BUFFER_WANTED_BYTES)
+}
+
 /// A gate on the datagrams of one connection, for tests that make a peer vanish or stand a wall
 /// between two: cut, nothing leaves and nothing is read; walled, nothing leaves but to servers.
 #[cfg(test)]
@@ -112,6 +126,9 @@ pub(crate) struct Cable {
     cut: Arc<std::sync::atomic::AtomicBool>,
     walled: Arc<std::sync::atomic::AtomicBool>,
     mtu: Arc<Mutex<Option<usize>>>,
+    remote: Arc<std::sync::atomic::AtomicBool>,
+    /// One of so many reads is lost, and how many there were.
+    loss: Arc<Mutex<Option<(usize, usize)>>>,
 }
 
 #[cfg(test)]
@@ -133,8 +150,25 @@ impl Cable {
         *lock(&self.mtu) = Some(bytes);
     }
 
+    /// Treats the peer as one on another machine. Call it before an offer is answered.
+    pub(crate) fn lengthen(&self) {
+        self.remote.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_long(&self) -> bool {
+        self.remote.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn lose_every(&self, reads: usize) {
+        *lock(&self.loss) = Some((reads, 0));
+    }
+
     fn lets_in(&self, bytes: usize) -> bool {
-        !self.is_cut() && lock(&self.mtu).is_none_or(|mtu| bytes <= mtu)
+        let lost = lock(&self.loss).as_mut().is_some_and(|(every, count)| {
+            *count += 1;
+            count.is_multiple_of(*every)
+        });
+        !lost && !self.is_cut() && lock(&self.mtu).is_none_or(|mtu| bytes <= mtu)
     }
 
     fn lets_out(&self, to_server: bool) -> bool {
@@ -152,7 +186,9 @@ pub(crate) struct LinkRuntime {
     granted_bytes: Arc<AtomicUsize>,
     far: FarEnd,
     gathering: Gathering,
-    rounds: Rounds,
+    relayed: Relayed,
+    /// Notified each time the driver has run.
+    polled: Arc<Notify>,
     beside: Beside,
     sockets: Arc<Mutex<Vec<Weak<LinkSocket>>>>,
     path: Arc<Mutex<PeerPath>>,
@@ -188,8 +224,8 @@ impl LinkRuntime {
     /// With `relays`, its connection asks a TURN server to relay.
     pub(crate) fn new(held: Held, wanted_bytes: usize, relays: bool) -> Self {
         let gathering = Gathering::default();
-        let rounds = Rounds::default();
-        rounds.set_relays(relays);
+        let relayed = Relayed::default();
+        relayed.set(relays);
         Self {
             inner: TokioRuntime,
             held,
@@ -200,7 +236,8 @@ impl LinkRuntime {
                 servers: gathering.clone(),
             },
             gathering,
-            rounds,
+            relayed,
+            polled: Arc::default(),
             beside: Beside::new(),
             sockets: Arc::default(),
             path: Arc::default(),
@@ -219,9 +256,22 @@ impl LinkRuntime {
         &self.beside
     }
 
-    /// The rounds of its driver.
-    pub(super) fn rounds(&self) -> &Rounds {
-        &self.rounds
+    pub(super) fn relayed(&self) -> &Relayed {
+        &self.relayed
+    }
+
+    /// Notified each time the driver has run, and so may have sent or released data.
+    pub(super) fn polled(&self) -> &Notify {
+        &self.polled
+    }
+
+    /// Whether both ends agreed on loss recovery.
+    pub(super) fn has_flow(&self) -> bool {
+        lock(&self.path).flow.is_some()
+    }
+
+    pub(super) fn with_flow<T>(&self, call: impl FnOnce(&mut Flow) -> T) -> Option<T> {
+        lock(&self.path).flow.as_deref_mut().map(call)
     }
 
     /// Its sockets, IPv4 first.
@@ -253,17 +303,18 @@ impl LinkRuntime {
 impl Runtime for LinkRuntime {
     fn spawn(&self, mut future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Box<dyn JoinHandle> {
         let counted = self.held.drivers.one();
-        let sockets = Arc::clone(&self.sockets);
+        let (sockets, driver_polled) = (Arc::clone(&self.sockets), Arc::clone(&self.polled));
         let future = std::future::poll_fn(move |cx| {
             let polled = future.as_mut().poll(cx);
             // A socket that takes nothing now wakes the driver when it does.
             lock(&sockets).retain(|it| it.upgrade().map(|it| it.poll_flush(cx)).is_some());
+            driver_polled.notify_waiters();
             polled
         });
-        self.beside.spawn(Rounds::driver(Box::pin(async move {
+        self.beside.spawn(Box::pin(async move {
             let _counted = counted;
             future.await;
-        })))
+        }))
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
@@ -299,7 +350,7 @@ impl Runtime for LinkRuntime {
     }
 
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + 'static>> {
-        self.rounds.sleep(|| self.inner.sleep(duration))
+        self.inner.sleep(duration)
     }
 
     fn interval(&self, period: Duration) -> Box<dyn AsyncInterval> {

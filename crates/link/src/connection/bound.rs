@@ -62,7 +62,6 @@ impl WebRtc {
                 )))
                 .with_runtime(Arc::clone(&runtime) as _)
                 .with_udp_addrs(addresses)
-                .with_data_channel_send_buffer_limit(SEND_BUFFER_MAX_BYTES)
                 // Our runtime has no pool; what counts is that the driver then stops when dropped.
                 .with_dedicated_reactor_pool_size(1)
                 .build()

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -15,12 +15,15 @@ use crate::mtu::PathMtu;
 use crate::network::{is_loopback, route_source};
 use crate::ports::bind_error;
 use crate::sdp::{self, Candidate, Description, Reach};
-use crate::socket::{CheckPacer, Keepalives, PeerPath};
+use crate::socket::{CheckPacer, Flow, Keepalives, PeerPath};
 use crate::transport::TransportError;
 use crate::tried::Way;
 
 /// A child process holds copies of all sockets between `fork` and `exec`.
 const REBIND_PAUSE: Duration = Duration::from_millis(25);
+
+/// Offers version 1 of loss recovery. An answer with this line accepts it.
+const FLOW: &str = "a=x-overlane-flow:1";
 
 impl Connection {
     pub(super) async fn make_offer(&self) -> Result<String, TransportError> {
@@ -29,7 +32,8 @@ impl Connection {
         let advertised = self.resolve(reach).await;
         let offer = self.peer_connection.create_offer(None).await;
         let offer = offer.map_err(negotiation("create an offer"))?;
-        self.gather(offer, &advertised, reach).await
+        let offer = self.gather(offer, &advertised, reach).await?;
+        Ok(format!("{offer}{FLOW}\r\n"))
     }
 
     pub(super) async fn make_answer(&self, offer: &str) -> Result<String, TransportError> {
@@ -40,7 +44,11 @@ impl Connection {
         self.apply(RTCSessionDescription::offer(offer)).await?;
         let answer = self.peer_connection.create_answer(None).await;
         let answer = answer.map_err(negotiation("create an answer"))?;
-        self.gather(answer, &advertised, reach).await
+        let answer = self.gather(answer, &advertised, reach).await?;
+        Ok(match self.runtime.has_flow() {
+            true => format!("{answer}{FLOW}\r\n"),
+            false => answer,
+        })
     }
 
     pub(super) async fn accept_answer(&self, answer: &str) -> Result<(), TransportError> {
@@ -62,7 +70,15 @@ impl Connection {
         }
         let relays = config.asked().filter(|server| server.is_turn()).count();
         let window = Duration::from_millis(config.disconnected_ms.saturating_add(config.failed_ms));
+        let on_network = reach == Reach::Network;
+        #[cfg(test)]
+        let on_network = on_network || self.runtime.cable.is_long();
+        // Loopback loses nothing, so recovery would only cost processor time.
+        let agreed = sdp.lines().any(|line| line == FLOW) && (on_network || !answering);
+        let flow = |tag| Box::new(Flow::new(self.mtu_tag, tag, Instant::now()));
         self.runtime.set_peer(PeerPath {
+            flow: remote.mtu_tag.filter(|_| agreed).map(flow),
+            flow_via: None,
             pacer: CheckPacer::new(addresses, relays, window),
             keepalives: Keepalives::new(config.quiet()),
             mtu: remote.mtu_tag.map(|tag| PathMtu::new(self.mtu_tag, tag)),

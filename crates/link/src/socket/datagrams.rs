@@ -1,22 +1,25 @@
-//! The socket as the WebRTC library sees it. Filters TURN requests, paces connectivity checks, and
-//! fragments datagrams that the path would drop.
+//! The socket as the WebRTC library sees it. Filters TURN requests, paces connectivity checks,
+//! passes records through loss recovery, and fragments datagrams that the path would drop.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use tokio::time::{Sleep, sleep_until};
 use webrtc::runtime::{AsyncUdpSocket, RecvMeta, Transmit};
 
 use super::checks::{Binding, CheckPacer};
 use super::endpoint::{Endpoint, datagrams};
+use super::flow::{self, Flow};
 use super::{FarEnd, Keepalives, LinkRuntime};
 use crate::driver::lock;
 use crate::ice::Gathering;
 use crate::mtu::{self, PathMtu, Received};
-use crate::relay::{Rounds, Route, asks_in_vain, is_channel_bind, is_renewal};
+use crate::relay::{Relayed, Route, asks_in_vain, is_channel_bind, is_renewal};
 use crate::segments::Segments;
 
 /// Probes go unanswered while so many packets wait to be sent.
@@ -29,6 +32,10 @@ pub(crate) struct PeerPath {
     pub(crate) keepalives: Keepalives,
     /// `None` if the peer cannot reassemble fragments.
     pub(crate) mtu: Option<PathMtu>,
+    /// `None` unless both ends agreed on loss recovery.
+    pub(crate) flow: Option<Box<Flow>>,
+    /// The socket and route that the library last sent a record on.
+    pub(crate) flow_via: Option<(SocketAddr, Route)>,
 }
 
 type Queue = Mutex<VecDeque<(SocketAddr, Vec<u8>)>>;
@@ -38,13 +45,15 @@ pub(super) struct LinkSocket {
     pub(super) endpoint: Arc<Endpoint>,
     segments: Segments,
     path: Arc<Mutex<PeerPath>>,
-    /// Probes, their acknowledgements, and the fragments of one send.
+    /// Probes, their acknowledgements, the fragments of one send, and one burst of the flow.
     outbound: Queue,
     /// What is left of one read.
     inbound: Queue,
     far: FarEnd,
     gathering: Gathering,
-    rounds: Rounds,
+    relayed: Relayed,
+    /// Wakes the driver when the flow has something to do.
+    timer: Mutex<Option<Pin<Box<Sleep>>>>,
     #[cfg(test)]
     cable: super::Cable,
 }
@@ -60,15 +69,65 @@ impl LinkSocket {
             inbound: Queue::default(),
             far: runtime.far.clone(),
             gathering: runtime.gathering.clone(),
-            rounds: runtime.rounds.clone(),
+            relayed: runtime.relayed.clone(),
+            timer: Mutex::default(),
             #[cfg(test)]
             cable: runtime.cable.clone(),
         }
     }
 
-    /// Sends everything that waits.
+    /// Sends everything that may leave now, and wakes the task when more may.
     pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<()> {
-        ready!(self.segments.poll_flush(cx));
+        let due = ready!(self.poll_flow(cx));
+        if let Some(due) = due.map(tokio::time::Instant::from_std) {
+            let mut timer = lock(&self.timer);
+            let timer = timer.get_or_insert_with(|| Box::pin(sleep_until(due)));
+            // Waking too early is harmless, and cheaper than moving the timer for every packet.
+            if due < timer.deadline() || timer.is_elapsed() {
+                timer.as_mut().reset(due);
+            }
+            if timer.as_mut().poll(cx).is_ready() {
+                cx.waker().wake_by_ref();
+            }
+        }
+        self.segments.poll_flush(cx)
+    }
+
+    /// Sends what the flow releases, if it uses this socket. Returns its next timeout.
+    fn poll_flow(&self, cx: &mut Context<'_>) -> Poll<Option<Instant>> {
+        ready!(self.poll_outbound(cx));
+        let mut path = lock(&self.path);
+        let PeerPath {
+            flow: Some(flow),
+            flow_via: Some((socket, route)),
+            mtu: Some(mtu),
+            ..
+        } = &mut *path
+        else {
+            return Poll::Ready(None);
+        };
+        if *socket != self.endpoint.address {
+            return Poll::Ready(None);
+        }
+        let (mut outbound, now) = (lock(&self.outbound), Instant::now());
+        while let Some(packet) = flow.poll_transmit(now) {
+            #[cfg(test)]
+            if !self.cable.lets_out(route.is_relayed()) {
+                continue;
+            }
+            let mut queue = |packet| outbound.extend(route.outbound(packet));
+            mtu.probes(&packet, now).into_iter().for_each(&mut queue);
+            match packet.len() <= mtu.limit() {
+                true => queue(packet),
+                false => mtu.split(&packet).into_iter().for_each(queue),
+            }
+        }
+        let due = flow.poll_timeout();
+        drop((path, outbound));
+        self.poll_outbound(cx).map(|()| due)
+    }
+
+    fn poll_outbound(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut outbound = lock(&self.outbound);
         while let Some((destination, contents)) = outbound.front() {
             let transmit = Transmit {
@@ -78,8 +137,14 @@ impl LinkSocket {
                 segment_size: None,
                 src_ip: None,
             };
-            // A probe that exceeds the interface's MTU fails here, and counts as lost.
-            let _ = ready!(self.endpoint.poll_send(cx, &transmit));
+            // A packet that the system refuses counts as lost. A probe that exceeds the interface's
+            // MTU must not take others with it, so it leaves alone.
+            let _ = if flow::is_packet(contents) {
+                ready!(self.segments.poll_send(cx, &transmit))
+            } else {
+                ready!(self.segments.poll_flush(cx));
+                ready!(self.endpoint.poll_send(cx, &transmit))
+            };
             outbound.pop_front();
         }
         Poll::Ready(())
@@ -87,16 +152,15 @@ impl LinkSocket {
 
     /// Whether a transmit to a STUN or TURN server is to be sent as it is.
     fn passes_to_server(&self, server: SocketAddr, message: &[u8]) -> bool {
-        let renews_in_vain = !self.rounds.relays() && is_renewal(message);
+        let renews_in_vain = !self.relayed.get() && is_renewal(message);
         if renews_in_vain || is_channel_bind(message) || asks_in_vain(message, server) {
             return false;
         }
-        self.rounds.sent();
         Route::decapsulate(server, message)
             .is_none_or(|(route, data)| self.passes_to_peer(route, &data, None))
     }
 
-    /// Whether a transmit to the peer is to be sent as it is. Queues probes and fragments.
+    /// Whether a transmit to the peer is to be sent as it is. Queues probes, fragments and records.
     fn passes_to_peer(&self, route: Route, contents: &[u8], segment_bytes: Option<usize>) -> bool {
         let (mut path, now) = (lock(&self.path), Instant::now());
         if let Some(Binding::Request(_)) = Binding::of(contents)
@@ -107,14 +171,23 @@ impl LinkSocket {
         if !path.keepalives.admit(route, contents, now) {
             return false;
         }
+        let path = &mut *path;
         let Some(mtu) = &mut path.mtu else {
             return true;
         };
         let mut packets = mtu.probes(contents, now);
         let segment_bytes = segment_bytes.unwrap_or(contents.len());
-        let fits = segment_bytes <= mtu.limit();
-        if !fits {
-            packets.extend(contents.chunks(segment_bytes).flat_map(|it| mtu.split(it)));
+        let datagrams = contents.chunks(segment_bytes.max(1));
+        let has_records = path.flow.is_some() && datagrams.clone().any(flow::is_record);
+        let fits = !has_records && segment_bytes <= mtu.limit();
+        for datagram in datagrams.filter(|_| !fits) {
+            match &mut path.flow {
+                Some(flow) if flow::is_record(datagram) => {
+                    flow.send(datagram);
+                    path.flow_via = Some((self.endpoint.address, route));
+                }
+                _ => packets.extend(mtu.split(datagram)),
+            }
         }
         for packet in packets {
             lock(&self.outbound).extend(route.outbound(packet));
@@ -133,6 +206,9 @@ impl LinkSocket {
             None => (Route::direct(from), datagram),
         };
         let mut path = lock(&self.path);
+        if flow::is_packet(data) {
+            return self.receive_in_flow(&mut path, route, data);
+        }
         if !mtu::is_packet(data) {
             if let Some(binding) = Binding::of(data) {
                 path.pacer.answered(route.peer);
@@ -141,6 +217,9 @@ impl LinkSocket {
             return lock(&self.inbound).push_back((from, datagram.to_vec()));
         }
         match path.mtu.as_mut().and_then(|mtu| mtu.receive(data)) {
+            Some(Received::Datagram(whole)) if flow::is_packet(&whole) => {
+                self.receive_in_flow(&mut path, route, &whole);
+            }
             Some(Received::Datagram(whole)) => lock(&self.inbound).extend(route.inbound(whole)),
             Some(Received::Reply(reply)) => {
                 let mut outbound = lock(&self.outbound);
@@ -151,6 +230,13 @@ impl LinkSocket {
             None => {}
         }
     }
+
+    fn receive_in_flow(&self, path: &mut PeerPath, route: Route, packet: &[u8]) {
+        if let Some(flow) = &mut path.flow {
+            let deliver = |record| lock(&self.inbound).extend(route.inbound(record));
+            flow.receive(packet, Instant::now(), deliver);
+        }
+    }
 }
 
 impl AsyncUdpSocket for LinkSocket {
@@ -159,9 +245,7 @@ impl AsyncUdpSocket for LinkSocket {
     }
 
     fn poll_send(&self, cx: &mut Context<'_>, transmit: &Transmit<'_>) -> Poll<io::Result<usize>> {
-        if !lock(&self.outbound).is_empty() {
-            ready!(self.poll_flush(cx));
-        }
+        ready!(self.poll_outbound(cx));
         let Transmit {
             destination,
             contents,
@@ -182,6 +266,8 @@ impl AsyncUdpSocket for LinkSocket {
             false => self.passes_to_peer(Route::direct(destination), contents, segment_size),
         };
         if !passes {
+            // The driver may end, and drop the socket, before it is flushed.
+            let _ = self.poll_flow(cx);
             return done;
         }
         match ready!(self.segments.poll_send(cx, transmit)) {
@@ -218,7 +304,7 @@ impl AsyncUdpSocket for LinkSocket {
                 continue;
             }
             self.gathering.came_from(meta.addr);
-            // Nearly all traffic takes this exit, without a copy.
+            // Without loss recovery, nearly all traffic takes this exit, without a copy.
             if datagrams(buffer, meta).all(mtu::is_dtls) {
                 return Poll::Ready(Ok(1));
             }

@@ -5,7 +5,9 @@ use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_core::lane::bounds::LINK_WINDOW_MIN_BYTES;
+use overlane_core::lane::bounds::{
+    LINK_WINDOW_MIN_BYTES, LINK_WINDOW_WIDE_BYTES, WINDOW_SCALE_MAX,
+};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Coded};
 use tokio::sync::mpsc;
@@ -87,7 +89,10 @@ async fn introduced(config: &ConnectionConfig) -> (End, End) {
 
 /// Two ends with all channels open on both.
 async fn connected(config: &ConnectionConfig) -> (End, End) {
-    let (mut a, mut b) = introduced(config).await;
+    opened(introduced(config).await).await
+}
+
+async fn opened((mut a, mut b): (End, End)) -> (End, End) {
     for end in [&mut a, &mut b] {
         // Told before any channel is open, so that a policy on it holds for all of them.
         assert_eq!(end.next().await, TransportEvent::Path(LinkPath::Host));
@@ -165,6 +170,85 @@ async fn the_send_buffer_is_bounded_and_a_send_ends_at_its_deadline() {
     );
     // The others still take what fits.
     a.send(Class::Control, numbered(1)).await;
+}
+
+/// Two ends that take each other for remote. `edit` changes the offer.
+async fn connected_remotely(edit: impl Fn(String) -> String) -> (End, End) {
+    let config = ConnectionConfig {
+        receive_buffer_bytes: RECEIVE_BUFFER_UNTUNED_BYTES,
+        ..ConnectionConfig::default()
+    };
+    let (a, b) = (End::new(&config).await, End::new(&config).await);
+    b.connection.cable().lengthen();
+    let offer = edit(a.connection.offer().await.unwrap());
+    let answer = b.connection.answer(&offer).await.unwrap();
+    a.connection.conclude(&answer).await.unwrap();
+    opened((a, b)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn windows_are_wide_only_where_both_ends_recover_losses() {
+    let windows = |(a, b): (End, End)| {
+        [a, b].map(|end| {
+            (
+                end.connection.byte_window(),
+                end.connection.window_scale_max(),
+            )
+        })
+    };
+    let wide = (LINK_WINDOW_WIDE_BYTES, WINDOW_SCALE_MAX);
+    assert_eq!(windows(connected_remotely(|it| it).await), [wide; 2]);
+    let older = connected_remotely(|offer| offer.replace("a=x-overlane-flow:1\r\n", ""));
+    assert_eq!(windows(older.await), [(LINK_WINDOW_MIN_BYTES, 1); 2]);
+    let on_loopback = windows(connected(&ConnectionConfig::default()).await);
+    assert!(!on_loopback.contains(&wide));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_loss_recovery_messages_cross_a_lossy_path_whole_or_in_fragments() {
+    for mtu in [1_500, 700] {
+        let (a, mut b) = connected_remotely(|it| it).await;
+        for end in [&a, &b] {
+            end.connection.cable().limit(mtu);
+            end.connection.cable().lose_every(17);
+        }
+        let message = |number| vec![number; FRAME_MAX_BYTES];
+        let sends = async {
+            for number in 0..8 {
+                a.send(Class::Application, message(number)).await;
+            }
+        };
+        let receives = async {
+            for number in 0..8 {
+                let event = loop {
+                    match b.next().await {
+                        TransportEvent::Disturbed(_) => {}
+                        event => break event,
+                    }
+                };
+                assert!(
+                    event == TransportEvent::Message(Class::Application, message(number).into())
+                );
+            }
+        };
+        tokio::join!(sends, receives);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_loss_recovery_data_waits_for_the_backlog_and_control_does_not() {
+    let (a, _b) = connected_remotely(|it| it).await;
+    a.connection.cable().cut();
+    let send = |class| {
+        a.connection
+            .send(class, vec![1; FRAME_MAX_BYTES], Duration::from_millis(100))
+    };
+    let mut held_bytes = 0;
+    while send(Class::Storage).await.is_ok() {
+        held_bytes += FRAME_MAX_BYTES;
+        assert!(held_bytes <= 2 * SEND_BUFFER_MAX_BYTES);
+    }
+    assert_eq!(send(Class::Control).await, Ok(()));
 }
 
 /// Timeouts short enough that a test need not wait for the defaults.

@@ -1,0 +1,98 @@
+//! Loss recovery, congestion control and pacing beneath DTLS, without I/O.
+//!
+//! The WebRTC library's SCTP sends in bursts, halves its window at every loss, and often repairs a
+//! loss only after a timeout of one second. None of that is configurable. So two nodes number their
+//! DTLS records, retransmit them here, and deliver them in order. SCTP then sees a path without
+//! loss, and the [`model`] of the path decides the rate.
+//!
+//! Invariant: every record that [`Flow::send`] accepts is delivered once and in order, if the path
+//! eventually passes packets in both directions. SCTP still repairs a record that is not accepted.
+
+mod model;
+mod packet;
+mod receiver;
+mod sender;
+#[cfg(test)]
+mod tests;
+
+use std::time::Instant;
+
+use packet::{Packet, Tag};
+pub(crate) use packet::{is_packet, is_record};
+use receiver::Receiver;
+use sender::Sender;
+
+/// The fewest bytes that DTLS and SCTP add to the user data in a record.
+const RECORD_OVERHEAD_MIN_BYTES: usize = 29 + 28;
+
+/// One end of a connection's path.
+#[derive(Debug)]
+pub(crate) struct Flow {
+    own_tag: Tag,
+    peer_tag: Tag,
+    sender: Sender,
+    receiver: Receiver,
+    /// Message bytes that SCTP has accepted and not yet sent. Errs on the low side, so that it
+    /// always returns to zero.
+    expected_bytes: usize,
+}
+
+impl Flow {
+    /// The tags are those of the two session descriptions.
+    pub(crate) fn new(own_tag: [u8; 8], peer_tag: [u8; 8], now: Instant) -> Self {
+        let short = |[a, b, c, d, ..]: [u8; 8]| [a, b, c, d];
+        Self {
+            own_tag: short(own_tag),
+            peer_tag: short(peer_tag),
+            sender: Sender::new(now),
+            receiver: Receiver::default(),
+            expected_bytes: 0,
+        }
+    }
+
+    /// Whether so little waits to be sent that SCTP should get another message. Control messages
+    /// wait behind this backlog, so it is a few milliseconds at the measured rate.
+    pub(crate) fn has_room(&self) -> bool {
+        self.expected_bytes + self.sender.unsent_bytes() < self.sender.backlog_max_bytes()
+    }
+
+    /// SCTP was given a message of this size.
+    pub(crate) fn expect(&mut self, message_bytes: usize) {
+        self.expected_bytes = self.expected_bytes.saturating_add(message_bytes);
+    }
+
+    /// Queues a datagram for which [`is_record`] holds.
+    pub(crate) fn send(&mut self, record: &[u8]) {
+        let user_bytes = record.len().saturating_sub(RECORD_OVERHEAD_MIN_BYTES);
+        self.expected_bytes = self.expected_bytes.saturating_sub(user_bytes);
+        let tag = self.peer_tag;
+        self.sender.push(|number| packet::data(tag, number, record));
+    }
+
+    /// Handles a packet, and delivers the records that are now in order. Malformed packets, and
+    /// those with another tag, are ignored.
+    pub(crate) fn receive(&mut self, packet: &[u8], now: Instant, deliver: impl FnMut(Vec<u8>)) {
+        match Packet::parse(self.own_tag, packet) {
+            Some(Packet::Data { number, record }) => {
+                self.receiver.receive(number, record, now, deliver);
+            }
+            Some(Packet::Ack { next, bitmap }) => self.sender.acknowledge(next, bitmap, now),
+            None => {}
+        }
+    }
+
+    /// The next packet to send. Call it until it returns `None`, after every input and at
+    /// [`poll_timeout`](Self::poll_timeout).
+    pub(crate) fn poll_transmit(&mut self, now: Instant) -> Option<Vec<u8>> {
+        match self.receiver.poll_ack(now) {
+            Some((next, bitmap)) => Some(packet::ack(self.peer_tag, next, &bitmap)),
+            None => self.sender.poll_transmit(now),
+        }
+    }
+
+    /// `None` while the connection is idle.
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let due = [self.receiver.poll_timeout(), self.sender.poll_timeout()];
+        due.into_iter().flatten().min()
+    }
+}

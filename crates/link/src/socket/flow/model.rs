@@ -1,0 +1,297 @@
+//! Congestion control from a measured rate and round trip, after BBR (draft-ietf-ccwg-bbr).
+//!
+//! The sender paces at the highest recent delivery rate. Every few round trips it tries a higher
+//! rate, and then drains the queue that this built. Occasional loss changes nothing; more than
+//! [`LOSS_TOLERATED_PERCENT`] lowers the rate.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use super::receiver::ACK_DELAY;
+
+const PACKET_BYTES: f64 = 1_228.0;
+const WINDOW_INITIAL_BYTES: f64 = 32.0 * PACKET_BYTES;
+const WINDOW_MIN_BYTES: f64 = 4.0 * PACKET_BYTES;
+
+/// Assumed until it is measured.
+const RTT_INITIAL: Duration = Duration::from_millis(100);
+
+/// How long the shortest round trip is trusted.
+const MIN_RTT_LIFETIME: Duration = Duration::from_secs(10);
+
+/// Allows for delayed acknowledgements and late timers. Also the length of the longest burst.
+const JITTER: Duration = Duration::from_millis(4);
+
+/// Rounds whose delivery rates are remembered.
+const RATE_ROUNDS: usize = 10;
+
+/// Rounds between attempts at a higher rate.
+const CRUISE_ROUNDS: u8 = 6;
+
+/// The most rounds that the other phases last, or that the rate may stagnate during startup.
+const PHASE_ROUNDS: u8 = 3;
+
+/// Loss above this share, plus [`LOSS_TOLERATED_PACKETS`], means congestion.
+const LOSS_TOLERATED_PERCENT: u64 = 2;
+const LOSS_TOLERATED_PACKETS: u64 = 3;
+
+/// Loss is counted over whole rounds with at least so many packets.
+const LOSS_SAMPLE_PACKETS: u64 = 100;
+
+/// The lowest factor by which congestion changes the rate in one round.
+const BACKOFF: f64 = 0.7;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// Doubles the rate each round.
+    Startup,
+    /// Empties the bottleneck's queue.
+    Drain,
+    Cruise,
+    /// Tries a higher rate.
+    Probe,
+    /// Halves the window, to measure the round trip without a queue.
+    Refresh,
+}
+
+/// The model's counters when a packet was sent.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Stamp {
+    pub(super) sent_at: Instant,
+    delivered: Delivered,
+    /// The sender had too little to send, so the rate says little about the path.
+    app_limited: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Delivered {
+    bytes: u64,
+    at: Instant,
+    /// When the newest delivered packet was sent.
+    sent_at: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Model {
+    phase: Phase,
+    phase_rounds: u8,
+    /// The rate against which growth is judged.
+    reference_rate: f64,
+    /// The highest delivery rate of each recent round, in bytes per second.
+    rates: VecDeque<f64>,
+    round_rate: f64,
+    /// Whether the path limited any sample of this round.
+    round_saturated: bool,
+    round_start: Delivered,
+    delivered: Delivered,
+    app_limited_until_bytes: u64,
+    sent_packets: u64,
+    lost_packets: u64,
+    backed_off_at: Instant,
+    min_rtt: Duration,
+    min_rtt_at: Option<Instant>,
+    latest_rtt: Duration,
+    smoothed_rtt: Duration,
+    rtt_variation: Duration,
+}
+
+impl Model {
+    pub(super) fn new(now: Instant) -> Self {
+        let delivered = Delivered {
+            bytes: 0,
+            at: now,
+            sent_at: now,
+        };
+        Self {
+            phase: Phase::Startup,
+            phase_rounds: 0,
+            reference_rate: 0.0,
+            rates: VecDeque::new(),
+            round_rate: 0.0,
+            round_saturated: false,
+            round_start: delivered,
+            delivered,
+            app_limited_until_bytes: 0,
+            sent_packets: 0,
+            lost_packets: 0,
+            backed_off_at: now,
+            min_rtt: RTT_INITIAL,
+            min_rtt_at: None,
+            latest_rtt: RTT_INITIAL,
+            smoothed_rtt: RTT_INITIAL,
+            rtt_variation: RTT_INITIAL / 2,
+        }
+    }
+
+    pub(super) fn min_rtt(&self) -> Duration {
+        self.min_rtt
+    }
+
+    pub(super) fn loss_delay(&self) -> Duration {
+        self.smoothed_rtt.max(self.latest_rtt) * 5 / 4
+    }
+
+    pub(super) fn probe_delay(&self) -> Duration {
+        self.smoothed_rtt + (4 * self.rtt_variation).max(JITTER) + ACK_DELAY
+    }
+
+    pub(super) fn pacing_bytes_per_s(&self) -> f64 {
+        let (gain, floor_bytes) = match self.phase {
+            Phase::Startup => (2.77, WINDOW_INITIAL_BYTES),
+            Phase::Drain => (0.75, WINDOW_MIN_BYTES),
+            Phase::Cruise | Phase::Refresh => (1.0, WINDOW_MIN_BYTES),
+            Phase::Probe => (1.25, WINDOW_MIN_BYTES),
+        };
+        let floor = floor_bytes / (self.smoothed_rtt + JITTER).as_secs_f64();
+        gain * self.rate().max(floor)
+    }
+
+    pub(super) fn burst_bytes(&self) -> f64 {
+        (self.pacing_bytes_per_s() * JITTER.as_secs_f64()).max(WINDOW_MIN_BYTES)
+    }
+
+    /// The most bytes in flight.
+    pub(super) fn window_bytes(&self) -> usize {
+        let (gain, floor_bytes) = match self.phase {
+            Phase::Startup => (2.0, WINDOW_INITIAL_BYTES),
+            Phase::Refresh => (0.5, WINDOW_MIN_BYTES),
+            Phase::Drain | Phase::Cruise | Phase::Probe => (1.5, WINDOW_MIN_BYTES),
+        };
+        (gain * self.path_bytes()).max(floor_bytes) as usize
+    }
+
+    pub(super) fn on_sent(&mut self, flight_bytes: usize, now: Instant) -> Stamp {
+        if flight_bytes == 0 {
+            (self.delivered.at, self.delivered.sent_at) = (now, now);
+        }
+        self.sent_packets += 1;
+        Stamp {
+            sent_at: now,
+            delivered: self.delivered,
+            app_limited: self.delivered.bytes <= self.app_limited_until_bytes,
+        }
+    }
+
+    /// The sender could send, but has nothing.
+    pub(super) fn on_idle(&mut self, flight_bytes: usize) {
+        self.app_limited_until_bytes = self.delivered.bytes + flight_bytes as u64;
+    }
+
+    pub(super) fn on_lost(&mut self, sent_at: Instant) {
+        // Earlier packets were sent at the rate that was already given up.
+        self.lost_packets += u64::from(sent_at >= self.backed_off_at);
+    }
+
+    pub(super) fn on_delivered(&mut self, bytes: usize, now: Instant) {
+        self.delivered.bytes += bytes as u64;
+        self.delivered.at = now;
+    }
+
+    pub(super) fn on_round_trip(&mut self, sent_at: Instant, now: Instant) {
+        let rtt = now - sent_at;
+        if self.min_rtt_at.is_none() {
+            (self.smoothed_rtt, self.rtt_variation) = (rtt, rtt / 2);
+        }
+        self.rtt_variation = (3 * self.rtt_variation + self.smoothed_rtt.abs_diff(rtt)) / 4;
+        self.smoothed_rtt = (7 * self.smoothed_rtt + rtt) / 8;
+        self.latest_rtt = rtt;
+        let expired = self.min_rtt_at.is_none_or(|at| now > at + MIN_RTT_LIFETIME);
+        if expired || rtt < self.min_rtt {
+            (self.min_rtt, self.min_rtt_at) = (rtt, Some(now));
+        }
+        if expired && self.phase != Phase::Startup {
+            self.enter(Phase::Refresh);
+        }
+    }
+
+    /// Takes the newest packet of an acknowledgement, after [`on_delivered`](Self::on_delivered).
+    pub(super) fn on_sample(&mut self, stamp: Stamp, flight_bytes: usize, now: Instant) {
+        let before = stamp.delivered;
+        self.delivered.sent_at = stamp.sent_at;
+        // Acknowledgements can arrive in bunches, so the slower of sending and arriving counts.
+        let interval = (now - before.at).max(stamp.sent_at - before.sent_at);
+        let interval = interval.max(self.min_rtt).max(Duration::from_micros(1));
+        let rate = (self.delivered.bytes - before.bytes) as f64 / interval.as_secs_f64();
+        self.round_rate = self.round_rate.max(rate);
+        self.round_saturated |= !stamp.app_limited;
+        if before.bytes >= self.round_start.bytes && now >= self.round_start.at + JITTER {
+            self.end_round(now);
+        }
+        if self.phase == Phase::Drain && flight_bytes as f64 <= self.path_bytes() {
+            self.enter(Phase::Cruise);
+        }
+    }
+
+    /// Forgets the rate, after the path was silent. What the outage lost is no sign of congestion.
+    pub(super) fn restart(&mut self, now: Instant) {
+        self.rates.clear();
+        (self.round_rate, self.reference_rate) = (0.0, 0.0);
+        (self.backed_off_at, self.lost_packets) = (now, 0);
+        self.enter(Phase::Startup);
+    }
+
+    fn rate(&self) -> f64 {
+        self.rates.iter().copied().fold(self.round_rate, f64::max)
+    }
+
+    /// The bandwidth-delay product.
+    fn path_bytes(&self) -> f64 {
+        self.rate() * (self.min_rtt + JITTER).as_secs_f64()
+    }
+
+    fn end_round(&mut self, now: Instant) {
+        let rate = self.rate();
+        let start = std::mem::replace(&mut self.round_start, self.delivered);
+        let round_rate = std::mem::take(&mut self.round_rate);
+        let saturated = std::mem::take(&mut self.round_saturated);
+        if saturated || round_rate >= rate {
+            self.rates.truncate(RATE_ROUNDS - 1);
+            self.rates.push_front(round_rate);
+        }
+        let tolerated = LOSS_TOLERATED_PACKETS + self.sent_packets * LOSS_TOLERATED_PERCENT / 100;
+        let congested = self.lost_packets > tolerated;
+        if congested || self.sent_packets >= LOSS_SAMPLE_PACKETS {
+            (self.sent_packets, self.lost_packets) = (0, 0);
+        }
+        if !congested {
+            return self.advance(saturated);
+        }
+        let average = (self.delivered.bytes - start.bytes) as f64 / (now - start.at).as_secs_f64();
+        self.rates = [average.max(BACKOFF * rate).min(rate)].into();
+        (self.backed_off_at, self.reference_rate) = (now, rate);
+        self.enter(Phase::Drain);
+    }
+
+    /// Moves through the phases after a round without congestion.
+    fn advance(&mut self, saturated: bool) {
+        let rate = self.rate();
+        if saturated || self.phase != Phase::Startup {
+            self.phase_rounds += 1;
+        }
+        match self.phase {
+            Phase::Startup if rate > 1.25 * self.reference_rate => {
+                (self.reference_rate, self.phase_rounds) = (rate, 0);
+            }
+            Phase::Startup if self.phase_rounds >= PHASE_ROUNDS => {
+                self.reference_rate = rate;
+                self.enter(Phase::Drain);
+            }
+            Phase::Drain | Phase::Refresh if self.phase_rounds >= PHASE_ROUNDS => {
+                self.enter(Phase::Cruise);
+            }
+            // A probe that succeeded is repeated at once.
+            Phase::Cruise
+                if self.phase_rounds >= CRUISE_ROUNDS || rate > 1.12 * self.reference_rate =>
+            {
+                self.reference_rate = rate;
+                self.enter(Phase::Probe);
+            }
+            Phase::Probe => self.enter(Phase::Drain),
+            Phase::Startup | Phase::Drain | Phase::Cruise | Phase::Refresh => {}
+        }
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        (self.phase, self.phase_rounds) = (phase, 0);
+    }
+}

@@ -1,0 +1,267 @@
+//! Queues packets, paces them, and retransmits those that are lost.
+//!
+//! A packet is lost once a later transmission is acknowledged and a round trip and a quarter has
+//! passed. Silence leads to a probe instead (RFC 8985).
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use super::model::{Model, Stamp};
+use super::packet::{Number, WINDOW_PACKETS};
+
+/// Packets that wait for their first transmission. More are dropped, and SCTP sends them again.
+pub(super) const UNSENT_MAX: usize = 4_096;
+
+/// The pacer releases packets at most this often, so that they share system calls.
+const PACING_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The smallest backlog that is allowed.
+const BACKLOG_MIN_BYTES: usize = 16 * 1024;
+
+/// Backoff ends here, so that a short outage is repaired before SCTP times out.
+const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(400);
+
+/// Unanswered probes after which the path is measured anew.
+const PROBES_UNTIL_RESTART: u32 = 4;
+
+#[derive(Debug)]
+pub(super) struct Sender {
+    model: Model,
+    /// The oldest unacknowledged number.
+    base: u64,
+    /// Transmitted packets from `base` on; `None` once acknowledged.
+    sent: VecDeque<Option<Sent>>,
+    unsent: VecDeque<Vec<u8>>,
+    unsent_bytes: usize,
+    /// The number and serial of each transmission, oldest first. The first is still in flight.
+    flight: VecDeque<(u64, u64)>,
+    flight_bytes: usize,
+    lost: BTreeSet<u64>,
+    /// Counts transmissions.
+    serial: u64,
+    /// The newest transmission that is known to have arrived.
+    acknowledged_serial: u64,
+    probes: u32,
+    /// When a packet was last sent or newly acknowledged.
+    active_at: Instant,
+    /// Bytes that the pacer allows; negative after a packet that exceeded them.
+    credit_bytes: f64,
+    credited_at: Instant,
+    paused_until: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Sent {
+    packet: Vec<u8>,
+    /// Of its newest transmission.
+    serial: u64,
+    stamp: Stamp,
+    retransmitted: bool,
+}
+
+impl Sender {
+    pub(super) fn new(now: Instant) -> Self {
+        let model = Model::new(now);
+        Self {
+            credit_bytes: model.burst_bytes(),
+            model,
+            base: 0,
+            sent: VecDeque::new(),
+            unsent: VecDeque::new(),
+            unsent_bytes: 0,
+            flight: VecDeque::new(),
+            flight_bytes: 0,
+            lost: BTreeSet::new(),
+            serial: 0,
+            acknowledged_serial: 0,
+            probes: 0,
+            active_at: now,
+            credited_at: now,
+            paused_until: None,
+        }
+    }
+
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes
+    }
+
+    /// Two bursts, so that the queue does not run empty.
+    pub(super) fn backlog_max_bytes(&self) -> usize {
+        BACKLOG_MIN_BYTES.max(2 * self.model.burst_bytes() as usize)
+    }
+
+    /// Queues the packet that `write` makes for the next number.
+    pub(super) fn push(&mut self, write: impl FnOnce(u64) -> Vec<u8>) {
+        if self.unsent.len() < UNSENT_MAX {
+            let packet = write(self.base + (self.sent.len() + self.unsent.len()) as u64);
+            self.unsent_bytes += packet.len();
+            self.unsent.push_back(packet);
+        }
+    }
+
+    pub(super) fn acknowledge(&mut self, next: Number, bitmap: &[u8], now: Instant) {
+        let cumulative = next.since(self.base);
+        if cumulative > self.sent.len() {
+            // Overtaken by a later one, or about packets that were never sent.
+            return;
+        }
+        let bits = bitmap
+            .iter()
+            .flat_map(|byte| (0..8).map(move |bit| (byte >> bit) & 1 == 1));
+        let arrived = std::iter::repeat_n(true, cumulative).chain(bits);
+        let (mut bytes, mut newest) = (0, None::<Sent>);
+        for ((number, slot), arrived) in (self.base..).zip(&mut self.sent).zip(arrived) {
+            let Some(sent) = slot.take_if(|_| arrived) else {
+                continue;
+            };
+            bytes += sent.packet.len();
+            if !self.lost.remove(&number) {
+                self.flight_bytes -= sent.packet.len();
+            }
+            // Too soon for the retransmission, so an earlier copy has arrived.
+            let ambiguous = sent.retransmitted && now < sent.stamp.sent_at + self.model.min_rtt();
+            if !ambiguous && newest.as_ref().is_none_or(|it| it.serial < sent.serial) {
+                newest = Some(sent);
+            }
+        }
+        if bytes == 0 {
+            return;
+        }
+        while self.sent.front().is_some_and(Option::is_none) {
+            self.sent.pop_front();
+            self.base += 1;
+        }
+        (self.probes, self.active_at) = (0, now);
+        self.model.on_delivered(bytes, now);
+        if let Some(sent) = newest {
+            self.acknowledged_serial = self.acknowledged_serial.max(sent.serial);
+            if !sent.retransmitted {
+                self.model.on_round_trip(sent.stamp.sent_at, now);
+            }
+            self.model.on_sample(sent.stamp, self.flight_bytes, now);
+        }
+        self.detect_losses(now);
+    }
+
+    pub(super) fn poll_transmit(&mut self, now: Instant) -> Option<Vec<u8>> {
+        self.detect_losses(now);
+        self.paused_until.take_if(|until| *until <= now);
+        if self.probe_due().is_some_and(|due| due <= now) {
+            return self.probe(now);
+        }
+        if self.paused_until.is_some() || self.flight_bytes >= self.model.window_bytes() {
+            return None;
+        }
+        let rate = self.model.pacing_bytes_per_s();
+        let earned = rate * (now - self.credited_at).as_secs_f64();
+        self.credit_bytes = (self.credit_bytes + earned).min(self.model.burst_bytes());
+        self.credited_at = now;
+        if self.credit_bytes < 0.0 {
+            let wait = Duration::try_from_secs_f64(-self.credit_bytes / rate).unwrap_or_default();
+            self.paused_until = Some(now + wait.max(PACING_INTERVAL));
+            return None;
+        }
+        let packet = match self.lost.pop_first() {
+            Some(number) => self.retransmit(number, now),
+            None => self.transmit_new(now),
+        };
+        let Some(packet) = packet else {
+            self.model.on_idle(self.flight_bytes);
+            return None;
+        };
+        self.flight_bytes += packet.len();
+        self.credit_bytes -= packet.len() as f64;
+        Some(packet)
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let waits = !self.unsent.is_empty() || !self.lost.is_empty();
+        let pause = self.paused_until.filter(|_| waits);
+        let due = [pause, self.loss_due(), self.probe_due()];
+        due.into_iter().flatten().min()
+    }
+
+    fn transmit_new(&mut self, now: Instant) -> Option<Vec<u8>> {
+        if self.sent.len() >= WINDOW_PACKETS {
+            return None;
+        }
+        let packet = self.unsent.pop_front()?;
+        self.unsent_bytes -= packet.len();
+        let (serial, stamp) = self.launch(self.base + self.sent.len() as u64, now);
+        self.sent.push_back(Some(Sent {
+            packet: packet.clone(),
+            serial,
+            stamp,
+            retransmitted: false,
+        }));
+        Some(packet)
+    }
+
+    fn retransmit(&mut self, number: u64, now: Instant) -> Option<Vec<u8>> {
+        let (serial, stamp) = self.launch(number, now);
+        let index = self.index(number)?;
+        let sent = self.sent.get_mut(index)?.as_mut()?;
+        (sent.serial, sent.stamp, sent.retransmitted) = (serial, stamp, true);
+        Some(sent.packet.clone())
+    }
+
+    /// Records a transmission.
+    fn launch(&mut self, number: u64, now: Instant) -> (u64, Stamp) {
+        self.serial += 1;
+        self.flight.push_back((number, self.serial));
+        self.active_at = now;
+        (self.serial, self.model.on_sent(self.flight_bytes, now))
+    }
+
+    /// Repeats the newest transmission. Whichever copy is acknowledged, all gaps before it are real.
+    fn probe(&mut self, now: Instant) -> Option<Vec<u8>> {
+        self.probes = self.probes.saturating_add(1);
+        if self.probes == PROBES_UNTIL_RESTART {
+            self.model.restart(now);
+        }
+        while let Some(transmission) = self.flight.pop_back() {
+            if self.in_flight(transmission).is_some() {
+                return self.retransmit(transmission.0, now);
+            }
+        }
+        None
+    }
+
+    fn detect_losses(&mut self, now: Instant) {
+        while let Some(&oldest) = self.flight.front() {
+            if let Some(sent) = self.in_flight(oldest) {
+                if self.loss_due().is_none_or(|due| now < due) {
+                    return;
+                }
+                let (bytes, sent_at) = (sent.packet.len(), sent.stamp.sent_at);
+                self.flight_bytes -= bytes;
+                self.lost.insert(oldest.0);
+                self.model.on_lost(sent_at);
+            }
+            self.flight.pop_front();
+        }
+    }
+
+    /// When the oldest transmission counts as lost.
+    fn loss_due(&self) -> Option<Instant> {
+        let oldest = self.in_flight(*self.flight.front()?)?;
+        let overtaken = oldest.serial < self.acknowledged_serial;
+        overtaken.then(|| oldest.stamp.sent_at + self.model.loss_delay())
+    }
+
+    fn probe_due(&self) -> Option<Instant> {
+        let first = self.model.probe_delay();
+        let backoff = first.saturating_mul(1 << self.probes.min(8));
+        let delay = backoff.min(PROBE_INTERVAL_MAX).max(first);
+        (!self.flight.is_empty()).then(|| self.active_at + delay)
+    }
+
+    fn in_flight(&self, (number, serial): (u64, u64)) -> Option<&Sent> {
+        let sent = self.sent.get(self.index(number)?)?.as_ref();
+        sent.filter(|sent| sent.serial == serial)
+    }
+
+    fn index(&self, number: u64) -> Option<usize> {
+        usize::try_from(number.checked_sub(self.base)?).ok()
+    }
+}

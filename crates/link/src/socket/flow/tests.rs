@@ -1,0 +1,320 @@
+//! Two ends on a simulated path, in virtual time.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use proptest::prelude::*;
+
+use super::packet::WINDOW_PACKETS;
+use super::*;
+
+const RECORD_BYTES: usize = 1_225;
+
+/// The records of one message.
+const MESSAGE_RECORDS: u64 = 50;
+
+/// The resolution of the runtime's timers.
+const TICK: Duration = Duration::from_millis(1);
+
+fn record(number: u64) -> Vec<u8> {
+    let mut record = [&[23, 0xfe, 0xfd, 0, 1][..], &number.to_be_bytes()].concat();
+    record.resize(RECORD_BYTES, 0);
+    record
+}
+
+fn ends(now: Instant) -> [Flow; 2] {
+    [
+        Flow::new([1; 8], [2; 8], now),
+        Flow::new([2; 8], [1; 8], now),
+    ]
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Path {
+    mbit: u32,
+    rtt_ms: u64,
+    queue_ms: u64,
+    loss_percent: u64,
+    /// Packets are delayed by up to this much more, which reorders them.
+    jitter_ms: u64,
+}
+
+const WIDE: Path = Path {
+    mbit: 200,
+    rtt_ms: 40,
+    queue_ms: 50,
+    loss_percent: 0,
+    jitter_ms: 0,
+};
+
+const NARROW: Path = Path {
+    mbit: 20,
+    queue_ms: 20,
+    ..WIDE
+};
+
+/// End 0 sends `records` to end 1, as fast as it has room.
+struct Simulation {
+    path: Path,
+    now: Instant,
+    ends: [Flow; 2],
+    wires: [VecDeque<(Instant, Vec<u8>)>; 2],
+    free_at: [Instant; 2],
+    random: u64,
+    records: u64,
+    sent: u64,
+    delivered: u64,
+    delivered_at: Instant,
+    sent_at: VecDeque<Instant>,
+}
+
+#[derive(Debug, Default)]
+struct Figures {
+    /// Of the path's rate.
+    share: f64,
+    overflow_percent: f64,
+    longest_stall_ms: u128,
+    /// From `send` to delivery.
+    longest_delay_ms: u128,
+}
+
+impl Simulation {
+    fn new(path: Path, seed: u64) -> Self {
+        let now = Instant::now();
+        Self {
+            path,
+            now,
+            ends: ends(now),
+            wires: Default::default(),
+            free_at: [now; 2],
+            random: seed | 1,
+            records: u64::MAX,
+            sent: 0,
+            delivered: 0,
+            delivered_at: now,
+            sent_at: VecDeque::new(),
+        }
+    }
+
+    fn below(&mut self, bound: u64) -> u64 {
+        self.random ^= self.random << 13;
+        self.random ^= self.random >> 7;
+        self.random ^= self.random << 17;
+        self.random % bound
+    }
+
+    /// Returns whether the queue had room.
+    fn carry(&mut self, from: usize, packet: Vec<u8>) -> bool {
+        let (path, start) = (self.path, self.free_at[from].max(self.now));
+        if start - self.now > Duration::from_millis(path.queue_ms) {
+            return false;
+        }
+        self.free_at[from] = start + Duration::from_micros(8) * packet.len() as u32 / path.mbit;
+        let delay_us = path.rtt_ms * 500 + self.below(path.jitter_ms * 1_000 + 1);
+        let due = self.free_at[from] + Duration::from_micros(delay_us);
+        if self.below(100) >= path.loss_percent {
+            let at = self.wires[from].partition_point(|it| it.0 <= due);
+            self.wires[from].insert(at, (due, packet));
+        }
+        true
+    }
+
+    fn run(&mut self, ms: u32) -> Figures {
+        let (mut figures, before) = (Figures::default(), self.delivered);
+        let (mut packets, mut overflows) = (0, 0);
+        for _ in 0..ms {
+            self.now += TICK;
+            let now = self.now;
+            for side in 0..2 {
+                let mut arrived = false;
+                while self.wires[1 - side].front().is_some_and(|it| it.0 <= now) {
+                    let (_, packet) = self.wires[1 - side].pop_front().unwrap();
+                    arrived = true;
+                    self.ends[side].receive(&packet, now, |it| {
+                        assert!(it == record(self.delivered), "out of order");
+                        (self.delivered, self.delivered_at) = (self.delivered + 1, now);
+                        let delay = now - self.sent_at.pop_front().unwrap();
+                        figures.longest_delay_ms = figures.longest_delay_ms.max(delay.as_millis());
+                    });
+                }
+                while side == 0 && self.sent < self.records && self.ends[0].has_room() {
+                    arrived = true;
+                    for _ in 0..MESSAGE_RECORDS.min(self.records - self.sent) {
+                        self.ends[0].send(&record(self.sent));
+                        self.sent_at.push_back(now);
+                        self.sent += 1;
+                    }
+                }
+                // As in the socket, only input or a timeout leads to polling.
+                if arrived || self.ends[side].poll_timeout().is_some_and(|due| due <= now) {
+                    while let Some(packet) = self.ends[side].poll_transmit(now) {
+                        packets += 1;
+                        overflows += u32::from(!self.carry(side, packet));
+                    }
+                    assert!(self.ends[side].poll_timeout().is_none_or(|due| due > now));
+                }
+            }
+            let stall_ms = (now - self.delivered_at).as_millis();
+            figures.longest_stall_ms = figures.longest_stall_ms.max(stall_ms);
+        }
+        let bits = (self.delivered - before) as f64 * RECORD_BYTES as f64 * 8.0;
+        figures.share = bits / f64::from(ms) / 1e3 / f64::from(self.path.mbit);
+        figures.overflow_percent = 100.0 * f64::from(overflows) / f64::from(packets.max(1));
+        figures
+    }
+}
+
+#[test]
+fn sim_a_path_is_filled_within_a_second_and_its_queue_stays_short() {
+    let near = Path {
+        rtt_ms: 1,
+        ..NARROW
+    };
+    for (path, delay_max_ms) in [(WIDE, 55), (NARROW, 80), (near, 55)] {
+        let mut simulation = Simulation::new(path, 1);
+        let start = simulation.run(1_000);
+        assert!(start.longest_stall_ms < 200, "{path:?} {start:?}");
+        let steady = simulation.run(1_000);
+        assert!(steady.share > 0.95, "{path:?} {steady:?}");
+        assert!(steady.overflow_percent < 1.0, "{path:?} {steady:?}");
+        assert!(
+            steady.longest_delay_ms < delay_max_ms,
+            "{path:?} {steady:?}"
+        );
+    }
+}
+
+#[test]
+fn sim_occasional_loss_does_not_lower_the_rate() {
+    for path in [WIDE, NARROW] {
+        let mut simulation = Simulation::new(
+            Path {
+                loss_percent: 1,
+                ..path
+            },
+            7,
+        );
+        simulation.run(1_000);
+        let steady = simulation.run(2_000);
+        assert!(steady.share > 0.85, "{path:?} {steady:?}");
+        assert!(steady.longest_stall_ms < 250, "{path:?} {steady:?}");
+    }
+}
+
+#[test]
+fn sim_the_rate_follows_the_path_down_and_up_and_survives_an_outage() {
+    let mut simulation = Simulation::new(NARROW, 1);
+    simulation.run(1_000);
+    for (mbit, loss_percent) in [(2, 0), (20, 0), (20, 100), (20, 0)] {
+        simulation.path = Path {
+            mbit,
+            loss_percent,
+            ..NARROW
+        };
+        simulation.run(2_500);
+        let settled = simulation.run(1_000);
+        if loss_percent == 0 {
+            assert!(settled.share > 0.85, "{mbit} {settled:?}");
+            assert!(settled.overflow_percent < 5.0, "{mbit} {settled:?}");
+        }
+    }
+}
+
+#[test]
+fn sim_heavy_loss_counts_as_congestion() {
+    let mut simulation = Simulation::new(NARROW, 3);
+    simulation.run(1_000);
+    simulation.path.loss_percent = 25;
+    simulation.run(3_000);
+    let figures = simulation.run(1_000);
+    assert!(figures.share > 0.0 && figures.share < 0.2, "{figures:?}");
+}
+
+#[test]
+fn packets_have_the_documented_layout_and_need_the_receivers_tag() {
+    let now = Instant::now();
+    let [mut a, mut b] = ends(now);
+    let packets = [0, 1, 2].map(|number| {
+        a.send(&record(number));
+        a.poll_transmit(now).unwrap()
+    });
+    assert_eq!(packets[1][..8], [10, 2, 2, 2, 2, 0, 0, 1]);
+    assert_eq!(
+        (&packets[1][8..], packets[1].len()),
+        (&record(1)[5..], 1_228)
+    );
+    a.receive(&packets[0], now, |_| panic!("another tag"));
+    b.receive(&packets[0], now, |it| assert_eq!(it, record(0)));
+    b.receive(&packets[2], now, |_| panic!("after a gap"));
+    let ack = b.poll_transmit(b.poll_timeout().unwrap());
+    assert_eq!(ack.unwrap(), [11, 1, 1, 1, 1, 0, 0, 1, 0b10]);
+}
+
+#[test]
+fn numbers_wrap_on_the_wire() {
+    let packet = packet::data([1; 4], (1 << 24) + 1, &record(0));
+    let Some(Packet::Data { number, .. }) = Packet::parse([1; 4], &packet) else {
+        panic!("a data packet");
+    };
+    assert_eq!(number.since((1 << 24) - 2), 3);
+    assert!(number.since((1 << 24) + 2) > WINDOW_PACKETS);
+}
+
+#[test]
+fn queues_are_bounded_and_false_acknowledgements_are_ignored() {
+    let now = Instant::now();
+    let [mut a, mut b] = ends(now);
+    for number in 1..2 * WINDOW_PACKETS as u64 {
+        a.send(&record(number));
+        b.receive(&packet::data([2; 4], number, &record(number)), now, drop);
+    }
+    assert_eq!(a.sender.unsent_bytes(), sender::UNSENT_MAX * 1_228);
+    assert_eq!(b.poll_transmit(now).unwrap().len(), 440);
+    let mut delivered = 0;
+    b.receive(&packet::data([2; 4], 0, &record(0)), now, |_| {
+        delivered += 1
+    });
+    assert_eq!(delivered, WINDOW_PACKETS);
+
+    let [mut a, _] = ends(now);
+    a.send(&record(0));
+    let first = a.poll_transmit(now);
+    a.receive(&packet::ack([1; 4], 2, &[]), now, drop);
+    a.receive(&packet::ack([1; 4], 0, &[0xfe; 9]), now, drop);
+    assert_eq!(a.poll_transmit(a.poll_timeout().unwrap()), first);
+}
+
+#[test]
+fn a_message_in_sctp_counts_against_the_backlog_until_it_is_sent() {
+    let now = Instant::now();
+    let [mut a, _] = ends(now);
+    a.expect(20 * 1_160);
+    assert!(!a.has_room());
+    (0..20).for_each(|number| a.send(&record(number)));
+    assert!(!a.has_room());
+    for ms in 0..50 {
+        while a.poll_transmit(now + TICK * ms).is_some() {}
+    }
+    assert!(a.has_room() && a.expected_bytes == 0);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn prop_every_record_arrives_once_and_in_order_and_then_no_timer_runs(
+        (mbit, rtt_ms, queue_ms) in (1..100_u32, 0..300_u64, 1..100_u64),
+        (loss_percent, jitter_ms) in (0..30_u64, 0..30_u64),
+        (records, seed) in (1..300_u64, any::<u64>()),
+    ) {
+        let path = Path { mbit, rtt_ms, queue_ms, loss_percent, jitter_ms };
+        let mut simulation = Simulation::new(path, seed);
+        simulation.records = records;
+        let done = (0..200).any(|_| {
+            simulation.run(1_000);
+            simulation.ends.iter().all(|end| end.poll_timeout().is_none())
+        });
+        prop_assert!(done);
+        prop_assert_eq!(simulation.delivered, records);
+    }
+}
