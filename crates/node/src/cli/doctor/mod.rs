@@ -10,6 +10,7 @@ mod overlay;
 mod peers;
 mod problems;
 mod running;
+mod socket;
 mod stopped;
 mod storage;
 mod way;
@@ -199,6 +200,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         return Ok(steps);
     }
     steps.extend(storage::volatile(home));
+    steps.extend(socket::receive_buffer());
     match settled_status(home, output)? {
         Some(status) => {
             // The running node reports the delegation that it uses.
