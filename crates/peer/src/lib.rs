@@ -90,6 +90,8 @@ pub use receipts::{
     ADMISSIONS_REMEMBERED_MAX, Admission, RECEIPTS_NAMESPACE, RECEIPTS_OWED_MAX,
     RECEIPTS_WAITED_MAX, ReceivedReceipt,
 };
+#[doc(hidden)]
+pub use references::BlockEvent;
 pub use refusal::Refusal;
 pub use relaying::Relaying;
 pub use ring::{

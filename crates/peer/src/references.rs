@@ -9,6 +9,8 @@
 //! the direct link, which encrypts it. If that link ends first, the message is dropped and the
 //! tables retransmit it.
 
+mod blocks;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::Did;
@@ -26,6 +28,9 @@ use super::refs::{
 use super::subsystem::{Inbound, SendResult, Subsystem, namespace_of};
 use super::{Effect, Outgoing, Peer, SendId};
 
+pub use blocks::BlockEvent;
+pub(crate) use blocks::BlockSubsystem;
+
 /// The peer's state for references.
 #[derive(Debug, Default)]
 pub(super) struct Carried {
@@ -37,6 +42,8 @@ pub(super) struct Carried {
     /// Pings in flight; the ring bounds their number.
     pings: BTreeMap<RequestId, Did>,
     seeds: SealSeeds,
+    /// `None` until the driver first asks for them.
+    blocks: Option<VecDeque<BlockEvent>>,
 }
 
 /// Derives the one-time seed of each sealed message.

@@ -19,7 +19,7 @@ use crate::membership::RosterSubsystem;
 use crate::queues::QueueSubsystem;
 use crate::quota::QuotaSubsystem;
 use crate::receipts::ReceiptSubsystem;
-use crate::references::ReferenceSubsystem;
+use crate::references::{BlockSubsystem, ReferenceSubsystem};
 use crate::refs::RESERVED_NAMESPACES;
 use crate::relaying::RelaySubsystem;
 use crate::{Delivery, Effect, Keeper, LinkId, Now, Outgoing, Peer, Receipt, SendError, SendId};
@@ -27,6 +27,7 @@ use crate::{Delivery, Effect, Keeper, LinkId, Now, Outgoing, Peer, Receipt, Send
 /// Every subsystem, in the order that its hooks run.
 pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
     &ReferenceSubsystem,
+    &BlockSubsystem,
     &Keeper::Groups,
     &MailSubsystem,
     &ReceiptSubsystem,

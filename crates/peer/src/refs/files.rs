@@ -8,8 +8,11 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 /// The most bytes in one part.
 pub const PART_BYTES: usize = 60 * 1024;
 
-/// Parts that one fetch requests ahead.
+/// Parts that one fetch requests ahead. It requests more as ranges, if the path is fast.
 pub const PARTS_AHEAD: usize = 8;
+
+/// The most parts in one range.
+pub const RANGE_PARTS_MAX: u8 = 32;
 
 /// The longest name of a shared file or folder, in bytes. A folder's includes its final `/`.
 pub const NAME_MAX_BYTES: usize = 255;
@@ -122,6 +125,15 @@ pub enum Wanted {
         /// The most bytes to return.
         bytes: u32,
     },
+    /// Consecutive parts, sent as blocks before an empty answer.
+    Range {
+        /// The offset of the first.
+        at: u64,
+        /// How many, up to [`RANGE_PARTS_MAX`].
+        parts: u8,
+        /// Names the blocks.
+        id: [u8; 16],
+    },
 }
 
 impl Encode for About {
@@ -192,6 +204,12 @@ impl Encode for Wanted {
             Self::About => writer.array(1).uint(0),
             Self::Folder => writer.array(1).uint(2),
             Self::Part { at, bytes } => writer.array(3).uint(1).value(at).value(bytes),
+            Self::Range { at, parts, id } => writer
+                .array(4)
+                .uint(3)
+                .value(at)
+                .uint((*parts).into())
+                .value(id),
         };
     }
 }
@@ -206,6 +224,11 @@ impl<'a> Decode<'a> for Wanted {
             (1, 3) => Ok(Self::Part {
                 at: reader.value()?,
                 bytes: reader.value()?,
+            }),
+            (3, 4) => Ok(Self::Range {
+                at: reader.value()?,
+                parts: reader.u8()?,
+                id: reader.value()?,
             }),
             _ => Err(Reader::invalid(at, "file request")),
         }
@@ -255,6 +278,11 @@ mod tests {
             Wanted::About,
             Wanted::Folder,
             Wanted::Part { at: 1, bytes: 2 },
+            Wanted::Range {
+                at: 1,
+                parts: 2,
+                id: [3; 16],
+            },
         ] {
             assert_eq!(from_slice::<Wanted>(&to_vec(&wanted)), Ok(wanted));
         }

@@ -15,6 +15,7 @@
 //! Source: seed 3, protocol decision 9.
 
 mod asks;
+mod block;
 mod book;
 mod call_error;
 mod calls;
@@ -44,6 +45,8 @@ use overlane_relay::refs::{Limits, LinkError};
 
 use super::Now;
 
+#[doc(hidden)]
+pub use block::{BLOCKS_NAMESPACE, Block, BlockId};
 pub use call_error::CallError;
 pub use effect::{Ask, AskId, Call, Commit, CommitId, Effect, Handle, RefState, Reply, TakenBack};
 pub use error::ReferenceError;

@@ -49,6 +49,7 @@ pub(crate) struct Shared {
     /// Handles do not keep a node running.
     commands: mpsc::WeakSender<Command>,
     asks: Semaphore,
+    pub(crate) blocks: Arc<super::Blocks>,
 }
 
 impl Ref {
@@ -198,6 +199,7 @@ impl Shared {
             refs: Mutex::default(),
             generation: AtomicU64::new(0),
             dropped,
+            blocks: Arc::new(super::Blocks::new(commands.clone())),
             commands,
             asks: Semaphore::new(ASKS_MAX),
         })

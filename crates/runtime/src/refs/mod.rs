@@ -7,6 +7,7 @@
 //!
 //! Law **nothing from a destructor**: dropping the last clone of a [`Ref`] only queues its release.
 
+mod blocks;
 mod call;
 mod handle;
 mod of_node;
@@ -25,6 +26,7 @@ pub use overlane_peer::refs::{
 };
 pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason};
 
+pub(crate) use blocks::{Blocks, SendBlocks};
 pub(crate) use call::spoken;
 pub(crate) use handle::{Dropped, STALE_HANDLE, Shared};
 pub(crate) use service::serve;

@@ -37,7 +37,7 @@ use crate::error::NodeError;
 use crate::membership::Registrar;
 use crate::messages::{Ended, Messages, Taken};
 use crate::places::Place;
-use crate::refs::{Dropped, ReferenceError, STALE_HANDLE};
+use crate::refs::{Dropped, ReferenceError, STALE_HANDLE, SendBlocks};
 use crate::store_times::StoreWatch;
 use crate::watch::Teller;
 
@@ -116,6 +116,8 @@ pub(crate) enum Command {
     Learn(Box<AccountKey>),
     /// Ask for something about references.
     References(Box<Request>),
+    /// Send parts of a shared file.
+    Blocks(SendBlocks),
     /// Ask for something about mail.
     Mail(MailRequest),
     /// Show the peer as it is.
@@ -483,6 +485,7 @@ impl Driver {
                 self.peer.ask_references(id, ask, now);
                 drop(holds);
             }
+            Command::Blocks(request) => self.refs.send_blocks(&mut self.peer, request, now),
             Command::Mail(MailRequest::Take(digest, reply)) => {
                 let id = self.mail.note_take(reply);
                 self.peer.take_mail(id, digest, now);
@@ -625,6 +628,9 @@ impl Driver {
     fn do_effects(&mut self) {
         while let Some(effect) = self.peer.poll_effect() {
             self.do_effect(effect);
+        }
+        while let Some(event) = self.peer.poll_block() {
+            self.refs.handle_block(event);
         }
         while let Some((from, roster)) = self.peer.poll_roster() {
             self.registrar.receive(from, roster);

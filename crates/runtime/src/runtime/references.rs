@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_peer::refs::{
-    Ask, AskId, Call as TableCall, CallId, Effect, Handle, ReferenceError, References, Reply, Token,
+    Ask, AskId, Block, Call as TableCall, CallId, Effect, Handle, ReferenceError, References,
+    Reply, Token,
 };
+use overlane_peer::{BlockEvent, Now, Peer, SendId};
 use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
 use overlane_relay::refs::wire::{Body, Outcome, Slot};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::refs::{Call, Pending, Ref, Service, Shared, serve};
+use crate::refs::{Call, Pending, Ref, SendBlocks, Service, Shared, serve};
 
 /// A request about references.
 pub(crate) struct Request {
@@ -47,6 +49,8 @@ pub(crate) struct Hands {
     /// The service of each object. Unlike its task, it outlasts a failure of the store.
     attached: BTreeMap<LocalObject, Arc<dyn Service>>,
     resumes_shares: bool,
+    /// Who waits for a run of blocks to leave, by the last of them.
+    sending_blocks: BTreeMap<SendId, oneshot::Sender<()>>,
 }
 
 impl Hands {
@@ -59,6 +63,7 @@ impl Hands {
             services: BTreeMap::new(),
             attached: BTreeMap::new(),
             resumes_shares: false,
+            sending_blocks: BTreeMap::new(),
         }
     }
 
@@ -76,8 +81,9 @@ impl Hands {
         self.shared.invalidate();
         let mut attached = std::mem::take(&mut self.attached);
         let mut asks = Vec::new();
+        let (blocks, resumes_shares) = (Arc::clone(&self.shared.blocks), self.resumes_shares);
         for (token, object, note) in reopened.offered() {
-            let share = || crate::share::service_of(note).filter(|_| self.resumes_shares);
+            let share = || crate::share::service_of(note, &blocks).filter(|_| resumes_shares);
             if let Some(service) = attached.remove(&object).or_else(share) {
                 let id = self.note(Some(service), oneshot::channel().0);
                 asks.push((id, Ask::Attach(token)));
@@ -107,6 +113,22 @@ impl Hands {
     pub(crate) fn dropped(&mut self, local: Local) {
         if let Local::Promise(promise) = local {
             self.awaited.remove(&promise);
+        }
+    }
+
+    pub(crate) fn send_blocks(&mut self, peer: &mut Peer, request: SendBlocks, now: Now) {
+        let (to, id, mut last) = (request.to, request.id, None);
+        for (index, bytes) in (0..=u8::MAX).zip(request.bytes.chunks(request.block_bytes)) {
+            last = peer.send_block(to, Block { id, index, bytes }, now);
+        }
+        self.sending_blocks
+            .extend(last.map(|last| (last, request.done)));
+    }
+
+    pub(crate) fn handle_block(&mut self, event: BlockEvent) {
+        match event {
+            BlockEvent::Sent(id) => drop(self.sending_blocks.remove(&id)),
+            BlockEvent::Received(from, body) => self.shared.blocks.receive(from, &body),
         }
     }
 

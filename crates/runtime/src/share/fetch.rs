@@ -6,7 +6,8 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
 
-use super::{PART_BYTES, PARTS_AHEAD, ShareError};
+use super::ShareError;
+use super::parts::parts;
 use crate::node::Node;
 use crate::refs::{CallError, Reason, Ref, RefState, Reply, Ticket, Token};
 
@@ -60,13 +61,8 @@ impl Fetch {
     /// Streams the file's blocks in order, starting at byte `at`. While the stream is read, a lost
     /// link is redialled, and the transfer continues even after the other node restarts.
     pub fn parts(self, at: u64) -> impl Stream<Item = Result<(u64, Bytes), ShareError>> + Send {
-        let step = PART_BYTES as u64;
-        let size = self.about.size;
-        let offsets = (0..).map(move |part: u64| at.saturating_add(part.saturating_mul(step)));
-        let offsets = offsets.take_while(move |&at| at < size);
-        let file = self.file.clone();
-        let parts = stream::iter(offsets).map(move |at| part(file.clone(), at, size));
-        let parts = parts.buffered(PARTS_AHEAD);
+        let file = (self.from, self.file);
+        let parts = parts(self.node.clone(), file, at, self.about.size);
         let linked = stay_linked(self.node.clone(), self.from, self.url.clone());
         // Nothing comes from the second; it ends with the first.
         stream::select(
@@ -124,21 +120,6 @@ async fn redeem(
     };
     let token = file.token(&note.to_bytes()).await?;
     Ok((file, token, about))
-}
-
-async fn part(file: Ref, at: u64, size: u64) -> Result<(u64, Bytes), ShareError> {
-    let wanted = Wanted::Part {
-        at,
-        bytes: u32::try_from(PART_BYTES).unwrap_or(u32::MAX),
-    };
-    let Reply { bytes, .. } = file.send(to_vec(&wanted), &[]).await?.await?;
-    let whole = (size - at).min(PART_BYTES as u64);
-    if bytes.len() as u64 != whole {
-        return Err(ShareError::NotAFile {
-            what: "it returned a block of the wrong length",
-        });
-    }
-    Ok((at, bytes))
 }
 
 /// Dials a node whenever it is not linked.

@@ -5,13 +5,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
+use overlane_peer::refs::files::{About, IS_FOLDER, Note, RANGE_PARTS_MAX, Wanted};
 use tokio::task::spawn_blocking;
 
 use super::source::{Source, Unavailable};
 use super::{FolderSummary, PART_BYTES, ShareError};
 use crate::node::Node;
-use crate::refs::{Answer, Call, CallError, RefState, ReferenceError, Service, Ticket, Token};
+use crate::refs::{
+    Answer, Blocks, Call, CallError, RefState, ReferenceError, Service, Ticket, Token,
+};
 
 /// A shared file or folder.
 #[derive(Debug)]
@@ -45,7 +47,7 @@ pub async fn share_with_summary(
     let (note, summary) = inspected.map_err(|_| ReferenceError::Closed)??;
     let secret = node.parts().identity.nonce();
     let (about, bytes) = (note.about().clone(), note.to_bytes_with(&secret));
-    let service = Shared::of(note).ok_or(ReferenceError::Closed)?;
+    let service = Shared::of(note, &node.parts().refs.blocks).ok_or(ReferenceError::Closed)?;
     let token = node.export(service).await?.token(&bytes).await?;
     let ticket = node.admit_ticket(token, secret).await?;
     Ok((
@@ -90,7 +92,8 @@ pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
     let mut restored = 0;
     for kept in node.kept().await? {
         let live = kept.own && kept.state == RefState::Live && !kept.attached;
-        if let Some(shared) = Note::read(&kept.note).filter(|_| live).and_then(Shared::of) {
+        let note = Note::read(&kept.note).filter(|_| live);
+        if let Some(shared) = note.and_then(|note| Shared::of(note, &node.parts().refs.blocks)) {
             node.attach(kept.id, shared).await?;
             restored += 1;
         }
@@ -99,8 +102,8 @@ pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
 }
 
 /// The service of the share that a kept reference's note describes.
-pub(crate) fn service_of(note: &[u8]) -> Option<Arc<dyn Service>> {
-    Some(Arc::new(Shared::of(Note::read(note)?)?))
+pub(crate) fn service_of(note: &[u8], blocks: &Arc<Blocks>) -> Option<Arc<dyn Service>> {
+    Some(Arc::new(Shared::of(Note::read(note)?, blocks)?))
 }
 
 /// The service of one file or folder.
@@ -111,10 +114,11 @@ struct Shared {
     about: About,
     /// Saves listing a folder for every part.
     source: Arc<Mutex<Option<Arc<Source>>>>,
+    blocks: Arc<Blocks>,
 }
 
 impl Shared {
-    fn of(note: Note) -> Option<Self> {
+    fn of(note: Note, blocks: &Arc<Blocks>) -> Option<Self> {
         let Note::Shared {
             path,
             modified_ns,
@@ -128,6 +132,7 @@ impl Shared {
             modified_ns,
             about,
             source: Arc::default(),
+            blocks: Arc::clone(blocks),
         })
     }
 
@@ -141,10 +146,18 @@ impl Shared {
     }
 
     fn answer(&self, wanted: Wanted) -> Result<Vec<u8>, Unavailable> {
-        let Wanted::Part { at, bytes } = wanted else {
-            return self.source(true).map(|_| to_vec(&self.about));
+        let (at, bytes) = match wanted {
+            Wanted::About | Wanted::Folder => {
+                return self.source(true).map(|_| to_vec(&self.about));
+            }
+            Wanted::Part { at, bytes } => (
+                at,
+                usize::try_from(bytes).map_or(PART_BYTES, |it| it.min(PART_BYTES)),
+            ),
+            Wanted::Range { at, parts, .. } => {
+                (at, usize::from(parts.min(RANGE_PARTS_MAX)) * PART_BYTES)
+            }
         };
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(PART_BYTES);
         // The same content may be back under another inode.
         let part = self.source(false)?.read(at, bytes);
         part.or_else(|_| Ok(self.source(true)?.read(at, bytes)?))
@@ -161,9 +174,20 @@ impl Service for Shared {
             Ok(wanted) => wanted,
             Err(_) => return Answer::refuse("unknown request for a shared file"),
         };
+        let range = match (wanted, call.from) {
+            (Wanted::Range { id, .. }, Some(to)) => Some((to, id, self.blocks.turn(to).await)),
+            (Wanted::Range { .. }, None) => return Answer::refuse("a range needs a link"),
+            _ => None,
+        };
         let shared = self.clone();
         match spawn_blocking(move || shared.answer(wanted)).await {
-            Ok(Ok(bytes)) => Answer::bytes(bytes),
+            Ok(Ok(bytes)) => match range {
+                Some((to, id, _turn)) => {
+                    self.blocks.send(to, id, bytes, PART_BYTES).await;
+                    Answer::bytes(Vec::new())
+                }
+                None => Answer::bytes(bytes),
+            },
             Ok(Err(error)) => {
                 tracing::warn!(path = %self.path.display(), %error, "cannot serve a shared file");
                 Answer::refuse(&format!("the share is unavailable: {error}"))

@@ -7,11 +7,13 @@
 //! The content stays where it is and is read on request, so a fetch fails once it has changed. A
 //! folder travels as one stream of a manifest and its files, which [`Download`] unpacks.
 
+mod ahead;
 mod download;
 mod error;
 mod fetch;
 mod file;
 mod folder;
+mod parts;
 mod source;
 mod unpack;
 

@@ -1,0 +1,66 @@
+//! How many parts a fetch requests ahead on a direct link.
+//!
+//! Too few leave the path idle. Too many wait in the owner's lane, in front of its other messages.
+//! So a fetch requests as many as have recently arrived in two round trips and [`STORE_ALLOWANCE`].
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use overlane_peer::refs::files::{PARTS_AHEAD, RANGE_PARTS_MAX};
+
+/// Covers the commits that a call needs at both ends.
+const STORE_ALLOWANCE: Duration = Duration::from_millis(150);
+
+/// Calls that share the parts, so that the next ones are waiting when one is served.
+const RANGES_AHEAD: usize = 4;
+
+const PARTS_AHEAD_MAX: usize = RANGES_AHEAD * RANGE_PARTS_MAX as usize;
+
+#[derive(Debug, Default)]
+pub(super) struct Ahead {
+    /// When each of the latest parts arrived, newest first.
+    arrivals: VecDeque<Instant>,
+}
+
+impl Ahead {
+    pub(super) fn arrived(&mut self, now: Instant) {
+        self.arrivals.truncate(PARTS_AHEAD_MAX - 1);
+        self.arrivals.push_front(now);
+    }
+
+    /// The parts to request ahead, and the parts in one call.
+    pub(super) fn parts(&self, round_trip: Duration, now: Instant) -> (usize, usize) {
+        let horizon = round_trip.saturating_mul(2).saturating_add(STORE_ALLOWANCE);
+        let recent = self.arrivals.partition_point(|at| now - *at <= horizon);
+        let ahead = recent.max(PARTS_AHEAD);
+        (ahead, ahead / RANGES_AHEAD)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_ahead_follow_the_rate_within_their_bounds() {
+        let round_trip = Duration::from_millis(40);
+        // A part takes 25 ms at 20 Mbit/s, and 2.5 ms at 200 Mbit/s.
+        for (part_us, wanted) in [
+            (500_000, (8, 2)),
+            (25_000, (10, 2)),
+            (2_500, (93, 23)),
+            (100, (128, 32)),
+        ] {
+            let (mut ahead, mut now) = (Ahead::default(), Instant::now());
+            for _ in 0..200 {
+                now += Duration::from_micros(part_us);
+                ahead.arrived(now);
+            }
+            assert_eq!(ahead.parts(round_trip, now), wanted);
+            assert_eq!(
+                ahead.parts(round_trip, now + Duration::from_secs(1)),
+                (8, 2)
+            );
+        }
+    }
+}
