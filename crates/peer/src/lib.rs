@@ -95,8 +95,8 @@ pub use references::BlockEvent;
 pub use refusal::Refusal;
 pub use relaying::Relaying;
 pub use ring::{
-    Ask, AskId, FORWARDED_MAX, LINKS_DEFAULT_MAX, OFFERS_MAX, OWN_SENDS_MAX, OfferId,
-    RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS, RING_RESERVE,
+    Ask, AskId, FORWARDED_MAX, LEAF_LEASE_MS, LEAF_ROUTES_MAX, LINKS_DEFAULT_MAX, LeafStatus,
+    OFFERS_MAX, OWN_SENDS_MAX, OfferId, RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS, RING_RESERVE,
 };
 #[doc(hidden)]
 pub use seal::claims_sealed;

@@ -58,6 +58,7 @@ pub struct NodeBuilder {
     pub(crate) overlay: crate::membership::OverlaySettings,
     pub(crate) relaying: crate::Relaying,
     pub(crate) holds_mail: bool,
+    pub(crate) leaf: bool,
     pub(crate) contacts: crate::contacts::Contacts,
     pub(crate) accept: crate::contacts::Accept,
 }
@@ -95,6 +96,7 @@ impl NodeBuilder {
             overlay: Default::default(),
             relaying: Default::default(),
             holds_mail: true,
+            leaf: false,
             contacts: Default::default(),
             accept: Default::default(),
         }

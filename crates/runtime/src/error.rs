@@ -127,6 +127,18 @@ pub enum NodeError {
     /// An operation on a private overlay failed.
     #[error(transparent)]
     Membership(#[from] MembershipError),
+    /// A ring node refused to serve this leaf.
+    #[error("{peer} {}", match *code {
+        "leaf/unsupported" => "runs a release that cannot serve leaves",
+        "leaf/full" => "has reached its limit of leaves",
+        _ => "did not accept this leaf",
+    })]
+    LeafRefused {
+        /// The ring node.
+        peer: overlane_core::Did,
+        /// The error code.
+        code: &'static str,
+    },
 }
 
 impl Coded for NodeError {
@@ -147,6 +159,7 @@ impl Coded for NodeError {
             Self::Link(error) => error.code(),
             Self::Ring(error) => error.code(),
             Self::Membership(error) => error.code(),
+            Self::LeafRefused { code, .. } => code,
             Self::Random { .. } => "node/random",
             Self::Thread { .. } => "node/thread",
             Self::Delegation { .. } => "node/delegation",
@@ -170,6 +183,10 @@ impl Coded for NodeError {
             Self::Link(error) => error.fault(),
             Self::Ring(error) => error.fault(),
             Self::Membership(error) => error.fault(),
+            Self::LeafRefused {
+                code: "leaf/full", ..
+            } => Fault::RefusedByBound,
+            Self::LeafRefused { .. } => Fault::Unreachable,
             Self::References(error) => error.fault(),
             Self::Groups(error) => error.fault(),
             Self::NotDelegated(error) => error.fault(),

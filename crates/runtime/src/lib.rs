@@ -12,6 +12,7 @@ pub mod groups;
 mod handlers;
 pub mod home;
 pub mod input;
+mod leaf;
 mod mail;
 pub mod membership;
 mod messages;
@@ -39,14 +40,15 @@ pub use builder::NodeBuilder;
 pub use diagnosis::{ClockOffset, Diagnosis, DuplicateIdentity};
 pub use error::NodeError;
 pub use handlers::HANDLER_DEADLINE_MS;
+pub use leaf::RoleStatus;
 pub use mail::SentMail;
 pub use messages::Messages;
 pub use node::Node;
 pub use outcome::{Outcome, Outcomes};
 pub use overlane_peer::inbox;
 pub use overlane_peer::{
-    Delivery, Event, Limits, NeighbourStatus, Quota, Quotas, Receipt, Refusal, Relaying, Role,
-    SendError,
+    Delivery, Event, LeafStatus, Limits, NeighbourStatus, Quota, Quotas, Receipt, Refusal,
+    Relaying, Role, SendError,
 };
 pub use overlay::Pong;
 pub use profile::Profile;

@@ -137,7 +137,8 @@ impl Node {
     /// returns.
     ///
     /// # Errors
-    /// [`NodeError::Link`] if the node is unreachable, refuses the link or fails authentication.
+    /// [`NodeError::Link`] if the node is unreachable, refuses the link or fails authentication;
+    /// [`NodeError::LeafRefused`] if this is a leaf and the node does not serve it.
     pub async fn connect(&self, url: &str) -> Result<Did, NodeError> {
         let url = crate::input::complete_url(url);
         let dialed = self.parts().links.dial(&url).await?;
@@ -146,8 +147,12 @@ impl Node {
         // The link may also have been replaced by a newer one to the same peer.
         let told = up
             .wait_for(|links| links.contains_key(&link) || links.values().any(|did| *did == peer));
-        match timeout(UP_WITHIN, told).await {
-            Ok(Ok(_)) => Ok(peer),
+        let told = tokio::select! {
+            told = timeout(UP_WITHIN, told) => told.map(|told| told.map(drop)),
+            refused = self.parts().supervisor.refusal(link) => return Err(refused.error()),
+        };
+        match told {
+            Ok(Ok(())) => Ok(peer),
             Ok(Err(_)) => Err(NodeError::Closed),
             Err(_) => Err(NodeError::Link(LinkError::Unknown(link))),
         }

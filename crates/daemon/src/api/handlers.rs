@@ -17,6 +17,7 @@ use super::metrics::METRICS_CONTENT_TYPE;
 use super::object::Object;
 use super::openapi::{Refused, openapi};
 use super::queue_status::FullStatusReport;
+use super::role::FullPeersReport;
 use super::server::{Answer, Asked, Daemon, Edit, Shared, bytes, sealing};
 use super::types::{
     BackupReport, BackupRequest, BoundsReport, DelegateeReport, DestinationRequest, HealthReport,
@@ -283,14 +284,16 @@ pub(super) async fn offer_again(
 
 /// Lists the configured peers and the ring neighbours.
 #[utoipa::path(get, path = "/v1/peers",
-    responses((status = 200, description = "success", body = PeersReport), Refused))]
-pub(super) async fn peers(State(daemon): Shared) -> Answer<PeersReport> {
+    responses((status = 200, description = "success", body = FullPeersReport), Refused))]
+pub(super) async fn peers(State(daemon): Shared) -> Answer<FullPeersReport> {
     let status = daemon.node.status().await?;
     let links = report::links(&daemon.node);
-    Ok(Json(PeersReport {
+    let peers = PeersReport {
         peers: report::peers(&status, &links),
         neighbours: report::neighbours(&status, &links),
-    }))
+    };
+    let role = daemon.node.role().await?.into();
+    Ok(Json(FullPeersReport { peers, role }))
 }
 
 /// Pings a node through the ring.

@@ -445,6 +445,7 @@ const FAMILIES: &[Family] = &[
 pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<String, fmt::Error> {
     FullStatusReport {
         node: status,
+        role: Default::default(),
         delivery: None,
     }
     .metrics_text(bounds)

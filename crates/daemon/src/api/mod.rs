@@ -11,7 +11,7 @@
 //! | `GET /v1/urls` | [`UrlsReport`] |
 //! | `GET /v1/contacts` | [`ContactsReport`] |
 //! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock` | [`ContactChanged`] |
-//! | `GET /v1/peers` | [`PeersReport`] |
+//! | `GET /v1/peers` | [`FullPeersReport`], which extends [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |
 //! | `POST /v1/advertised` with [`PeerRequest`] | [`AdvertisedReport`] |
@@ -79,6 +79,7 @@ mod overlay;
 mod queue_status;
 mod references;
 mod report;
+mod role;
 mod server;
 mod socket;
 mod story;
@@ -122,6 +123,7 @@ pub use references::{
     TicketRequest,
 };
 pub use report::verdict_word;
+pub use role::{FullPeersReport, LeafReport, RoleName, RoleReport};
 pub use server::{LocalApi, OpenedStore, Renewal};
 pub use socket::{LocalListener, bind};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};

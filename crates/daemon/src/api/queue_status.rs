@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::ApiError;
+use super::role::RoleReport;
 use super::server::Daemon;
 use super::types::{BoundReport, Cause, StatusReport};
 
@@ -18,6 +19,9 @@ pub struct FullStatusReport {
     /// Identity, links, stores and counters.
     #[serde(flatten)]
     pub node: StatusReport,
+    /// The role and the linked leaves.
+    #[serde(flatten)]
+    pub role: RoleReport,
     /// The outbox and the receive queue, if the node has a queue store.
     pub delivery: Option<DeliveryReport>,
 }
@@ -151,6 +155,7 @@ impl Daemon {
     pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
         Ok(FullStatusReport {
             node: self.status().await?,
+            role: self.node.role().await?.into(),
             delivery: self.queue_stats().await?.map(DeliveryReport::from),
         })
     }

@@ -33,6 +33,7 @@ mod peers;
 mod receipts;
 mod refs;
 mod replay;
+mod role;
 mod run;
 mod send;
 mod service;

@@ -8,9 +8,10 @@ use std::time::Duration;
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_node::api::{
-    Cause, Client, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport, counted,
+    Cause, Client, FullPeersReport, NeighbourReport, PeerChanged, PeerReport, PeerRequest,
+    PeersReport, RoleName, counted,
 };
-use overlane_node::home::{Home, peer_url};
+use overlane_node::home::{Home, Sources, peer_url};
 use overlane_node::link::http::URL_SEPARATOR;
 use serde::Serialize;
 
@@ -18,7 +19,7 @@ use super::args::Peer;
 use super::config::config;
 use super::dials::{await_peers, has_failed, is_linked, remedy};
 use super::output::{Done, Failure, Output, Text};
-use super::{ask, only_if_running, overlay};
+use super::{ask, only_if_running, overlay, role};
 
 #[derive(Serialize)]
 struct Changed {
@@ -143,15 +144,20 @@ fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure>
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
-    let answer = ask(async { only_if_running(client.get::<PeersReport>("/v1/peers").await) })?;
+    let answer = ask(async { only_if_running(client.get::<FullPeersReport>("/v1/peers").await) })?;
     let report = match answer {
         Some(report) => report,
-        None => PeersReport {
-            peers: configured(home)?,
-            neighbours: Vec::new(),
-        },
+        None => {
+            let peers = PeersReport {
+                peers: configured(home)?,
+                neighbours: Vec::new(),
+            };
+            let leaf = home.settings(&Sources::of_process())?.extended.leaf;
+            FullPeersReport::stopped(peers, if leaf { RoleName::Leaf } else { RoleName::Ring })
+        }
     };
-    output.answer(&report, |report| {
+    output.answer(&report, |full| {
+        let report = &full.peers;
         let mut text = Text::default();
         if !report.peers.is_empty() {
             text.line("configured peers:");
@@ -163,7 +169,8 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
             text.line("neighbours in the ring:");
         }
         text.append(report.neighbours.iter().map(neighbour_in_words).collect());
-        if report.peers.is_empty() && report.neighbours.is_empty() {
+        text.append(role::details(&full.role));
+        if report.peers.is_empty() && report.neighbours.is_empty() && full.role.leaves.is_empty() {
             text.line(format_args!(
                 "no peers; to add one: {0} join TICKET, or {0} peer add URL",
                 output.overlane

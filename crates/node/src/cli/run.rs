@@ -172,6 +172,7 @@ impl Run {
             listen,
             metrics,
             log,
+            leaf,
             set: _,
         } = self;
         let mut flag = |flag: &str, name: &str, value: Option<String>| {
@@ -181,6 +182,7 @@ impl Run {
         };
         flag("--listen", "listen", listen.map(|it| it.to_string()));
         flag("--metrics", "metrics", metrics.map(|it| it.to_string()));
+        flag("--leaf", "role", leaf.then(|| "leaf".to_owned()));
         flag("--log", "log", log.as_ref().map(|it| it.text().to_owned()));
         sources
     }

@@ -7,7 +7,7 @@ use overlane_node::home::Home;
 
 use super::dials::is_linked;
 use super::output::{Done, Failure, Output, Text, span};
-use super::{ask, depths, identity, peers};
+use super::{ask, depths, identity, peers, role};
 
 /// Shows it.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
@@ -25,6 +25,7 @@ fn in_words(report: &FullStatusReport, output: &Output) -> Text {
     let mut text = Text::new(format_args!("running for {}", span(node.uptime_ms)));
     text.append(identity::fields(&node.identity))
         .field("url", node.url.as_deref().unwrap_or("not listening"))
+        .field("role", role::summary(&report.role))
         .field("home", &node.home);
     if let Some(api) = &node.api {
         text.field("api", api);
@@ -47,7 +48,9 @@ fn in_words(report: &FullStatusReport, output: &Output) -> Text {
     let up = node.links.iter().filter(|link| link.up).count();
     text.line("").line(format_args!("links: {up}"));
     for link in node.links.iter().filter(|link| link.up || output.verbose) {
-        text.line(format_args!("  {}", link_summary(link)));
+        let leaf = report.role.leaves.contains(&link.peer).then_some(", leaf");
+        let leaf = leaf.unwrap_or_default();
+        text.line(format_args!("  {}{leaf}", link_summary(link)));
         if output.verbose {
             text.append(link_details(link));
         }
@@ -156,6 +159,7 @@ fn details(report: &FullStatusReport) -> Text {
     }
     let confirmed = match node.place_confirmed_ago_ms {
         Some(ms) => format!("position confirmed {} ago", span(ms)),
+        None if report.role.leaf.is_some() => "a leaf has no position".to_owned(),
         None => "position not confirmed yet".to_owned(),
     };
     text.line("").line(format_args!(

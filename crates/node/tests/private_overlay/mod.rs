@@ -15,15 +15,15 @@ use serde_json::{Value, json};
 use crate::support::{Daemon, Place};
 
 /// A home whose node keeps its address across restarts.
-struct Host {
-    place: Place,
+pub(crate) struct Host {
+    pub(crate) place: Place,
     daemon: Option<Daemon>,
-    did: String,
+    pub(crate) did: String,
     url: String,
 }
 
 impl Host {
-    fn init(args: &[&str]) -> Self {
+    pub(crate) fn init(args: &[&str]) -> Self {
         let address = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
         let address = address.expect("a free port").to_string();
         let mut host = Self {
@@ -36,20 +36,20 @@ impl Host {
         host
     }
 
-    fn running(args: &[&str]) -> Self {
+    pub(crate) fn running(args: &[&str]) -> Self {
         let mut host = Self::init(args);
         host.start(&[]);
         host
     }
 
-    fn member_of(owner: &Self) -> Self {
+    pub(crate) fn member_of(owner: &Self) -> Self {
         let host = Self::running(&[]);
         host.ok(&["join", &owner.invite(&[])]);
         host
     }
 
     /// Starts the daemon, killing the one that runs.
-    fn start(&mut self, args: &[&str]) {
+    pub(crate) fn start(&mut self, args: &[&str]) {
         self.kill();
         let mut running = self.place.start(["run", "--json"].iter().chain(args));
         let up = running.line();
@@ -61,20 +61,20 @@ impl Host {
         self.daemon = None;
     }
 
-    fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         let mut daemon = self.daemon.take().expect("a daemon");
         assert_eq!(daemon.running.terminate(), Some(0));
     }
 
     #[track_caller]
-    fn ok(&self, args: &[&str]) -> Value {
+    pub(crate) fn ok(&self, args: &[&str]) -> Value {
         let answer = self.place.overlane(args.iter().chain(&["--json"]));
         assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
         answer.json()
     }
 
     #[track_caller]
-    fn fails(&self, args: &[&str], exit: i32, code: &str) {
+    pub(crate) fn fails(&self, args: &[&str], exit: i32, code: &str) {
         let answer = self.place.overlane(args.iter().chain(&["--json"]));
         answer.is_refused(exit, code);
     }
@@ -86,7 +86,7 @@ impl Host {
         answer.expect("an answer")
     }
 
-    fn invite(&self, args: &[&str]) -> String {
+    pub(crate) fn invite(&self, args: &[&str]) -> String {
         text(&self.ok(&[&["invite"], args].concat())["ticket"])
     }
 
@@ -112,7 +112,7 @@ impl Host {
         counts.filter_map(|(_, count)| count.as_u64()).sum()
     }
 
-    fn tells(&self, other: &Self, body: &str) {
+    pub(crate) fn tells(&self, other: &Self, body: &str) {
         self.ok(&["send", &other.did, body]);
         let got = other
             .place
@@ -132,7 +132,7 @@ impl Host {
 
     /// Checks that `join` and `doctor` both name `code`.
     #[track_caller]
-    fn cannot_join(&self, ticket: &str, code: &str) {
+    pub(crate) fn cannot_join(&self, ticket: &str, code: &str) {
         let joined = self.place.overlane(["join", ticket, "--json"]);
         assert_eq!(joined.code, 1, "{joined:?}");
         assert_eq!(joined.json()["failure"]["error"], code, "{joined:?}");
@@ -141,12 +141,12 @@ impl Host {
     }
 }
 
-fn text(value: &Value) -> String {
+pub(crate) fn text(value: &Value) -> String {
     value.as_str().expect("text").to_owned()
 }
 
 #[track_caller]
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(90);
     while !holds() {
         assert!(Instant::now() < deadline, "still waiting for: {what}");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use overlane_core::ring::{PathEnd, RingAnswer, RingError, WhyUnreachable};
+use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did};
 use overlane_node::inbox::{Arrived, Said};
 use overlane_node::peer::{Ask, Limits};
@@ -117,6 +118,7 @@ fn law_every_node_reaches_a_leaf_that_links_only_to_the_node_it_dialled() {
 
 #[test]
 fn law_leaves_that_come_and_go_lose_no_message_of_others() {
+    let mut returned = 0;
     for seed in 0..3 {
         let mut mesh = overlay(4, 6, seed);
         // Their messages cross the ring, past the links that are opening.
@@ -132,18 +134,24 @@ fn law_leaves_that_come_and_go_lose_no_message_of_others() {
         let before = changes(&mut mesh);
         let pairs = both_ways(4..6, &[0, 1, 2, 3]);
         for leaf in 6..10 {
+            mesh.overheard = Some((leaf, Vec::new()));
             mesh.join_leaf(leaf);
             for node in 0..4 {
                 mesh.link(leaf, node);
             }
             assert_reach(&mut mesh, &pairs);
             assert_outside_the_ring(&mut mesh, &[0, 1, 2, 3], leaf..leaf + 1);
+            let (_, frames) = mesh.overheard.take().unwrap();
+            let payloads = frames.iter().map(|it| Payload::from_frame(it).unwrap());
+            let classes = payloads.map(|it| it.transaction().data().class());
+            returned += classes.filter(|&it| it == Class::Application).count();
             mesh.crash(leaf, true);
             assert_reach(&mut mesh, &pairs);
         }
         mesh.run_for(30_000);
         assert_eq!(changes(&mut mesh), before);
     }
+    assert!(returned > 0, "no message met an opening link");
 }
 
 #[test]

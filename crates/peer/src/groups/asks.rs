@@ -174,6 +174,9 @@ impl<S: LogStore> Groups<S> {
             let name = known.row.name.clone();
             return Err(GroupsError::KnownAlready { name });
         }
+        if self.leaf && ticket.owner != self.did && ticket.hosts.contains(&self.did) {
+            return Err(GroupsError::LeafCannotHost);
+        }
         let name = name.unwrap_or(ticket.name);
         self.check_name(&name)?;
         let row = GroupRow {

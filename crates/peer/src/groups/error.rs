@@ -134,6 +134,9 @@ pub enum GroupsError {
     /// The node has shut down.
     #[error("the node has shut down")]
     Closed,
+    /// A leaf was invited as a host.
+    #[error("this node is a leaf, so it cannot host another node's group")]
+    LeafCannotHost,
 }
 
 impl Coded for GroupsError {
@@ -164,6 +167,7 @@ impl Coded for GroupsError {
             Self::Unreachable { .. } => "group/unreachable",
             Self::NotHere { .. } => "group/not_here",
             Self::Closed => "group/closed",
+            Self::LeafCannotHost => "leaf/cannot_host",
         }
     }
 

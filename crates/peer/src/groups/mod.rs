@@ -184,6 +184,7 @@ pub struct Groups<S: LogStore> {
     maintain_ms: u64,
     /// How long a home may give no answer.
     host_gone_ms: u64,
+    leaf: bool,
     /// How far the wall clock was ahead of the steady one when last told.
     ahead_ms: u64,
     failure: Option<String>,
@@ -260,6 +261,11 @@ impl<S: LogStore> Groups<S> {
     /// Signs with this from now on.
     pub fn sign_with(&mut self, signer: Arc<Signer>) {
         self.signer = signer;
+    }
+
+    /// Whether this node is a leaf, which refuses invitations to host a group.
+    pub fn set_leaf(&mut self, leaf: bool) {
+        self.leaf = leaf;
     }
 
     /// How long the host that a member asks may give no answer before it goes over to another, in milliseconds: within

@@ -103,6 +103,7 @@ impl<S: LogStore> Groups<S> {
             opened_ms: now.steady_ms,
             maintain_ms: now.steady_ms,
             host_gone_ms: GONE_MS,
+            leaf: false,
             ahead_ms: now.wall_ms.saturating_sub(now.steady_ms),
             failure: None,
             counters: GroupCounters::default(),

@@ -159,6 +159,7 @@ pub(crate) struct Driver {
     pub(crate) messages: Messages,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) up: watch::Sender<LinksUp>,
+    pub(crate) roles: super::roles::RoleWatch,
     pub(crate) teller: Teller,
     pub(crate) courier: Courier,
     pub(crate) observer: Observer,
@@ -643,6 +644,7 @@ impl Driver {
                 handle.taken(class, frames);
             }
         }
+        self.roles.update(&self.peer, self.clock, &self.up);
         self.store_watch.gathered(self.peer.engine().gathered());
     }
 
@@ -741,7 +743,7 @@ impl Driver {
         }
     }
 
-    fn tell(&self, event: Event) {
+    fn tell(&mut self, event: Event) {
         self.observer.peer_event(&event);
         match event {
             Event::SendProgress {
@@ -756,10 +758,14 @@ impl Driver {
                     });
                 }
             }
+            Event::LinkUp { link, peer } if self.peer.is_leaf() => {
+                self.roles.attaching.insert(link, peer);
+            }
             Event::LinkUp { link, peer } => self.up.send_modify(|up| {
                 up.insert(link, peer);
             }),
             Event::LinkDown { link, .. } => self.up.send_modify(|up| {
+                self.roles.attaching.remove(&link);
                 up.remove(&link);
             }),
             _ => {}

@@ -64,6 +64,8 @@ pub(crate) struct GroupSettings {
     pub(crate) host_gone: Duration,
     /// How much of each log is kept.
     pub(crate) retention: Retention,
+    /// Whether the node is a leaf.
+    pub(crate) leaf: bool,
 }
 
 impl Default for GroupSettings {
@@ -71,6 +73,7 @@ impl Default for GroupSettings {
         Self {
             host_gone: Duration::from_millis(GONE_MS),
             retention: Retention::GROUP,
+            leaf: false,
         }
     }
 }
@@ -93,6 +96,7 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
         let gone_ms = u64::try_from(settings.host_gone.as_millis()).unwrap_or(u64::MAX);
         groups.set_host_gone_ms(gone_ms);
         groups.set_retention(settings.retention);
+        groups.set_leaf(settings.leaf);
         Ok(Box::new(GroupMachine {
             groups,
             asked: BTreeMap::new(),

@@ -19,6 +19,7 @@ mod records;
 mod recovery;
 mod reference_store;
 mod references;
+mod roles;
 mod stores;
 mod supervisor;
 mod verify;
@@ -139,7 +140,11 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     for key in contacts.list().iter().filter_map(|it| it.key.as_ref()) {
         peer.learn(key, clock.now());
     }
-    peer.join_ring(identity.nonce(), clock.now());
+    if builder.leaf {
+        peer.join_as_leaf(identity.nonce(), clock.now());
+    } else {
+        peer.join_ring(identity.nonce(), clock.now());
+    }
     for (record, bad) in peer.engine().unrestorable() {
         tracing::warn!(
             %record, %bad,
@@ -151,6 +156,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let reach = Reach::of(builder.connection.bind);
     let reached = listener.as_ref().map(|(_, address)| address);
     let reached = reached.filter(|it| !builder.addresses.pinned || Reach::of(it.ip()) == reach);
+    // Nobody can rejoin the ring through a leaf, so others need not remember its address.
+    let reached = reached.filter(|_| !builder.leaf);
     let links_at = builder.connection.bind;
     let link_config = LinkConfig {
         peers_max: limits.links_max,
@@ -191,9 +198,11 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (mut known, keep) = builder.neighbours.unwrap_or_default();
     known.retain(|it| it.did != identity.did());
     let (neighbours, keeping) = Neighbours::new(known, keep);
+    let roles = roles::RoleWatch::default();
     let supervisor = Supervisor::new(
         links.clone(),
         up.clone(),
+        roles.subscribe(),
         neighbours.clone(),
         observer.clone(),
     );
@@ -212,6 +221,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         messages: messages.clone(),
         events: events.clone(),
         up: up_out,
+        roles,
         courier: Courier::new(links.clone(), commands.downgrade(), observer.clone()),
         observer,
         registrar: registrar.clone(),

@@ -16,6 +16,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::neighbours::{Neighbour, Neighbours};
+use super::roles::{self, Refused, Roles};
 use crate::diagnosis::{Observer, REPLACED};
 use crate::status::{PeerState, PeerStatus};
 
@@ -33,6 +34,7 @@ pub(crate) type LinksUp = BTreeMap<LinkId, Did>;
 pub(crate) struct Supervisor {
     links: Links,
     up: watch::Receiver<LinksUp>,
+    roles: watch::Receiver<Roles>,
     peers: Arc<Mutex<BTreeMap<String, Entry>>>,
     neighbours: Neighbours,
     seeking: Arc<OnceLock<AbortHandle>>,
@@ -50,12 +52,14 @@ impl Supervisor {
     pub(crate) fn new(
         links: Links,
         up: watch::Receiver<LinksUp>,
+        roles: watch::Receiver<Roles>,
         neighbours: Neighbours,
         observer: Observer,
     ) -> Self {
         Self {
             links,
             up,
+            roles,
             peers: Arc::default(),
             neighbours,
             seeking: Arc::default(),
@@ -66,6 +70,11 @@ impl Supervisor {
     /// The observer that receives the result of each dial.
     pub(crate) fn observer(&self) -> &Observer {
         &self.observer
+    }
+
+    /// Resolves if this node is a leaf and is refused on `link`.
+    pub(crate) async fn refusal(&self, link: LinkId) -> Refused {
+        roles::refusal(self.roles.clone(), link).await
     }
 
     /// Dials the neighbours of before from now on whenever the node has no link for a moment.
@@ -196,8 +205,18 @@ impl Supervisor {
                         status.last_error = None;
                     });
                     let told = up.wait_for(|links| links.contains_key(&dialed.link));
-                    if matches!(timeout(UP_WITHIN, told).await, Ok(Ok(_))) {
-                        continue;
+                    let told = async { matches!(timeout(UP_WITHIN, told).await, Ok(Ok(_))) };
+                    let outcome = tokio::select! {
+                        told = told => Ok(told),
+                        refused = self.refusal(dialed.link) => Err(refused),
+                    };
+                    match outcome {
+                        Ok(true) => continue,
+                        Ok(false) => {}
+                        Err(refused) => {
+                            self.wait_out(&url, refused).await;
+                            continue;
+                        }
                     }
                 }
                 Err(error) => self.note(&url, |status| {
@@ -212,6 +231,18 @@ impl Supervisor {
             }
             self.note_next(&url, None);
         }
+    }
+
+    /// Reports that the peer at `url` refused this leaf, and waits until it may be dialled again.
+    async fn wait_out(&self, url: &str, refused: Refused) {
+        let error = refused.error();
+        self.note(url, |status| {
+            status.state = PeerState::Waiting;
+            status.last_error = Some((error.code(), error.to_string()));
+        });
+        self.note_next(url, Some(refused.retry));
+        tokio::time::sleep_until(refused.retry).await;
+        self.note_next(url, None);
     }
 
     /// Whether this one is dialled as a configured peer.
@@ -244,21 +275,21 @@ impl Supervisor {
 async fn seek(supervisor: Supervisor) {
     let Supervisor {
         links,
-        mut up,
+        mut roles,
         neighbours,
         observer,
         ..
     } = supervisor.clone();
     let mut backoff = Redial::default();
     loop {
-        if !up.borrow().is_empty() {
+        if roles.borrow().has_ring_link {
             backoff.reset();
         }
-        if up.wait_for(LinksUp::is_empty).await.is_err() {
+        if roles.wait_for(|it| !it.has_ring_link).await.is_err() {
             return;
         }
         let pause = backoff.pause(super::random_u64());
-        let linked = timeout(pause, up.wait_for(|links| !links.is_empty()));
+        let linked = timeout(pause, roles.wait_for(|it| it.has_ring_link));
         match linked.await.map(|linked| linked.is_ok()) {
             Ok(true) => continue,
             Ok(false) => return,
@@ -268,8 +299,11 @@ async fn seek(supervisor: Supervisor) {
         for neighbour in
             known.filter(|it| !supervisor.keeps(it) && observer.holdoff(it.did).is_none())
         {
-            if !up.borrow().is_empty() {
+            if roles.borrow().has_ring_link {
                 break;
+            }
+            if roles.borrow().avoids(neighbour.did) {
+                continue;
             }
             let url = neighbour.url();
             neighbours.seek_at(Some(url.clone()));

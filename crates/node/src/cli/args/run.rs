@@ -17,6 +17,9 @@ pub(in crate::cli) struct Run {
     /// Override the log filter: a level, or TARGET=LEVEL pairs separated by commas
     #[arg(long, value_name = "FILTER")]
     pub(in crate::cli) log: Option<LogFilter>,
+    /// Run as a leaf, which forwards nothing and holds no mail for others
+    #[arg(long)]
+    pub(in crate::cli) leaf: bool,
     #[command(flatten)]
     pub(in crate::cli) set: Set,
 }

@@ -5,6 +5,7 @@
 //! starts. With a daemon it asks it, and opens nothing that the daemon holds.
 
 mod delivery;
+mod leaf;
 mod mail;
 mod overlay;
 mod peers;
@@ -210,6 +211,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             let has_links = status.links.iter().any(|link| link.up);
             steps.extend(overlay::own(home, has_links, output));
             steps.extend(running::steps(&status, &diagnosis(home), output));
+            leaf::adapt(&mut steps, home, output);
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);
         }

@@ -11,6 +11,7 @@ mod delivery;
 mod files;
 mod groups;
 mod inbox;
+mod leaf;
 mod links;
 mod local;
 mod mail;
@@ -69,6 +70,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         files::ENTRIES,
         groups::ENTRIES,
         inbox::ENTRIES,
+        leaf::ENTRIES,
         links::ENTRIES,
         mail::ENTRIES,
         messages::ENTRIES,

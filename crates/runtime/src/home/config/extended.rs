@@ -33,6 +33,8 @@ pub struct ExtendedConfig {
     pub relaying: Relaying,
     /// Whether the node holds mail for others.
     pub holds_mail: bool,
+    /// Whether the node is a leaf.
+    pub leaf: bool,
 }
 
 impl Default for ExtendedConfig {
@@ -47,6 +49,7 @@ impl Default for ExtendedConfig {
             overlay_owner: None,
             relaying: Relaying::default(),
             holds_mail: true,
+            leaf: false,
         }
     }
 }
@@ -66,6 +69,7 @@ impl ExtendedConfig {
             .relay(self.relaying.enabled)
             .relay_limit(self.relaying.quota)
             .hold_mail(self.holds_mail)
+            .leaf(self.leaf)
             .quotas(self.quotas.clone())
             .queue_limits(self.queues)
             .inbox_lifetime(Duration::from_millis(self.inbox_lifetime_ms))

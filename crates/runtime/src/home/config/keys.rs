@@ -45,6 +45,7 @@ pub(super) enum Key {
     ApiOrigins,
     Store,
     Peers,
+    Role,
     Accept,
     Log,
     LogsFormat,
@@ -200,6 +201,14 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "URLs of nodes to stay linked to. `overlane peer add` and `overlane peer drop` edit \
              this list.",
+    },
+    KeySpec {
+        key: Key::Role,
+        name: "role",
+        kind: Kind::Word(&["ring", "leaf"]),
+        unit: "",
+        what: "This node's role in the overlay. A \"leaf\" sends and receives through a ring node, but forwards \
+               nothing and holds no mail for others, so stopping it affects no other node.",
     },
     KeySpec {
         key: Key::Accept,

@@ -62,6 +62,7 @@ pub(super) fn set(
         Key::ApiOrigins => config.api.origins = texts(spec, value)?,
         Key::Store => config.store = store(value)?,
         Key::Peers => config.peers = peers(value)?,
+        Key::Role => extended.leaf = word(value, "ring", "leaf")?,
         Key::Accept => extended.accept = parsed(value)?,
         Key::Log => config.log = parsed(value)?,
         Key::LinksAdvertise => {
@@ -169,6 +170,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         .into(),
         Key::LinksMax => number(limits.links_max as u64),
         Key::LinksPorts => links.ports.to_string().into(),
+        Key::Role => if extended.leaf { "leaf" } else { "ring" }.into(),
         Key::Accept => extended.accept.name().into(),
         Key::LinksWebSocket => extended.http.websocket.name().into(),
         Key::HttpCaFile => extended.http.ca_file.as_ref()?.display().to_string().into(),

@@ -1,0 +1,51 @@
+//! The node's role in `status` and `peer list`.
+
+use overlane_node::api::{LeafReport, RoleReport};
+
+use super::output::Text;
+
+/// One line for `status`.
+pub(super) fn summary(report: &RoleReport) -> String {
+    match &report.leaf {
+        Some(leaf) => leaf_summary(leaf),
+        None if report.leaves.is_empty() => "ring node".to_owned(),
+        None => format!(
+            "ring node, serving {} of at most {} leaves",
+            report.leaves.len(),
+            report.leaves_max
+        ),
+    }
+}
+
+pub(super) fn leaf_summary(leaf: &LeafReport) -> String {
+    match (&leaf.gateway, leaf.registrars.is_empty()) {
+        (None, _) => "leaf without a gateway".to_owned(),
+        (Some(gateway), true) => format!("leaf via {gateway}, not registered in the ring"),
+        (Some(gateway), false) => format!("leaf via {gateway}"),
+    }
+}
+
+/// A leaf's gateway, registrars and refusals, and the linked leaves.
+pub(super) fn details(report: &RoleReport) -> Text {
+    let mut text = Text::default();
+    if let Some(leaf) = &report.leaf {
+        text.line("this node is a leaf:");
+        match &leaf.gateway {
+            Some(gateway) => text.line(format_args!("  {gateway}  gateway")),
+            None => text.line("  no gateway"),
+        };
+        for registrar in &leaf.registrars {
+            text.line(format_args!("  {registrar}  registrar"));
+        }
+        for cause in &leaf.refusals {
+            text.line(format_args!("  {} ({})", cause.message, cause.error));
+        }
+    }
+    if !report.leaves.is_empty() {
+        text.line("linked leaves:");
+    }
+    for leaf in &report.leaves {
+        text.line(format_args!("  {leaf}"));
+    }
+    text
+}

@@ -1,0 +1,109 @@
+//! Tells the tasks that dial what the leaf role has made of each link.
+//!
+//! A leaf reports a link as up only once the other node has accepted its role. A refusal ends the
+//! dial with an error, and delays the next one.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Did;
+use overlane_link::LinkId;
+use overlane_peer::Peer;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{Clock, LinksUp};
+use crate::NodeError;
+
+/// What the driver publishes.
+#[derive(Debug, Default)]
+pub(crate) struct Roles {
+    /// Whether some link may lead into the ring. Links to leaves do not.
+    pub(crate) has_ring_link: bool,
+    refusals: BTreeMap<Did, Refused>,
+}
+
+/// A node refused this leaf on a link.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Refused {
+    link: LinkId,
+    peer: Did,
+    code: &'static str,
+    /// When it may be dialled again.
+    pub(crate) retry: Instant,
+}
+
+impl Refused {
+    pub(crate) fn error(&self) -> NodeError {
+        let Self { peer, code, .. } = *self;
+        NodeError::LeafRefused { peer, code }
+    }
+}
+
+impl Roles {
+    /// Whether `peer` refused this leaf too recently to be dialled.
+    pub(crate) fn avoids(&self, peer: Did) -> bool {
+        let refused = self.refusals.get(&peer);
+        refused.is_some_and(|it| it.retry > Instant::now())
+    }
+}
+
+/// Resolves if this leaf is refused on `link`.
+pub(crate) async fn refusal(mut roles: watch::Receiver<Roles>, link: LinkId) -> Refused {
+    let find = |roles: &Roles| roles.refusals.values().find(|it| it.link == link).copied();
+    let waited = roles.wait_for(|roles| find(roles).is_some());
+    let refused = waited.await.ok().and_then(|roles| find(&roles));
+    match refused {
+        Some(refused) => refused,
+        None => std::future::pending().await,
+    }
+}
+
+/// The driver's side.
+#[derive(Debug, Default)]
+pub(crate) struct RoleWatch {
+    roles: watch::Sender<Roles>,
+    has_ring_link: bool,
+    /// The links of this leaf that are neither accepted nor refused.
+    pub(crate) attaching: LinksUp,
+}
+
+impl RoleWatch {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Roles> {
+        self.roles.subscribe()
+    }
+
+    /// Publishes what has changed, and moves accepted links to `up`.
+    pub(crate) fn update(&mut self, peer: &Peer, clock: Clock, up: &watch::Sender<LinksUp>) {
+        let has_ring_link = peer.has_ring_link();
+        if std::mem::replace(&mut self.has_ring_link, has_ring_link) != has_ring_link {
+            self.roles
+                .send_modify(|roles| roles.has_ring_link = has_ring_link);
+        }
+        self.attaching.retain(|&link, &mut remote| {
+            if peer.is_attaching(remote) {
+                return true;
+            }
+            let refusals = peer.leaf_status().unwrap_or_default().refused;
+            let code = refusals.iter().find(|it| it.0 == remote).map(|it| it.1);
+            match code.zip(peer.leaf_retry_ms(remote)) {
+                Some((code, retry_ms)) => self.roles.send_modify(|roles| {
+                    // The peer's table is bounded.
+                    roles
+                        .refusals
+                        .retain(|did, _| refusals.iter().any(|it| it.0 == *did));
+                    let refused = Refused {
+                        link,
+                        peer: remote,
+                        code,
+                        retry: clock.at(retry_ms),
+                    };
+                    roles.refusals.insert(remote, refused);
+                }),
+                None => up.send_modify(|up| {
+                    up.insert(link, remote);
+                }),
+            }
+            false
+        });
+    }
+}
