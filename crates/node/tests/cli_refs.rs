@@ -207,6 +207,44 @@ fn cli_a_fetch_waits_for_a_node_that_is_killed_and_goes_on_where_it_was() {
 }
 
 #[test]
+fn cli_parts_are_fetched_in_ranges_and_can_be_read_as_raw_bytes() {
+    let (ann, ben) = (place(), place());
+    let _both = (ann.daemon(), ben.daemon());
+    let (parts, from) = (40, 1_000);
+    let file = bytes(parts * 61_440);
+    let shared = shared(&ann, "large.bin", &file);
+    let asked = FetchRequest {
+        ticket: shared["ticket"].as_str().expect("a ticket").to_owned(),
+        from: Some(from as u64),
+    };
+    let client = Client::of(&Home::at(ben.home()));
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let mut lines = client
+            .call_lines("/v1/fetch?raw=true", &asked)
+            .await
+            .unwrap();
+        assert!(matches!(
+            lines.next().await,
+            Ok(Some(FetchLine::File { .. }))
+        ));
+        for (index, part) in file[from..].chunks(61_440).enumerate() {
+            let at = from + index * 61_440;
+            let line = serde_json::json!({"event": "raw", "at": at, "length": part.len()});
+            assert_eq!(lines.next::<Value>().await, Ok(Some(line)));
+            assert!(lines.next_bytes(part.len()).await == Ok(Some(part)), "{at}");
+        }
+        assert_eq!(lines.next().await, Ok(Some(FetchLine::End)));
+    });
+    // A call's answer is stored at both ends. A range has at least two parts.
+    let calls = ann.overlane(["status", "--json"]).json()["references"]["calls"].as_u64();
+    assert!(
+        calls.is_some_and(|it| it <= parts as u64 / 2 + 2),
+        "{calls:?}"
+    );
+}
+
+#[test]
 fn cli_what_is_not_the_file_is_not_kept_and_what_is_there_is_not_written_over() {
     let (ann, ben) = (place(), place());
     let _both = (ann.daemon(), ben.daemon());
