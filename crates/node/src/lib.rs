@@ -48,6 +48,7 @@
 //! |---|---|
 //! | `daemon` | The local HTTP API (`api`) and log setup (`logs`) |
 //! | `cli` | The `overlane` program; implies `daemon` |
+//! | `postgres` | Stores in PostgreSQL, selected by `postgres.url` |
 //! | `sim` | The deterministic simulator (`sim`, `testkit`) |
 
 #[cfg(feature = "daemon")]
@@ -66,6 +67,8 @@ pub use overlane_core::{Class, Coded, Did, Fault, NetworkId, StreamKey, Transact
 pub use zeroize::Zeroizing;
 
 // Crates that a caller needs in order to use the signatures above.
+#[cfg(feature = "postgres")]
+pub use overlane_storage_postgres;
 #[cfg(feature = "daemon")]
 pub use utoipa;
 pub use {

@@ -53,6 +53,7 @@ fn in_sources() -> BTreeSet<String> {
     for krate in [
         "core",
         "storage-native",
+        "storage-postgres",
         "delivery",
         "peer",
         "link",

@@ -35,6 +35,8 @@ pub struct NodeBuilder {
     pub(crate) refs_store: Option<Box<dyn AnyStore>>,
     pub(crate) restore_shares: bool,
     pub(crate) home_stores: runtime::HomeStores,
+    #[cfg(feature = "postgres")]
+    pub(crate) lease: Option<overlane_storage_postgres::Lease>,
     pub(crate) groups: Option<OpenGroups>,
     pub(crate) inbox_store: Option<InboxStore>,
     pub(crate) queue_store: Option<Box<dyn QueueStore>>,
@@ -73,6 +75,8 @@ impl NodeBuilder {
             refs_store: None,
             restore_shares: false,
             home_stores: Default::default(),
+            #[cfg(feature = "postgres")]
+            lease: None,
             groups: None,
             inbox_store: None,
             queue_store: None,
@@ -326,7 +330,13 @@ impl NodeBuilder {
     /// store cannot be read, or the system provides no randomness or threads.
     pub async fn spawn(self) -> Result<Node, NodeError> {
         let restore_shares = self.restore_shares;
+        #[cfg(feature = "postgres")]
+        let lease = self.lease.clone();
         let node = runtime::start(self.with_addresses()).await?;
+        #[cfg(feature = "postgres")]
+        if let Some(lease) = &lease {
+            crate::home::postgres::attach(&node, lease);
+        }
         node.watch_addresses();
         if restore_shares && let Err(error) = crate::share::restore(&node).await {
             tracing::error!(%error, "cannot resume sharing files");

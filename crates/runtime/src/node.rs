@@ -355,6 +355,13 @@ impl Node {
         sent.map_err(|_| NodeError::Closed)
     }
 
+    /// Returns the node for as long as another handle to it exists.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + use<> {
+        let weak = Arc::downgrade(&self.parts);
+        move || weak.upgrade().map(|parts| Self { parts })
+    }
+
     pub(crate) fn parts(&self) -> &Parts {
         &self.parts.parts
     }

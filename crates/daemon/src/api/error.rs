@@ -74,6 +74,12 @@ pub enum ApiError {
     /// The node is shutting down.
     #[error("the node is shutting down")]
     Stopping,
+    /// The daemon does not hold the lease of its database.
+    #[error("this daemon is a standby: {why}")]
+    Standby {
+        /// What it is waiting for.
+        why: String,
+    },
     /// The log filter is invalid.
     #[error("{cause}")]
     BadLogFilter {
@@ -196,6 +202,7 @@ impl Coded for ApiError {
             Self::Watched => "api/watched",
             Self::NotWatching => "api/not_watching",
             Self::Stopping => "api/stopping",
+            Self::Standby { .. } => "api/standby",
             Self::BadLogFilter { .. } => "api/bad_log_filter",
             Self::RelativePath { .. } => "api/relative_path",
             Self::KeyNotOpened { .. } => "api/key_not_opened",
@@ -242,7 +249,7 @@ impl Coded for ApiError {
             | Self::NoToken
             | Self::Ticket(_) => Fault::Usage,
             Self::Namespace(_) | Self::Watched | Self::NotWatching => Fault::RefusedByBound,
-            Self::Stopping => Fault::Unreachable,
+            Self::Stopping | Self::Standby { .. } => Fault::Unreachable,
             Self::Backup(error) => error.fault(),
             Self::Home(error) => error.fault(),
             Self::Node(error) => error.fault(),
@@ -313,6 +320,7 @@ impl ApiError {
             (Self::HostNotAllowed | Self::OriginNotAllowed, _) => StatusCode::FORBIDDEN,
             (
                 Self::Stopping
+                | Self::Standby { .. }
                 | Self::Node(NodeError::Closed)
                 | Self::Delivery(DeliveryError::Closed),
                 _,

@@ -19,10 +19,11 @@ use super::openapi::{Refused, openapi};
 use super::queue_status::FullStatusReport;
 use super::role::FullPeersReport;
 use super::server::{Answer, Asked, Daemon, Edit, Shared, bytes, sealing};
+use super::standby::{FullHealthReport, ModeName};
 use super::types::{
-    BackupReport, BackupRequest, BoundsReport, DelegateeReport, DestinationRequest, HealthReport,
-    LinksReport, LogReport, LogRequest, Nothing, OfferAgainRequest, PeerChanged, PeerRequest,
-    PeersReport, PingReport, RouteReport, SendReceipt, SendRequest, StreamsReport, UploadRequest,
+    BackupReport, BackupRequest, BoundsReport, DelegateeReport, DestinationRequest, LinksReport,
+    LogReport, LogRequest, Nothing, OfferAgainRequest, PeerChanged, PeerRequest, PeersReport,
+    PingReport, RouteReport, SendReceipt, SendRequest, StreamsReport, UploadRequest,
 };
 use super::{inbox, report};
 use crate::home::peer_url;
@@ -36,8 +37,8 @@ pub(super) async fn document() -> Response {
 
 /// Checks whether the node is healthy.
 #[utoipa::path(get, path = "/v1/health",
-    responses((status = 200, description = "success", body = HealthReport), Refused))]
-pub(super) async fn health(State(daemon): Shared) -> Answer<HealthReport> {
+    responses((status = 200, description = "success", body = FullHealthReport), Refused))]
+pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
     let mut health = report::health(&daemon.full_status().await?);
     let Json(overlay) = super::overlay::OverlayReport::of_running(&daemon);
     if let Some(cause) = overlay.exclusion(health.links).filter(|_| health.healthy) {
@@ -47,7 +48,8 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<HealthReport> {
             cause.message, cause.error
         );
     }
-    Ok(Json(health))
+    let mode = daemon.database().map(|_| ModeName::Active);
+    Ok(Json(FullHealthReport { health, mode }))
 }
 
 /// Returns the log filter and the latest log lines.

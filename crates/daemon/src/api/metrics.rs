@@ -103,7 +103,17 @@ const fn histogram(
     }
 }
 
+/// All that a standby reports.
+pub(super) const STANDBY_METRICS: &str =
+    "# TYPE overlane_active gauge\noverlane_active 0.0\n# EOF\n";
+
 const FAMILIES: &[Family] = &[
+    gauge(
+        "active",
+        &[],
+        "1 if this daemon runs the node; 0 for a standby, which has no other metric",
+        |_| one(1.0),
+    ),
     gauge(
         "uptime_seconds",
         &[],
@@ -447,6 +457,7 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
         node: status,
         role: Default::default(),
         delivery: None,
+        mode: Default::default(),
     }
     .metrics_text(bounds)
 }

@@ -19,7 +19,8 @@
 //! | `GET /v1/diagnosis` | [`DiagnosisReport`] |
 //! | `GET /v1/bounds` | [`BoundsReport`] |
 //! | `GET /v1/admissions` | [`AdmissionsReport`] |
-//! | `GET /v1/health` | [`HealthReport`] |
+//! | `GET /v1/health` | [`FullHealthReport`], which extends [`HealthReport`] |
+//! | `GET /v1/mode` | [`ModeReport`] |
 //! | `GET /v1/links` | [`LinksReport`] |
 //! | `GET /v1/log`, `PUT /v1/log` with [`LogRequest`] | [`LogReport`] |
 //! | `POST /v1/backup` with [`BackupRequest`] | [`BackupReport`], once the copy is whole |
@@ -82,6 +83,7 @@ mod report;
 mod role;
 mod server;
 mod socket;
+mod standby;
 mod story;
 mod streams;
 mod types;
@@ -126,6 +128,7 @@ pub use report::verdict_word;
 pub use role::{FullPeersReport, LeafReport, RoleName, RoleReport};
 pub use server::{LocalApi, OpenedStore, Renewal};
 pub use socket::{LocalListener, bind};
+pub use standby::{FullHealthReport, ModeName, ModeReport, StandbyApi};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
 pub use types::{
     AttemptReport, BackupReport, BackupRequest, BoundReport, BoundsReport, BucketReport, Cause,

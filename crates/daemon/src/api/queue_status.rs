@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use super::error::ApiError;
 use super::role::RoleReport;
 use super::server::Daemon;
+use super::standby::ModeName;
 use super::types::{BoundReport, Cause, StatusReport};
 
 /// The whole answer of `GET /v1/status`.
@@ -24,6 +25,9 @@ pub struct FullStatusReport {
     pub role: RoleReport,
     /// The outbox and the receive queue, if the node has a queue store.
     pub delivery: Option<DeliveryReport>,
+    /// Always `active`. A standby answers only `GET /v1/mode` and `GET /v1/health`.
+    #[serde(default)]
+    pub mode: ModeName,
 }
 
 /// The state of the outbox and the receive queue.
@@ -157,6 +161,7 @@ impl Daemon {
             node: self.status().await?,
             role: self.node.role().await?.into(),
             delivery: self.queue_stats().await?.map(DeliveryReport::from),
+            mode: ModeName::Active,
         })
     }
 

@@ -182,6 +182,11 @@ pub struct OpenedStore {
     pub still: Stillness,
 }
 
+impl OpenedStore {
+    /// The `kind` of a store in PostgreSQL, whose `path` is the database's URL.
+    pub const POSTGRES: &str = "postgres";
+}
+
 /// What every answer is made from.
 pub(super) struct Daemon {
     pub(super) node: Node,
@@ -216,6 +221,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::document))
         .routes(routes!(handlers::status))
         .routes(routes!(handlers::health))
+        .routes(routes!(super::standby::mode))
         .routes(routes!(handlers::links))
         .routes(routes!(super::urls::urls))
         .routes(routes!(handlers::streams))
@@ -301,7 +307,7 @@ fn router(daemon: Arc<Daemon>) -> Router {
 }
 
 /// Refuses requests that name the host otherwise than by an address of the loopback, or `localhost`.
-async fn by_address(request: Request, next: Next) -> Response {
+pub(super) async fn by_address(request: Request, next: Next) -> Response {
     let host = request.headers().get(HOST).and_then(|it| it.to_str().ok());
     let host = host.and_then(|host| host.parse::<Authority>().ok());
     let local = host.is_some_and(|host| {
@@ -321,6 +327,11 @@ pub(super) enum Edit {
 }
 
 impl Daemon {
+    /// The URL of the PostgreSQL database, if the stores are in one.
+    pub(super) fn database(&self) -> Option<&str> {
+        (self.store.kind == OpenedStore::POSTGRES).then_some(&self.store.path)
+    }
+
     pub(super) fn serve_tcp(self: &Arc<Self>, listener: TcpListener, gate: Gate) {
         let stopping = self.stopping.clone();
         let guard = Guard {
@@ -479,7 +490,7 @@ impl Daemon {
     }
 }
 
-async fn stopped(mut stopping: watch::Receiver<bool>) {
+pub(super) async fn stopped(mut stopping: watch::Receiver<bool>) {
     // Ends as well when nobody is left who could say so.
     let _ = stopping.wait_for(|stopping| *stopping).await;
 }

@@ -409,6 +409,9 @@ pub(super) struct Health {
     /// Require at least this many links
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) links: usize,
+    /// Count a standby as unhealthy
+    #[arg(long)]
+    pub(super) active: bool,
 }
 
 #[derive(Debug, Args)]

@@ -29,12 +29,14 @@ pub(super) fn contact(home: &Home, args: &Contact, output: &Output) -> Result<Do
         Contact::Block { peer } => (ContactEdit::Block, peer),
         Contact::Unblock { peer } => (ContactEdit::Unblock, peer),
     };
-    let changed = ask(async {
-        match through_daemon(home, edit, peer).await? {
-            Some(changed) => Ok(changed),
-            None => without_daemon(home, edit, peer).await,
+    let changed = match ask(through_daemon(home, edit, peer))? {
+        Some(changed) => changed,
+        None => {
+            home.require_account()?;
+            let home = home.lock_for_editing()?;
+            ask(without_daemon(&home, edit, peer))?
         }
-    })?;
+    };
     output.answer(&changed, |it| describe(edit, it, &output.overlane))?;
     Ok(match edit {
         ContactEdit::Remove | ContactEdit::Unblock if !changed.changed => Done::No,
@@ -65,8 +67,6 @@ async fn without_daemon(
     edit: ContactEdit<'_>,
     peer: &str,
 ) -> Result<ContactChanged, Failure> {
-    home.require_account()?;
-    let _lock = home.lock()?;
     let (contacts, network) = (names::load(home)?, config::config(home)?.network);
     let known = home.neighbours().iter().map(|it| it.did).collect();
     let changed = edit.apply(peer, &contacts, known, network).await?;
@@ -112,7 +112,10 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
     let running = ask(async { only_if_running(Client::of(home).get("/v1/contacts").await) })?;
     let report = match running {
         Some(report) => report,
-        None => ContactsReport::from(&*names::load(home)?.list()),
+        None => {
+            super::standby::refresh_files(home)?;
+            ContactsReport::from(&*names::load(home)?.list())
+        }
     };
     output.answer(&report, |report| {
         let row = |it: &ContactReport| {

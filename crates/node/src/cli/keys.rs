@@ -200,6 +200,7 @@ pub(super) fn renewal(home: &Home, config: &Config) -> Renewal {
         let lock = lock.map_err(|failure| ApiError::KeyNotOpened {
             cause: failure.message().to_owned(),
         })?;
+        home.sync_delegation(&lock)?;
         let delegated = home.delegated(&lock)?;
         Ok(delegated.signer(network, replay::now().wall_ms)?)
     })

@@ -59,6 +59,7 @@ pub(super) fn report(home: &Home) -> Result<OverlayReport, Failure> {
     if let Some(report) = running {
         return Ok(report);
     }
+    super::standby::refresh_files(home)?;
     let membership = home.membership(&home.settings(&Sources::of_process())?)?;
     Ok(OverlayReport::of(membership.as_ref()))
 }

@@ -40,6 +40,7 @@ mod service;
 mod share;
 #[cfg(feature = "sim")]
 mod sim;
+mod standby;
 mod status;
 mod stop;
 mod store;

@@ -1,27 +1,32 @@
 //! `run`: the daemon.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use overlane_core::{Fault, NetworkId};
-use overlane_node::api::{self, Gate, Identity, LocalApi, OpenedStore, counted};
-use overlane_node::home::{Config, Home, OpenHome, Sources};
+use overlane_node::api::{
+    self, Gate, Identity, LocalApi, LocalListener, ModeName, OpenedStore, counted,
+};
+use overlane_node::home::{Config, Home, HomeLock, KeyLock, OpenHome, PostgresHome, Sources};
 use overlane_node::logs::Logs;
 use overlane_node::{Node, NodeError};
 use overlane_storage_native::StoreSummary;
 use serde::Serialize;
 use serde_json::json;
+use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::args::Run;
 use super::config::sources_with;
 use super::output::{Done, Failure, Output, Text, size};
 use super::service::{self, Told};
-use super::{identity, keys, no_runtime};
+use super::{identity, keys, no_runtime, standby};
 
 /// What a daemon says once it is up.
 #[derive(Serialize)]
 struct Up {
     up: bool,
+    mode: ModeName,
     #[serde(flatten)]
     identity: Identity,
     url: Option<String>,
@@ -42,7 +47,7 @@ struct Tcp {
 
 #[derive(Serialize)]
 struct StoreUp {
-    kind: &'static str,
+    kind: String,
     path: String,
     records: usize,
     /// Records among them that do not restore: each refuses its own stream.
@@ -72,84 +77,204 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         api: config.api.listen.map(api_listener).transpose()?,
     };
     // Opening blocks, so it happens before the async runtime starts.
-    let opened = home.open(&settings, &key_lock)?;
-    drop(key_lock);
+    let storage = match home.postgres(&settings)? {
+        None => {
+            let opened = home.open(&settings, &key_lock)?;
+            drop(key_lock);
+            Storage::Embedded(Box::new(opened))
+        }
+        Some(postgres) => {
+            // A standby must not find out at a takeover that it cannot read its key.
+            match home.is_delegated()? {
+                true => drop(home.delegated(&key_lock)?),
+                false => drop(home.account(&key_lock)?),
+            }
+            Storage::Postgres(postgres, key_lock)
+        }
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();
     let runtime = runtime.map_err(no_runtime)?;
-    runtime.block_on(daemon(opened, home, config, (tcp, logs), output))
-}
-
-async fn daemon(
-    opened: OpenHome,
-    home: &Home,
-    config: Config,
-    (tcp, logs): (Tcp, Logs),
-    output: &Output,
-) -> Result<Done, Failure> {
-    // Before anything that a signal should end in order.
-    let mut stop = Stop::listen()?;
-    let api_at = tcp.api.as_ref().and_then(|it| it.local_addr().ok());
-    let gate = |at| Gate::new(home, at, &config.api.hosts, &config.api.origins);
-    let gate = api_at.map(gate).transpose()?;
-    let listener = api::bind(home, &opened.lock)?;
-    let summary = opened.replay;
-    let node = match opened.builder.spawn().await {
-        Ok(node) => node,
-        Err(refused) => {
-            // Nobody answers on it.
-            let _ = std::fs::remove_file(home.socket_path());
-            return Err(refused.into());
+    runtime.block_on(async {
+        let mut daemon = Daemon {
+            // Before anything that a signal should end in order.
+            stop: Stop::listen()?,
+            home,
+            output,
+            config,
+            tcp,
+            logs,
+            manager: None,
+            has_started: false,
+        };
+        // A token that cannot be used is refused before the node starts.
+        daemon.api_listener()?;
+        match storage {
+            Storage::Postgres(postgres, key_lock) => {
+                let ended = standby::run(&mut daemon, &postgres, &key_lock).await;
+                daemon.remove_socket();
+                ended
+            }
+            Storage::Embedded(opened) => match daemon.serve(daemon.start(*opened).await?).await? {
+                Ended::Asked => Ok(()),
+                Ended::ByItself => Err(NodeError::Broken.into()),
+            },
         }
-    };
-    let store = OpenedStore {
-        kind: summary.kind.name().to_owned(),
-        path: summary.folder.display().to_string(),
-        still: opened.stillness,
-    };
-    let api = LocalApi::serve(listener, node.clone(), home.clone(), store, logs);
-    api.renew_by(keys::renewal(home, &config));
-    api.check_problems_by(super::doctor::problem_check(home, output));
-    if let Some((listener, gate)) = tcp.api.zip(gate) {
-        let listener = tokio::net::TcpListener::from_std(listener);
-        api.serve_tcp(listener.map_err(|cause| no_api(&cause))?, gate);
-    }
-    let scraped_at = tcp.metrics.as_ref().and_then(|it| it.local_addr().ok());
-    if let Some(listener) = tcp.metrics {
-        let listener = tokio::net::TcpListener::from_std(listener);
-        api.serve_metrics(listener.map_err(|cause| no_metrics(&cause))?);
-    }
-    let unrestorable = node.status().await?.replay.unrestorable_record;
-    let store = StoreUp::of(&summary, unrestorable);
-    let up = Up {
-        metrics: scraped_at.map(|address| format!("http://{address}/metrics")),
-        api: api_at.map(|address| format!("http://{address}")),
-        ..Up::of(&node, config.network, home, store, config.peers)
-    };
-    let told = output.answer(&up, |up| up.in_words(output));
-    let mut broken = false;
-    if told.is_ok() {
-        let manager = Told::up();
-        tokio::select! {
-            () = stop.asked() => {}
-            () = node.ended() => broken = true,
-            () = manager.alive(&node) => {}
-        }
-    }
-    tokio::select! {
-        () = end(api, &node) => {}
-        // Whoever asks a second time does not want to wait for the order of things.
-        () = stop.asked() => {}
-    }
-    // A socket that leads nowhere is only a socket to be replaced.
-    let _ = std::fs::remove_file(home.socket_path());
-    told?;
-    if broken {
-        return Err(NodeError::Broken.into());
-    }
+    })?;
     output.answer(&json!({"up": false}), |_| "node has stopped".to_owned())?;
     Ok(Done::Yes)
+}
+
+enum Storage {
+    Embedded(Box<OpenHome>),
+    Postgres(PostgresHome, KeyLock),
+}
+
+/// What a daemon keeps while its mode changes.
+pub(super) struct Daemon<'a> {
+    pub(super) home: &'a Home,
+    pub(super) output: &'a Output,
+    pub(super) stop: Stop,
+    /// Whether it has announced itself, as the active node or as a standby.
+    pub(super) has_started: bool,
+    config: Config,
+    tcp: Tcp,
+    logs: Logs,
+    manager: Option<Told>,
+}
+
+/// A running node whose API is not served yet.
+pub(super) struct Started {
+    node: Node,
+    listener: LocalListener,
+    home: Home,
+    store: OpenedStore,
+    summary: StoreSummary,
+    /// Held until the socket is removed.
+    _lock: Arc<HomeLock>,
+}
+
+/// Why a daemon no longer runs its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ended {
+    Asked,
+    ByItself,
+}
+
+impl Daemon<'_> {
+    pub(super) async fn start(&self, opened: OpenHome) -> Result<Started, NodeError> {
+        let listener = api::bind(self.home, &opened.lock)?;
+        let node = opened.builder.spawn().await;
+        let node = node.inspect_err(|_| self.remove_socket())?;
+        let (home, kind) = match opened.postgres {
+            Some(active) => (active.home, OpenedStore::POSTGRES),
+            None => (self.home.clone(), opened.replay.kind.name()),
+        };
+        Ok(Started {
+            node,
+            listener,
+            home,
+            store: OpenedStore {
+                kind: kind.to_owned(),
+                path: opened.replay.folder.display().to_string(),
+                still: opened.stillness,
+            },
+            summary: opened.replay,
+            _lock: opened.lock,
+        })
+    }
+
+    /// Serves the API until the node has shut down.
+    pub(super) async fn serve(&mut self, started: Started) -> Result<Ended, Failure> {
+        let (home, node, output) = (&started.home, &started.node, self.output);
+        let kind = started.store.kind.clone();
+        let logs = self.logs.clone();
+        let api = LocalApi::serve(
+            started.listener,
+            node.clone(),
+            home.clone(),
+            started.store,
+            logs,
+        );
+        api.renew_by(keys::renewal(home, &self.config));
+        api.check_problems_by(super::doctor::problem_check(home, output));
+        if let Some((listener, gate)) = self.api_listener()? {
+            api.serve_tcp(listener, gate);
+        }
+        if let Some(listener) = self.metrics_listener()? {
+            api.serve_metrics(listener);
+        }
+        let told = match node.status().await {
+            Ok(status) => {
+                let store = StoreUp::of(kind, &started.summary, status.replay.unrestorable_record);
+                let (config, tcp) = (&self.config, &self.tcp);
+                let up = Up {
+                    metrics: address(tcp.metrics.as_ref()).map(|it| format!("http://{it}/metrics")),
+                    api: address(tcp.api.as_ref()).map(|it| format!("http://{it}")),
+                    ..Up::of(node, config.network, home, store, config.peers.clone())
+                };
+                self.announce(output.answer(&up, |up| up.in_words(output)))
+            }
+            // It has ended already.
+            Err(_) => Ok(()),
+        };
+        let mut ended = Ended::Asked;
+        if told.is_ok() {
+            let manager = self.manager.get_or_insert_with(Told::up);
+            tokio::select! {
+                () = self.stop.asked() => self.manager = None,
+                () = node.ended() => ended = Ended::ByItself,
+                () = manager.alive(node) => {}
+            }
+        }
+        tokio::select! {
+            () = end(api, node) => {}
+            // Whoever asks a second time does not want to wait for the order of things.
+            () = self.stop.asked() => ended = Ended::Asked,
+        }
+        self.remove_socket();
+        told.map(|()| ended)
+    }
+
+    /// Only the first output must succeed. Later, nobody may be reading any more.
+    pub(super) fn announce(&mut self, told: Result<(), Failure>) -> Result<(), Failure> {
+        match std::mem::replace(&mut self.has_started, true) {
+            true => Ok(()),
+            false => told,
+        }
+    }
+
+    /// A socket that leads nowhere is only a socket to be replaced.
+    pub(super) fn remove_socket(&self) {
+        let _ = std::fs::remove_file(self.home.socket_path());
+    }
+
+    pub(super) fn api_listener(&self) -> Result<Option<(TcpListener, Gate)>, Failure> {
+        let (listener, config) = (self.tcp.api.as_ref(), &self.config.api);
+        let Some((listener, at)) = listener.zip(address(listener)) else {
+            return Ok(None);
+        };
+        let gate = Gate::new(self.home, at, &config.hosts, &config.origins)?;
+        Ok(Some((
+            share(listener).map_err(|cause| no_api(&cause))?,
+            gate,
+        )))
+    }
+
+    pub(super) fn metrics_listener(&self) -> Result<Option<TcpListener>, Failure> {
+        let listener = self.tcp.metrics.as_ref().map(share).transpose();
+        listener.map_err(|cause| no_metrics(&cause))
+    }
+}
+
+fn address(listener: Option<&std::net::TcpListener>) -> Option<SocketAddr> {
+    listener?.local_addr().ok()
+}
+
+/// The port stays bound while the mode changes.
+fn share(listener: &std::net::TcpListener) -> std::io::Result<TcpListener> {
+    TcpListener::from_std(listener.try_clone()?)
 }
 
 fn require_loopback(address: SocketAddr) -> Result<(), Failure> {
@@ -219,9 +344,9 @@ async fn end(api: LocalApi, node: &Node) {
 }
 
 impl StoreUp {
-    fn of(store: &StoreSummary, unrestorable: u64) -> Self {
+    fn of(kind: String, store: &StoreSummary, unrestorable: u64) -> Self {
         Self {
-            kind: store.kind.name(),
+            kind,
             path: store.folder.display().to_string(),
             records: store.records,
             unrestorable,
@@ -241,6 +366,7 @@ impl Up {
     ) -> Self {
         Self {
             up: true,
+            mode: ModeName::Active,
             identity: Identity::of(&node.account(), network),
             url: node.url().map(str::to_owned),
             metrics: None,
@@ -257,6 +383,9 @@ impl Up {
         text.append(identity::fields(&self.identity))
             .field("url", self.url.as_deref().unwrap_or("not listening"))
             .field("home", &self.home);
+        if store.kind == OpenedStore::POSTGRES {
+            text.field("mode", "active").field("database", &store.path);
+        }
         if !self.peers.is_empty() {
             text.field("peers", self.peers.join(", "));
         }
@@ -270,7 +399,7 @@ impl Up {
             );
         }
         let (used, budget) = (size(store.held_bytes), size(store.budget_bytes));
-        let (kind, path, records) = (store.kind, &store.path, counted(store.records, "record"));
+        let (kind, path, records) = (&store.kind, &store.path, counted(store.records, "record"));
         text.detail(
             "store",
             format_args!("{kind} in {path}: {records}, {used} of {budget}"),

@@ -40,6 +40,11 @@ impl Drop for Told {
     }
 }
 
+/// A standby is ready, and is doing its work while it keeps trying to take over.
+pub(super) fn standing_by() {
+    say(&[NotifyState::Ready, NotifyState::Watchdog]);
+}
+
 /// Whether a manager asked to hear of this process.
 pub(super) fn is_managed() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()

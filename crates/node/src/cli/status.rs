@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{Client, FullStatusReport, LinkReport, StatusReport};
+use overlane_node::api::{Client, FullStatusReport, LinkReport, OpenedStore, StatusReport};
 use overlane_node::home::Home;
 
 use super::dials::is_linked;
 use super::output::{Done, Failure, Output, Text, span};
-use super::{ask, depths, identity, peers, role};
+use super::{ask, depths, identity, peers, role, standby};
 
 /// Shows it.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
@@ -15,7 +15,16 @@ pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
     let report = ask(async {
         let report = client.get::<FullStatusReport>("/v1/status").await;
         report.map_err(|error| Failure::of_daemon(&error))
-    })?;
+    });
+    if report
+        .as_ref()
+        .is_err_and(|it| it.code() == standby::REFUSAL)
+        && let Some(report) = standby::of_running(home)
+    {
+        output.answer(&report, |report| standby::describe(report, output))?;
+        return Ok(Done::Yes);
+    }
+    let report = report?;
     output.answer(&report, |report| in_words(report, output))?;
     Ok(Done::Yes)
 }
@@ -31,6 +40,9 @@ fn in_words(report: &FullStatusReport, output: &Output) -> Text {
         text.field("api", api);
     }
     let store = &node.store;
+    if store.kind == OpenedStore::POSTGRES {
+        text.field("mode", "active").field("database", &store.path);
+    }
     text.detail(
         "store",
         format_args!("{} in {}: {}", store.kind, store.path, store.state),

@@ -43,13 +43,21 @@ pub(super) fn store(home: &Home, asked: &Store, output: &Output) -> Result<Done,
     let repairs = matches!(asked, Store::Repair { .. });
     let wanted = |store: &StoreName| stores.is_empty() || stores.contains(store);
     // Refuses a running node or a backup before anything is reported as damage.
-    drop(home.databases()?);
+    let postgres = home.stopped_postgres()?.filter(|_| !repairs);
+    let url = postgres.as_ref().map(|it| it.url().to_string());
+    match postgres {
+        Some(postgres) => postgres.verify(StoreName::Replay)?,
+        None => drop(home.databases()?),
+    }
     let mut reports = Vec::new();
     for store in StoreName::ALL.iter().copied().filter(wanted) {
-        reports.push(match store {
+        let mut report = match store {
             StoreName::Replay => replay(home, output),
+            _ if url.is_some() => in_postgres(home, store)?,
             _ => database(home, store, repairs, output)?,
-        });
+        };
+        report.path = url.clone().unwrap_or(report.path);
+        reports.push(report);
     }
     let ok = reports.iter().all(Report::is_whole);
     output.answer(&json!({"ok": ok, "stores": reports}), |_| {
@@ -58,6 +66,20 @@ pub(super) fn store(home: &Home, asked: &Store, output: &Output) -> Result<Done,
         text
     })?;
     Ok(if ok { Done::Yes } else { Done::No })
+}
+
+fn in_postgres(home: &Home, store: StoreName) -> Result<Report, Failure> {
+    let mut report = Report::new(home, store, State::Intact);
+    let verified = home.stopped_postgres()?.map(|it| it.verify(store));
+    match verified.transpose().map_err(Failure::from) {
+        Err(failure) if failure.code() == "store/damaged" => {
+            (report.state, report.cause) = (State::Damaged, Some(failure.message().to_owned()));
+            let next = "restore the database from a backup, then run `overlane replay recover`";
+            report.next = Some(next.to_owned());
+        }
+        other => drop(other?),
+    }
+    Ok(report)
 }
 
 fn database(

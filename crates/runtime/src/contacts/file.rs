@@ -64,7 +64,8 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
     Ok(list)
 }
 
-pub(super) fn write(path: &Path, list: &ContactList) -> Result<(), HomeError> {
+pub(super) fn write(home: &Home, list: &ContactList) -> Result<(), HomeError> {
+    let path = &home.contacts_path();
     let entries = list.iter().map(|contact| Entry {
         did: contact.did.to_string(),
         name: contact.name.clone(),
@@ -77,7 +78,7 @@ pub(super) fn write(path: &Path, list: &ContactList) -> Result<(), HomeError> {
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;
-    Home::replace_file(path, format!("{text}\n").as_bytes())
+    home.save_file(path, Some(format!("{text}\n").as_bytes()))
 }
 
 #[cfg(test)]
@@ -98,7 +99,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("contacts.json");
         assert!(read(&path).unwrap().is_empty());
-        write(&path, &list).unwrap();
+        write(&Home::at(dir.path()), &list).unwrap();
         assert_eq!(read(&path).unwrap(), list);
     }
 

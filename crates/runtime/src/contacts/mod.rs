@@ -41,7 +41,7 @@ pub struct Contacts(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     list: RwLock<Arc<ContactList>>,
-    path: Option<PathBuf>,
+    home: Option<Home>,
     /// Serializes edits, so that readers never wait for the disk.
     editing: Mutex<()>,
 }
@@ -102,8 +102,8 @@ impl Contacts {
             if list == *before {
                 return Ok(false);
             }
-            if let Some(path) = &contacts.0.path {
-                file::write(path, &list)?;
+            if let Some(home) = &contacts.0.home {
+                file::write(home, &list)?;
             }
             contacts.replace(list);
             Ok(true)
@@ -139,7 +139,7 @@ impl Home {
     }
 
     /// Reads the contacts; a home without the file has none. Change them only while holding the
-    /// home's [`lock`](Self::lock), because a running node does not read the file again.
+    /// home through [`lock_for_editing`](Self::lock_for_editing), because a running node does not read the file again.
     ///
     /// # Errors
     /// The home has no account, or the file is unreadable, damaged or of a later version.
@@ -147,7 +147,7 @@ impl Home {
         let (own, path) = (self.account_key()?.0.did(), self.contacts_path());
         let contacts = Contacts(Arc::new(Shared {
             list: RwLock::new(Arc::new(file::read(&path)?)),
-            path: Some(path),
+            home: Some(self.clone()),
             editing: Mutex::default(),
         }));
         contacts.configure(own, accept);

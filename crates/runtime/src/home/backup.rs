@@ -310,6 +310,7 @@ impl Backup {
 /// # Errors
 /// [`BackupError`]. An incomplete backup is left in place, and cannot be restored.
 pub fn backup(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupError> {
+    home.require_embedded("a backup")?;
     if files::exists(to).map_err(no_place(to))? {
         return Err(BackupError::There(to.to_owned()));
     }
@@ -381,6 +382,7 @@ fn copied(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupErr
 /// # Errors
 /// [`BackupError`]. Nothing is written if the backup is incomplete or was modified.
 pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
+    home.require_embedded("a restore")?;
     let backup = checked(from)?;
     let (taken_ms, now_ms) = (backup.taken_ms, wall_ms());
     if taken_ms > now_ms.saturating_add(CLOCK_SKEW_MS) {

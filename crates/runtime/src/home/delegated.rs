@@ -25,6 +25,10 @@ use super::{HomeError, files, key};
 /// What the open file begins with. A key pair in protobuf begins otherwise.
 const MAGIC: &[u8] = b"overlane delegated 1\n";
 
+/// The document that shares the key with standbys, and the context of the secret that encrypts it.
+const SHARED_NAME: &str = "delegation";
+const SHARED_CONTEXT: &str = "overlane shared delegation 1";
+
 type Seed = Zeroizing<[u8; 32]>;
 
 /// The signing and decryption keys of a node whose account key is kept elsewhere.
@@ -137,6 +141,49 @@ impl DelegatedKey {
         let fields = bytes.strip_prefix(MAGIC);
         let fields = fields.ok_or_else(|| LockError::Form("wrong file type".to_owned()))?;
         from_slice(fields).map_err(|error| form(&error))
+    }
+}
+
+impl super::Home {
+    /// Exchanges the delegation with the home's database, so that a standby signs with the one that
+    /// was issued last. Does nothing unless the home is delegated and holds a database's lease.
+    ///
+    /// The database gets the key encrypted under the sealing secret, which only copies of this
+    /// home's key file have.
+    ///
+    /// # Errors
+    /// The key cannot be read or written, or the database fails.
+    pub fn sync_delegation(&self, key_lock: &KeyLock) -> Result<(), HomeError> {
+        let Some(documents) = self.upstream.0.as_ref() else {
+            return Ok(());
+        };
+        if !self.is_delegated()? {
+            return Ok(());
+        }
+        let (mut own, path) = (self.delegated(key_lock)?, self.delegated_path());
+        let secret = Zeroizing::new(blake3::derive_key(SHARED_CONTEXT, &*own.sealing));
+        let lock = KeyLock::KeyFile(Zeroizing::new(secret.to_vec()));
+        let open = |bytes: Vec<u8>| match sealed::open_bytes(&bytes.into(), &lock) {
+            Ok((open, Some(_))) => DelegatedKey::of_open_form(&open).ok(),
+            _ => None,
+        };
+        let shared = documents.get(SHARED_NAME)?.map(|bytes| {
+            let cause = "it is not a copy of the key that this database was used with".to_owned();
+            let path = path.clone();
+            open(bytes).ok_or(HomeError::KeyInvalid { path, cause })
+        });
+        let shared = shared.transpose()?.and_then(|key| key.held);
+        let issued =
+            |held: &Option<(Seed, Delegation)>| held.as_ref().map(|it| it.1.life().issued_ms);
+        if issued(&shared) > issued(&own.held) {
+            own.held = shared;
+            self.keep_delegated(&own, key_lock)?;
+        } else if issued(&shared) < issued(&own.held) {
+            own.asked = None;
+            let bytes = sealed::seal_bytes(own.open_form(), &own.account, &lock);
+            documents.put(SHARED_NAME, Some(&bytes.map_err(HomeError::key(&path))?))?;
+        }
+        Ok(())
     }
 }
 

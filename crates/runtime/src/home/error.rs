@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use overlane_core::identity::DelegationError;
+use overlane_core::store::StoreError;
 use overlane_core::{Coded, Fault};
 
 use super::sealed::LockError;
@@ -75,13 +76,16 @@ pub enum HomeError {
         cause: String,
     },
     /// The configuration holds a credential and can be read or written by others.
-    #[error("{} contains a TURN credential and has mode {mode:04o}: other users may have read it", path.display())]
+    #[error("{} contains a TURN credential or a password and has mode {mode:04o}: other users may have read it", path.display())]
     ConfigMode {
         /// The file.
         path: PathBuf,
         /// Its permission bits.
         mode: u32,
     },
+    /// The home's database cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
     /// The key is encrypted, and no secret was given.
     #[error("{} is encrypted and needs {needed}", path.display())]
     KeyLocked {
@@ -243,6 +247,7 @@ impl Coded for HomeError {
             Self::NotAskedFor => "home/not_asked_for",
             Self::AccountKind { .. } => "home/account_kind",
             Self::Delegation(error) => error.code(),
+            Self::Store(error) => error.code(),
             Self::Random { .. } => "home/random",
             Self::Config { .. } => "home/config",
             Self::Setting { .. } => "home/setting",
@@ -276,6 +281,7 @@ impl Coded for HomeError {
             // One daemon a home is a bound, and a held one refuses.
             Self::InUse { .. } | Self::Random { .. } => Fault::RefusedByBound,
             Self::Delegation(error) => error.fault(),
+            Self::Store(error) => error.fault(),
             // The key is durable state of this node's own that cannot be trusted or kept.
             Self::FolderOpen { .. }
             | Self::KeyMode { .. }

@@ -71,6 +71,7 @@ fn folder_of(path: &Path) -> &Path {
 
 impl super::Home {
     /// Atomically and durably replaces a file that only its owner can read.
+    #[cfg(feature = "postgres")]
     pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
         replace(path, bytes, PRIVATE)
     }

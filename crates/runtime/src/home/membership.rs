@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use overlane_core::Did;
 
-use super::{Home, HomeError, Settings, Sources, config, files};
+use super::{Home, HomeError, Settings, Sources, config};
 use crate::NodeError;
 use crate::membership::{Invitation, Membership, MembershipError, MembershipStore, at_start};
 use crate::runtime::Clock;
@@ -37,10 +37,10 @@ impl Home {
     /// The home is in use, cannot be written, or belongs to another overlay.
     pub fn make_private(&self, settings: &Settings) -> Result<(), NodeError> {
         let own = self.account_key()?.0.did();
-        let _lock = self.lock()?;
+        let home = self.lock_for_editing()?;
         let node = (settings.config.network, own);
         if let Some(membership) = at_start(self.read_membership()?, Some(own), node)? {
-            MembershipFile::of(self).save(&membership)?;
+            MembershipFile::of(&home).save(&membership)?;
         }
         Ok(())
     }
@@ -56,10 +56,10 @@ impl Home {
         settings: &Settings,
     ) -> Result<(), NodeError> {
         let node = (settings.config.network, self.account_key()?.0.did());
-        let _lock = self.lock()?;
+        let home = self.lock_for_editing()?;
         let current = self.membership(settings)?;
         let next = Membership::invited(current.as_ref(), node, invitation, Clock::wall_ms())?;
-        Ok(MembershipFile::of(self).save(&next)?)
+        Ok(MembershipFile::of(&home).save(&next)?)
     }
 
     /// Makes a member's home an open one again, and returns the former overlay's owner. The node
@@ -69,7 +69,7 @@ impl Home {
     /// The home is in use, is open already, or is the owner's.
     pub fn leave_overlay(&self) -> Result<Did, NodeError> {
         let own = self.account_key()?.0.did();
-        let _lock = self.lock()?;
+        let home = self.lock_for_editing()?;
         let owner = match (self.read_membership(), self.configured_owner()?) {
             (Ok(Some(saved)), _) => saved.overlay().owner,
             (_, Some(configured)) => configured,
@@ -79,10 +79,7 @@ impl Home {
         if owner == own {
             return Err(MembershipError::IsOwner.into());
         }
-        let path = self.membership_path();
-        if files::exists(&path)? {
-            fs::remove_file(&path).map_err(HomeError::io("remove", &path))?;
-        }
+        home.save_file(&self.membership_path(), None)?;
         config::write_value(&self.config_path(), Some("overlay"), "owner", None)?;
         Ok(owner)
     }
@@ -110,8 +107,7 @@ impl Home {
     }
 
     fn write_membership(&self, membership: &Membership) -> Result<(), HomeError> {
-        let bytes = membership.to_bytes();
-        files::replace(&self.membership_path(), &bytes, files::PRIVATE)
+        self.save_file(&self.membership_path(), Some(&membership.to_bytes()))
     }
 
     fn configured_owner(&self) -> Result<Option<Did>, HomeError> {

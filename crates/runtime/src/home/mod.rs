@@ -20,10 +20,13 @@
 //!   replay.marker            detects a replay store that was lost or rolled back
 //! ```
 //!
+//! A home with `postgres.url` has none of these stores, and its small files are copies.
+//!
 //! All functions here block. Call them before the async runtime starts, or from a blocking task.
 
 mod backup;
 mod config;
+mod database;
 mod delegated;
 mod error;
 mod files;
@@ -32,6 +35,8 @@ mod lock;
 mod membership;
 mod neighbours;
 mod open;
+#[cfg(feature = "postgres")]
+pub(crate) mod postgres;
 mod queue_stats;
 mod recovery;
 mod repair;
@@ -53,10 +58,13 @@ pub use config::{
     KeySpec, Kind, LinksConfig, LogFilter, LogsConfig, Origin, Profile, Setting, Settings, Sources,
     config_page, key, peer_url,
 };
+pub use database::{EditableHome, PostgresUrl};
 pub use delegated::DelegatedKey;
 pub use error::HomeError;
 pub use lock::HomeLock;
 pub use open::OpenHome;
+#[cfg(feature = "postgres")]
+pub use postgres::{ActiveHome, Mode, PostgresHome};
 pub use recovery::{Loss, Recovered, clear_record, read_fence, recover};
 pub use repair::{Databases, Repair};
 pub use sealed::{
@@ -69,12 +77,16 @@ pub use stores::StoreName;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Home {
     dir: PathBuf,
+    upstream: database::Upstream,
 }
 
 impl Home {
     /// Refers to the home in `dir`, without reading or creating anything.
     pub fn at(dir: impl Into<PathBuf>) -> Self {
-        Self { dir: dir.into() }
+        Self {
+            dir: dir.into(),
+            upstream: Default::default(),
+        }
     }
 
     /// The default home: `$XDG_DATA_HOME/overlane`, or `~/.local/share/overlane`.
@@ -181,7 +193,10 @@ impl Home {
     /// # Errors
     /// [`HomeError`]
     pub fn keep_neighbours(&self, neighbours: &[Neighbour]) -> Result<(), HomeError> {
-        neighbours::write(&self.neighbours_path(), neighbours)
+        self.save_file(
+            &self.neighbours_path(),
+            Some(&neighbours::encode(neighbours)),
+        )
     }
 
     /// The path of the lock file.

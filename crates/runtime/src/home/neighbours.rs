@@ -9,8 +9,6 @@ use crate::{NEIGHBOURS_MAX, Neighbour};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
-use super::{HomeError, files};
-
 /// The longest address as text: IPv6 with a scope and a port.
 const ADDRESS_MAX_BYTES: usize = 64;
 
@@ -70,9 +68,10 @@ pub(super) fn read(path: &Path) -> Vec<Neighbour> {
     }
 }
 
-pub(super) fn write(path: &Path, neighbours: &[Neighbour]) -> Result<(), HomeError> {
-    let kept = Kept(neighbours.iter().take(NEIGHBOURS_MAX).copied().collect());
-    files::replace(path, &to_vec(&kept), files::PRIVATE)
+pub(super) fn encode(neighbours: &[Neighbour]) -> Vec<u8> {
+    to_vec(&Kept(
+        neighbours.iter().take(NEIGHBOURS_MAX).copied().collect(),
+    ))
 }
 
 #[cfg(test)]
@@ -92,7 +91,7 @@ mod tests {
                 at: longest.parse().unwrap(),
             })
             .collect();
-        write(&path, &neighbours).unwrap();
+        std::fs::write(&path, encode(&neighbours)).unwrap();
         assert_eq!(read(&path), neighbours[..NEIGHBOURS_MAX]);
         let whole = std::fs::read(&path).unwrap();
         for bad in [

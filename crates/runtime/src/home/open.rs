@@ -27,6 +27,9 @@ pub struct OpenHome {
     pub stillness: Stillness,
     /// The replay store as it was when opened.
     pub replay: StoreSummary,
+    /// Set if the stores are in PostgreSQL. `replay.folder` is then the database's URL.
+    #[cfg(feature = "postgres")]
+    pub postgres: Option<super::ActiveHome>,
 }
 
 impl Home {
@@ -35,39 +38,70 @@ impl Home {
     /// The other stores are opened or created when the node starts. One that is damaged disables only
     /// its own service, which [`Node::watch_health`] reports.
     ///
+    /// With `postgres.url`, this takes the database's lease, and fails with `postgres/in_use` if a
+    /// running node has it. The node shuts down if it loses the lease.
+    ///
     /// # Errors
     /// [`NodeError::Home`] if the key cannot be read or the home is in use, [`NodeError::Backup`] for
     /// a backup or a recently restored home, and [`NodeError::Store`] for a damaged replay store.
     pub fn open(&self, settings: &Settings, key_lock: &KeyLock) -> Result<OpenHome, NodeError> {
+        #[cfg(feature = "postgres")]
+        if let Some(postgres) = self.postgres(settings)? {
+            return postgres.open(key_lock);
+        }
+        #[cfg(not(feature = "postgres"))]
+        self.refuse_postgres(settings)?;
+        let (mut builder, kind) = (self.builder(settings, key_lock)?, settings.config.store);
+        let lock = Arc::new(self.lock()?);
+        check_ripe(self)?;
+        let stillness = Stillness::holding(Arc::clone(&lock));
+        let store = self.open_store(kind)?;
+        let replay = store.summary();
+        builder.home_stores = self.stores(store, kind, &stillness);
+        Ok(OpenHome {
+            builder: self.with_files(builder, settings, ())?,
+            lock,
+            stillness,
+            replay,
+            #[cfg(feature = "postgres")]
+            postgres: None,
+        })
+    }
+
+    /// A builder with the home's settings and key.
+    pub(super) fn builder(
+        &self,
+        settings: &Settings,
+        key_lock: &KeyLock,
+    ) -> Result<NodeBuilder, NodeError> {
         let config = &settings.config;
         let builder = settings.extended.apply(configured(config)?);
-        let builder = if self.is_delegated()? {
+        Ok(if self.is_delegated()? {
             let key = self.delegated(key_lock)?;
             builder.delegated(key.signer(config.network, Clock::wall_ms())?, key.sealing())
         } else {
             builder.account(self.account(key_lock)?)
-        };
-        let lock = Arc::new(self.lock()?);
-        check_ripe(self)?;
-        let stillness = Stillness::holding(Arc::clone(&lock));
-        let store = self.open_store(config.store)?;
-        let replay = store.summary();
+        })
+    }
+
+    /// Adds the home's small files. `held` is dropped once the node has saved the last of them.
+    pub(super) fn with_files(
+        &self,
+        builder: NodeBuilder,
+        settings: &Settings,
+        held: impl Send + 'static,
+    ) -> Result<NodeBuilder, NodeError> {
         let home = self.clone();
         let builder = builder.membership_store(MembershipFile::of(self));
         let mut builder = builder.neighbours(self.neighbours(), move |neighbours| {
+            let _held = &held;
             if let Err(error) = home.keep_neighbours(neighbours) {
                 tracing::warn!(%error, "cannot save the addresses of neighbours");
             }
         });
         builder.restore_shares = true;
-        builder.home_stores = self.stores(store, config.store, &stillness);
         builder.contacts = self.contacts(settings.extended.accept)?;
-        Ok(OpenHome {
-            builder,
-            lock,
-            stillness,
-            replay,
-        })
+        Ok(builder)
     }
 
     fn create_or_open(&self, key_lock: Option<KeyLock>) -> Result<NodeBuilder, NodeError> {

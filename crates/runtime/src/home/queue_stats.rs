@@ -1,5 +1,6 @@
 //! Reads the queue statistics of a stopped node.
 
+use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{Changes, QueueLimits, QueueStats, QueueStore, Queues, Row};
 
@@ -27,15 +28,27 @@ impl Home {
     /// # Errors
     /// The home is in use, or its queue store is damaged.
     pub fn queue_stats(&self, limits: QueueLimits) -> Result<Option<QueueStats>, NodeError> {
+        #[cfg(feature = "postgres")]
+        if let Some(postgres) = self.stopped_postgres()? {
+            return postgres.queue_stats(limits);
+        }
         let own = self.account_key()?.0.did();
         let _lock = self.lock()?;
         // Opening a database may rewrite its header, which would invalidate a backup's checksums.
         if super::backup::is_backup(self)? || !files::exists(&self.queues_path())? {
             return Ok(None);
         }
-        let store = Box::new(DryRun(self.open_queues()?));
-        // Nothing is sent or stored, so the seed need not be random.
-        let mut queues = Queues::open(store, own, limits, [0; 32], Clock::start().now())?;
-        Ok(Some(*queues.read_stats()?))
+        read(self.open_queues()?, own, limits).map(Some)
     }
+}
+
+pub(super) fn read(
+    store: impl QueueStore + 'static,
+    own: Did,
+    limits: QueueLimits,
+) -> Result<QueueStats, NodeError> {
+    let store = Box::new(DryRun(store));
+    // Nothing is sent or stored, so the seed need not be random.
+    let mut queues = Queues::open(store, own, limits, [0; 32], Clock::start().now())?;
+    Ok(*queues.read_stats()?)
 }

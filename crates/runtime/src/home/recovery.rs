@@ -12,7 +12,7 @@ use std::time::UNIX_EPOCH;
 use overlane_core::replay::marker::Marker;
 use overlane_core::replay::record::{FloorRecord, Record, RecordId};
 use overlane_core::replay::{Fence, Lease, restored};
-use overlane_core::store::{Change, Effect, RecordName, StoreError};
+use overlane_core::store::{Change, Effect, RecordName, Scan, StoreError};
 use overlane_core::wire::cbor::to_vec;
 use overlane_delivery::mark_restored;
 use overlane_storage_native::vfs::RealVfs;
@@ -60,18 +60,33 @@ pub fn recover(home: &Home, loss: Loss) -> Result<Recovered, BackupError> {
     if is_backup(home)? {
         return Err(BackupError::IsCopy(home.dir().to_owned()));
     }
-    let _lock = home.lock()?;
     // If the clock was set back, the marker's last write is the better bound.
     let written = fs::metadata(home.marker_path()).and_then(|it| it.modified());
     let written = written
         .ok()
         .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
     let written_ms = written.and_then(|it| u64::try_from(it.as_millis()).ok());
-    recover_locked(
-        home,
-        loss,
-        Clock::wall_ms().max(written_ms.unwrap_or_default()),
-    )
+    let now_ms = || Clock::wall_ms().max(written_ms.unwrap_or_default());
+    #[cfg(feature = "postgres")]
+    if let Some(recovered) = home.recover_postgres(now_ms).map_err(of_node)? {
+        return Ok(recovered);
+    }
+    home.require_embedded("a recovery without PostgreSQL support")?;
+    let _lock = home.lock()?;
+    recover_locked(home, loss, now_ms())
+}
+
+#[cfg(feature = "postgres")]
+fn of_node(error: crate::NodeError) -> BackupError {
+    match error {
+        crate::NodeError::Home(error) => error.into(),
+        crate::NodeError::Store(error) => error.into(),
+        crate::NodeError::Backup(error) => error,
+        other => StoreError::Poisoned {
+            cause: other.to_string(),
+        }
+        .into(),
+    }
 }
 
 /// Like [`recover`], for a caller that holds the home's lock. Nothing was admitted after `now_ms`.
@@ -102,6 +117,33 @@ pub(super) fn recover_locked(
         }
         opened => (opened?, None),
     };
+    let require = |fence: &Fence| home.marker().replace(Marker::requiring(fence));
+    let (fence, cleared) = fence_store(store.as_mut(), scan, now_ms, require)?;
+    if loss == Loss::WholeHome && files::exists(&home.queues_path())? {
+        mark_restored(&mut home.open_queues()?)?;
+    }
+    store.write(&[fence.to_change()])?;
+    store.seal()?;
+    // Guarding the store records all of it in the marker.
+    home.marker().guard(store)?;
+    Ok(Recovered {
+        fence_ms: fence.latest_ms(),
+        cleared,
+        kept,
+    })
+}
+
+/// Clears damaged records and moves this node's sequences on. Returns the raised fence, which the
+/// caller stores last, and the number of cleared records. `require` runs before any change, and
+/// keeps the node from starting without that fence.
+pub(super) fn fence_store(
+    store: &mut dyn StoreAdmin,
+    scan: Scan,
+    now_ms: u64,
+    require: impl FnOnce(&Fence) -> Result<(), StoreError>,
+) -> Result<(Fence, usize), StoreError> {
+    let mut fence = Fence::default();
+    fence.raise(now_ms);
     let (mut floor, mut records, mut damaged) = (FloorRecord::default(), Vec::new(), Vec::new());
     for (name, found) in scan.records {
         if name == Fence::name() {
@@ -118,7 +160,7 @@ pub(super) fn recover_locked(
         }
     }
     fence.raise(now_ms);
-    home.marker().replace(Marker::requiring(&fence))?;
+    require(&fence)?;
     for name in &damaged {
         store.clear(*name)?;
     }
@@ -131,18 +173,7 @@ pub(super) fn recover_locked(
     for batch in changes.chunks(BATCH_RECORDS) {
         store.write(batch)?;
     }
-    if loss == Loss::WholeHome && files::exists(&home.queues_path())? {
-        mark_restored(&mut home.open_queues()?)?;
-    }
-    store.write(&[fence.to_change()])?;
-    store.seal()?;
-    // Guarding the store records all of it in the marker.
-    home.marker().guard(store)?;
-    Ok(Recovered {
-        fence_ms: fence.latest_ms(),
-        cleared: damaged.len(),
-        kept,
-    })
+    Ok((fence, damaged.len()))
 }
 
 /// Moves one record aside after fencing its stream. Other streams are unaffected, unless it is the

@@ -61,6 +61,7 @@ impl Home {
     /// The home has no account, is in use, or is a backup.
     pub fn databases(&self) -> Result<Databases, NodeError> {
         let own = self.account_key()?.0.did();
+        self.require_embedded("a repair")?;
         // Opening a database writes to it, after which a backup would fail its checksums.
         if super::backup::is_backup(self)? {
             return Err(BackupError::IsCopy(self.dir().to_owned()).into());

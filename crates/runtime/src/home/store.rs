@@ -22,6 +22,7 @@ impl Home {
     /// # Errors
     /// [`StoreError::RolledBack`] if there was a store and it is gone.
     pub fn store_kind(&self) -> Result<Option<StoreKind>, StoreError> {
+        self.require_embedded("opening the replay store in the home")?;
         let kind = kind_of(&RealVfs, &self.store_path())?;
         if kind.is_none() {
             self.marker().check_unused(&self.store_path())?;

@@ -26,6 +26,9 @@ use crate::home::StoreName;
 /// Between attempts to reopen a store.
 const REOPEN: Backoff = Backoff::new(1_000, 30_000);
 
+/// The same for a store on a server, where an attempt costs little and is slow when it times out.
+const REOPEN_REMOTE: Backoff = Backoff::new(250, 2_000);
+
 /// The wait after a failed attempt is also at least this many times its duration, up to
 /// [`SLOW_WAIT_MAX_MS`], so that a large file on a failing disk is not scanned continuously.
 const SLOW_WAIT_FACTOR: u64 = 10;
@@ -45,7 +48,8 @@ const SEEN_CHECK_MS: u64 = 50;
 
 /// Opens one store of a home, as often as necessary.
 pub(crate) struct Opener<S> {
-    path: PathBuf,
+    /// `None` for a store on a server.
+    path: Option<PathBuf>,
     open: Box<dyn FnMut() -> Result<S, StoreError> + Send>,
 }
 
@@ -54,8 +58,16 @@ impl<S> Opener<S> {
         path: PathBuf,
         open: impl FnMut() -> Result<S, StoreError> + Send + 'static,
     ) -> Self {
+        let path = Some(path);
+        Self {
+            path,
+            ..Self::remote(open)
+        }
+    }
+
+    pub(crate) fn remote(open: impl FnMut() -> Result<S, StoreError> + Send + 'static) -> Self {
         let open = Box::new(open);
-        Self { path, open }
+        Self { path: None, open }
     }
 }
 
@@ -270,16 +282,19 @@ impl<S, I: 'static> Recovering<S, I> {
                 unseen, since_ms, ..
             } if unseen.strong_count() == 0 => {
                 let slow_ms = now_ms.saturating_sub(*since_ms) * SLOW_WAIT_FACTOR;
-                let wait_ms = REOPEN
-                    .next_ms(&mut self.retries)
-                    .max(slow_ms.min(SLOW_WAIT_MAX_MS));
+                let wait_ms = match self.opener.path {
+                    Some(_) => REOPEN
+                        .next_ms(&mut self.retries)
+                        .max(slow_ms.min(SLOW_WAIT_MAX_MS)),
+                    None => REOPEN_REMOTE.next_ms(&mut self.retries),
+                };
                 // The round that ends then has drained every older input.
                 let reopen_at_ms = now_ms + wait_ms;
                 self.state = State::Waiting { reopen_at_ms };
             }
             State::Reported { check_at_ms, .. } => *check_at_ms = now_ms + SEEN_CHECK_MS,
             State::Waiting { reopen_at_ms } if *reopen_at_ms <= now_ms => {
-                if has_room(&self.opener.path) {
+                if self.opener.path.as_deref().is_none_or(has_room) {
                     return Some(self.reopen(now));
                 }
                 *reopen_at_ms = now_ms + TICK_MS;
@@ -380,6 +395,7 @@ fn is_permanent(error: &NodeError) -> bool {
             StoreError::Full { .. }
                 | StoreError::Io { .. }
                 | StoreError::Locked { .. }
+                | StoreError::Database { .. }
                 | StoreError::Poisoned { .. }
         ),
         NodeError::References(_) | NodeError::Groups(OpenError::Corrupt { .. }) => true,

@@ -7,7 +7,7 @@ use overlane_core::store::{
 };
 
 use super::table::{Table, checksum, damaged};
-use crate::database::column;
+use crate::database::{column, single};
 use crate::{Lease, Params, Writer};
 
 /// The default limit on the total length of the records, as in the embedded store.
@@ -32,6 +32,7 @@ pub struct PostgresRecords {
     lengths: BTreeMap<RecordName, Option<u64>>,
     held_bytes: u64,
     budget_bytes: u64,
+    cleared: usize,
     /// The scan made at open, until it is used or out of date.
     scanned: Option<Scan>,
 }
@@ -56,8 +57,12 @@ impl Lease {
             lengths: BTreeMap::new(),
             held_bytes: 0,
             budget_bytes,
+            cleared: 0,
             scanned: None,
         };
+        let sql = "SELECT count(*) FROM overlane_node.replay_cleared";
+        let cleared = single::<i64>(&store.writer.read(sql, &[])?)?;
+        store.cleared = usize::try_from(cleared).unwrap_or_default();
         store.scanned = Some(store.scan()?);
         store.require_room(store.held_bytes)?;
         Ok(store)
@@ -68,6 +73,11 @@ impl PostgresRecords {
     /// The number of records, including damaged ones.
     pub fn count(&self) -> usize {
         self.lengths.len()
+    }
+
+    /// The number of records that were cleared and are kept aside.
+    pub fn cleared(&self) -> usize {
+        self.cleared
     }
 
     /// What counts against the budget.
@@ -98,6 +108,7 @@ impl PostgresRecords {
         let other: [(_, Params<'_>); 2] = [(KEEP, &[&key]), (DELETE_NAMES, &[&vec![key]])];
         self.table.commit(&mut self.writer, [(key, None)], &other)?;
         self.held_bytes -= self.lengths.remove(&name).flatten().unwrap_or_default();
+        self.cleared += 1;
         Ok(found)
     }
 

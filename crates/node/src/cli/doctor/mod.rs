@@ -9,6 +9,7 @@ mod leaf;
 mod mail;
 mod overlay;
 mod peers;
+mod postgres;
 mod problems;
 mod running;
 mod socket;
@@ -18,7 +19,9 @@ mod way;
 
 use std::time::{Duration, Instant};
 
-use overlane_node::api::{Client, DiagnosisReport, HealthReport, StatusReport, counted};
+use overlane_node::api::{
+    Client, DiagnosisReport, FullHealthReport, HealthReport, ModeName, StatusReport, counted,
+};
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde_json::json;
@@ -200,7 +203,13 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         // What a daemon would stumble over first; the rest would only say it again.
         return Ok(steps);
     }
-    steps.extend(storage::volatile(home));
+    if let Some(report) = super::standby::of_running(home) {
+        steps.extend(postgres::of_standby(&report, output));
+        return Ok(steps);
+    }
+    if !home.is_in_postgres().unwrap_or_default() {
+        steps.extend(storage::volatile(home));
+    }
     steps.extend(socket::receive_buffer());
     match settled_status(home, output)? {
         Some(status) => {
@@ -218,8 +227,15 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         None => {
             let meaning = "nothing is sent or received; the checks below show whether it can start";
             steps.push(Step::not_running(Finding::Warning, meaning, output));
+            if let Some((step, can_open)) = postgres::of_stopped(home, output) {
+                steps.push(step);
+                if !can_open {
+                    steps.extend(stopped::of_start(home, false, output));
+                    return Ok(steps);
+                }
+            }
             steps.extend(overlay::own(home, false, output));
-            steps.extend(stopped::of_start(home, output));
+            steps.extend(stopped::of_start(home, true, output));
             let damaged = storage::damaged(home, output);
             if !damaged.iter().any(|step| step.step == "queues") {
                 steps.extend(delivery::of_stopped(home, output));
@@ -265,30 +281,49 @@ fn running_status(home: &Home) -> Result<Option<StatusReport>, Failure> {
 pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Done, Failure> {
     let until = Instant::now() + Duration::from_secs(asked.wait);
     let health = loop {
-        let answer = is_healthy(home, asked.links)?;
-        if answer.healthy || Instant::now() >= until {
+        let answer = is_healthy(home, asked)?;
+        if answer.health.healthy || Instant::now() >= until {
             break answer;
         }
         std::thread::sleep(HEALTH_EVERY);
     };
-    output.answer(&health, |HealthReport { healthy, why, .. }| {
-        let word = if *healthy { "healthy" } else { "not healthy" };
-        format!("{word}: {why}")
+    output.answer(&health, |FullHealthReport { health, mode, .. }| {
+        let word = if health.healthy {
+            "healthy"
+        } else {
+            "not healthy"
+        };
+        let mode = match mode {
+            Some(ModeName::Standby) => " (standby)",
+            Some(_) => " (active)",
+            None => "",
+        };
+        format!("{word}{mode}: {}", health.why)
     })?;
-    Ok(if health.healthy { Done::Yes } else { Done::No })
+    Ok(if health.health.healthy {
+        Done::Yes
+    } else {
+        Done::No
+    })
 }
 
 /// How often a node that is not up yet is asked.
 const HEALTH_EVERY: Duration = Duration::from_millis(50);
 
-fn is_healthy(home: &Home, links: usize) -> Result<HealthReport, Failure> {
+fn is_healthy(home: &Home, asked: &Health) -> Result<FullHealthReport, Failure> {
     let client = Client::of(home);
-    let health = ask(async { only_if_running(client.get::<HealthReport>("/v1/health").await) })?;
-    let mut health = health.unwrap_or_else(|| HealthReport {
-        healthy: false,
-        why: "the node is not running".to_owned(),
-        links: 0,
+    let answer = ask(async { only_if_running(client.get("/v1/health").await) })?;
+    let mut answer = answer.unwrap_or_else(|| {
+        FullHealthReport::from(HealthReport {
+            healthy: false,
+            why: "the node is not running".to_owned(),
+            links: 0,
+        })
     });
+    let (health, links) = (&mut answer.health, asked.links);
+    if asked.active && answer.mode == Some(ModeName::Standby) {
+        health.healthy = false;
+    }
     if health.healthy && health.links < links {
         health.healthy = false;
         health.why = format!(
@@ -296,5 +331,5 @@ fn is_healthy(home: &Home, links: usize) -> Result<HealthReport, Failure> {
             counted(health.links, "link")
         );
     }
-    Ok(health)
+    Ok(answer)
 }

@@ -43,7 +43,7 @@ pub(super) fn of_files(home: &Home, output: &Output) -> Vec<Step> {
 }
 
 /// Whether the node may start, store, port and peers: what a daemon holds or asks for itself while it runs.
-pub(super) fn of_start(home: &Home, output: &Output) -> Vec<Step> {
+pub(super) fn of_start(home: &Home, opens_store: bool, output: &Output) -> Vec<Step> {
     let Ok(Settings {
         config, extended, ..
     }) = home.settings(&Sources::of_process())
@@ -57,11 +57,8 @@ pub(super) fn of_start(home: &Home, output: &Output) -> Vec<Step> {
         let failure = Failure::from(error);
         steps.push(Step::failed("start", tried, &failure, meaning, output));
     }
-    steps.extend([
-        store(home, output),
-        listen(&config, output),
-        ports(&config, output),
-    ]);
+    steps.extend(opens_store.then(|| store(home, output)));
+    steps.extend([listen(&config, output), ports(&config, output)]);
     steps.extend(peers(&config, &extended.http.web().client, output));
     steps
 }
@@ -279,6 +276,10 @@ fn clock(home: &Home) -> Step {
 
 fn store(home: &Home, output: &Output) -> Step {
     let tried = format!("read every record in {}", home.store_path().display());
+    let tried = match home.is_in_postgres() {
+        Ok(true) => "read every replay record in the database".to_owned(),
+        _ => tried,
+    };
     if matches!(home.store_kind(), Ok(None)) {
         return Step::good(
             "store",

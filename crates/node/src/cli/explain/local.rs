@@ -332,7 +332,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "home/config_mode",
-        "config.toml contains a TURN credential and is accessible to other users.",
+        "config.toml contains a TURN credential or a database password, and is accessible to other users.",
         "run `chmod 600` on the file, and change the credential if someone may have read it",
     ),
     entry(

@@ -17,6 +17,7 @@ mod local;
 mod mail;
 mod messages;
 mod overlay;
+mod postgres;
 mod recovery;
 mod references;
 mod remedies;
@@ -75,6 +76,7 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         mail::ENTRIES,
         messages::ENTRIES,
         overlay::ENTRIES,
+        postgres::ENTRIES,
         recovery::ENTRIES,
         references::ENTRIES,
         retention::ENTRIES,

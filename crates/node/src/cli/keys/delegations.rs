@@ -125,6 +125,8 @@ fn renew(home: &Home) -> Option<Result<(), String>> {
         only_if_running(answer)
     });
     match renewed {
+        // A standby reads the key when it takes over.
+        Err(failure) if failure.code() == super::super::standby::REFUSAL => None,
         Ok(report) => report.map(|_| Ok(())),
         Err(failure) => Some(Err(failure.message().to_owned())),
     }

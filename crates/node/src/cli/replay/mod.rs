@@ -14,6 +14,7 @@ use overlane_core::replay::inspect::{self, Bound, Figures, RecordLine, Verified}
 use overlane_core::replay::record::Record;
 use overlane_core::replay::{Bad, Fence, Now, restored};
 use overlane_core::store::RecordName;
+use overlane_node::api::OpenedStore;
 use overlane_node::home::{BackupError, Home, HomeLock, check_start, read_fence};
 use overlane_storage_native::{StoreAdmin, StoreSummary};
 
@@ -41,8 +42,8 @@ type Checked = (RecordName, Result<Record, Bad>);
 /// The store of a stopped node.
 pub(super) struct Opened {
     pub(super) store: Box<dyn StoreAdmin>,
-    // Dropped after the store.
-    _lock: HomeLock,
+    /// Dropped after the store. `None` for a store in PostgreSQL, which holds the lock itself.
+    lock: Option<HomeLock>,
 }
 
 impl Opened {
@@ -52,6 +53,10 @@ impl Opened {
         // Opening a store writes to it, after which a backup would fail its checksums.
         if let Err(error @ BackupError::IsCopy(_)) = check_start(home) {
             return Err(error.into());
+        }
+        if let Some(postgres) = home.stopped_postgres()? {
+            let store = postgres.open_replay()?;
+            return Ok(Self { store, lock: None });
         }
         let lock = home.lock()?;
         let path = home.store_path();
@@ -64,7 +69,7 @@ impl Opened {
         })?;
         Ok(Self {
             store: home.open_store(kind)?,
-            _lock: lock,
+            lock: Some(lock),
         })
     }
 
@@ -111,7 +116,11 @@ fn show(opened: &mut Opened, name: RecordName, output: &Output) -> Result<Done, 
 }
 
 fn verify(opened: &mut Opened, output: &Output) -> Result<Done, Failure> {
-    let mut verified = Verified::new(figures(&opened.store.summary()));
+    let mut figures = figures(&opened.store.summary());
+    if opened.lock.is_none() {
+        figures.kind = OpenedStore::POSTGRES;
+    }
+    let mut verified = Verified::new(figures);
     for (name, record) in opened.records()? {
         verified.count(name, &record);
     }

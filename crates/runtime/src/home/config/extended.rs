@@ -9,6 +9,7 @@ use overlane_link::network::Host;
 use super::HttpConfig;
 use crate::contacts::Accept;
 use crate::delivery::QueueLimits;
+use crate::home::PostgresUrl;
 use crate::{NodeBuilder, Quotas, Relaying};
 
 /// The part of the configuration that can gain fields.
@@ -33,6 +34,8 @@ pub struct ExtendedConfig {
     pub relaying: Relaying,
     /// Whether the node holds mail for others.
     pub holds_mail: bool,
+    /// The database that holds the stores, in place of the home.
+    pub postgres_url: Option<PostgresUrl>,
     /// Whether the node is a leaf.
     pub leaf: bool,
 }
@@ -49,6 +52,7 @@ impl Default for ExtendedConfig {
             overlay_owner: None,
             relaying: Relaying::default(),
             holds_mail: true,
+            postgres_url: None,
             leaf: false,
         }
     }

@@ -83,6 +83,7 @@ pub(super) enum Key {
     GroupsKeep,
     GroupsKeepPosts,
     GroupsKeepBytes,
+    PostgresUrl,
     IceServers,
 }
 
@@ -541,6 +542,18 @@ pub const KEYS: &[KeySpec] = &[
         unit: "bytes",
         what: "The maximum size of the posts that this node keeps per group. Beyond it, the oldest \
              posts of authors who exceed their share are evicted.",
+    },
+    KeySpec {
+        key: Key::PostgresUrl,
+        name: "postgres.url",
+        kind: Kind::Text(
+            "a postgres:// URL",
+            "postgres://overlane@db.example:5432/overlane",
+        ),
+        unit: "",
+        what: "A PostgreSQL database that holds the node's stores in place of the home. Daemons \
+               with the same key and database form one active node and its standbys. If the URL \
+               contains a password, config.toml must have mode 0600.",
     },
     KeySpec {
         key: Key::IceServers,

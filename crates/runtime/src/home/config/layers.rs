@@ -24,10 +24,19 @@ const NO_KEYS: &[&str] = &[
 ];
 
 /// Configuration overrides from the environment and from flags.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct Sources {
     environment: Vec<(String, String)>,
     flags: Vec<(String, String, String)>,
+}
+
+/// Omits the values, which may be credentials.
+impl fmt::Debug for Sources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let environment = self.environment.iter().map(|(name, _)| name);
+        let flags = self.flags.iter().map(|(_, name, _)| name);
+        f.debug_list().entries(environment.chain(flags)).finish()
+    }
 }
 
 impl Sources {
@@ -127,8 +136,10 @@ impl Settings {
     /// Whether the credential of a server is in the file, and not only in the environment or a flag.
     pub(super) fn file_says_credential(&self) -> bool {
         let mut servers = self.config.ice_servers.iter();
-        matches!(self.origin(Key::IceServers), Origin::File { .. })
-            && servers.any(|server| server.credentials().is_some())
+        let is_in_file = |key| matches!(self.origin(key), Origin::File { .. });
+        let url = self.extended.postgres_url.as_ref();
+        (is_in_file(Key::IceServers) && servers.any(|server| server.credentials().is_some()))
+            || (is_in_file(Key::PostgresUrl) && url.is_some_and(|url| url.has_password))
     }
 
     fn origin(&self, key: Key) -> Origin {

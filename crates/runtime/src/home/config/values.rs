@@ -43,7 +43,17 @@ pub(super) fn set(
     spec: &KeySpec,
     value: &Value,
 ) -> Result<(), Wrong> {
+    // The error of another key would repeat the password.
+    let is_url = |text: &str| {
+        ["postgres://", "postgresql://"]
+            .iter()
+            .any(|it| text.contains(it))
+    };
+    if spec.key != Key::PostgresUrl && is_url(&value.clone().decorated("", "").to_string()) {
+        return Err(wrong(value, "a database URL belongs in postgres.url"));
+    }
     match spec.key {
+        Key::PostgresUrl => extended.postgres_url = optional(value)?,
         Key::Profile => drop(parsed::<super::Profile>(value)?),
         Key::Network => {
             let number = number(spec, value)?;
@@ -203,6 +213,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::GroupsKeep => number(groups.keep_ms),
         Key::GroupsKeepPosts => number(groups.keep_posts),
         Key::GroupsKeepBytes => number(groups.keep_max_bytes),
+        Key::PostgresUrl => extended.postgres_url.as_ref()?.to_string().into(),
         Key::IceServers => ice_servers.iter().map(server).collect::<Array>().into(),
     })
 }

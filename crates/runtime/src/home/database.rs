@@ -1,0 +1,240 @@
+//! Whether a home keeps its data in its own directory or in PostgreSQL.
+//!
+//! A home that has used a database has a marker of its own format in `replay.marker`. Every release
+//! refuses a marker that it cannot read, so none starts such a home on new embedded stores.
+//!
+//! The small files of such a home are copies of documents in the database. They are refreshed
+//! whenever the home takes the lease, so commands that only show them need no connection.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{ErrorKind, Read};
+use std::panic::RefUnwindSafe;
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use overlane_core::store::StoreError;
+use zeroize::Zeroizing;
+
+use super::{Home, HomeError, HomeLock, StoreName, files};
+use crate::NodeError;
+
+/// What the marker of a home in PostgreSQL starts with, before its version.
+pub(super) const MARKER_PREFIX: &str = "overlane postgres marker ";
+
+/// The value of `postgres.url`. `Display` and `Debug` omit the password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PostgresUrl {
+    pub(super) text: Zeroizing<String>,
+    shown: String,
+    pub(super) has_password: bool,
+}
+
+impl FromStr for PostgresUrl {
+    type Err = StoreError;
+
+    #[cfg(feature = "postgres")]
+    fn from_str(text: &str) -> Result<Self, StoreError> {
+        let url: overlane_storage_postgres::DatabaseUrl = text.parse()?;
+        Ok(Self {
+            text: text.to_owned().into(),
+            shown: url.to_string(),
+            has_password: url.has_password(),
+        })
+    }
+
+    #[cfg(not(feature = "postgres"))]
+    fn from_str(text: &str) -> Result<Self, StoreError> {
+        Ok(Self {
+            text: text.to_owned().into(),
+            shown: "(hidden)".to_owned(),
+            has_password: true,
+        })
+    }
+}
+
+impl fmt::Display for PostgresUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shown)
+    }
+}
+
+impl fmt::Debug for PostgresUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PostgresUrl({self})")
+    }
+}
+
+/// How a request contradicts the place of a home's data.
+#[derive(Debug, Clone, Copy)]
+#[cfg_attr(not(feature = "postgres"), expect(dead_code))]
+pub(super) enum Mismatch {
+    UrlMissing,
+    HomeHasData,
+    Unsupported,
+}
+
+impl Mismatch {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::UrlMissing => "postgres/url_missing",
+            Self::HomeHasData => "postgres/home_has_data",
+            Self::Unsupported => "postgres/unsupported",
+        }
+    }
+
+    pub(super) fn error(self, message: impl fmt::Display) -> StoreError {
+        StoreError::Database {
+            code: self.code(),
+            message: message.to_string(),
+        }
+    }
+}
+
+/// Named documents in a database whose lease this process holds.
+pub(super) trait Documents: fmt::Debug + Send + Sync + RefUnwindSafe {
+    fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError>;
+    fn put(&self, name: &str, value: Option<&[u8]>) -> Result<(), StoreError>;
+}
+
+/// Where a [`Home`] commits its small files before it replaces its own copies.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Upstream(pub(super) Option<Arc<dyn Documents>>);
+
+/// Homes are equal if their directories are.
+impl PartialEq for Upstream {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Upstream {}
+
+/// A stopped home whose contacts and membership may be changed until this is dropped.
+#[must_use]
+pub struct EditableHome {
+    pub(super) home: Home,
+    pub(super) _held: Box<dyn Send + Sync>,
+}
+
+impl std::ops::Deref for EditableHome {
+    type Target = Home;
+
+    fn deref(&self) -> &Home {
+        &self.home
+    }
+}
+
+impl fmt::Debug for EditableHome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.home.fmt(f)
+    }
+}
+
+impl Home {
+    /// Whether this home has used a PostgreSQL database, and must keep using it.
+    ///
+    /// # Errors
+    /// Its marker cannot be read.
+    pub fn is_in_postgres(&self) -> Result<bool, HomeError> {
+        let (path, mut start) = (self.marker_path(), [0; MARKER_PREFIX.len()]);
+        match File::open(&path).and_then(|mut file| file.read_exact(&mut start)) {
+            Ok(()) => Ok(start == MARKER_PREFIX.as_bytes()),
+            Err(error) => match error.kind() {
+                ErrorKind::NotFound | ErrorKind::UnexpectedEof => Ok(false),
+                _ => Err(HomeError::io("read", &path)(error)),
+            },
+        }
+    }
+
+    /// Locks a stopped home. If its data is in PostgreSQL, also takes the lease and refreshes the
+    /// contacts and the membership.
+    ///
+    /// # Errors
+    /// The home or its database is in use, or the database cannot be used.
+    pub fn lock_for_editing(&self) -> Result<EditableHome, NodeError> {
+        #[cfg(feature = "postgres")]
+        if self.is_in_postgres()?
+            && let Some(postgres) = self.stopped_postgres()?
+        {
+            return postgres.edit();
+        }
+        let lock: HomeLock = self.lock()?;
+        Ok(EditableHome {
+            home: self.clone(),
+            _held: Box::new(lock),
+        })
+    }
+
+    /// Refuses a home that needs a database.
+    #[cfg(not(feature = "postgres"))]
+    pub(super) fn refuse_postgres(&self, settings: &super::Settings) -> Result<(), NodeError> {
+        let message = "postgres.url is set, but this program was built without PostgreSQL support";
+        match settings.extended.postgres_url {
+            Some(_) => Err(Mismatch::Unsupported.error(message).into()),
+            None if self.is_in_postgres()? => Err(self.url_missing().into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses `what` for a home in PostgreSQL.
+    pub(super) fn require_embedded(&self, what: &str) -> Result<(), StoreError> {
+        // An unreadable marker is reported by whatever checks the replay store against it.
+        if !self.is_in_postgres().unwrap_or_default() {
+            return Ok(());
+        }
+        Err(Mismatch::Unsupported.error(format_args!(
+            "{what} works only on embedded stores, and {} keeps its data in PostgreSQL",
+            self.dir.display()
+        )))
+    }
+
+    pub(super) fn url_missing(&self) -> StoreError {
+        Mismatch::UrlMissing.error(format_args!(
+            "{} keeps its data in PostgreSQL, but postgres.url is not set",
+            self.dir.display()
+        ))
+    }
+
+    /// Whether a node has run here on embedded stores that have not been migrated.
+    #[cfg_attr(not(feature = "postgres"), expect(dead_code))]
+    pub(super) fn has_embedded_data(&self) -> Result<bool, HomeError> {
+        if self.is_in_postgres()? {
+            return Ok(false);
+        }
+        let stores = StoreName::ALL.iter().map(|store| store.path(self));
+        for path in stores.chain([self.marker_path()]) {
+            if files::exists(&path)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Replaces or removes one of the home's small files, atomically and durably.
+    pub(crate) fn save_file(&self, path: &Path, bytes: Option<&[u8]>) -> Result<(), HomeError> {
+        let Some(documents) = &self.upstream.0 else {
+            self.require_embedded("changing a file without the database lease")?;
+            return save_locally(path, bytes);
+        };
+        documents.put(&document_name(path), bytes)?;
+        if let Err(error) = save_locally(path, bytes) {
+            tracing::warn!(%error, "cannot update the home's copy of a file in the database");
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn document_name(path: &Path) -> String {
+    let name = path.file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+pub(super) fn save_locally(path: &Path, bytes: Option<&[u8]>) -> Result<(), HomeError> {
+    match bytes {
+        Some(bytes) => files::replace(path, bytes, files::PRIVATE),
+        None if !files::exists(path)? => Ok(()),
+        None => std::fs::remove_file(path).map_err(HomeError::io("remove", path)),
+    }
+}
