@@ -43,7 +43,7 @@ fn explained() -> BTreeSet<String> {
     set
 }
 
-/// Every code that the sources give an error: in a `fn code`, or to `Failure::new`.
+/// Every code that the sources give an error: in a `fn code`, or to the constructor of an error.
 fn in_sources() -> BTreeSet<String> {
     let mut codes = BTreeSet::new();
     // Of `relay` what the node uses of it.
@@ -61,6 +61,7 @@ fn in_sources() -> BTreeSet<String> {
         "daemon",
         "sim",
         "node",
+        "web",
     ] {
         collect(
             &workspace().join("crates").join(krate).join("src"),
@@ -106,7 +107,13 @@ fn collect_in(source: &str, codes: &mut BTreeSet<String>) {
     for (start, _) in source.match_indices("fn code(&self)") {
         codes_in(body(&source[start..]), codes);
     }
-    for (start, _) in source.match_indices("Failure::new(") {
+    let constructors = [
+        "Failure::new(",
+        " Error::new(",
+        "(Error::new(",
+        "Error::usage(",
+    ];
+    for (start, _) in constructors.iter().flat_map(|it| source.match_indices(it)) {
         let call = &source[start..];
         codes_in(call.split_once(',').map_or(call, |(code, _)| code), codes);
     }

@@ -47,12 +47,15 @@ impl Driver {
         self.peer.links().any(|(_, linked)| linked == peer)
     }
 
-    /// Whether this node can use the network now that it is linked to `dialled`, or the code of that node's refusal.
+    /// Whether `dialled` accepted this node as a leaf, with the code of a refusal. `None` until it has decided.
     fn acceptance(&self, dialled: Did) -> Option<Result<(), &'static str>> {
+        if self.peer.is_attaching(dialled) {
+            return None;
+        }
         let status = self.peer.leaf_status()?;
         match status.refused.iter().find(|it| it.0 == dialled) {
             Some((_, code)) => Some(Err(code)),
-            None => status.gateway.map(|_| Ok(())),
+            None => self.is_linked(dialled).then_some(Ok(())),
         }
     }
 }

@@ -110,6 +110,7 @@ impl Stores {
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
         mail.ask_policy(setup.policies);
         let mut groups = Groups::open(image.groups, setup.own, now)?;
+        groups.set_leaf(true);
         groups.set_retention(GROUP_RETENTION);
         let stores = Self {
             queues,

@@ -5,6 +5,7 @@
 //! catalogue has exactly the codes that the sources use.
 
 mod bench;
+mod browser;
 mod consumers;
 mod contacts;
 mod delivery;
@@ -64,6 +65,7 @@ const COMMAND: &str = "{overlane}";
 fn entries() -> impl Iterator<Item = &'static Entry> {
     let areas = [
         bench::ENTRIES,
+        browser::ENTRIES,
         consumers::ENTRIES,
         contacts::ENTRIES,
         local::ENTRIES,
