@@ -73,6 +73,14 @@ fn in_sources() -> BTreeSet<String> {
         let source = fs::read_to_string(file.expect("an entry").path()).expect("text");
         codes_in(&source, &mut codes);
     }
+    // The SQL functions raise codes of their own.
+    for file in fs::read_dir(workspace().join("crates/storage-postgres/src/sql")).expect("a folder")
+    {
+        let source = fs::read_to_string(file.expect("an entry").path()).expect("text");
+        for line in source.lines().filter(|line| line.contains("'sql/")) {
+            codes_in(&line.replace('\'', "\""), &mut codes);
+        }
+    }
     // The codes of retention are constants.
     for file in ["peer/src/groups/refused.rs", "relay/src/log/evicted.rs"] {
         let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");

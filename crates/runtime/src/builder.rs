@@ -37,6 +37,8 @@ pub struct NodeBuilder {
     pub(crate) home_stores: runtime::HomeStores,
     #[cfg(feature = "postgres")]
     pub(crate) lease: Option<overlane_storage_postgres::Lease>,
+    #[cfg(feature = "postgres")]
+    pub(crate) sql: Option<crate::delivery::SqlBridge>,
     pub(crate) groups: Option<OpenGroups>,
     pub(crate) inbox_store: Option<InboxStore>,
     pub(crate) queue_store: Option<Box<dyn QueueStore>>,
@@ -77,6 +79,8 @@ impl NodeBuilder {
             home_stores: Default::default(),
             #[cfg(feature = "postgres")]
             lease: None,
+            #[cfg(feature = "postgres")]
+            sql: None,
             groups: None,
             inbox_store: None,
             queue_store: None,
@@ -331,11 +335,15 @@ impl NodeBuilder {
     pub async fn spawn(self) -> Result<Node, NodeError> {
         let restore_shares = self.restore_shares;
         #[cfg(feature = "postgres")]
-        let lease = self.lease.clone();
+        let (lease, sql) = (self.lease.clone(), self.sql.clone());
         let node = runtime::start(self.with_addresses()).await?;
         #[cfg(feature = "postgres")]
         if let Some(lease) = &lease {
             crate::home::postgres::attach(&node, lease);
+        }
+        #[cfg(feature = "postgres")]
+        if let Some(sql) = sql {
+            sql.start(&node)?;
         }
         node.watch_addresses();
         if restore_shares && let Err(error) = crate::share::restore(&node).await {

@@ -50,7 +50,7 @@ fn texts(dids: &BTreeSet<Did>) -> Vec<String> {
 }
 
 /// Where received messages go.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Routes {
     /// The name and number of each namespace that goes to SQL.

@@ -2,6 +2,7 @@
 
 mod failover;
 mod homes;
+mod sql;
 
 use std::fs::{self, File};
 use std::io::Write;

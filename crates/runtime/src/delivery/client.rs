@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 
 use overlane_core::{Coded, Did};
@@ -53,6 +53,8 @@ struct Shared {
     next_id: AtomicU64,
     submitted: Arc<Semaphore>,
     refused: Mutex<BTreeMap<&'static str, u64>>,
+    /// Namespaces whose messages only the SQL bridge may take.
+    in_sql: OnceLock<Vec<String>>,
 }
 
 impl fmt::Debug for QueueClient {
@@ -69,6 +71,7 @@ impl QueueClient {
             next_id: AtomicU64::new(0),
             submitted,
             refused: Mutex::default(),
+            in_sql: OnceLock::new(),
         }))
     }
 
@@ -84,8 +87,23 @@ impl QueueClient {
         ConsumerId(self.next_id())
     }
 
+    /// Hides these namespaces from other consumers. Called once, before there are any.
+    #[cfg(feature = "postgres")]
+    pub(super) fn route_to_sql(&self, namespaces: Vec<String>) {
+        self.0.in_sql.get_or_init(|| namespaces);
+    }
+
+    pub(super) fn in_sql(&self) -> &[String] {
+        self.0.in_sql.get().map_or(&[], Vec::as_slice)
+    }
+
     /// Queues a request; `None` if no worker runs. The reply is then dropped.
-    pub(super) fn post(&self, request: Request, reply: Option<Reply>) -> Option<RequestId> {
+    pub(super) fn post(&self, mut request: Request, reply: Option<Reply>) -> Option<RequestId> {
+        if let Request::Receive { filter, .. } = &mut request
+            && filter.namespace.is_none()
+        {
+            filter.except_namespaces.extend_from_slice(self.in_sql());
+        }
         let id = RequestId(self.next_id());
         self.0
             .worker
@@ -187,11 +205,18 @@ impl<T> Future for Pending<T> {
     }
 }
 
-impl<T> Drop for Pending<T> {
-    fn drop(&mut self) {
-        if let Some(id) = self.abandon {
+impl<T> Pending<T> {
+    /// Ends a request that waits. It then yields its answer if it had one, or else `Closed`.
+    pub(super) fn abandon(&mut self) {
+        if let Some(id) = self.abandon.take() {
             self.client.post(Request::Abandon(id), None);
         }
+    }
+}
+
+impl<T> Drop for Pending<T> {
+    fn drop(&mut self) {
+        self.abandon();
     }
 }
 

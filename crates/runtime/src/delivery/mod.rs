@@ -10,6 +10,8 @@ mod handover;
 mod outbox;
 mod queue;
 mod receiver;
+#[cfg(feature = "postgres")]
+mod sql;
 
 pub(crate) use client::QueueClient;
 pub(crate) use handover::{HandOver, Handed};
@@ -23,6 +25,8 @@ pub use overlane_delivery::{
 };
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};
+#[cfg(feature = "postgres")]
+pub(crate) use sql::SqlBridge;
 
 impl crate::NodeBuilder {
     /// Sets the store of the outbox and the receive queue. Without one, the node sends only single

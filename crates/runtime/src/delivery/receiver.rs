@@ -149,6 +149,12 @@ impl Receiver {
         limit: usize,
         wait: bool,
     ) -> Poll<Result<(), DeliveryError>> {
+        if let Some(namespace) = &self.filter.namespace
+            && self.consumer.client.in_sql().contains(namespace)
+        {
+            let namespace = namespace.clone();
+            return Poll::Ready(Err(DeliveryError::RoutedToSql { namespace }));
+        }
         if self.unread.as_ref().is_none_or(|it| it.messages.len() == 0) {
             let pending = self.pending.get_or_insert_with(|| {
                 let (consumer, filter, lease_ms) =

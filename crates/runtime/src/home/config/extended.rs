@@ -36,6 +36,8 @@ pub struct ExtendedConfig {
     pub holds_mail: bool,
     /// The database that holds the stores, in place of the home.
     pub postgres_url: Option<PostgresUrl>,
+    /// Namespaces whose messages go to the SQL functions in that database.
+    pub postgres_namespaces: Vec<String>,
     /// Whether the node is a leaf.
     pub leaf: bool,
 }
@@ -53,6 +55,7 @@ impl Default for ExtendedConfig {
             relaying: Relaying::default(),
             holds_mail: true,
             postgres_url: None,
+            postgres_namespaces: Vec::new(),
             leaf: false,
         }
     }
@@ -61,6 +64,11 @@ impl Default for ExtendedConfig {
 impl ExtendedConfig {
     /// Applies these settings to `builder`.
     pub fn apply(&self, builder: NodeBuilder) -> NodeBuilder {
+        if self.postgres_url.is_none() && !self.postgres_namespaces.is_empty() {
+            tracing::warn!(
+                "postgres.namespaces has no effect without postgres.url: no message goes to SQL"
+            );
+        }
         let advertised = self.advertised.iter().cloned();
         let builder = advertised.fold(builder, NodeBuilder::advertise);
         let builder = self

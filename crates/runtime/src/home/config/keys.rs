@@ -33,6 +33,9 @@ const KEEP_POSTS_MIN: u64 = GROUP_MEMBERS_MAX as u64;
 /// The fewest bytes that a bound of queues may be set to.
 const BYTES_MIN: u64 = 1 << 20;
 
+/// Namespaces that go to SQL. Each takes a thread and a database connection.
+const SQL_NAMESPACES_MAX: usize = 16;
+
 /// A key of the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
@@ -84,6 +87,7 @@ pub(super) enum Key {
     GroupsKeepPosts,
     GroupsKeepBytes,
     PostgresUrl,
+    PostgresNamespaces,
     IceServers,
 }
 
@@ -554,6 +558,15 @@ pub const KEYS: &[KeySpec] = &[
         what: "A PostgreSQL database that holds the node's stores in place of the home. Daemons \
                with the same key and database form one active node and its standbys. If the URL \
                contains a password, config.toml must have mode 0600.",
+    },
+    KeySpec {
+        key: Key::PostgresNamespaces,
+        name: "postgres.namespaces",
+        kind: Kind::List("a namespace", SQL_NAMESPACES_MAX),
+        unit: "",
+        what: "Namespaces whose messages go only to the SQL functions in the node's database, and \
+               not to `overlane recv` or other consumers. Needs postgres.url. Give every standby \
+               the same list.",
     },
     KeySpec {
         key: Key::IceServers,

@@ -7,6 +7,9 @@ use std::time::Duration;
 use crate::PEERS_MAX;
 use crate::input::{parse_duration_in, parse_listen_address, parse_local_address, parse_size};
 use overlane_core::NetworkId;
+use overlane_core::seal::SEALED_NAMESPACE;
+use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
+use overlane_delivery::DeliveryError;
 use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
 use overlane_storage_native::StoreKind;
 use toml_edit::{Array, InlineTable, Value};
@@ -54,6 +57,7 @@ pub(super) fn set(
     }
     match spec.key {
         Key::PostgresUrl => extended.postgres_url = optional(value)?,
+        Key::PostgresNamespaces => extended.postgres_namespaces = namespaces(spec, value)?,
         Key::Profile => drop(parsed::<super::Profile>(value)?),
         Key::Network => {
             let number = number(spec, value)?;
@@ -214,6 +218,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::GroupsKeepPosts => number(groups.keep_posts),
         Key::GroupsKeepBytes => number(groups.keep_max_bytes),
         Key::PostgresUrl => extended.postgres_url.as_ref()?.to_string().into(),
+        Key::PostgresNamespaces => Array::from_iter(&extended.postgres_namespaces).into(),
         Key::IceServers => ice_servers.iter().map(server).collect::<Array>().into(),
     })
 }
@@ -395,6 +400,21 @@ fn texts(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
         text => Ok(text.to_owned()),
     };
     list.iter().map(one).collect()
+}
+
+/// Namespaces that an application may use.
+fn namespaces(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
+    let names = texts(spec, value)?;
+    for (name, item) in names.iter().zip(items(value)?) {
+        if name.len() > NAMESPACE_MAX_BYTES {
+            return Err(wrong(item, DeliveryError::BadNamespace.to_string()));
+        } else if name == SEALED_NAMESPACE || name.starts_with("overlane/") {
+            return Err(wrong(item, DeliveryError::ReservedNamespace.to_string()));
+        } else if name.contains('\0') {
+            return Err(wrong(item, "SQL cannot name a namespace that contains NUL"));
+        }
+    }
+    Ok(names)
 }
 
 /// The URLs in their one form. None is left out without a word.

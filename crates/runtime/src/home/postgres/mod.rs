@@ -15,6 +15,7 @@ use overlane_storage_postgres::{
 
 use super::database::Mismatch;
 use super::{Home, HomeLock, KeyLock, OpenHome, Settings, Sources, Stillness, check_ripe};
+use crate::delivery::SqlBridge;
 use crate::runtime::{HomeStores, InboxStore, Opener, opens};
 use crate::{Node, NodeError};
 use marker::Marker;
@@ -184,6 +185,11 @@ impl PostgresHome {
         let summary = replay.summary();
         builder.home_stores = stores(&tenure, replay);
         builder.lease = Some(tenure.lease.clone());
+        builder.sql = Some(SqlBridge::prepare(
+            &tenure.lease,
+            &settings.extended.postgres_namespaces,
+            settings.extended.queues.failures_max,
+        )?);
         let lock = Arc::clone(&self.0.lock);
         let stillness = Stillness::holding(Arc::clone(&lock));
         // The neighbours are the last thing that a node saves.

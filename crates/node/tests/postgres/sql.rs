@@ -1,0 +1,318 @@
+//! The SQL functions against real daemons.
+
+use std::time::Duration;
+
+use overlane_storage_postgres::Session;
+use overlane_storage_postgres::testkit::TestDatabase;
+use serde_json::Value;
+
+use super::{becomes, eventually};
+use crate::support::{Daemon, Place, Running};
+
+const OFFLINE: &str = "0909090909090909090909090909090909090909";
+
+/// A node with embedded stores.
+struct Peer {
+    daemon: Daemon,
+    place: Place,
+}
+
+/// A node in PostgreSQL, and an application's connection.
+struct Service {
+    daemon: Option<Daemon>,
+    did: String,
+    place: Place,
+    sql: Session,
+    database: TestDatabase,
+}
+
+fn texts(place: &Place, args: &[&str], field: &str) -> Vec<String> {
+    let answer = place.overlane(args.iter().chain(&["--json"]));
+    assert_eq!(answer.code, 0, "{answer:?}");
+    let text = |line| {
+        let line: Value = serde_json::from_str(line).expect("JSON");
+        line[field].as_str().expect("the field").to_owned()
+    };
+    answer.out.lines().map(text).collect()
+}
+
+impl Peer {
+    fn new() -> Self {
+        let place = Place::with_node();
+        let daemon = place.daemon();
+        Self { daemon, place }
+    }
+
+    fn send(&self, to: &Service, namespace: &str, lines: &str) {
+        let args = ["send", &to.did, "--lines", "--namespace", namespace];
+        let sent = self.place.overlane_reading(args, lines.as_bytes());
+        assert_eq!(sent.code, 0, "{sent:?}");
+    }
+
+    fn wait_delivered(&self) {
+        eventually(|| texts(&self.place, &["outbox", "list"], "id").is_empty());
+    }
+
+    fn recv(&self, count: usize) -> Vec<String> {
+        texts(
+            &self.place,
+            &["recv", "--count", &count.to_string(), "--timeout", "90s"],
+            "text",
+        )
+    }
+}
+
+impl Service {
+    fn new() -> Self {
+        let database = TestDatabase::create();
+        Self {
+            daemon: None,
+            did: String::new(),
+            place: Place::with_node(),
+            sql: database.session(),
+            database,
+        }
+    }
+
+    /// Stops the daemon if it runs, and starts it with these settings.
+    fn start(&mut self, peers: &[&Peer], settings: &[&str]) {
+        self.stop();
+        let peers: Vec<_> = peers.iter().map(|peer| peer.daemon.url()).collect();
+        let mut command = self.place.command(["run", "--json"]);
+        command
+            .args(settings.iter().map(|setting| format!("--set={setting}")))
+            .env("OVERLANE_POSTGRES_URL", self.database.url())
+            .env("OVERLANE_PEERS", peers.join(","));
+        let mut running = Running::with_log(command, std::process::Stdio::inherit());
+        let up = becomes(&mut running, "active");
+        let daemon = Daemon { running, up };
+        self.did = daemon.did().to_owned();
+        self.daemon = Some(daemon);
+    }
+
+    fn stop(&mut self) {
+        if let Some(mut daemon) = self.daemon.take() {
+            assert_eq!(daemon.running.terminate(), Some(0));
+        }
+    }
+
+    /// The first column, which is text.
+    fn query(&mut self, sql: &str) -> Vec<String> {
+        let rows = self.sql.query(sql, &[]).expect("rows");
+        rows.iter().map(|row| row.get(0)).collect()
+    }
+
+    fn holds(&mut self, condition: &str) -> bool {
+        self.query(&format!("SELECT (({condition}) IS TRUE)::text")) == ["true"]
+    }
+
+    /// Receives and acknowledges until it has at least `count` messages.
+    fn consume(&mut self, count: usize) -> Vec<String> {
+        const SQL: &str = "WITH batch AS MATERIALIZED (SELECT * FROM overlane.receive('jobs', 4096))
+            SELECT convert_from(body, 'UTF8'), (SELECT overlane.ack_all(array_agg(id)) FROM batch) FROM batch";
+        self.sql.batch("LISTEN overlane").expect("listening");
+        let mut bodies = self.query(SQL);
+        while bodies.len() < count {
+            let notified = self.sql.wait_notification(Duration::from_secs(90));
+            assert!(notified.expect("a connection"), "no notification");
+            bodies.extend(self.query(SQL));
+        }
+        bodies
+    }
+
+    fn send(&mut self, to: &str, arguments: &str) -> String {
+        self.query(&format!(
+            "SELECT overlane.send_text('{to}', {arguments})::text"
+        ))
+        .remove(0)
+    }
+
+    /// Waits for a send's final state, and returns it with its problem.
+    fn outcome(&mut self, ticket: &str) -> String {
+        eventually(|| self.holds(&format!("(overlane.send_status({ticket})).final")));
+        self.query(&format!(
+            "SELECT concat_ws(' ', state, problem) FROM overlane.send_status({ticket})"
+        ))
+        .remove(0)
+    }
+}
+
+const JOBS: &str = "postgres.namespaces=jobs";
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn cli_a_namespace_goes_either_to_sql_or_to_recv() {
+    let (peer, mut service) = (Peer::new(), Service::new());
+    service.start(&[&peer], &[JOBS]);
+    let mut recv = service.place.start(["recv", "--json"]);
+    let large = "x".repeat(100_000);
+    peer.send(&service, "jobs", &format!("a\n\n{large}\n"));
+    peer.send(&service, "text", "b\n");
+    assert_eq!(recv.line()["text"], "b");
+    assert_eq!(service.consume(3), ["a", "", &large]);
+    let refused = service
+        .place
+        .overlane(["recv", "--json", "--namespace", "jobs"]);
+    refused.is_refused(2, "delivery/routed_to_sql");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn crash_between_moving_and_acknowledging_repeats_no_message() {
+    for routed in [true, false] {
+        let (peer, mut service) = (Peer::new(), Service::new());
+        service.start(&[&peer], &[]);
+        peer.send(&service, "jobs", "moved\nwaiting\n");
+        peer.wait_delivered();
+        let id = texts(&service.place, &["queue", "list"], "id").remove(0);
+        service.stop();
+        let moved = format!(
+            "SELECT overlane_node.sql_route('{{jobs}}', 5);
+            SELECT overlane_node.sql_append(1, '{{{id}}}', '{{{OFFLINE}}}', '{{0}}', '{{0}}', '{{NULL}}', '{{moved}}')"
+        );
+        service.sql.batch(&moved).expect("a batch");
+        assert_eq!(service.consume(1), ["moved"]);
+        if routed {
+            service.start(&[], &[JOBS]);
+            assert_eq!(service.consume(1), ["waiting"]);
+        } else {
+            service.start(&[], &[]);
+            assert_eq!(
+                texts(&service.place, &["recv", "--count", "1"], "text"),
+                ["waiting"]
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn crash_between_submitting_and_recording_repeats_no_send_and_a_late_commit_is_not_skipped() {
+    let (peer, mut service) = (Peer::new(), Service::new());
+    service.start(&[&peer], &[]);
+    let (mut slow, to) = (service.database.session(), peer.daemon.did());
+    slow.batch(&format!("BEGIN; SELECT overlane.send_text('{to}', 'late')"))
+        .expect("a send");
+    let early = service.send(to, "'early'");
+    assert_eq!(service.outcome(&early), "delivered");
+    service.stop();
+    let forget =
+        "UPDATE overlane_node.sql_sends SET state = 'pending', body = 'early', ended = NULL";
+    service.sql.batch(forget).expect("an update");
+    service.start(&[&peer], &[]);
+    assert_eq!(service.outcome(&early), "delivered");
+    slow.batch("COMMIT").expect("a commit");
+    assert_eq!(peer.recv(2), ["early", "late"]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn a_sender_that_fills_its_share_of_the_table_holds_up_no_other() {
+    const COUNT: usize = 40_000;
+    let (heavy, light, mut service) = (Peer::new(), Peer::new(), Service::new());
+    service.start(&[&heavy, &light], &[JOBS]);
+    let numbers: Vec<_> = (0..COUNT).map(|number| number.to_string()).collect();
+    heavy.send(&service, "jobs", &numbers.join("\n"));
+    heavy.wait_delivered();
+    light.send(&service, "jobs", "light\n");
+    eventually(|| service.holds("SELECT count(*) = 2 FROM overlane.backlog()"));
+    assert!(service.holds("SELECT max(messages) <= 32768 + 4096 FROM overlane.backlog()"));
+    let mut bodies = service.consume(COUNT + 1);
+    bodies.retain(|body| body != "light");
+    assert!(bodies == numbers);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn an_application_learns_how_each_send_ended() {
+    let (peer, mut service) = (Peer::new(), Service::new());
+    let small = ["outbox.max_bytes=65536"];
+    service.start(&[&peer], &small);
+    let to = peer.daemon.did();
+    let taken = service
+        .place
+        .overlane(["send", to, "first", "--id", "taken"]);
+    assert_eq!(taken.code, 0, "{taken:?}");
+    service.sql.batch("BEGIN").expect("a transaction");
+    let tickets = [
+        service.send(to, "repeat('x', 70000)"),
+        service.send(to, "'second'"),
+        service.send(to, "'other', key => 'taken'"),
+        service.send(to, "'overdue', ttl => '1 ms'"),
+        service.send(OFFLINE, "'lost', ttl => '1 s'"),
+        service.send(to, "'third'"),
+    ];
+    service
+        .sql
+        .batch("SELECT pg_sleep(0.01); COMMIT")
+        .expect("a commit");
+    let outcomes = tickets.map(|ticket| service.outcome(&ticket));
+    assert_eq!(
+        outcomes[..4],
+        [
+            "rejected delivery/outbox_full",
+            "delivered",
+            "rejected delivery/key_reused",
+            "expired"
+        ]
+    );
+    assert!(outcomes[4].starts_with("expired"), "{outcomes:?}");
+    assert_eq!(peer.recv(3), ["first", "second", "third"]);
+    assert!(service.holds("SELECT count(*) = 4 FROM overlane.failed_sends()"));
+
+    // The outcome of a send that is in the outbox is still recorded after a restart.
+    let queued = service.send(OFFLINE, "'cancelled'");
+    let id =
+        format!("SELECT message_id FROM overlane.send_status({queued}) WHERE state = 'queued'");
+    eventually(|| !service.query(&id).is_empty());
+    service.start(&[], &small);
+    let id = service.query(&id).remove(0);
+    assert_eq!(service.place.overlane(["outbox", "cancel", &id]).code, 0);
+    assert!(service.outcome(&queued).starts_with("cancelled"));
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn a_full_outbox_refuses_sends_to_its_destination_until_it_drains() {
+    let (mut peer, other, mut service) = (Peer::new(), Peer::new(), Service::new());
+    let to = peer.daemon.did().to_owned();
+    assert_eq!(peer.daemon.running.terminate(), Some(0));
+    service.start(&[&other], &["outbox.max_bytes=65536"]);
+    service.query(&format!("SELECT overlane.send_text('{to}', rpad(n::text, 1000))::text FROM generate_series(1, 200) n"));
+    eventually(|| service.holds("EXISTS (SELECT FROM overlane_node.sql_congested)"));
+    let refused = service
+        .database
+        .session()
+        .batch(&format!("SELECT overlane.send('{to}', '')"));
+    assert!(refused.is_err_and(|error| error.to_string().contains("delivery/outbox_full")));
+    let unaffected = service.send(other.daemon.did(), "'hello'");
+    assert_eq!(service.outcome(&unaffected), "delivered");
+
+    peer.daemon = peer.place.daemon();
+    assert_eq!(
+        service
+            .place
+            .overlane(["peer", "add", peer.daemon.url()])
+            .code,
+        0
+    );
+    let expected: Vec<_> = (1..=200).map(|number| format!("{number:<1000}")).collect();
+    assert!(peer.recv(200) == expected);
+    eventually(|| !service.holds("EXISTS (SELECT FROM overlane_node.sql_congested)"));
+}
+
+#[test]
+fn cli_a_namespace_that_cannot_go_to_sql_is_refused_in_the_configuration() {
+    let place = Place::with_node();
+    for (name, cause) in [
+        ("sealed", "reserved"),
+        ("*", "wildcards"),
+        (&"x".repeat(65), "64 bytes"),
+    ] {
+        let refused = place.overlane(["run", "--set", &format!("postgres.namespaces={name}")]);
+        assert!(
+            refused.code == 2 && refused.err.contains(cause),
+            "{refused:?}"
+        );
+    }
+}

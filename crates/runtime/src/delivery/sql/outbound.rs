@@ -1,0 +1,226 @@
+//! Moves sends from SQL into the outbox, and records their outcomes.
+//!
+//! Invariant: a send enters the outbox once, after all sends to its destination that committed before
+//! it was made. Every send has an idempotency key, so submitting it again after a crash finds the
+//! first message.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use overlane_core::{Coded, Did, Fault};
+use overlane_delivery::{
+    BATCH_MAX, DeliveryError, MessageId, REMEMBERED_MS, Request, SendState, SendStatus, Until,
+};
+use overlane_storage_postgres::application::{Outcome, PendingSend, SendTable};
+use tokio::runtime::Runtime;
+
+use super::{Ended, Link};
+use crate::delivery::QueueClient;
+
+/// The budget of undelivered sends. `overlane.send` refuses a destination that has as many as it
+/// leaves free.
+const UNDELIVERED_MAX: usize = 65_536;
+
+/// Sends that committed before the refusal still enter the outbox, up to this number.
+const WATCHED_MAX: usize = 4 * UNDELIVERED_MAX;
+
+/// A send that may have been submitted this long ago is not submitted again, because the outbox may
+/// have forgotten its key. The margin covers the database's clock.
+const RESUBMIT_MAX_MS: u64 = REMEMBERED_MS - 3_600_000;
+
+/// How long the thread waits for a notification before it collects outcomes.
+const WAIT_MIN: Duration = Duration::from_millis(5);
+const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// How often destinations are tried again while the outbox has no room for them.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// How often old outcomes are deleted on an idle node. It also finds a broken connection.
+const PRUNE: Duration = Duration::from_secs(60);
+
+type Answer = Result<Vec<SendStatus>, DeliveryError>;
+
+/// Sends in the outbox whose outcomes are awaited.
+#[derive(Default)]
+struct Watched {
+    answers: FuturesUnordered<BoxFuture<'static, (i64, Did, MessageId, Answer)>>,
+    counts: BTreeMap<Did, usize>,
+}
+
+impl Watched {
+    fn add(&mut self, queues: &QueueClient, ticket: i64, to: Did, id: MessageId) {
+        let answer = queues.ask(Request::Status(id, Until::Final));
+        self.answers
+            .push(answer.map(move |it| (ticket, to, id, it)).boxed());
+        *self.counts.entry(to).or_default() += 1;
+    }
+
+    fn take_ended(&mut self) -> Result<Vec<Outcome>, DeliveryError> {
+        let mut ended = Vec::new();
+        while ended.len() < BATCH_MAX
+            && let Some(Some((ticket, to, id, answer))) = self.answers.next().now_or_never()
+        {
+            self.counts.entry(to).and_modify(|count| *count -= 1);
+            match answer {
+                Ok(statuses) => ended.extend(statuses.iter().map(|it| Outcome::of(ticket, it))),
+                // No node ran until the outbox had forgotten how it ended.
+                Err(error @ DeliveryError::Unknown(_)) => ended.push(Outcome {
+                    ticket,
+                    to,
+                    state: SendState::ExpiredUnconfirmed,
+                    id: Some(id),
+                    problem: Some(error.code()),
+                }),
+                Err(error) => return Err(error),
+            }
+        }
+        self.counts.retain(|_, count| *count > 0);
+        Ok(ended)
+    }
+
+    fn congested(&self) -> impl Iterator<Item = Did> {
+        let free = UNDELIVERED_MAX.saturating_sub(self.answers.len());
+        let over = self.counts.iter().filter(move |(_, count)| **count >= free);
+        over.map(|(to, _)| *to)
+    }
+}
+
+fn unsent(send: &PendingSend, state: SendState, problem: Option<&'static str>) -> Outcome {
+    Outcome {
+        ticket: send.ticket,
+        to: send.to,
+        state,
+        id: None,
+        problem,
+    }
+}
+
+/// Submits one destination's sends in order. Returns their states, and whether the outbox had room
+/// for all.
+async fn submit(
+    queues: &QueueClient,
+    to: Did,
+    sends: &[PendingSend],
+) -> Result<(Vec<Outcome>, bool), DeliveryError> {
+    let (mut outcomes, mut batches) = (Vec::new(), vec![sends]);
+    while let Some(batch) = batches.pop() {
+        if batch.is_empty() {
+            continue;
+        }
+        let messages = batch.iter().map(|send| send.message.clone()).collect();
+        match (queues.send(to, messages).await, batch) {
+            (Ok(statuses), _) => {
+                let accepted = batch.iter().zip(&statuses);
+                outcomes.extend(accepted.map(|(send, status)| Outcome::of(send.ticket, status)));
+            }
+            (Err(error), _)
+                if error == DeliveryError::Closed || error.fault() == Fault::StoreFailedClosed =>
+            {
+                return Err(error);
+            }
+            (Err(error), [_]) if makes_room(&error) => return Ok((outcomes, false)),
+            (Err(error), [send]) => {
+                outcomes.push(unsent(send, SendState::Rejected, Some(error.code())));
+            }
+            // The outbox accepts all or none, so find the message that it refuses.
+            (Err(_), _) => {
+                let (earlier, later) = batch.split_at(batch.len() / 2);
+                batches.extend([later, earlier]);
+            }
+        }
+    }
+    Ok((outcomes, true))
+}
+
+/// Whether waiting can end this refusal.
+fn makes_room(error: &DeliveryError) -> bool {
+    match error {
+        DeliveryError::OutboxFull {
+            needed_bytes,
+            budget_bytes,
+            ..
+        } => needed_bytes <= budget_bytes,
+        error => *error == DeliveryError::TooManyDestinations,
+    }
+}
+
+/// The outcome of a send that must not enter the outbox any more. An earlier run of the bridge may
+/// have submitted the tickets up to `inherited`.
+fn overdue(send: &PendingSend, inherited: i64) -> Option<Outcome> {
+    let expired = send.message.ttl_ms == 0;
+    let state = match send.ticket <= inherited {
+        true if expired || send.age_ms > RESUBMIT_MAX_MS => SendState::ExpiredUnconfirmed,
+        false if expired => SendState::Expired,
+        _ => return None,
+    };
+    Some(unsent(send, state, None))
+}
+
+pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
+    let queues = &link.queues;
+    let mut table = SendTable::open(&link.lease)?;
+    let (inherited, mut watched) = (table.last_ticket()?, Watched::default());
+    for (ticket, to, id) in table.queued()? {
+        watched.add(queues, ticket, to, id);
+    }
+    // Destinations for which the outbox had no room, and those of them that are not due for a retry.
+    let (mut full, mut skipped) = (BTreeSet::new(), BTreeSet::new());
+    let (mut retry_at, mut prune_at) = (Instant::now(), Instant::now());
+    let (mut look, mut wait, mut published) = (true, WAIT_MIN, None);
+    loop {
+        let mut outcomes = watched.take_ended()?;
+        for outcome in &outcomes {
+            look |= skipped.remove(&outcome.to);
+        }
+        let now = Instant::now();
+        if now >= retry_at && !skipped.is_empty() {
+            skipped.clear();
+            (look, retry_at) = (true, now + RETRY);
+        }
+        let mut sends = BTreeMap::<Did, Vec<PendingSend>>::new();
+        let reads = (look || now >= prune_at) && watched.answers.len() < WATCHED_MAX;
+        if reads {
+            for send in table.pending(&skipped)? {
+                let due = sends.entry(send.to).or_default();
+                match overdue(&send, inherited) {
+                    Some(outcome) => outcomes.push(outcome),
+                    None => due.push(send),
+                }
+            }
+            look = !sends.is_empty();
+        }
+        let submitted = sends.iter().map(|(to, sends)| submit(queues, *to, sends));
+        for (to, result) in sends.keys().zip(runtime.block_on(join_all(submitted))) {
+            let (states, had_room) = result?;
+            outcomes.extend(states);
+            if had_room {
+                full.remove(to);
+            } else {
+                full.insert(*to);
+                skipped.insert(*to);
+            }
+        }
+        if !outcomes.is_empty() || now >= prune_at {
+            table.record(&outcomes)?;
+            wait = WAIT_MIN;
+            if now >= prune_at {
+                prune_at = now + PRUNE;
+            }
+        }
+        for outcome in outcomes.iter().filter(|it| !it.state.is_final()) {
+            if let Some(id) = outcome.id {
+                watched.add(queues, outcome.ticket, outcome.to, id);
+            }
+        }
+        let congested: BTreeSet<_> = watched.congested().chain(full.iter().copied()).collect();
+        if published.as_ref() != Some(&congested) {
+            table.set_congested(&congested)?;
+            published = Some(congested);
+        }
+        look |= table.wait(if look && reads { Duration::ZERO } else { wait })?;
+        wait = WAIT_MAX.min(wait * 2);
+    }
+}
