@@ -466,6 +466,8 @@ impl Queues {
                 break;
             };
             self.outbox.expire(&mut self.cx, keys)?;
+            // Each round's expiries are committed, which bounds the changes in memory.
+            self.commit_at_ms = Some(0);
         }
         for (id, to, messages) in take(&mut self.sends) {
             let accepted = self
