@@ -100,6 +100,12 @@ impl Supervisor {
             entry.task.abort();
             entry.status.did
         });
+        // A second dial would replace a working link to this URL, and fail the sends in between.
+        let did = did.or_else(|| {
+            let mut links = self.links.status().into_iter();
+            let dialled = links.find(|link| link.dialed_url.as_deref() == Some(url));
+            dialled.map(|link| link.peer)
+        });
         let task = tokio::spawn(self.clone().keep(url.to_owned(), did)).abort_handle();
         let status = PeerStatus {
             url: url.to_owned(),
