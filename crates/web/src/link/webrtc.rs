@@ -33,7 +33,7 @@ const GATHER_QUICK_MS: u64 = 200;
 /// The wait for further interfaces once every expected kind of candidate is there.
 const GATHER_GRACE_MS: u64 = 50;
 
-/// How long a connection may stay `disconnected`. Browsers report that after about 5 s of silence,
+/// How long a connection may stay `disconnected`. Browsers report that after 5 to 10 s of silence,
 /// but `failed` only after up to 30 s.
 const DISCONNECTED_MAX_MS: u64 = 4_000;
 
