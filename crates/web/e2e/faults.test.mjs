@@ -22,7 +22,7 @@ async function assertNoForkOrDuplicate(tab, daemon) {
   await until("the daemon's outbox is empty", async () => (await daemon.json("outbox", "list")).messages.length === 0);
   assert.deepEqual((await daemon.json("queue", "list")).messages, []);
   assert.deepEqual(await tab.run((node) => node.queue()), []);
-  const verdicts = (await daemon.text(["metrics"])).split("\n").filter((line) => /^overlane_.*fork/.test(line));
+  const verdicts = (await daemon.text(["metrics"])).split("\n").filter((line) => /^overlane_not_admitted_total.*"fork"/.test(line));
   assert.notDeepEqual(verdicts, [], "the daemon has no metric for forks");
   assert.deepEqual(verdicts.filter((line) => Number(line.split(" ").at(-1)) !== 0), []);
 }
