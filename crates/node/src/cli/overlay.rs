@@ -4,8 +4,8 @@ use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
-    Client, DestinationRequest, InviteReport, InviteRequest, PingReport, RouteReport, StatusReport,
-    UrlsReport, counted, instant,
+    Client, DestinationRequest, FullStatusReport, InviteReport, InviteRequest, PingReport,
+    RouteReport, UrlsReport, counted, instant,
 };
 use overlane_node::home::Home;
 use overlane_node::link::http::URL_SEPARATOR;
@@ -39,9 +39,15 @@ struct Terms {
 pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Done, Failure> {
     let (client, given) = (Client::of(home), &asked.url);
     let report = ask(async {
-        let report = client.get::<StatusReport>("/v1/status").await;
+        let report = client.get::<FullStatusReport>("/v1/status").await;
         report.map_err(|error| Failure::of_daemon(&error))
     })?;
+    if report.role.leaf.is_some() {
+        notice(format_args!(
+            "warning: this node is a leaf, so its ticket links only to it and not to the ring"
+        ));
+    }
+    let report = report.node;
     let is_private = members::report(home)?.owner.is_some();
     if !is_private && (asked.expires.is_some() || asked.uses.is_some()) {
         let failure = Failure::from(MembershipError::NotPrivate);

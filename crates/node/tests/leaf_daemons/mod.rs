@@ -44,6 +44,9 @@ fn cli_leaf_with_one_link_uses_mail_groups_and_files() {
         assert!(shown.code == 0 && shown.out.contains(&via), "{shown:?}");
     }
 
+    let invited = leaf.place.overlane(["invite"]);
+    assert!(invited.err.contains("is a leaf"), "{invited:?}");
+
     far.tells(&leaf, "to the leaf");
     leaf.tells(&far, "from the leaf");
     leaf.ok(&["send", &far.did, "signed for", "--receipt-file", "proof"]);
