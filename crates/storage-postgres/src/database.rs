@@ -186,6 +186,15 @@ impl Database {
     /// # Errors
     /// The database cannot be reached, or must not be used.
     pub fn try_acquire(&self, purpose: Purpose) -> Result<Attempt, StoreError> {
+        let attempt = self.attempt(purpose)?;
+        if matches!(attempt, Attempt::Acquired(_)) {
+            // The lease has connections of its own.
+            *locked(&self.0.session) = None;
+        }
+        Ok(attempt)
+    }
+
+    fn attempt(&self, purpose: Purpose) -> Result<Attempt, StoreError> {
         self.with_session(|session| {
             loop {
                 let Some(status) = self.check_and_mark(session, purpose)? else {

@@ -1,7 +1,7 @@
 //! TLS with the meanings that libpq gives to `sslmode` and `sslrootcert`.
 
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use tokio_postgres::config::SslMode as Negotiation;
@@ -18,65 +18,9 @@ use tokio_rustls::rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SslMode {
-    Disable,
-    Allow,
-    Prefer,
-    Require,
-    VerifyCa,
-    VerifyFull,
-}
-
-impl SslMode {
-    pub(crate) fn named(name: &str) -> Result<Self, &'static str> {
-        Ok(match name {
-            "disable" => Self::Disable,
-            "allow" => Self::Allow,
-            "prefer" => Self::Prefer,
-            "require" => Self::Require,
-            "verify-ca" => Self::VerifyCa,
-            "verify-full" => Self::VerifyFull,
-            _ => {
-                return Err(
-                    "sslmode must be disable, allow, prefer, require, verify-ca or verify-full",
-                );
-            }
-        })
-    }
-}
-
-/// The TLS parameters of a URL.
-#[derive(Debug, Default)]
-pub(crate) struct TlsSettings {
-    pub(crate) mode: Option<SslMode>,
-    pub(crate) roots: Option<PathBuf>,
-    pub(crate) certificate: Option<PathBuf>,
-    pub(crate) key: Option<PathBuf>,
-}
+use crate::url::{SslMode, TlsSettings};
 
 impl TlsSettings {
-    pub(crate) fn validate(&self) -> Result<(), &'static str> {
-        if self.certificate.is_some() != self.key.is_some() {
-            return Err("sslcert and sslkey must be given together");
-        }
-        if self.uses_system_roots() && self.mode() != SslMode::VerifyFull {
-            return Err("sslrootcert=system needs sslmode=verify-full");
-        }
-        Ok(())
-    }
-
-    fn uses_system_roots(&self) -> bool {
-        self.roots.as_deref() == Some(Path::new("system"))
-    }
-
-    fn mode(&self) -> SslMode {
-        self.mode.unwrap_or(match self.uses_system_roots() {
-            true => SslMode::VerifyFull,
-            false => SslMode::Prefer,
-        })
-    }
-
     /// How to connect to a TCP host. The second way is tried if the server refuses the first.
     pub(crate) fn attempts(&self) -> &'static [Negotiation] {
         match self.mode() {
