@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -33,6 +33,8 @@ struct Held {
     /// Dropping the sender wakes the thread.
     renewal: Mutex<Option<(mpsc::Sender<()>, JoinHandle<()>)>>,
     open_writers: Mutex<BTreeSet<String>>,
+    /// The writers that have met a full disk and have not found room since.
+    full_writers: Mutex<BTreeSet<String>>,
 }
 
 /// What the renewing thread shares with the lease.
@@ -68,6 +70,7 @@ impl Lease {
             term,
             renewal: Mutex::new(Some((stop, thread))),
             open_writers: Mutex::default(),
+            full_writers: Mutex::default(),
         })))
     }
 
@@ -152,6 +155,10 @@ impl Lease {
     /// Names one of its stores in errors.
     pub(crate) fn place(&self, store: &str) -> String {
         format!("the {store} store in database {}", self.database().url())
+    }
+
+    pub(crate) fn full_writers(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        locked(&self.0.full_writers)
     }
 
     pub(crate) fn holder(&self) -> i64 {

@@ -212,8 +212,11 @@ impl Connection {
 }
 
 impl Claim {
-    /// Ends the lease if `error` concerns the whole database and no retry can cure it.
+    /// Notes a full disk, and ends the lease if `error` concerns the whole database and no retry can cure it.
     fn report(&self, error: &StoreError) {
+        if matches!(error, StoreError::Full { .. }) {
+            self.lease.full_writers().insert(self.name.clone());
+        }
         let causes = [
             Cause::Fenced,
             Cause::FsyncOff,

@@ -147,7 +147,7 @@ fn cli_a_standby_has_the_groups_shares_and_membership_of_the_active_node() {
     assert_eq!(one.running.terminate(), Some(0));
     becomes(&mut two, "active");
     assert_eq!(ok(&second, "member list").out, members);
-    assert!(ok(&second, "group read team").out.contains("hello"));
+    assert!(ok(&second, "group log team").out.contains("hello"));
     ok(&second, "health --links 1 --wait 90");
     let ticket = share["ticket"].as_str().expect("a ticket");
     ok(&member, &format!("fetch {ticket}"));

@@ -111,7 +111,7 @@ fn cli_commands_on_a_stopped_home_use_the_database_or_refuse() {
     let other = standby_of(&place);
     assert!(run(&place, "doctor").out.contains("is empty"));
     let mut daemon = active(&place);
-    ok(&place, &format!("send {} kept", daemon.did()));
+    ok(&place, &format!("send {stranger} kept --wait 0"));
     assert_eq!(error(&place, "backup copy"), "postgres/unsupported");
     assert_eq!(error(&other, "replay list"), "postgres/in_use");
     assert_eq!(daemon.running.terminate(), Some(0));

@@ -72,9 +72,10 @@ impl Lease {
             LogsKind::Groups => "groups",
             LogsKind::Mail => "mail",
         };
+        let rows = format!("{name}_rows");
         Ok(PostgresLogs {
-            writer: self.writer(name)?,
-            rows: Table::named(&format!("{name}_rows")),
+            writer: self.store_writer(name, &rows)?,
+            rows: Table::named(&rows),
             entries: format!("overlane_node.{name}_entries"),
             indexes: BTreeMap::new(),
             uses: 0,

@@ -75,7 +75,7 @@ impl Lease {
             ) AS page ORDER BY key"
         );
         Ok(PostgresQueues {
-            writer: self.writer("queues")?,
+            writer: self.store_writer("queues", "queues")?,
             table: Table::named("queues"),
             fetch,
             cache: Cache {

@@ -52,7 +52,7 @@ impl Lease {
     /// Those of [`writer`](Self::writer), or the store exceeds the budget.
     pub fn records_within(&self, budget_bytes: u64) -> Result<PostgresRecords, StoreError> {
         let mut store = PostgresRecords {
-            writer: self.writer("replay")?,
+            writer: self.store_writer("replay", "replay")?,
             table: Table::named("replay"),
             lengths: BTreeMap::new(),
             held_bytes: 0,

@@ -21,7 +21,7 @@ impl Lease {
     /// Those of [`writer`](Self::writer).
     pub fn references(&self) -> Result<PostgresRefs, StoreError> {
         Ok(PostgresRefs {
-            writer: self.writer("references")?,
+            writer: self.store_writer("references", "refs")?,
             table: Table::named("refs"),
         })
     }

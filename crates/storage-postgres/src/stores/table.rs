@@ -6,7 +6,7 @@ use overlane_core::store::StoreError;
 use overlane_core::store::queue::Row as Pair;
 
 use crate::database::column;
-use crate::{Params, Row, ToSql, Writer};
+use crate::{Lease, Params, Row, ToSql, Writer};
 
 pub(super) fn checksum(key: &[u8], value: &[u8]) -> i64 {
     let hash = blake3::Hasher::new()
@@ -36,6 +36,30 @@ pub(super) fn pair(place: &str, row: &Row) -> Result<Pair, StoreError> {
     let (key, value): Pair = (column(row, 0)?, column(row, 1)?);
     verify(place, &key, &value, column(row, 2)?)?;
     Ok((key, value))
+}
+
+/// After a full disk, a store reopens only once its table can grow by this much.
+const ROOM_NEEDED_BYTES: usize = 1024 * 1024;
+
+impl Lease {
+    /// Opens the writer of a store. Without the check for room, a store on a full disk would look
+    /// healthy from each reopening until its next commit.
+    pub(super) fn store_writer(&self, name: &str, table: &str) -> Result<Writer, StoreError> {
+        let mut writer = self.writer(name)?;
+        if self.full_writers().contains(name) {
+            let probe = format!(
+                "DO $$ BEGIN
+                    INSERT INTO overlane_node.{table}
+                    VALUES ('overlane: is there room?', repeat('x', {ROOM_NEEDED_BYTES})::bytea, 0);
+                    RAISE 'roll it back' USING ERRCODE = 'OV003';
+                EXCEPTION WHEN SQLSTATE 'OV003' THEN
+                END $$"
+            );
+            writer.write(&[(&probe, &[])])?;
+            self.full_writers().remove(name);
+        }
+        Ok(writer)
+    }
 }
 
 /// The statements for one table.

@@ -53,6 +53,7 @@ fn a_full_disk_closes_the_store_until_there_is_room() {
         CREATE TRIGGER fill BEFORE INSERT ON overlane_node.replay EXECUTE FUNCTION fill()";
     admin.batch(fill).unwrap();
     assert!(matches!(put(&mut records, 1), Err(StoreError::Full { .. })));
+    assert!(matches!(lease.records(), Err(StoreError::Full { .. })));
     admin.batch("DROP FUNCTION fill CASCADE").unwrap();
     assert!(matches!(
         put(&mut records, 1),
@@ -60,6 +61,7 @@ fn a_full_disk_closes_the_store_until_there_is_room() {
     ));
     put(&mut lease.records().unwrap(), 2).unwrap();
     assert_eq!(stored(&lease), 2);
+    assert_eq!(lease.records().unwrap().count(), 1);
 }
 
 #[test]
