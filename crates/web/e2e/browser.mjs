@@ -50,7 +50,7 @@ export class Tab {
   /** @param {Page} page */
   constructor(page) {
     this.page = page;
-    page.setDefaultTimeout(TIMEOUT_MS);
+    page.setDefaultTimeout(TIMEOUT_MS * 0.75);
     page.on("console", (message) => (this.log += `${message.text()}\n`));
     page.on("pageerror", (error) => {
       this.uncaught.push(error);

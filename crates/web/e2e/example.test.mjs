@@ -31,7 +31,8 @@ async function startExample(world) {
  */
 async function shows(page, id, text) {
   await page.bringToFront();
-  await page.waitForFunction((id, text) => document.getElementById(id)?.textContent?.includes(text), { polling: 50 }, id, text);
+  await page.waitForFunction((id, text) => document.getElementById(id)?.textContent?.includes(text), { polling: 50 }, id, text)
+    .catch(async () => assert.fail(`#${id} does not show ${text}:\n${await page.evaluate(() => document.body.innerText)}`));
 }
 
 /**
@@ -82,9 +83,10 @@ export default [
       assert.equal(await ann.$("#log img, #log b"), null);
       await ann.keyboard.type(`${"long".repeat(20)}\n`);
       const { path, digest } = randomFile("<i>plan\u202efdp.html", 200_000);
+      const chooser = ann.waitForFileChooser();
       await tabTo(ann, "#attach");
-      const [chooser] = await Promise.all([ann.waitForFileChooser(), ann.keyboard.press("Enter")]);
-      await chooser.accept([path]);
+      await ann.keyboard.press("Enter");
+      await (await chooser).accept([path]);
       await ann.evaluate(() => {
         const dataTransfer = new DataTransfer();
         dataTransfer.items.add(new File(["notes"], "dropped.txt"));
