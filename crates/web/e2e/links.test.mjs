@@ -1,11 +1,16 @@
 // How a tab links when the plain way does not work, and to nodes without a URL.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { request } from "node:http";
+import { createServer } from "node:https";
 import { connect } from "node:net";
 import { join } from "node:path";
+import { serve } from "../example/server.mjs";
 import { exchange } from "./messages.test.mjs";
 import { scratch, until } from "./support.mjs";
+import { MOUNTS } from "./world.mjs";
 
 /** @import { Tab } from "./browser.mjs" */
 
@@ -31,6 +36,32 @@ async function turnServer(world) {
     return once(socket, "connect").then(() => true, () => false).finally(() => socket.destroy());
   });
   return { urls: ["turn:10.0.0.2:3478"], username: "me", credential: "secret" };
+}
+
+/**
+ * Starts an HTTPS reverse proxy that serves the daemon on `port` under a path prefix, and returns that URL.
+ * @param {import("./world.mjs").World} world
+ * @param {import("node:https").ServerOptions} tls
+ * @param {number} port
+ */
+async function reverseProxy(world, tls, port) {
+  const host = "10.0.0.2";
+  const strip = (url = "") => url.replace(/^\/node/, "");
+  const proxy = createServer(tls, (incoming, outgoing) => {
+    const { method, headers } = incoming;
+    const forwarded = request({ host, port, method, headers, path: strip(incoming.url) }, (response) =>
+      response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers)));
+    incoming.pipe(forwarded.on("error", () => outgoing.destroy()));
+  });
+  proxy.on("upgrade", ({ url, headers }, client) => {
+    const upstream = connect(port, host).on("error", () => client.destroy());
+    const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+    upstream.write(`GET ${strip(url)} HTTP/1.1\r\n${lines.join("")}\r\n`);
+    client.on("error", () => upstream.destroy()).pipe(upstream).pipe(client);
+  });
+  await once(proxy.listen(8443, host), "listening");
+  world.defer(() => proxy.close());
+  return `https://${host}:8443/node`;
 }
 
 /** @type {import("./world.mjs").Test[]} */
@@ -101,6 +132,26 @@ export default [
       await gateway.kill();
       await exchange(ann, leaf);
       await exchange(ben, leaf);
+    },
+  },
+  {
+    name: "links: an https page reaches a daemon behind a reverse proxy",
+    async run(world) {
+      const [key, cert] = ["key.pem", "cert.pem"].map((name) => join(scratch(), name));
+      execFileSync("openssl", ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+        "-subj", "/CN=localhost", "-keyout", key, "-out", cert], { stdio: "ignore" });
+      const tls = { key: readFileSync(key), cert: readFileSync(cert) };
+      const [daemon, server] = await Promise.all([world.daemon(), serve(MOUNTS, { tls })]);
+      world.defer(server.close);
+      // The ticket's first URL is http, which this page must skip.
+      const ticket = await daemon.invite("--url", await reverseProxy(world, tls, daemon.port));
+      for (const [webSocket, transport] of /** @type {const} */ ([["never", "webrtc"], ["always", "websocket"]])) {
+        const tab = await world.page(server.url);
+        await tab.open(transport, { webSocket });
+        await tab.join(ticket);
+        assert.equal(await transportTo(tab, daemon.did), transport);
+        assert.equal(await tab.deliver(daemon.did, "hello"), "delivered");
+      }
     },
   },
   {

@@ -96,6 +96,7 @@ struct Shared {
     /// Whether the application named a node on this machine. Only then may peers direct
     /// connectivity checks to loopback.
     uses_loopback: Cell<bool>,
+    is_frozen: Cell<bool>,
     is_stopping: Cell<bool>,
     /// The tasks in [`Links::until`].
     waiting: RefCell<Vec<Waker>>,
@@ -120,6 +121,7 @@ impl Links {
             asks: RefCell::default(),
             kept: RefCell::default(),
             uses_loopback: Cell::new(false),
+            is_frozen: Cell::new(false),
             is_stopping: Cell::new(false),
             waiting: RefCell::default(),
             listeners: RefCell::default(),

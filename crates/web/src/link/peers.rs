@@ -87,6 +87,7 @@ impl Links {
 
     /// Ends the backoff of every joined node that is not linked.
     pub(crate) fn redial_now(&self) {
+        self.0.is_frozen.set(false);
         for kept in self.0.kept.borrow_mut().values_mut() {
             kept.is_hurried = true;
         }
@@ -102,24 +103,39 @@ impl Links {
         }
     }
 
-    /// Redials when the network or the page comes back.
+    /// Ends every link as the page freezes. The browser would keep the connections alive, so peers
+    /// would send into them for a minute before they used mail.
+    fn freeze(&self) {
+        self.0.is_frozen.set(true);
+        let mut registry = self.0.registry.borrow_mut();
+        for (link, _) in registry.links() {
+            let reason = CloseReason::Transport("the browser froze this page".to_owned());
+            registry.cut(link.id(), reason.into());
+        }
+    }
+
+    /// Follows the page's lifecycle, and redials when the network or the page comes back.
     pub(super) fn watch_page(&self) -> Vec<Listener> {
-        let Some(window) = web_sys::window() else {
+        let Some((window, document)) =
+            web_sys::window().and_then(|it| it.document().map(|document| (it, document)))
+        else {
             return Vec::new();
         };
-        let redial = |target: &web_sys::EventTarget, name| {
+        let on = |target: &web_sys::EventTarget, name, handle: fn(&Self)| {
             let shared = Rc::downgrade(&self.0);
             Listener::new(target, name, move |_| {
                 if let Some(shared) = shared.upgrade() {
-                    Self(shared).redial_now();
+                    handle(&Self(shared));
                 }
             })
         };
-        let mut listeners = Vec::from(["online", "pageshow"].map(|name| redial(&window, name)));
-        if let Some(document) = window.document() {
-            listeners.extend(["resume", "visibilitychange"].map(|name| redial(&document, name)));
-        }
-        listeners
+        vec![
+            on(&window, "online", Self::redial_now),
+            on(&window, "pageshow", Self::redial_now),
+            on(&document, "visibilitychange", Self::redial_now),
+            on(&document, "resume", Self::redial_now),
+            on(&document, "freeze", Self::freeze),
+        ]
     }
 
     /// Dials `address`, unless its background task is about to link or has done so.
@@ -175,6 +191,7 @@ impl Links {
         let (url, mut backoff) = (address.text.as_str(), Redial::default());
         let linked = || self.dialled(url).filter(|(did, _)| self.is_linked(*did));
         loop {
+            self.until(|| (!self.0.is_frozen.get()).then_some(())).await;
             if linked().is_none() {
                 self.redial(address).await;
             }

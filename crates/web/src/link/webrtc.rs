@@ -124,6 +124,8 @@ enum Signal {
 enum Trouble {
     Disconnected,
     NoCandidate,
+    /// Chromium gathers for ever on a machine without a network.
+    StillGathering,
 }
 
 /// One peer connection with the four negotiated channels.
@@ -146,6 +148,8 @@ impl WebRtc {
             .map_err(|error| TransportError::Open(describe(&error)))?;
         let channels = PerLane(Class::ALL.map(|class| channel(&connection, class)));
         let (sender, signals) = mpsc::unbounded();
+        // The first poll checks the state even if no event ever comes.
+        drop(sender.unbounded_send(Signal::Changed));
         let mut listeners = Vec::new();
         let mut listen = |target: &EventTarget, name, class, read: fn(Class, &Event) -> Signal| {
             let sender = sender.clone();
@@ -257,13 +261,15 @@ impl WebRtc {
             RtcPeerConnectionState::Closed => return Err(Ended::Closed),
             RtcPeerConnectionState::Connected => None,
             RtcPeerConnectionState::Disconnected => Some(Trouble::Disconnected),
-            _ => (self.has_gathered() && !self.local_sdp().contains("a=candidate:"))
-                .then_some(Trouble::NoCandidate),
+            _ if self.local_sdp().contains("a=candidate:") => None,
+            _ if self.has_gathered() => Some(Trouble::NoCandidate),
+            _ => Some(Trouble::StillGathering),
         };
         if std::mem::replace(&mut self.trouble, trouble) != trouble {
             self.give_up = trouble.map(|trouble| match trouble {
                 Trouble::Disconnected => sleep(DISCONNECTED_MAX_MS),
                 Trouble::NoCandidate => sleep(NO_CANDIDATE_MAX_MS),
+                Trouble::StillGathering => sleep(GATHER_FULL_MS),
             });
         }
         Ok(())
