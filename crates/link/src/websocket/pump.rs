@@ -138,13 +138,9 @@ async fn handshake(keys: Keys, peer: PeerKey, signalled: &mut Signalled) -> Resu
     }
 }
 
-/// The nearest WebRTC equivalent: the signed key plays the part of the certificate.
 fn rejected(error: TunnelError) -> Ended {
     tracing::debug!(%error, "WebSocket link rejected");
-    match error {
-        TunnelError::Framing => Ended::ForeignChannel,
-        _ => Ended::WrongCertificate,
-    }
+    error.into()
 }
 
 /// What the two directions of an established tunnel share.
