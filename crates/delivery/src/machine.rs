@@ -63,6 +63,8 @@ pub(crate) struct Context {
     pub(crate) counters: QueueCounters,
     /// Bytes charged to the outbox's budget.
     pub(crate) outbox_bytes: u64,
+    /// Whether consumers read large bodies with [`Queues::read_part`].
+    pub(crate) reads_parts: bool,
     random: blake3::OutputReader,
     last_token: u64,
     /// Outputs that wait for the next commit.
@@ -191,6 +193,7 @@ impl Queues {
             limits,
             counters: QueueCounters::default(),
             outbox_bytes: 0,
+            reads_parts: false,
             random: blake3::Hasher::new_keyed(&seed).finalize_xof(),
             last_token: UNTRACKED,
             staged: Vec::new(),
@@ -222,6 +225,26 @@ impl Queues {
     /// The store cannot be read.
     pub fn receiptable(&mut self) -> Result<Vec<(Did, TransactionDigest)>, StoreError> {
         self.cx.rows.all(Table::Receiptable)
+    }
+
+    /// From now on, a message of more than [`PART_BYTES`](crate::PART_BYTES) is leased with an empty
+    /// body, and its consumer calls [`read_part`](Self::read_part). This keeps every flush short.
+    pub fn lease_without_large_bodies(&mut self) {
+        self.cx.reads_parts = true;
+    }
+
+    /// One part of a large received message. `index` counts from zero, and must be within the body.
+    /// `None` if the message was acknowledged.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn read_part(
+        &mut self,
+        id: crate::MessageId,
+        index: u64,
+    ) -> Result<Option<bytes::Bytes>, StoreError> {
+        let offset = id.offset.saturating_add(index);
+        self.cx.rows.get(&Table::Part.at(&id.conversation, offset))
     }
 
     /// How many received messages are unacknowledged: all, and those that waited as mail.

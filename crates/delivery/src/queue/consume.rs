@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use super::ReceiveQueue;
-use super::pages::{Mark, Page};
+use super::pages::{Mark, Page, is_large};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Record, split_label};
@@ -177,7 +177,11 @@ impl ReceiveQueue {
                 (cursor, scanned) = (page.end(), scanned + 1);
                 continue;
             };
-            let mut message = page.message(entry, page.body(cx, &entry.0)?);
+            let body = match cx.reads_parts && is_large(&entry.0) {
+                true => bytes::Bytes::new(),
+                false => page.body(cx, &entry.0)?,
+            };
+            let mut message = page.message(entry, body);
             // A restored message may have been consumed since the backup.
             message.attempt += 1 + u32::from(number < restored_to);
             if let Some(mark) = page.mark_mut(number) {
@@ -199,7 +203,7 @@ impl ReceiveQueue {
                 .into_iter()
                 .flatten()
                 .min();
-            (cursor, bytes) = (number + 1, bytes + message.body.len());
+            (cursor, bytes) = (number + 1, bytes + message.bytes as usize);
             messages.push(message);
         }
         self.consumers.cursors.insert(filter.clone(), cursor);

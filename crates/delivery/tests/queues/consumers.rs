@@ -133,3 +133,19 @@ fn a_single_transaction_over_the_budget_is_stored_and_holds_its_sender_back() {
     node.arrive(mail);
     assert!(node.drain().is_empty());
 }
+
+#[test]
+fn a_large_body_can_be_read_in_parts_until_it_is_acknowledged() {
+    let mut node = Node::new(B, QueueLimits::default());
+    node.queues.lease_without_large_bodies();
+    let large = "x".repeat(PART_BYTES) + "y";
+    node.arrive(single(1, "text", "z".repeat(PART_BYTES)));
+    node.arrive(single(2, "text", large.clone()));
+    let leased = node.lease(1, &Filter::default(), 2);
+    let sizes = Vec::from_iter(leased.iter().map(|it| (it.body.len(), it.bytes as usize)));
+    assert_eq!(sizes, [(PART_BYTES, PART_BYTES), (0, large.len())]);
+    let parts = [0, 1].map(|index| node.queues.read_part(leased[1].id, index).unwrap().unwrap());
+    assert_eq!(parts.concat(), large.as_bytes());
+    node.settle(&leased, Disposition::Ack);
+    assert_eq!(node.queues.read_part(leased[1].id, 0), Ok(None));
+}

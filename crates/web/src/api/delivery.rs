@@ -33,7 +33,7 @@ impl WebNode {
                 }
                 // Its consumer was closed.
                 Response::Done if is_receive => js_sys::Array::new().into(),
-                response => values::response(&node, response).await?,
+                response => values::response(&node, response, is_receive).await?,
             })
         })
     }

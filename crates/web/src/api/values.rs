@@ -6,15 +6,15 @@ use std::fmt::Display;
 
 use js_sys::{Array, Object, Reflect, Uint8Array};
 use overlane_core::Fault;
-use overlane_delivery::{Depth, QueuedMessage, Response, SendStatus};
+use overlane_delivery::{Depth, PART_BYTES, QueuedMessage, Response, SendStatus};
 use overlane_peer::groups::{GroupView, Page, Reply};
 use wasm_bindgen::prelude::*;
 
 use crate::error::{Error, Result};
 use crate::node::{Event, Node};
 
-/// The bytes of a body that one task copies.
-const COPY_STEP_BYTES: usize = 4 << 20;
+/// The parts of a large body that one task copies.
+const COPY_STEP_PARTS: u64 = 64;
 
 /// A plain object with these fields.
 macro_rules! object {
@@ -136,11 +136,11 @@ pub(super) fn status(node: &Node) -> JsValue {
     }
 }
 
-/// A response of the queues. It takes several tasks if it has a large body.
-pub(super) async fn response(node: &Node, response: Response) -> Result<JsValue> {
+/// A response of the queues. It takes several tasks if it leases a large message.
+pub(super) async fn response(node: &Node, response: Response, is_leased: bool) -> Result<JsValue> {
     Ok(match response {
         Response::Statuses(statuses) => list(statuses, send_status),
-        Response::Messages(messages) => self::messages(node, messages).await?,
+        Response::Messages(messages) => self::messages(node, messages, is_leased).await?,
         Response::Ids(ids) => list(ids, text),
         Response::Stats(stats) => {
             let depth =
@@ -180,15 +180,16 @@ pub(super) fn send_status(status: SendStatus) -> JsValue {
     with_fields(object, &fields)
 }
 
-async fn messages(node: &Node, messages: Vec<QueuedMessage>) -> Result<JsValue> {
+async fn messages(node: &Node, messages: Vec<QueuedMessage>, is_leased: bool) -> Result<JsValue> {
     let array = Array::new();
     // Neighbouring messages mostly share these.
     let (mut from, mut namespace) = (None, None);
     for message in &messages {
-        let body = match message.body.len() > COPY_STEP_BYTES {
-            true => large_body(node, &message.body).await?,
-            false => bytes(&message.body),
+        let body = match is_leased && message.bytes > PART_BYTES as u64 {
+            true => large_body(node, message).await?,
+            false => Some(bytes(&message.body)),
         };
+        let Some(body) = body else { continue };
         array.push(&object! {
             "id": text(message.id),
             "from": cached_text(&mut from, message.from),
@@ -213,15 +214,28 @@ fn cached_text<T: Display + PartialEq + Copy>(
     cache.get_or_insert_with(|| (value, text(value))).1.clone()
 }
 
-async fn large_body(node: &Node, body: &[u8]) -> Result<JsValue> {
-    let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    let (array, mut at) = (Uint8Array::new_with_length(length(body)), 0);
-    for step in body.chunks(COPY_STEP_BYTES) {
-        node.yield_now().await?;
-        array.subarray(at, at + length(step)).copy_from(step);
-        at += length(step);
+/// `None` if the message was acknowledged by its id meanwhile.
+async fn large_body(node: &Node, message: &QueuedMessage) -> Result<Option<JsValue>> {
+    let length = |bytes: u64| u32::try_from(bytes).unwrap_or(u32::MAX);
+    let (array, mut at) = (Uint8Array::new_with_length(length(message.bytes)), 0);
+    let (mut next, count) = (0, message.bytes.div_ceil(PART_BYTES as u64));
+    while next < count {
+        let step = next..count.min(next + COPY_STEP_PARTS);
+        next = step.end;
+        let Some(parts) = node.read_parts(message.id, step).await? else {
+            return Ok(None);
+        };
+        for part in parts {
+            let target = array.subarray(at, at + length(part.len() as u64));
+            if target.length() as usize != part.len() {
+                let cause = format_args!("a stored part of message {} is too long", message.id);
+                return Err(Error::new("store/damaged", Fault::StoreFailedClosed, cause));
+            }
+            target.copy_from(&part);
+            at += target.length();
+        }
     }
-    Ok(array.into())
+    Ok(Some(array.into()))
 }
 
 pub(super) fn group_reply(reply: Reply) -> JsValue {

@@ -1,5 +1,8 @@
 //! Requests to the outbox and the receive queue, and receipts.
 
+use std::ops::Range;
+
+use bytes::Bytes;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, StreamKey};
 use overlane_delivery::{
@@ -75,6 +78,18 @@ impl Node {
         let response = response.await;
         on_end.1 = None;
         Ok(response??)
+    }
+
+    /// Parts of a large leased message, read in a later task of the page. `None` if it was acknowledged meanwhile.
+    pub(crate) async fn read_parts(
+        &self,
+        id: MessageId,
+        parts: Range<u64>,
+    ) -> Result<Option<Vec<Bytes>>> {
+        let parts = self.ask(move |driver, reply: Reply<Result<_>>| {
+            let _ = reply.send(parts.map(|it| driver.stores.read_part(id, it)).collect());
+        });
+        parts.await?
     }
 
     /// The destination's signed receipt for a message that travelled alone, encoded. Waits for the delivery.

@@ -203,11 +203,6 @@ impl Node {
         self.ask(|driver, reply| driver.watch(check, reply)).await
     }
 
-    /// Continues in a later task of the page.
-    pub(crate) async fn yield_now(&self) -> Result {
-        self.until(|_| Some(())).await
-    }
-
     /// Finishes the calls made so far, closes the links and releases the stores.
     pub(crate) async fn close(&self) {
         if !self.shared.is_closing.replace(true) {

@@ -13,11 +13,14 @@ mod tests;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use overlane_core::identity::Signer;
 use overlane_core::store::StoreError;
 use overlane_core::transaction::Message;
 use overlane_core::{Did, Fault, TransactionDigest};
-use overlane_delivery::{self as delivery, Changes, QueueLimits, Queues, Request, RequestId};
+use overlane_delivery::{
+    self as delivery, Changes, MessageId, QueueLimits, Queues, Request, RequestId,
+};
 use overlane_peer::groups::{self, Groups, Own};
 use overlane_peer::inbox::{Keeper, Told, Work};
 use overlane_peer::policy::Policies;
@@ -105,6 +108,7 @@ impl Stores {
             journal: journal.clone(),
         });
         let mut queues = Queues::open(store, did, setup.limits, setup.queue_seed, now)?;
+        queues.lease_without_large_bodies();
         let receiptable = queues.receiptable()?;
         let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
@@ -237,6 +241,11 @@ impl Stores {
     /// Why the queues failed, which in memory means that a row is corrupt.
     pub(crate) fn failure(&self) -> Option<&StoreError> {
         self.queues.failure()
+    }
+
+    /// A part of a leased message; `None` if it was acknowledged.
+    pub(crate) fn read_part(&mut self, id: MessageId, index: u64) -> Result<Option<Bytes>> {
+        Ok(self.queues.read_part(id, index)?)
     }
 
     /// The number of unacknowledged messages.
