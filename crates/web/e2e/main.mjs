@@ -7,11 +7,12 @@ import links from "./links.test.mjs";
 import messages from "./messages.test.mjs";
 import packaging from "./package.test.mjs";
 import services from "./services.test.mjs";
+import stores from "./stores.test.mjs";
 import { TIMEOUT_MS } from "./support.mjs";
 import { World } from "./world.mjs";
 
 const filters = process.argv.slice(2);
-const all = [...messages, ...links, ...services, ...faults, ...packaging, ...example];
+const all = [...messages, ...links, ...services, ...stores, ...faults, ...packaging, ...example];
 const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));
 if (selected.length === 0) {
   console.error(`No test matches. The tests are:\n${all.map(({ name }) => `  ${name}`).join("\n")}`);

@@ -1,16 +1,15 @@
 //! Requests about groups.
 
-use overlane_core::Fault;
+use overlane_core::Coded;
 use overlane_core::group::GroupId;
-use overlane_peer::groups::{Ask, AskId, Effect, GroupEvent, GroupTicket, Page, Reply};
+use overlane_peer::groups::{
+    Ask, AskId, Effect, GroupEvent, GroupTicket, GroupsError, Page, Reply,
+};
 use overlane_peer::{Keeper, Now};
 
 use super::{Driver, Event, Node};
 use crate::error::{Error, Result};
-use crate::stores::Input;
-
-/// The most groups of a tab, which holds their posts in memory.
-const GROUPS_MAX: usize = 32;
+use crate::stores::{GROUPS_MAX, Input};
 
 impl Driver {
     pub(super) fn do_group_effect(&mut self, effect: Effect, now: Now) {
@@ -53,7 +52,14 @@ impl Node {
             driver.group_asks.insert(id, reply);
             driver.stores.push(Input::Groups(id, ask));
         });
-        Ok(answer.await??)
+        answer.await?.map_err(|error| match error {
+            // Its own message names the daemon's limit.
+            GroupsError::Full => {
+                let message = format_args!("too many groups (limit {GROUPS_MAX}): leave one first");
+                Error::new(error.code(), error.fault(), message)
+            }
+            error => error.into(),
+        })
     }
 
     /// Joins a group. A tab without a network joins that of the ticket's node first.
@@ -67,11 +73,6 @@ impl Node {
             let message =
                 format_args!("the group is on network {found}, but this node is on network {own}");
             return Err(Error::usage("api/group_of_other_network", message));
-        }
-        if matches!(self.ask_groups(Ask::Numbers).await?, Reply::Numbers(it) if it.groups >= GROUPS_MAX)
-        {
-            let message = format_args!("too many groups (limit {GROUPS_MAX}): leave one first");
-            return Err(Error::new("group/full", Fault::RefusedByBound, message));
         }
         if let Some(url) = &ticket.url {
             let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);

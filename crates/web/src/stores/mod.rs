@@ -39,6 +39,9 @@ pub(crate) const QUEUE_DEFAULT_BYTES: u64 = 128 << 20;
 
 const _: () = assert!(QUEUE_DEFAULT_BYTES / 2 > delivery::BODY_MAX_BYTES as u64);
 
+/// The most groups of a tab, which holds their posts in memory.
+pub(crate) const GROUPS_MAX: usize = 32;
+
 /// How much of each group a tab keeps. Older posts are evicted here, and stay with the hosts.
 const GROUP_RETENTION: Retention = Retention {
     entries: 16_384,
@@ -207,6 +210,12 @@ impl Stores {
             Input::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
             Input::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
             Input::Heard(Heard::Said { to, result }) => self.groups.handle_said(to, result, now),
+            Input::Groups(id, groups::Ask::Join { .. })
+                if self.groups.numbers().groups >= GROUPS_MAX =>
+            {
+                let full = groups::Effect::Answer(id, Err(groups::GroupsError::Full));
+                self.outputs.push_back(Output::Groups(full));
+            }
             Input::Groups(id, ask) => self.groups.ask(id, ask, now),
             Input::References(Commit { id, changes }) => {
                 let rows = changes.into_iter().map(|it| (it.key, it.value));

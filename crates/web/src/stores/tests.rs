@@ -118,3 +118,33 @@ fn a_row_of_an_unknown_table_is_reported_as_damage() {
         assert!(matches!(restored, Err(StoreError::Damaged { .. })));
     }
 }
+
+#[test]
+fn a_tab_joins_no_more_groups_than_its_limit() {
+    let mut database = Database::default();
+    let mut stores = database.open(1);
+    for number in 0..=GROUPS_MAX {
+        let ticket = groups::GroupTicket {
+            network: NetworkId(1),
+            group: overlane_core::group::GroupId([number as u8; 32]),
+            owner: Did([2; 20]),
+            revision: 1,
+            hosts: vec![Did([2; 20])],
+            name: number.to_string(),
+            url: None,
+        };
+        let join = groups::Ask::Join { ticket, name: None };
+        let outputs = database.round(
+            &mut stores,
+            Input::Groups(groups::AskId(number as u64), join),
+        );
+        let is_full = |output: &Output| {
+            matches!(
+                output,
+                Output::Groups(groups::Effect::Answer(_, Err(groups::GroupsError::Full)))
+            )
+        };
+        assert_eq!(outputs.iter().any(is_full), number == GROUPS_MAX);
+    }
+    assert_eq!(stores.groups.numbers().groups, GROUPS_MAX);
+}
