@@ -115,7 +115,7 @@ export function showEntry(entry, unread = false) {
   }
   const time = new Date(entry.timeMs).toLocaleString([], { dateStyle: "short", timeStyle: "short" });
   const state = entry.outcome?.replace("_", ", ") ?? "waiting";
-  /** @type {HTMLElement} */ (row.lastChild).textContent = entry.own ? `You · ${time} · ${state}` : `${short(entry.peer)} · ${time}`;
+  /** @type {HTMLElement} */ (row.lastChild).textContent = entry.own ? `You · ${time} · ${state}` : time;
   if (entry.peer === selected && !row.isConnected) {
     const log = element("log");
     const following = entry.own || log.scrollHeight - log.scrollTop - log.clientHeight < 40;
