@@ -21,17 +21,17 @@ export function launch() {
 }
 
 /**
- * Sends SIGKILL to every process that runs pages. The PID namespace contains no other browser.
+ * Sends SIGKILL to every process of the browser that runs pages.
+ * @param {Browser} browser
  */
-export function killTabs() {
+export function killTabs(browser) {
   let killed = 0;
   for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
     try {
+      const group = Number(readFileSync(`/proc/${pid}/stat`, "utf8").split(") ").at(-1)?.split(" ")[2]);
       const command = readFileSync(`/proc/${pid}/cmdline`, "utf8").replaceAll("\0", " ");
-      const runsPages = FIREFOX
-        ? readFileSync(`/proc/${pid}/comm`, "utf8").startsWith("Isolated Web")
-        : command.includes("--type=renderer");
-      if (runsPages && process.kill(Number(pid), "SIGKILL")) killed += 1;
+      const runsPages = FIREFOX ? /-contentproc .* tab *$/.test(command) : command.includes("--type=renderer");
+      if (group === browser.process()?.pid && runsPages && process.kill(Number(pid), "SIGKILL")) killed += 1;
     } catch {
       // The process has already exited.
     }
@@ -53,7 +53,8 @@ export class Tab {
     page.setDefaultTimeout(TIMEOUT_MS * 0.75);
     page.on("console", (message) => (this.log += `${message.text()}\n`));
     page.on("pageerror", (error) => {
-      this.uncaught.push(error);
+      // Firefox reports its own ICE diagnostics as page errors.
+      if (!String(error).includes("WebRTC: ICE failed")) this.uncaught.push(error);
       this.log += `uncaught: ${error instanceof Error ? error.stack : error}\n`;
     });
     // Puppeteer reports a killed tab as an error event.

@@ -1,7 +1,9 @@
 // After each fault the node recovers or gives a clear error, and loses nothing that it acknowledged.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { join } from "node:path";
 import { serve } from "../example/server.mjs";
 import { killTabs } from "./browser.mjs";
@@ -11,6 +13,10 @@ import { MOUNTS, randomFile, sha256 } from "./world.mjs";
 
 /** @import { Tab } from "./browser.mjs" */
 /** @import { Daemon } from "./daemon.mjs" */
+/** @import { World } from "./world.mjs" */
+
+/** More than a sender transmits before it waits for an acknowledgement. */
+const TRANSFER_BYTES = 6_000_000;
 
 /**
  * A fork is one sequence number signed for two transactions. Also checks that neither queue holds an extra message.
@@ -71,7 +77,7 @@ export default [
           onProgress = () => {
             if (accepted < goal || idsByText.size < goal) return;
             onProgress = () => {};
-            if (!last) killTabs();
+            if (!last) killTabs(world.browser);
             resolve(undefined);
           };
         });
@@ -112,52 +118,57 @@ export default [
       await assertNoForkOrDuplicate(tab, daemon);
     },
   },
-  {
-    name: "a reload and a kill in mid-transfer",
+  ...["reload", "kill"].map((fault) => ({
+    name: `a ${fault} in mid-transfer`,
     core: true,
+    /** @param {World} world */
     async run(world) {
       const { daemon, tab } = await world.pair();
-      const { path, digest } = randomFile("film.mp4", 6_000_000);
-      const sending = daemon.json("send", tab.did, "--file", path, "--wait", "0");
-      const sent = await tab.run(async (node, to) => {
-        const body = Uint8Array.from({ length: 6_000_000 }, (_, n) => n % 251);
-        const digest = await window.sha256(body);
-        const { id } = await node.send(to, body, { fileName: "upload" });
-        return { id, digest };
-      }, daemon.did);
-      /** @param {number} bytes */
-      const passes = async (bytes) => {
-        const status = await tab.run(async (node, id, bytes) => {
-          for (;;) {
-            const status = await node.sendStatus(id);
-            if (status.final || (status.ackedBytes ?? 0) > bytes) return status;
-            await new Promise((resolve) => setTimeout(resolve, 2));
-          }
-        }, sent.id, bytes);
-        assert.equal(status.final, false, "the transfer ended before the fault");
-        return status.ackedBytes ?? 0;
-      };
-      const progress = await passes(0);
-      await tab.page.reload();
-      await tab.open("tab", { wait: true });
-      await passes(progress);
-      killTabs();
-      await tab.close();
+      const download = randomFile("download", TRANSFER_BYTES);
+      const upload = Uint8Array.from({ length: TRANSFER_BYTES }, (_, n) => n % 251);
+      // The page reports its progress in a synchronous request, so the transfer stands still until the fault.
+      const trigger = createServer().listen(0, "127.0.0.1");
+      world.defer(() => trigger.close().closeAllConnections());
+      await once(trigger, "listening");
+      const sending = daemon.json("send", tab.did, "--file", download.path, "--wait", "0");
+      const reported = once(trigger, "request");
+      await tab.run(async (node, to, length, port) => {
+        const { id } = await node.send(to, Uint8Array.from({ length }, (_, n) => n % 251), { fileName: "upload" });
+        const timer = setInterval(async () => {
+          const { final, ackedBytes } = await node.sendStatus(id);
+          if (window.kept || !(final || ackedBytes)) return;
+          clearInterval(timer);
+          window.kept = new XMLHttpRequest();
+          window.kept.open("GET", `http://127.0.0.1:${port}/${final ? "finished" : "partial"}`, false);
+          window.kept.send();
+          location.reload();
+        }, 2);
+      }, daemon.did, TRANSFER_BYTES, /** @type {import("node:net").AddressInfo} */ (trigger.address()).port);
+      const [request, response] = await reported;
+      assert.equal(request.url, "/partial");
 
-      const reopened = await world.tab("tab", { wait: true });
+      let reopened = tab;
+      if (fault === "kill") {
+        killTabs(world.browser);
+        await tab.close();
+        reopened = await world.page();
+      } else {
+        await Promise.all([tab.page.waitForNavigation(), response.setHeader("access-control-allow-origin", "*").end()]);
+      }
+      await reopened.open("tab", { wait: true });
       const received = await reopened.run(async (node) => {
         const message = await node.receive();
         await message.ack();
         return window.sha256(message.body);
       });
-      assert.equal(received, digest);
+      assert.equal(received, download.digest);
       const folder = scratch();
       await daemon.text(["recv", "--count", "1", "--save", folder]);
-      assert.equal(sha256(readFileSync(join(folder, "upload"))), sent.digest);
+      assert.equal(sha256(readFileSync(join(folder, "upload"))), sha256(upload));
       await sending;
       await assertNoForkOrDuplicate(reopened, daemon);
     },
-  },
+  })),
   {
     name: "a frozen tab wakes",
     async run(world) {

@@ -22,23 +22,32 @@ if (selected.length === 0) {
 // A test that fails leaves calls behind, which reject when its tabs close.
 process.on("unhandledRejection", (error) => console.error(`note: a pending call failed: ${error}`));
 
-const browser = await launch();
-console.log(await browser.version());
+/** Tests spend much of their time waiting for timeouts and disks, so several browsers share them. */
+const BROWSERS = Math.min(Number(process.env.BROWSERS ?? 3), selected.length);
+const pending = selected.values();
 let failed = 0;
-for (const { name, run } of selected) {
-  const start = performance.now();
-  const world = await World.create(browser);
-  try {
-    const timeout = sleep(TIMEOUT_MS, undefined, { ref: false }).then(() => "timed out");
-    if ((await Promise.race([run(world), timeout])) === "timed out") throw new Error("timed out");
-    world.verify();
-    console.log(`ok ${name} (${((performance.now() - start) / 1000).toFixed(1)} s)`);
-  } catch (error) {
-    failed += 1;
-    console.log(`FAILED ${name}\n`, error, `\n${world.logs()}`);
+
+/** @param {number} index */
+async function runTests(index) {
+  const browser = await launch();
+  if (index === 0) console.log(await browser.version());
+  for (const { name, run } of pending) {
+    const start = performance.now();
+    const world = await World.create(browser);
+    try {
+      const timeout = sleep(TIMEOUT_MS, "timed out", { ref: false });
+      if ((await Promise.race([run(world), timeout])) === "timed out") throw new Error("timed out");
+      world.verify();
+      console.log(`ok ${name} (${((performance.now() - start) / 1000).toFixed(1)} s)`);
+    } catch (error) {
+      failed += 1;
+      console.log(`FAILED ${name}\n`, error, `\n${world.logs()}`);
+    }
+    await world.end();
   }
-  await world.end();
+  await browser.close();
 }
-await browser.close();
+
+await Promise.all(Array.from({ length: BROWSERS }, (_, index) => runTests(index)));
 console.log(`peer: ${selected.length - failed} passed, ${failed} failed`);
 process.exit(failed > 0 ? 1 : 0);
