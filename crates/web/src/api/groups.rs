@@ -56,7 +56,7 @@ impl WebNode {
             let from = options.get("from").optional(Arg::number)?.unwrap_or(0);
             let limit = options.get("limit").optional(Arg::number)?;
             let wait = options.get("wait").optional(Arg::flag)? == Some(true);
-            let range = (from, limit.unwrap_or(PAGE_MAX).max(1));
+            let range = (from, limit.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX));
             Ok((Arg("group", group).group()?, range, wait))
         };
         self.promise((args(), signal), async |node, (group, range, wait)| {

@@ -9,7 +9,7 @@ use overlane_peer::{Keeper, Now};
 
 use super::{Driver, Event, Node};
 use crate::error::{Error, Result};
-use crate::stores::{GROUPS_MAX, Input};
+use crate::stores::{GROUPS_MAX, Input, POSTS_PER_STEP};
 
 impl Driver {
     pub(super) fn do_group_effect(&mut self, effect: Effect, now: Now) {
@@ -107,17 +107,35 @@ impl Node {
                 driver.group_readers.retain(|it| !it.1.is_canceled());
                 driver.group_readers.push((group, reply));
             });
+            let page = self.read_page(group, (from, most), wait).await?;
+            if !wait || !page.posts.is_empty() {
+                return Ok(page);
+            }
+            self.answer(changed).await?;
+        }
+    }
+
+    /// Reads in steps, so that no task of the page is long.
+    async fn read_page(
+        &self,
+        group: GroupId,
+        (from, most): (u64, usize),
+        complete: bool,
+    ) -> Result<Page> {
+        let (mut posts, mut next) = (Vec::new(), Some(from));
+        while let Some(from) = next.filter(|_| posts.len() < most) {
             let read = Ask::Read {
                 group,
                 from,
-                most,
-                complete: wait,
+                most: POSTS_PER_STEP.min(most - posts.len()),
+                complete,
             };
-            match self.ask_groups(read).await? {
-                Reply::Page(page) if wait && page.posts.is_empty() => self.answer(changed).await?,
-                Reply::Page(page) => return Ok(page),
-                _ => return Err(Error::closed()),
-            }
+            let Reply::Page(step) = self.ask_groups(read).await? else {
+                return Err(Error::closed());
+            };
+            posts.extend(step.posts);
+            next = step.next;
         }
+        Ok(Page { posts, next })
     }
 }

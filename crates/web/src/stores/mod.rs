@@ -17,11 +17,12 @@ use bytes::Bytes;
 use overlane_core::identity::Signer;
 use overlane_core::store::StoreError;
 use overlane_core::transaction::Message;
+use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Did, Fault, TransactionDigest};
 use overlane_delivery::{
     self as delivery, Changes, MessageId, QueueLimits, Queues, Request, RequestId,
 };
-use overlane_peer::groups::{self, Groups, Own};
+use overlane_peer::groups::{self, Groups, Own, Said};
 use overlane_peer::inbox::{Keeper, Told, Work};
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::{Commit, CommitId};
@@ -49,12 +50,17 @@ const GROUP_RETENTION: Retention = Retention {
     ..Retention::GROUP
 };
 
+/// Posts that are stored or read in one step. Each costs a signature check.
+pub(crate) const POSTS_PER_STEP: usize = 16;
+
 /// An input of the next round.
 pub(crate) enum Input {
     Queues(delivery::Input),
     Request(RequestId, Request),
     Mail(Work),
     Heard(Heard),
+    /// Some of the frames of a groups message from this node, and whether they are its last.
+    Frames(Did, Vec<u8>, bool),
     Groups(groups::AskId, groups::Ask),
     References(Commit),
     /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
@@ -91,6 +97,8 @@ pub(crate) struct Stores {
     inputs: VecDeque<Input>,
     /// The outputs of the latest round.
     outputs: VecDeque<Output>,
+    /// Pieces of groups messages that were handled and free no dispatch slot, because more follow.
+    unfinished: usize,
     is_writing: bool,
     /// The first round saves and reports what opening did.
     has_run: bool,
@@ -126,6 +134,7 @@ impl Stores {
             journal,
             inputs: VecDeque::new(),
             outputs: VecDeque::new(),
+            unfinished: 0,
             is_writing: false,
             has_run: false,
             is_closing: false,
@@ -181,8 +190,12 @@ impl Stores {
         let outputs = std::iter::from_fn(|| self.queues.poll_output());
         self.outputs.extend(outputs.map(Output::Queues));
         self.groups.flush(now);
-        let effects = std::iter::from_fn(|| self.groups.poll_effect());
-        self.outputs.extend(effects.map(Output::Groups));
+        while let Some(effect) = self.groups.poll_effect() {
+            match effect {
+                groups::Effect::Taken if self.unfinished > 0 => self.unfinished -= 1,
+                effect => self.outputs.push_back(Output::Groups(effect)),
+            }
+        }
         let rows = self.groups.logs().store().take_unsaved();
         self.journal.record(Table::Groups, rows);
 
@@ -200,12 +213,16 @@ impl Stores {
                 let payload = delivery.item();
                 match payload.message() {
                     Message::Application { body, .. } => {
-                        self.groups.handle_message(payload.origin(), body, now);
+                        self.handle_group_message(payload.origin(), body, now);
                     }
                     _ => self
                         .outputs
                         .push_back(Output::Groups(groups::Effect::Taken)),
                 }
+            }
+            Input::Frames(from, body, is_last) => {
+                self.unfinished += usize::from(!is_last);
+                self.groups.handle_message(from, &body, now);
             }
             Input::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
             Input::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
@@ -227,6 +244,20 @@ impl Stores {
                 self.journal.record(Table::Settings, [(name, value)]);
                 self.outputs.push_back(Output::Saved(id));
             }
+        }
+    }
+
+    /// One message can carry hundreds of posts, so it is split into inputs that fit a round.
+    fn handle_group_message(&mut self, from: Did, body: &[u8], now: Now) {
+        match from_slice(body) {
+            Ok(Said::Frames(frames)) if frames.len() > POSTS_PER_STEP => {
+                for (index, piece) in frames.chunks(POSTS_PER_STEP).rev().enumerate() {
+                    let body = to_vec(&Said::Frames(piece.to_vec()));
+                    self.inputs
+                        .push_front(Input::Frames(from, body, index == 0));
+                }
+            }
+            _ => self.groups.handle_message(from, body, now),
         }
     }
 

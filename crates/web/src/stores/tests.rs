@@ -148,3 +148,23 @@ fn a_tab_joins_no_more_groups_than_its_limit() {
     }
     assert_eq!(stores.groups.numbers().groups, GROUPS_MAX);
 }
+
+#[test]
+fn law_a_split_groups_message_is_taken_once_after_its_last_piece() {
+    let mut stores = Database::default().open(1);
+    let frames = vec![groups::FrameBytes(b"malformed"); 2 * POSTS_PER_STEP + 1];
+    stores.handle_group_message(Did([2; 20]), &to_vec(&Said::Frames(frames)), NOW);
+    let taken = [(); 3].map(|()| {
+        stores.round(NOW, || false);
+        stores.handle_written();
+        let outputs = std::iter::from_fn(|| stores.poll_output());
+        outputs
+            .filter(|it| matches!(it, Output::Groups(groups::Effect::Taken)))
+            .count()
+    });
+    assert_eq!(taken, [0, 0, 1]);
+    assert_eq!(
+        stores.groups.counters().malformed,
+        2 * POSTS_PER_STEP as u64 + 1
+    );
+}
