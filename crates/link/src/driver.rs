@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use overlane_core::identity::AccountKey;
+use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
 use overlane_core::lane::{
     CloseReason, PerLane, QuotaHint, SendError, Session, SessionEvent, SessionStatus,
 };
@@ -221,6 +222,10 @@ type Reserving = Pin<Box<dyn Future<Output = Option<mpsc::OwnedPermit<LinkEvent>
 
 type Sending =
     FuturesUnordered<Pin<Box<dyn Future<Output = (Class, Result<(), TransportError>)> + Send>>>;
+
+/// One PING and its PONG serve both ends, but their timers run in step, so both would send one. The
+/// end that answered the offer therefore waits this much longer.
+const PING_STAGGER: Duration = Duration::from_secs(1);
 
 /// Drives one link until it is down.
 pub(super) struct Driver {
@@ -447,6 +452,16 @@ impl Driver {
         self.link.end(DownReason::ShuttingDown);
     }
 
+    fn set_timer(&mut self, due: Instant) {
+        let late = due + PING_STAGGER;
+        if ![due, late].contains(&self.timer.deadline()) {
+            // Only the timeouts of an idle link are that far away.
+            let idle = due > Instant::now() + Duration::from_millis(HANDSHAKE_DEADLINE_MS);
+            let yields = idle && self.link.witness.is_none();
+            self.timer.as_mut().reset(if yields { late } else { due });
+        }
+    }
+
     /// Waits for one thing to happen, and tells the session.
     async fn wait(&mut self) {
         let (timeout, owes_room) = {
@@ -454,8 +469,8 @@ impl Driver {
             (session.poll_timeout(), session.owes_room())
         };
         let due = timeout.map(|ms| self.link.epoch + Duration::from_millis(ms));
-        if let Some(due) = due.filter(|due| *due != self.timer.deadline()) {
-            self.timer.as_mut().reset(due);
+        if let Some(due) = due {
+            self.set_timer(due);
         }
         let ended = self.transport_ended.is_some();
         tokio::select! {

@@ -34,7 +34,10 @@ const FRAGMENTS_MAX: usize = 4;
 /// Partly received datagrams; the oldest is evicted.
 const PARTIAL_MAX: usize = 64;
 
-/// How often a size is probed while large datagrams are sent.
+/// Only a larger datagram triggers probes, or every message of an idle node would cost 2 KB of them.
+const LARGE_BYTES: usize = 1_000;
+
+/// How often a size is probed while large datagrams are sent, or data is overdue.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How soon an unanswered probe of the size in use is repeated.
@@ -71,6 +74,8 @@ pub(crate) struct PathMtu {
     peer_tag: Tag,
     sizes: [Size; 2],
     probed: Option<Instant>,
+    /// Data is not being acknowledged, so the path may be dropping datagrams of any size.
+    pub(crate) overdue: bool,
     next_number: u16,
     partial: VecDeque<Partial>,
     reported: bool,
@@ -102,6 +107,7 @@ impl PathMtu {
             peer_tag,
             sizes: [FULL_BYTES, HALF_BYTES].map(size),
             probed: None,
+            overdue: false,
             next_number: 0,
             partial: VecDeque::new(),
             reported: false,
@@ -120,7 +126,9 @@ impl PathMtu {
         let due = match self.probed {
             None => is_dtls(datagram),
             Some(at) if self.sizes.iter().any(in_doubt) => now >= at + RETRY_INTERVAL,
-            Some(at) => datagram.len() > BASE_BYTES && now >= at + PROBE_INTERVAL,
+            Some(at) => {
+                (self.overdue || datagram.len() > LARGE_BYTES) && now >= at + PROBE_INTERVAL
+            }
         };
         if !due {
             return Vec::new();
@@ -252,7 +260,11 @@ mod tests {
             }
             assert_eq!(a.limit(), limit, "{passes}");
         }
-        assert!(a.probes(&[23; 100], now + 60 * PROBE_INTERVAL).is_empty());
+        now += 60 * PROBE_INTERVAL;
+        assert!(a.probes(&[23; 100], now).is_empty());
+        assert!(a.probes(&[23; 900], now).is_empty(), "two ring messages");
+        a.overdue = true;
+        assert_eq!(a.probes(&[0; 100], now).len(), 2);
     }
 
     #[test]

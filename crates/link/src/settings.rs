@@ -36,8 +36,8 @@ pub struct ConnectionConfig {
     pub disconnected_ms: u64,
     /// Disturbed for this long, a connection is lost.
     pub failed_ms: u64,
-    /// The time between keepalives while they go unanswered. After an answer, the next is due two
-    /// such intervals before `disconnected_ms`.
+    /// The time between keepalives while they go unanswered. After an answer, the next is sent at
+    /// least one such interval before `disconnected_ms`.
     pub keepalive_ms: u64,
     /// How often connectivity is tried while connecting.
     pub check_interval_ms: u64,
@@ -64,7 +64,7 @@ impl Default for ConnectionConfig {
 impl ConnectionConfig {
     /// How long no keepalive is needed after one was answered.
     pub(super) fn quiet(&self) -> Duration {
-        let margin_ms = self.keepalive_ms.saturating_mul(2);
+        let margin_ms = self.keepalive_ms.saturating_mul(3) / 2;
         Duration::from_millis(self.disconnected_ms.saturating_sub(margin_ms))
     }
 

@@ -289,6 +289,13 @@ impl LinkRuntime {
         *lock(&self.path) = path;
     }
 
+    /// Says whether an acknowledgement is late, which makes the path's MTU suspect.
+    pub(super) fn set_overdue(&self, overdue: bool) {
+        if let Some(mtu) = &mut lock(&self.path).mtu {
+            mtu.overdue = overdue;
+        }
+    }
+
     /// Where its datagrams go.
     pub(super) fn far_end(&self) -> FarEnd {
         self.far.clone()

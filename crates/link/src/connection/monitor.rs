@@ -18,7 +18,7 @@ use crate::socket::LinkRuntime;
 /// Time is counted in ticks, so that a suspended process does not blame the path.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Ticks without an acknowledgement until the peer's host is asked whether the socket is closed.
+/// Ticks without an acknowledgement until the path's MTU and the peer's port are probed.
 const OVERDUE_TICKS: u32 = 2;
 
 /// Ticks until a connection is reported as disturbed.
@@ -56,6 +56,7 @@ impl Monitor {
                 },
             }
             let overdue = progress.stalled_ticks >= OVERDUE_TICKS;
+            self.runtime.set_overdue(overdue);
             let silent =
                 overdue || self.state.borrow().connection == RTCPeerConnectionState::Disconnected;
             if silent && path.as_ref().is_some_and(LocalPath::was_rerouted) {

@@ -168,12 +168,11 @@ impl LinkSocket {
         {
             return false;
         }
-        if !path.keepalives.admit(route, contents, now) {
-            return false;
-        }
+        // A keepalive that is dropped still serves as the timer of the probes.
+        let needed = path.keepalives.admit(route, contents, now);
         let path = &mut *path;
         let Some(mtu) = &mut path.mtu else {
-            return true;
+            return needed;
         };
         let mut packets = mtu.probes(contents, now);
         let segment_bytes = segment_bytes.unwrap_or(contents.len());
@@ -192,7 +191,7 @@ impl LinkSocket {
         for packet in packets {
             lock(&self.outbound).extend(route.outbound(packet));
         }
-        fits
+        fits && needed
     }
 
     /// Handles a datagram, and queues what the library is to receive for it.

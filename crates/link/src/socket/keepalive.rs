@@ -10,8 +10,8 @@ use super::checks::{Binding, TransactionId};
 use crate::mtu::is_dtls;
 use crate::relay::Route;
 
-/// An end that only answers still asks this often, to renew the peer's consent (RFC 7675).
-const CONSENT_INTERVAL: Duration = Duration::from_secs(15);
+/// An end that only answers still asks this often, to renew the peer's consent (RFC 7675: 30 s).
+const CONSENT_INTERVAL: Duration = Duration::from_secs(25);
 
 #[derive(Debug, Default)]
 pub(crate) struct Keepalives {
@@ -124,12 +124,12 @@ mod tests {
         let config = ConnectionConfig::default();
         for offset_ms in [0, 1, 500, 999] {
             let sent = checks(config.quiet(), offset_ms, |_| false);
-            assert!(sent.len() <= 600 / 3, "{} of 1,200", sent.len());
+            assert!(sent.len() <= 600 / 4, "{} of 1,200", sent.len());
             let gap_ms = longest_gap_ms(sent.iter().map(|it| it.0));
             assert!(gap_ms + config.keepalive_ms <= config.disconnected_ms);
             for end in 0..2 {
                 let own = sent.iter().filter(|it| it.1 == end).map(|it| it.0);
-                assert!(longest_gap_ms(own) <= 16_000, "consent is renewed");
+                assert!(longest_gap_ms(own) <= 26_000, "consent is renewed");
             }
         }
     }
@@ -138,7 +138,7 @@ mod tests {
     fn a_peer_that_checks_every_second_is_answered_and_rarely_asked() {
         let sent = checks(Duration::ZERO, 500, |_| false);
         let of = |end| sent.iter().filter(|it| it.1 == end).count();
-        assert_eq!((of(0), of(1)), (40, 600));
+        assert_eq!((of(0), of(1)), (24, 600));
     }
 
     #[test]

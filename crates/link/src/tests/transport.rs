@@ -505,3 +505,20 @@ async fn a_missing_address_is_not_reported_as_a_busy_port() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_survives_a_path_that_starts_to_drop_medium_packets() {
+    let (a, mut b) = connected(&ConnectionConfig::default()).await;
+    a.send(Class::Application, vec![1; 600]).await;
+    b.message().await;
+    b.connection.cable().limit(548);
+    a.send(Class::Application, vec![2; 600]).await;
+    let after = loop {
+        match b.next().await {
+            TransportEvent::Disturbed(_) => {}
+            event => break event,
+        }
+    };
+    let frame = vec![2; 600].into();
+    assert_eq!(after, TransportEvent::Message(Class::Application, frame));
+}
