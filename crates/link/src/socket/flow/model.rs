@@ -22,6 +22,9 @@ const MIN_RTT_LIFETIME: Duration = Duration::from_secs(10);
 /// Allows for delayed acknowledgements and late timers. Also the length of the longest burst.
 const JITTER: Duration = Duration::from_millis(4);
 
+/// The longest gap between bunched acknowledgements that the window covers.
+const BUNCHING_MAX: Duration = Duration::from_millis(100);
+
 /// Rounds whose delivery rates are remembered.
 const RATE_ROUNDS: usize = 10;
 
@@ -83,6 +86,10 @@ pub(super) struct Model {
     /// Whether the path limited any sample of this round.
     round_saturated: bool,
     round_start: Delivered,
+    /// For each recent round, the most bytes that were acknowledged ahead of the rate.
+    bunched_bytes: [f64; RATE_ROUNDS],
+    /// Since when acknowledgements are ahead of the rate.
+    bunch_start: Delivered,
     delivered: Delivered,
     app_limited_until_bytes: u64,
     sent_packets: u64,
@@ -110,6 +117,8 @@ impl Model {
             round_rate: 0.0,
             round_saturated: false,
             round_start: delivered,
+            bunched_bytes: [0.0; RATE_ROUNDS],
+            bunch_start: delivered,
             delivered,
             app_limited_until_bytes: 0,
             sent_packets: 0,
@@ -150,14 +159,27 @@ impl Model {
         (self.pacing_bytes_per_s() * JITTER.as_secs_f64()).max(WINDOW_MIN_BYTES)
     }
 
-    /// The most bytes in flight.
+    /// The longest burst with which a sender that ran late makes up for it.
+    pub(super) fn catch_up_bytes(&self) -> f64 {
+        let bytes = self.pacing_bytes_per_s() * (self.min_rtt / 4).as_secs_f64();
+        bytes.max(self.burst_bytes())
+    }
+
+    /// The most bytes in flight. Wi-Fi and busy hosts acknowledge in bunches; a window that ran out
+    /// between them would lower the measured rate, and that in turn the window.
     pub(super) fn window_bytes(&self) -> usize {
         let (gain, floor_bytes) = match self.phase {
             Phase::Startup => (2.0, WINDOW_INITIAL_BYTES),
             Phase::Refresh => (0.5, WINDOW_MIN_BYTES),
             Phase::Drain | Phase::Cruise | Phase::Probe => (1.5, WINDOW_MIN_BYTES),
         };
-        (gain * self.path_bytes()).max(floor_bytes) as usize
+        let bunched = self
+            .bunched_bytes
+            .iter()
+            .filter(|_| self.phase != Phase::Refresh);
+        let bunched = bunched.copied().fold(0.0, f64::max);
+        let bunched = bunched.min(self.rate() * BUNCHING_MAX.as_secs_f64());
+        (gain * self.path_bytes() + bunched).max(floor_bytes) as usize
     }
 
     pub(super) fn on_sent(&mut self, flight_bytes: usize, now: Instant) -> Stamp {
@@ -172,7 +194,7 @@ impl Model {
         }
     }
 
-    /// The sender could send, but has nothing.
+    /// The sender sends less than it could: it has nothing, or ran late.
     pub(super) fn on_idle(&mut self, flight_bytes: usize) {
         self.app_limited_until_bytes = self.delivered.bytes + flight_bytes as u64;
     }
@@ -183,8 +205,15 @@ impl Model {
     }
 
     pub(super) fn on_delivered(&mut self, bytes: usize, now: Instant) {
-        self.delivered.bytes += bytes as u64;
         self.delivered.at = now;
+        let expected = self.rate() * (now - self.bunch_start.at).as_secs_f64();
+        let ahead = (self.delivered.bytes - self.bunch_start.bytes) as f64 - expected;
+        if ahead <= 0.0 {
+            self.bunch_start = self.delivered;
+        }
+        let [bunched, ..] = &mut self.bunched_bytes;
+        *bunched = bunched.max(ahead.max(0.0) + bytes as f64);
+        self.delivered.bytes += bytes as u64;
     }
 
     pub(super) fn on_round_trip(&mut self, sent_at: Instant, now: Instant) {
@@ -248,6 +277,9 @@ impl Model {
             self.rates.truncate(RATE_ROUNDS - 1);
             self.rates.push_front(round_rate);
         }
+        self.bunched_bytes.rotate_right(1);
+        let [bunched, ..] = &mut self.bunched_bytes;
+        *bunched = 0.0;
         let tolerated = LOSS_TOLERATED_PACKETS + self.sent_packets * LOSS_TOLERATED_PERCENT / 100;
         let congested = self.lost_packets > tolerated;
         if congested || self.sent_packets >= LOSS_SAMPLE_PACKETS {
@@ -259,6 +291,7 @@ impl Model {
         let average = (self.delivered.bytes - start.bytes) as f64 / (now - start.at).as_secs_f64();
         self.rates = [average.max(BACKOFF * rate).min(rate)].into();
         (self.backed_off_at, self.reference_rate) = (now, rate);
+        self.bunch_start = self.delivered;
         self.enter(Phase::Drain);
     }
 

@@ -48,6 +48,8 @@ pub(super) struct Sender {
     credit_bytes: f64,
     credited_at: Instant,
     paused_until: Option<Instant>,
+    /// Whether the last poll found the pacer exhausted with packets waiting.
+    pacer_limited: bool,
 }
 
 #[derive(Debug)]
@@ -78,6 +80,7 @@ impl Sender {
             active_at: now,
             credited_at: now,
             paused_until: None,
+            pacer_limited: false,
         }
     }
 
@@ -149,14 +152,17 @@ impl Sender {
         if self.probe_due().is_some_and(|due| due <= now) {
             return self.probe(now);
         }
-        if self.paused_until.is_some() || self.flight_bytes >= self.model.window_bytes() {
+        if self.paused_until.is_some() {
+            return None;
+        }
+        if self.flight_bytes >= self.model.window_bytes() {
+            self.pacer_limited = false;
             return None;
         }
         let rate = self.model.pacing_bytes_per_s();
-        let earned = rate * (now - self.credited_at).as_secs_f64();
-        self.credit_bytes = (self.credit_bytes + earned).min(self.model.burst_bytes());
-        self.credited_at = now;
+        self.earn_credit(rate, now);
         if self.credit_bytes < 0.0 {
+            self.pacer_limited = self.has_waiting();
             let wait = Duration::try_from_secs_f64(-self.credit_bytes / rate).unwrap_or_default();
             self.paused_until = Some(now + wait.max(PACING_INTERVAL));
             return None;
@@ -175,10 +181,27 @@ impl Sender {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let waits = !self.unsent.is_empty() || !self.lost.is_empty();
-        let pause = self.paused_until.filter(|_| waits);
+        let pause = self.paused_until.filter(|_| self.has_waiting());
         let due = [pause, self.loss_due(), self.probe_due()];
         due.into_iter().flatten().min()
+    }
+
+    fn has_waiting(&self) -> bool {
+        !self.unsent.is_empty() || !self.lost.is_empty()
+    }
+
+    fn earn_credit(&mut self, rate: f64, now: Instant) {
+        let credit = self.credit_bytes + rate * (now - self.credited_at).as_secs_f64();
+        self.credited_at = now;
+        if !std::mem::take(&mut self.pacer_limited) {
+            self.credit_bytes = credit.min(self.model.burst_bytes().max(self.credit_bytes));
+            return;
+        }
+        self.credit_bytes = credit.min(self.model.catch_up_bytes());
+        if self.credit_bytes < credit {
+            // The timer fired late, which is not the path's fault.
+            self.model.on_idle(self.flight_bytes);
+        }
     }
 
     fn transmit_new(&mut self, now: Instant) -> Option<Vec<u8>> {

@@ -37,6 +37,8 @@ struct Path {
     loss_percent: u64,
     /// Packets are delayed by up to this much more, which reorders them.
     jitter_ms: u64,
+    /// How long each end does not run, out of every 50 ms.
+    busy_ms: u32,
 }
 
 const WIDE: Path = Path {
@@ -45,6 +47,7 @@ const WIDE: Path = Path {
     queue_ms: 50,
     loss_percent: 0,
     jitter_ms: 0,
+    busy_ms: 0,
 };
 
 const NARROW: Path = Path {
@@ -122,10 +125,13 @@ impl Simulation {
     fn run(&mut self, ms: u32) -> Figures {
         let (mut figures, before) = (Figures::default(), self.delivered);
         let (mut packets, mut overflows) = (0, 0);
-        for _ in 0..ms {
+        for tick in 0..ms {
             self.now += TICK;
             let now = self.now;
             for side in 0..2 {
+                if (tick + 20 * side as u32) % 50 < self.path.busy_ms {
+                    continue;
+                }
                 let mut arrived = false;
                 while self.wires[1 - side].front().is_some_and(|it| it.0 <= now) {
                     let (_, packet) = self.wires[1 - side].pop_front().unwrap();
@@ -221,6 +227,16 @@ fn sim_the_rate_follows_the_path_down_and_up_and_survives_an_outage() {
 }
 
 #[test]
+fn sim_ends_that_often_run_late_keep_most_of_the_rate() {
+    let mut simulation = Simulation::new(NARROW, 1);
+    simulation.run(1_000);
+    simulation.path.busy_ms = 20;
+    simulation.run(4_000);
+    let figures = simulation.run(1_000);
+    assert!(figures.share > 0.6, "{figures:?}");
+}
+
+#[test]
 fn sim_heavy_loss_counts_as_congestion() {
     let mut simulation = Simulation::new(NARROW, 3);
     simulation.run(1_000);
@@ -307,7 +323,7 @@ proptest! {
         (loss_percent, jitter_ms) in (0..30_u64, 0..30_u64),
         (records, seed) in (1..300_u64, any::<u64>()),
     ) {
-        let path = Path { mbit, rtt_ms, queue_ms, loss_percent, jitter_ms };
+        let path = Path { mbit, rtt_ms, queue_ms, loss_percent, jitter_ms, ..WIDE };
         let mut simulation = Simulation::new(path, seed);
         simulation.records = records;
         let done = (0..200).any(|_| {
