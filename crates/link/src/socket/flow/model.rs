@@ -187,10 +187,13 @@ impl Model {
             (self.delivered.at, self.delivered.sent_at) = (now, now);
         }
         self.sent_packets += 1;
+        // Startup's window may exceed the lanes' credit. It would then never end, and keep a queue.
+        let overfull = self.phase == Phase::Startup
+            && flight_bytes as f64 > (1.25 * self.path_bytes()).max(WINDOW_INITIAL_BYTES);
         Stamp {
             sent_at: now,
             delivered: self.delivered,
-            app_limited: self.delivered.bytes <= self.app_limited_until_bytes,
+            app_limited: !overfull && self.delivered.bytes <= self.app_limited_until_bytes,
         }
     }
 

@@ -237,6 +237,21 @@ fn sim_ends_that_often_run_late_keep_most_of_the_rate() {
 }
 
 #[test]
+fn sim_startup_ends_although_credit_limits_the_sender() {
+    let mut simulation = Simulation::new(WIDE, 1);
+    for _ in 0..1_500 {
+        simulation.records = simulation.delivered + 1_000;
+        simulation.run(1);
+    }
+    // 8 ms at the path's rate are 200 kB, and at startup's pace 550 kB.
+    let backlog_bytes = simulation.ends[0].sender.backlog_max_bytes();
+    assert!(
+        (140_000..350_000).contains(&backlog_bytes),
+        "{backlog_bytes}"
+    );
+}
+
+#[test]
 fn sim_heavy_loss_counts_as_congestion() {
     let mut simulation = Simulation::new(NARROW, 3);
     simulation.run(1_000);
