@@ -64,6 +64,7 @@ impl Driven {
             receipts: BTreeMap::new(),
             next_ask: 0,
             refs: Hands::new(refs),
+            roles: crate::runtime::roles::RoleWatch::default(),
             mail: MailHands::default(),
             neighbours: Neighbours::default(),
             keeping: None,
