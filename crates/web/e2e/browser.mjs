@@ -53,8 +53,8 @@ export class Tab {
     page.setDefaultTimeout(TIMEOUT_MS * 0.75);
     page.on("console", (message) => (this.log += `${message.text()}\n`));
     page.on("pageerror", (error) => {
-      // Firefox reports its own ICE diagnostics as page errors.
-      if (!String(error).includes("WebRTC: ICE failed")) this.uncaught.push(error);
+      // Firefox reports its own connection diagnostics as page errors.
+      if (!/WebRTC: ICE failed|connection to (the server at )?ws:/.test(String(error))) this.uncaught.push(error);
       this.log += `uncaught: ${error instanceof Error ? error.stack : error}\n`;
     });
     // Puppeteer reports a killed tab as an error event.
