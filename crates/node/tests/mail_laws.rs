@@ -575,7 +575,7 @@ fn law_an_idle_node_with_four_links_sends_little_and_rarely_writes() {
     mesh.run_for(10 * MINUTE_MS);
     let after = totals(&mut mesh);
     let (frames, writes) = ((after.0 - before.0) / 5, (after.1 - before.1) / 5);
-    assert!((100..=220).contains(&frames), "{frames} frames a node");
+    assert!((100..=200).contains(&frames), "{frames} frames a node");
     assert!(writes <= 4, "{writes} writes a node");
     for index in 0..5 {
         assert_eq!(mesh.peer(index).ring().unwrap().linked().len(), 4);

@@ -46,8 +46,9 @@ pub(super) const SELF_CHECK_ROUNDS: u64 = 2;
 /// Rounds without a change after which a node is at rest, if it has every link that it needs.
 pub(super) const REST_AFTER_ROUNDS: u32 = 6;
 
-/// Rounds between two lookups of a known finger, at rest. A stale finger only lengthens routes.
-pub(super) const FINGER_REST_ROUNDS: u64 = 4;
+/// Rounds between two lookups of a known finger, and of this node's own place, at rest. A stale
+/// finger only lengthens routes, and a new link leads to the second lookup at once.
+pub(super) const REST_LOOKUP_ROUNDS: u64 = 4;
 
 /// Nodes that were named and did not answer, remembered so that they are not asked again at once.
 pub const SILENT_MAX: usize = 64;
@@ -94,3 +95,4 @@ const _: () = assert!(OWN_REQUESTS < REQUESTS_MAX);
 const _: () = assert!(REQUEST_MS * (NEIGHBOUR_TRIES as u64) < STABILISE_MS);
 const _: () = assert!(LOOKUP_STEPS_MAX <= HOP_BUDGET_MAX);
 const _: () = assert!(STABILISE_QUICK_MS > 0 && STABILISE_QUICK_MS / JITTER_PART > 0);
+const _: () = assert!(REST_LOOKUP_ROUNDS.is_multiple_of(SELF_CHECK_ROUNDS));

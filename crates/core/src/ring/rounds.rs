@@ -7,7 +7,7 @@
 //! Source: protocol decision 7, failure story 23.
 
 use super::bounds::{
-    CANDIDATES_PER_ROUND, FINGER_REST_ROUNDS, NEIGHBOUR_TRIES, REQUEST_MS, REST_AFTER_ROUNDS,
+    CANDIDATES_PER_ROUND, NEIGHBOUR_TRIES, REQUEST_MS, REST_AFTER_ROUNDS, REST_LOOKUP_ROUNDS,
     SELF_CHECK_ROUNDS, SILENT_MAX, SILENT_MS, STABILISE_MS, STABILISE_QUICK_MS, SUCCESSORS_KEPT,
 };
 use super::error::RingRefusal;
@@ -56,9 +56,10 @@ impl Ring {
             (Some(_), _) => {
                 self.refresh(now_ms);
                 self.check_predecessor(now_ms);
-                let due = self.rounds.number.is_multiple_of(FINGER_REST_ROUNDS);
-                self.look_for_finger(due || !self.is_at_rest(), now_ms);
-                let check = self.rounds.number.is_multiple_of(SELF_CHECK_ROUNDS);
+                let due =
+                    self.rounds.number.is_multiple_of(REST_LOOKUP_ROUNDS) || !self.is_at_rest();
+                self.look_for_finger(due, now_ms);
+                let check = due && self.rounds.number.is_multiple_of(SELF_CHECK_ROUNDS);
                 if let (true, Some(contact)) = (check, contact) {
                     self.look_for_itself(contact, now_ms);
                 }

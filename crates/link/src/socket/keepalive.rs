@@ -44,12 +44,16 @@ impl Keepalives {
             return true;
         }
         let within = |at: Option<Instant>, span| at.is_some_and(|at| now < at + span);
+        // An end whose consent is about to need a check takes the next turn, so that it needs no extra one.
+        let quiet = match within(self.consented, CONSENT_INTERVAL.saturating_sub(self.quiet)) {
+            true => self.quiet,
+            false => self.quiet * 3 / 4,
+        };
         match Binding::of(datagram) {
             // The library answers only authenticated checks, so a forged one suppresses nothing.
             Some(Binding::Response(_)) => self.exchanged = Some(now),
             Some(Binding::Request(_))
-                if within(self.exchanged, self.quiet)
-                    && within(self.consented, CONSENT_INTERVAL) =>
+                if within(self.exchanged, quiet) && within(self.consented, CONSENT_INTERVAL) =>
             {
                 return false;
             }
@@ -124,7 +128,7 @@ mod tests {
         let config = ConnectionConfig::default();
         for offset_ms in [0, 1, 500, 999] {
             let sent = checks(config.quiet(), offset_ms, |_| false);
-            assert!(sent.len() <= 600 / 4, "{} of 1,200", sent.len());
+            assert!(sent.len() <= 135, "{} of 1,200", sent.len());
             let gap_ms = longest_gap_ms(sent.iter().map(|it| it.0));
             assert!(gap_ms + config.keepalive_ms <= config.disconnected_ms);
             for end in 0..2 {
