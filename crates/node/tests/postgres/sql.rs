@@ -6,7 +6,7 @@ use overlane_storage_postgres::Session;
 use overlane_storage_postgres::testkit::TestDatabase;
 use serde_json::Value;
 
-use super::{becomes, eventually};
+use super::{becomes, eventually, ok};
 use crate::support::{Daemon, Place, Running};
 
 const OFFLINE: &str = "0909090909090909090909090909090909090909";
@@ -26,14 +26,21 @@ struct Service {
     database: TestDatabase,
 }
 
-fn texts(place: &Place, args: &[&str], field: &str) -> Vec<String> {
-    let answer = place.overlane(args.iter().chain(&["--json"]));
-    assert_eq!(answer.code, 0, "{answer:?}");
-    let text = |line| {
-        let line: Value = serde_json::from_str(line).expect("JSON");
-        line[field].as_str().expect("the field").to_owned()
-    };
-    answer.out.lines().map(text).collect()
+/// The ids in the `outbox` or the `queue`.
+fn listed(place: &Place, queue: &str) -> Vec<String> {
+    let list = ok(place, &format!("{queue} list --json")).json();
+    let id = |message: &Value| message["id"].as_str().expect("an id").to_owned();
+    list["messages"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(id)
+        .collect()
+}
+
+fn recv(place: &Place, count: usize) -> Vec<String> {
+    let received = ok(place, &format!("recv --count {count} --timeout 90s"));
+    received.out.lines().map(str::to_owned).collect()
 }
 
 impl Peer {
@@ -50,15 +57,7 @@ impl Peer {
     }
 
     fn wait_delivered(&self) {
-        eventually(|| texts(&self.place, &["outbox", "list"], "id").is_empty());
-    }
-
-    fn recv(&self, count: usize) -> Vec<String> {
-        texts(
-            &self.place,
-            &["recv", "--count", &count.to_string(), "--timeout", "90s"],
-            "text",
-        )
+        eventually(|| listed(&self.place, "outbox").is_empty());
     }
 }
 
@@ -164,7 +163,7 @@ fn crash_between_moving_and_acknowledging_repeats_no_message() {
         service.start(&[&peer], &[]);
         peer.send(&service, "jobs", "moved\nwaiting\n");
         peer.wait_delivered();
-        let id = texts(&service.place, &["queue", "list"], "id").remove(0);
+        let id = listed(&service.place, "queue").remove(0);
         service.stop();
         let moved = format!(
             "SELECT overlane_node.sql_route('{{jobs}}', 5);
@@ -177,10 +176,7 @@ fn crash_between_moving_and_acknowledging_repeats_no_message() {
             assert_eq!(service.consume(1), ["waiting"]);
         } else {
             service.start(&[], &[]);
-            assert_eq!(
-                texts(&service.place, &["recv", "--count", "1"], "text"),
-                ["waiting"]
-            );
+            assert_eq!(recv(&service.place, 1), ["waiting"]);
         }
     }
 }
@@ -202,7 +198,7 @@ fn crash_between_submitting_and_recording_repeats_no_send_and_a_late_commit_is_n
     service.start(&[&peer], &[]);
     assert_eq!(service.outcome(&early), "delivered");
     slow.batch("COMMIT").expect("a commit");
-    assert_eq!(peer.recv(2), ["early", "late"]);
+    assert_eq!(recv(&peer.place, 2), ["early", "late"]);
 }
 
 #[test]
@@ -257,7 +253,7 @@ fn an_application_learns_how_each_send_ended() {
         ]
     );
     assert!(outcomes[4].starts_with("expired"), "{outcomes:?}");
-    assert_eq!(peer.recv(3), ["first", "second", "third"]);
+    assert_eq!(recv(&peer.place, 3), ["first", "second", "third"]);
     assert!(service.holds("SELECT count(*) = 4 FROM overlane.failed_sends()"));
 
     // The outcome of a send that is in the outbox is still recorded after a restart.
@@ -297,7 +293,7 @@ fn a_full_outbox_refuses_sends_to_its_destination_until_it_drains() {
         0
     );
     let expected: Vec<_> = (1..=200).map(|number| format!("{number:<1000}")).collect();
-    assert!(peer.recv(200) == expected);
+    assert!(recv(&peer.place, 200) == expected);
     eventually(|| !service.holds("EXISTS (SELECT FROM overlane_node.sql_congested)"));
 }
 

@@ -106,8 +106,12 @@ impl Link {
                 (backoff, reported) = (BACKOFF_MIN, None);
             }
             if reported.as_ref() != Some(&error) {
-                let code = error.code();
-                tracing::warn!(worker = name, code, %error, "the SQL bridge is interrupted; retrying");
+                // The failed store may be a table of the bridge, and not the queues.
+                let (code, cause) = match &error {
+                    DeliveryError::StoreFailed(cause) => (cause.code(), cause.to_string()),
+                    other => (other.code(), other.to_string()),
+                };
+                tracing::warn!(worker = name, code, %cause, "the SQL bridge is interrupted; retrying");
                 reported = Some(error);
             }
             thread::sleep(backoff);
