@@ -41,7 +41,7 @@ fn unsigned(row: &Row, index: usize) -> Stored<u64> {
     Ok(u64::try_from(column::<i64>(row, index)?).unwrap_or_default())
 }
 
-fn ids(rows: &[Row]) -> Stored<Vec<MessageId>> {
+pub(crate) fn ids(rows: &[Row]) -> Stored<Vec<MessageId>> {
     rows.iter().map(|row| parsed(row, 0)).collect()
 }
 

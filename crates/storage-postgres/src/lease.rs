@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::database::{locked, single};
 use crate::session::until_ended;
-use crate::{Cause, Database, Purpose, Session, State, Writer};
+use crate::{Cause, Database, Params, Purpose, Session, State, Writer};
 
 pub(crate) const LEASE_TTL_MS: i64 = 5_000;
 
@@ -134,7 +134,17 @@ impl Lease {
     pub fn set_state(&self, state: State, note: &str) -> Result<(), StoreError> {
         let sql = "UPDATE overlane_node.node SET state = $1, state_note = $2";
         let mut writer = self.writer("state")?;
-        writer.commit(&[(sql, &[&state.name(), &note])]).map(drop)
+        // No node would take a send from a database that it has left.
+        let allow = "ALTER TABLE IF EXISTS overlane_node.sql_sends
+            DROP CONSTRAINT IF EXISTS the_node_has_left_this_database";
+        let forbid = "ALTER TABLE overlane_node.sql_sends
+            ADD CONSTRAINT the_node_has_left_this_database CHECK (state <> 'pending')";
+        let update: Params<'_> = &[&state.name(), &note];
+        match state {
+            State::Moved => writer.write(&[(sql, update), (allow, &[]), (forbid, &[])]),
+            State::Serving => writer.write(&[(sql, update), (allow, &[])]),
+            _ => writer.write(&[(sql, update)]),
+        }
     }
 
     /// Lets every node of the identity serve the database again, whatever they saw before. The

@@ -291,7 +291,7 @@ pub(super) enum Command {
     /// Inspect and repair the replay store while the node is stopped
     #[command(subcommand, after_help = "Example: overlane replay verify")]
     Replay(Replay),
-    /// Verify the stores and repair damaged ones while the node is stopped
+    /// Verify, repair or migrate the stores while the node is stopped
     #[command(subcommand, after_help = "Example: overlane store verify")]
     Store(Store),
     /// Show the socket, URL and token file of the local HTTP API

@@ -26,6 +26,7 @@ mod keys;
 mod log;
 mod members;
 mod metrics;
+mod migrate;
 mod output;
 mod overlay;
 mod pages;

@@ -39,7 +39,10 @@ struct Report {
 }
 
 pub(super) fn store(home: &Home, asked: &Store, output: &Output) -> Result<Done, Failure> {
-    let (Store::Verify { stores } | Store::Repair { stores }) = asked;
+    let stores = match asked {
+        Store::Verify { stores } | Store::Repair { stores } => stores,
+        Store::Migrate { to } => return super::migrate::migrate(home, *to, output),
+    };
     let repairs = matches!(asked, Store::Repair { .. });
     let wanted = |store: &StoreName| stores.is_empty() || stores.contains(store);
     // Refuses a running node or a backup before anything is reported as damage.

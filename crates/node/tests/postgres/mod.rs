@@ -2,6 +2,7 @@
 
 mod failover;
 mod homes;
+mod migrate;
 mod sql;
 
 use std::fs::{self, File};

@@ -73,6 +73,8 @@ pub(super) enum Mismatch {
     UrlMissing,
     HomeHasData,
     Unsupported,
+    NotEmpty,
+    NotDrained,
 }
 
 impl Mismatch {
@@ -81,6 +83,8 @@ impl Mismatch {
             Self::UrlMissing => "postgres/url_missing",
             Self::HomeHasData => "postgres/home_has_data",
             Self::Unsupported => "postgres/unsupported",
+            Self::NotEmpty => "postgres/not_empty",
+            Self::NotDrained => "postgres/not_drained",
         }
     }
 

@@ -64,7 +64,7 @@ pub use error::HomeError;
 pub use lock::HomeLock;
 pub use open::OpenHome;
 #[cfg(feature = "postgres")]
-pub use postgres::{ActiveHome, Mode, PostgresHome};
+pub use postgres::{ActiveHome, Destination, Migrated, MigratedStore, Mode, PostgresHome};
 pub use recovery::{Loss, Recovered, clear_record, read_fence, recover};
 pub use repair::{Databases, Repair};
 pub use sealed::{

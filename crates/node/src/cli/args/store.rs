@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use overlane_node::home::StoreName;
+use overlane_node::home::{Destination, StoreName};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Store {
@@ -24,6 +24,23 @@ pub(in crate::cli) enum Store {
         #[arg(value_name = "STORE", value_parser = store_name())]
         stores: Vec<StoreName>,
     },
+    /// Move the node's data into the database that postgres.url names, or back into the home
+    ///
+    /// Every row is compared after it is copied, and the source is not served afterwards. Repeat
+    /// an interrupted command to resume it.
+    #[command(after_help = "Example: overlane store migrate --to postgres")]
+    Migrate {
+        /// Where the data goes
+        #[arg(long, value_name = "PLACE", value_parser = destination())]
+        to: Destination,
+    },
+}
+
+fn destination() -> impl TypedValueParser<Value = Destination> {
+    PossibleValuesParser::new(["postgres", "embedded"]).map(|name| match name.as_str() {
+        "postgres" => Destination::Postgres,
+        _ => Destination::Embedded,
+    })
 }
 
 fn store_name() -> impl TypedValueParser<Value = StoreName> {

@@ -36,7 +36,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "postgres/home_has_data",
         "A database is configured, but the home has embedded stores that the database knows nothing of.",
-        "move the data as docs/postgres.md describes, or unset `postgres.url`",
+        "move the data with `{overlane} store migrate --to postgres`, or unset `postgres.url`",
     ),
     entry(
         "postgres/in_use",
@@ -46,12 +46,22 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "postgres/moved",
         "The node's data has moved out of this database, or a migration is unfinished.",
-        "finish the migration, or start the node where its data is now",
+        "repeat `overlane store migrate` in the home that began it, or start the node where its data is now",
     ),
     entry(
         "postgres/no_access",
         "The database does not exist, or the role may not create or use the node's schema in it.",
         "create the database with the node's role as its owner; see docs/postgres.md",
+    ),
+    entry(
+        "postgres/not_drained",
+        "Messages wait in the tables of the SQL functions, which embedded stores do not have.",
+        "run the node until the workers have acknowledged every message, parked ones too, and it has taken every send",
+    ),
+    entry(
+        "postgres/not_empty",
+        "A node of this identity has already used the database, so a migration would overwrite its data.",
+        "migrate into a new database; if that node sent or received anything, run `{overlane} replay recover` first",
     ),
     entry(
         "postgres/other_database",

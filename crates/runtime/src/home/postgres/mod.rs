@@ -1,6 +1,7 @@
 //! A home whose stores are in PostgreSQL, as the active node or as a standby.
 
 mod marker;
+mod migrate;
 mod replay;
 mod stopped;
 mod tenure;
@@ -19,6 +20,7 @@ use crate::delivery::SqlBridge;
 use crate::runtime::{HomeStores, InboxStore, Opener, opens};
 use crate::{Node, NodeError};
 use marker::Marker;
+pub use migrate::{Destination, Migrated, MigratedStore};
 use replay::ReplayStore;
 use tenure::Tenure;
 
