@@ -92,7 +92,8 @@ pub(super) struct Model {
     bunch_start: Delivered,
     delivered: Delivered,
     app_limited_until_bytes: u64,
-    sent_packets: u64,
+    /// Packets whose fate became known in the current loss sample.
+    arrived_packets: u64,
     lost_packets: u64,
     backed_off_at: Instant,
     min_rtt: Duration,
@@ -121,7 +122,7 @@ impl Model {
             bunch_start: delivered,
             delivered,
             app_limited_until_bytes: 0,
-            sent_packets: 0,
+            arrived_packets: 0,
             lost_packets: 0,
             backed_off_at: now,
             min_rtt: RTT_INITIAL,
@@ -186,7 +187,6 @@ impl Model {
         if flight_bytes == 0 {
             (self.delivered.at, self.delivered.sent_at) = (now, now);
         }
-        self.sent_packets += 1;
         // Startup's window may exceed the lanes' credit. It would then never end, and keep a queue.
         let overfull = self.phase == Phase::Startup
             && flight_bytes as f64 > (1.25 * self.path_bytes()).max(WINDOW_INITIAL_BYTES);
@@ -207,7 +207,8 @@ impl Model {
         self.lost_packets += u64::from(sent_at >= self.backed_off_at);
     }
 
-    pub(super) fn on_delivered(&mut self, bytes: usize, now: Instant) {
+    pub(super) fn on_delivered(&mut self, packets: u64, bytes: usize, now: Instant) {
+        self.arrived_packets += packets;
         self.delivered.at = now;
         let expected = self.rate() * (now - self.bunch_start.at).as_secs_f64();
         let ahead = (self.delivered.bytes - self.bunch_start.bytes) as f64 - expected;
@@ -283,10 +284,11 @@ impl Model {
         self.bunched_bytes.rotate_right(1);
         let [bunched, ..] = &mut self.bunched_bytes;
         *bunched = 0.0;
-        let tolerated = LOSS_TOLERATED_PACKETS + self.sent_packets * LOSS_TOLERATED_PERCENT / 100;
+        let tolerated =
+            LOSS_TOLERATED_PACKETS + self.arrived_packets * LOSS_TOLERATED_PERCENT / 100;
         let congested = self.lost_packets > tolerated;
-        if congested || self.sent_packets >= LOSS_SAMPLE_PACKETS {
-            (self.sent_packets, self.lost_packets) = (0, 0);
+        if congested || self.arrived_packets >= LOSS_SAMPLE_PACKETS {
+            (self.arrived_packets, self.lost_packets) = (0, 0);
         }
         if !congested {
             return self.advance(saturated);

@@ -112,11 +112,12 @@ impl Sender {
             .iter()
             .flat_map(|byte| (0..8).map(move |bit| (byte >> bit) & 1 == 1));
         let arrived = std::iter::repeat_n(true, cumulative).chain(bits);
-        let (mut bytes, mut newest) = (0, None::<Sent>);
+        let (mut packets, mut bytes, mut newest) = (0, 0, None::<Sent>);
         for ((number, slot), arrived) in (self.base..).zip(&mut self.sent).zip(arrived) {
             let Some(sent) = slot.take_if(|_| arrived) else {
                 continue;
             };
+            packets += 1;
             bytes += sent.packet.len();
             if !self.lost.remove(&number) {
                 self.flight_bytes -= sent.packet.len();
@@ -127,7 +128,7 @@ impl Sender {
                 newest = Some(sent);
             }
         }
-        if bytes == 0 {
+        if packets == 0 {
             return;
         }
         while self.sent.front().is_some_and(Option::is_none) {
@@ -135,7 +136,7 @@ impl Sender {
             self.base += 1;
         }
         (self.probes, self.active_at) = (0, now);
-        self.model.on_delivered(bytes, now);
+        self.model.on_delivered(packets, bytes, now);
         if let Some(sent) = newest {
             self.acknowledged_serial = self.acknowledged_serial.max(sent.serial);
             if !sent.retransmitted {
