@@ -1,12 +1,15 @@
 //! How many parts a fetch requests ahead on a direct link.
 //!
 //! Too few leave the path idle. Too many wait in the owner's lane, in front of its other messages.
-//! So a fetch requests as many as have recently arrived in two round trips and [`STORE_ALLOWANCE`].
+//! So a fetch requests as many as have recently arrived in [`ROUND_TRIPS`] and [`STORE_ALLOWANCE`].
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use overlane_peer::refs::files::{PARTS_AHEAD, RANGE_PARTS_MAX};
+
+/// Covers a call and its blocks, each with retransmissions, and leaves room for the rate to grow.
+const ROUND_TRIPS: u32 = 6;
 
 /// Covers the commits that a call needs at both ends.
 const STORE_ALLOWANCE: Duration = Duration::from_millis(150);
@@ -30,7 +33,9 @@ impl Ahead {
 
     /// The parts to request ahead, and the parts in one call.
     pub(super) fn parts(&self, round_trip: Duration, now: Instant) -> (usize, usize) {
-        let horizon = round_trip.saturating_mul(2).saturating_add(STORE_ALLOWANCE);
+        let horizon = round_trip
+            .saturating_mul(ROUND_TRIPS)
+            .saturating_add(STORE_ALLOWANCE);
         let recent = self.arrivals.partition_point(|at| now - *at <= horizon);
         let ahead = recent.max(PARTS_AHEAD);
         (ahead, ahead / RANGES_AHEAD)
@@ -44,11 +49,11 @@ mod tests {
     #[test]
     fn the_parts_ahead_follow_the_rate_within_their_bounds() {
         let round_trip = Duration::from_millis(40);
-        // A part takes 25 ms at 20 Mbit/s, and 2.5 ms at 200 Mbit/s.
+        // A part takes 25 ms at 20 Mbit/s, and 5 ms at 100 Mbit/s.
         for (part_us, wanted) in [
             (500_000, (8, 2)),
-            (25_000, (10, 2)),
-            (2_500, (93, 23)),
+            (25_000, (16, 4)),
+            (5_000, (79, 19)),
             (100, (128, 32)),
         ] {
             let (mut ahead, mut now) = (Ahead::default(), Instant::now());
