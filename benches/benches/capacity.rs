@@ -213,10 +213,12 @@ async fn main() -> Result<()> {
             .into_iter()
             .collect::<Result<()>>()?;
         let consumed = tokio::task::block_in_place(|| consumer.0.wait())?.success();
+        let linked = nodes.iter().filter(|node| !node.links().is_empty()).count();
+        ensure!(linked == args.links, "only {linked} links stayed up");
         ensure!(
             consumed,
             "not every message arrived:\n{}",
-            output("status -v")?
+            output("bounds")?
         );
         let rate = count as f64 / began.elapsed().as_secs_f64();
         let micros = (daemon.cpu_seconds()? - cpu) / count as f64 * 1e6;
@@ -225,8 +227,6 @@ async fn main() -> Result<()> {
             args.origins
         ))?;
     }
-    let linked = nodes.iter().filter(|node| !node.links().is_empty()).count();
-    ensure!(linked == args.links, "only {linked} links stayed up");
     println!("\n{}", output("bounds")?);
     Ok(())
 }
