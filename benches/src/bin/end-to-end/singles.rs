@@ -16,8 +16,8 @@ const BODY_BYTES: usize = 100;
 /// Each has one send in progress. A daemon accepts 64 connections.
 const CONNECTIONS: usize = 48;
 
-/// Release 0.1.0 paces a sender after this many transactions, less a margin.
-const BURST: usize = 1_500;
+/// Release 0.1.0 paces a sender after 1,152 transactions.
+const BURST: usize = 1_100;
 
 /// Requests that the baseline's consumer pipelines, so that it does not wait for round trips.
 const TAKES_AT_ONCE: usize = 50;
