@@ -250,7 +250,9 @@ impl Model {
         if before.bytes >= self.round_start.bytes && now >= self.round_start.at + JITTER {
             self.end_round(now);
         }
-        if self.phase == Phase::Drain && flight_bytes as f64 <= self.path_bytes() {
+        // What the drain leaves in the queue adds to the next probe, which a shallow queue then drops.
+        let drained_bytes = self.rate() * (self.min_rtt + JITTER / 4).as_secs_f64();
+        if self.phase == Phase::Drain && flight_bytes as f64 <= drained_bytes {
             self.enter(Phase::Cruise);
         }
     }
