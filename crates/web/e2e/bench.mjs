@@ -87,7 +87,11 @@ async function rate(receiver, count, send) {
 async function start(world) {
   const daemon = await world.daemon();
   const [bare, loads] = [/** @type {number[]} */ ([]), /** @type {number[][]} */ ([])];
+  const empty = [];
   for (let n = 0; n < STARTS; n++) {
+    const tab = await world.page(`${world.url}empty.html`);
+    empty.push(Number(await tab.page.evaluate(() => window.kept)));
+    await tab.close();
     bare.push(await bareChannel(world, daemon, `bare-${n}`));
     loads.push(await firstMessage(world, daemon, `load-${n}`));
   }
@@ -96,7 +100,7 @@ async function start(world) {
     `${(median(totals) / median(bare)).toFixed(2)} (target: at most 3)`);
   const phases = ["scripts", "wasm", "open", "join", "deliver"].map((phase, n) =>
     `${phase} ${median(loads.map((times) => times[n] - (times[n - 1] ?? 0))).toFixed(0)}`);
-  row("Its phases, ms", phases.join(", "), "", "");
+  row("Its phases, ms", phases.join(", "), `an empty page's first script: ${spread(empty)}`, "");
 }
 
 /** @param {World} world */
