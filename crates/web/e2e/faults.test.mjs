@@ -15,8 +15,7 @@ import { MOUNTS, randomFile, sha256 } from "./world.mjs";
 /** @import { Daemon } from "./daemon.mjs" */
 /** @import { World } from "./world.mjs" */
 
-/** More than a sender transmits before it waits for an acknowledgement. */
-const TRANSFER_BYTES = 6_000_000;
+const TRANSFER_BYTES = 4_000_000;
 
 /**
  * A fork is one sequence number signed for two transactions. Also checks that neither queue holds an extra message.
@@ -126,26 +125,27 @@ export default [
       const { daemon, tab } = await world.pair();
       const download = randomFile("download", TRANSFER_BYTES);
       const upload = Uint8Array.from({ length: TRANSFER_BYTES }, (_, n) => n % 251);
-      // The page reports its progress in a synchronous request, so the transfer stands still until the fault.
+      // Halfway through its upload the page makes a synchronous request, and it transmits nothing more until the fault.
       const trigger = createServer().listen(0, "127.0.0.1");
       world.defer(() => trigger.close().closeAllConnections());
       await once(trigger, "listening");
       const sending = daemon.json("send", tab.did, "--file", download.path, "--wait", "0");
       const reported = once(trigger, "request");
       await tab.run(async (node, to, length, port) => {
-        const { id } = await node.send(to, Uint8Array.from({ length }, (_, n) => n % 251), { fileName: "upload" });
-        const timer = setInterval(async () => {
-          const { final, ackedBytes } = await node.sendStatus(id);
-          if (window.kept || !(final || ackedBytes)) return;
-          clearInterval(timer);
-          window.kept = new XMLHttpRequest();
-          window.kept.open("GET", `http://127.0.0.1:${port}/${final ? "finished" : "partial"}`, false);
-          window.kept.send();
+        const { send } = RTCDataChannel.prototype;
+        let remaining = length / 2;
+        RTCDataChannel.prototype.send = function (/** @type {any} */ frame) {
+          if (remaining <= 0) return;
+          send.call(this, frame);
+          if ((remaining -= frame.byteLength) > 0) return;
+          const request = new XMLHttpRequest();
+          request.open("GET", `http://127.0.0.1:${port}/`, false);
+          request.send();
           location.reload();
-        }, 2);
+        };
+        void node.send(to, Uint8Array.from({ length }, (_, n) => n % 251), { fileName: "upload" });
       }, daemon.did, TRANSFER_BYTES, /** @type {import("node:net").AddressInfo} */ (trigger.address()).port);
-      const [request, response] = await reported;
-      assert.equal(request.url, "/partial");
+      const [, response] = await reported;
 
       let reopened = tab;
       if (fault === "kill") {

@@ -18,10 +18,11 @@ export default [
       await tab.close();
 
       const { id } = await sender.json("send", tab.did, "while closed", "--wait", "0");
+      let outbox = "";
       await until("the holder has the mail", async () => {
-        const status = await sender.text(["--json", "outbox", "list"]);
-        return status.includes(id) && status.includes(holder.did);
-      });
+        outbox = await sender.text(["--json", "outbox", "list"]);
+        return outbox.includes(id) && outbox.includes(holder.did);
+      }).catch((error) => assert.fail(`${error.message}: ${outbox}`));
       await sender.kill();
       const [mail] = await (await world.tab()).receive(1);
       assert.deepEqual([mail.from, mail.text, mail.mail, mail.sealed], [sender.did, "while closed", true, true]);
