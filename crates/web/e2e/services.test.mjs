@@ -17,12 +17,12 @@ export default [
       await tab.run((node) => node.close());
       await tab.close();
 
-      const { id } = await sender.json("send", tab.did, "while closed", "--wait", "0");
-      let outbox = "";
+      await sender.json("send", tab.did, "while closed", "--wait", "0");
       await until("the holder has the mail", async () => {
-        outbox = await sender.text(["--json", "outbox", "list"]);
-        return outbox.includes(id) && outbox.includes(holder.did);
-      }).catch((error) => assert.fail(`${error.message}: ${outbox}`));
+        /** @type {{ inboxes: { owner: string, mails: number }[] }} */
+        const { inboxes } = await holder.json("inbox", "list");
+        return inboxes.some(({ owner, mails }) => owner === tab.did && mails > 0);
+      });
       await sender.kill();
       const [mail] = await (await world.tab()).receive(1);
       assert.deepEqual([mail.from, mail.text, mail.mail, mail.sealed], [sender.did, "while closed", true, true]);
