@@ -58,7 +58,7 @@ fn sim_mail_whose_taking_met_a_failed_store_is_no_loss_of_its_holders() {
     let config = SimConfig {
         faults: "churn,disk".parse().unwrap(),
         mails_per_minute: 30,
-        ..ring(5, 3, 1)
+        ..ring(5, 3, 3)
     };
     let mut met = false;
     let tracer = |line: &str| {
