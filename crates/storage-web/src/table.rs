@@ -19,13 +19,10 @@ use crate::store::database_name;
 /// The version of the database, and so of what its rows mean.
 const VERSION: u32 = 1;
 
-/// The most rows that one task puts, and the fewest that it reads.
-const SLICE_ROWS: usize = 128;
+/// The most rows that one task reads or writes. A row has up to 64 KiB.
+const SLICE_ROWS: u32 = 128;
 
-/// The most rows that one task reads.
-const READ_ROWS_MAX: usize = 1_024;
-
-/// A slice ends after about this many bytes.
+/// A slice of a write also ends after about this many bytes.
 const SLICE_BYTES: usize = 1 << 20;
 
 /// The events of a database that is going away, and what each means.
@@ -91,26 +88,22 @@ impl WebTable {
         &self,
         mut each: impl FnMut(Row) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let (mut after, mut count) = (None, SLICE_ROWS);
+        let mut after = None;
         loop {
             self.health.check()?;
             let (keys, values) = self
                 .idb
-                .read(async |store| slice(store, after, count).await)
+                .read(async |store| slice(store, after).await)
                 .await?;
-            let mut bytes = 0;
             for (key, value) in keys.iter().zip(values.iter()) {
                 let row = key.dyn_ref::<js_sys::ArrayBuffer>().zip(value.dyn_ref());
                 let (key, value): (_, &Uint8Array) = row.ok_or_else(|| self.idb.foreign())?;
-                let row = (Uint8Array::new(key).to_vec(), value.to_vec());
-                bytes += row.1.len();
-                each(row)?;
+                each((Uint8Array::new(key).to_vec(), value.to_vec()))?;
             }
-            if (keys.length() as usize) < count {
+            if keys.length() < SLICE_ROWS {
                 return Ok(());
             }
             after = Some(keys.at(-1));
-            count = (SLICE_BYTES * count / bytes.max(1)).clamp(SLICE_ROWS, READ_ROWS_MAX);
         }
     }
 
@@ -147,19 +140,14 @@ impl Drop for WebTable {
     }
 }
 
-/// Up to `count` keys after this one, and their values.
-async fn slice(
-    store: &IdbObjectStore,
-    after: Option<JsValue>,
-    count: usize,
-) -> Result<(Array, Array), JsValue> {
+/// Up to [`SLICE_ROWS`] keys after this one, and their values.
+async fn slice(store: &IdbObjectStore, after: Option<JsValue>) -> Result<(Array, Array), JsValue> {
     let range = match after {
         Some(key) => IdbKeyRange::lower_bound_with_open(&key, true)?.into(),
         None => JsValue::NULL,
     };
-    let count = u32::try_from(count).unwrap_or(u32::MAX);
-    let keys = store.get_all_keys_with_key_and_limit(&range, count)?;
-    let values = store.get_all_with_key_and_limit(&range, count)?;
+    let keys = store.get_all_keys_with_key_and_limit(&range, SLICE_ROWS)?;
+    let values = store.get_all_with_key_and_limit(&range, SLICE_ROWS)?;
     // Requests complete in order.
     let values = answer(&values).await?;
     Ok((keys.result()?.into(), values.into()))
