@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::thread::LocalKey;
 
 use js_sys::{Array, Object, Reflect, Uint8Array};
-use overlane_core::Fault;
-use overlane_delivery::{Depth, PART_BYTES, QueuedMessage, Response, SendStatus};
+use overlane_core::{Did, Fault};
+use overlane_delivery::{Depth, MessageId, PART_BYTES, QueuedMessage, Response, SendStatus};
 use overlane_peer::groups::{GroupView, Page, Reply};
 use wasm_bindgen::prelude::*;
 
@@ -46,6 +47,42 @@ pub(super) fn with_fields(object: JsValue, fields: &[(&'static str, JsValue)]) -
 
 pub(super) fn text(value: impl Display) -> JsValue {
     value.to_string().into()
+}
+
+/// The latest string of one kind, in both forms. Successive messages mostly repeat it, and decoding a string is the
+/// largest cost of converting one.
+type Recent = RefCell<(String, JsValue)>;
+
+thread_local! {
+    static DID: Recent = RefCell::new((String::new(), "".into()));
+    static NAMESPACE: Recent = RefCell::new((String::new(), "".into()));
+    static CONVERSATION: Recent = RefCell::new((String::new(), "".into()));
+}
+
+fn recent(cache: &'static LocalKey<Recent>, text: &str) -> JsValue {
+    cache.with_borrow_mut(|recent| {
+        if recent.0 != text {
+            *recent = (text.to_owned(), text.into());
+        }
+        recent.1.clone()
+    })
+}
+
+fn did(did: Did) -> JsValue {
+    let mut digits = [0; 40];
+    // The length is right, and the digits are ASCII.
+    let _ = hex::encode_to_slice(did.0, &mut digits);
+    recent(&DID, str::from_utf8(&digits).unwrap_or_default())
+}
+
+/// JavaScript appends the offset to the cached rest of the id.
+fn message_id(id: MessageId) -> JsValue {
+    let text = id.to_string();
+    let conversation = text.trim_end_matches(|it: char| it.is_ascii_digit());
+    match text.get(conversation.len()..).map(str::parse::<u32>) {
+        Some(Ok(offset)) => recent(&CONVERSATION, conversation) + JsValue::from(offset),
+        _ => text.into(),
+    }
 }
 
 #[expect(
@@ -160,8 +197,8 @@ pub(super) fn send_status(status: SendStatus) -> JsValue {
         )
     });
     let object = object! {
-        "id": text(status.id),
-        "to": hex::encode(status.to.0),
+        "id": message_id(status.id),
+        "to": did(status.to),
         "state": key(status.state.name()),
         "final": status.state.is_final(),
         "duplicate": status.duplicate,
@@ -182,8 +219,6 @@ pub(super) fn send_status(status: SendStatus) -> JsValue {
 
 async fn messages(node: &Node, messages: Vec<QueuedMessage>, is_leased: bool) -> Result<JsValue> {
     let array = Array::new();
-    // Neighbouring messages mostly share these.
-    let (mut from, mut namespace) = (None, None);
     for message in &messages {
         let body = match is_leased && message.bytes > PART_BYTES as u64 {
             true => large_body(node, message).await?,
@@ -191,11 +226,11 @@ async fn messages(node: &Node, messages: Vec<QueuedMessage>, is_leased: bool) ->
         };
         let Some(body) = body else { continue };
         array.push(&object! {
-            "id": text(message.id),
-            "from": cached_text(&mut from, message.from),
+            "id": message_id(message.id),
+            "from": did(message.from),
             "body": body,
             "bytes": number(message.bytes),
-            "namespace": cached_text(&mut namespace, message.namespace()),
+            "namespace": recent(&NAMESPACE, message.namespace()),
             "fileName": message.file_name(),
             "attempt": message.attempt,
             "sealed": message.source.sealed,
@@ -204,14 +239,6 @@ async fn messages(node: &Node, messages: Vec<QueuedMessage>, is_leased: bool) ->
         });
     }
     Ok(array.into())
-}
-
-fn cached_text<T: Display + PartialEq + Copy>(
-    cache: &mut Option<(T, JsValue)>,
-    value: T,
-) -> JsValue {
-    cache.take_if(|it| it.0 != value);
-    cache.get_or_insert_with(|| (value, text(value))).1.clone()
 }
 
 /// `None` if the message was acknowledged by its id meanwhile.
