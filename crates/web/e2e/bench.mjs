@@ -129,19 +129,21 @@ async function longestTask(world) {
     [`one of ${LARGE_BYTES / 1e6} MB`, 1, () => daemon.json("send", tab.did, "--file", path)],
   ];
   for (const [load, count, send] of loads) {
-    await tab.page.tracing.start({ categories: ["-*", "disabled-by-default-devtools.timeline"] });
+    await tab.page.tracing.start({ categories: ["-*", "blink.user_timing", "disabled-by-default-devtools.timeline"] });
     const start = performance.now();
     await Promise.all([send(), tab.run(async (node, count) => {
+      performance.mark("receiving");
       for await (const message of node.messages()) {
         const acked = message.ack();
         if (--count === 0) return acked;
       }
     }, count)]);
     const seconds = (performance.now() - start) / 1000;
-    /** @type {{ name: string, pid: number, tid: number, dur?: number, tdur?: number, args: { name?: string } }[]} */
+    /** @type {{ name: string, pid: number, tid: number, dur?: number, tdur?: number }[]} */
     const events = JSON.parse(new TextDecoder().decode(await tab.page.tracing.stop())).traceEvents;
-    const mainThreads = new Set(events.filter(({ args }) => args?.name === "CrRendererMain").map(({ pid, tid }) => `${pid}/${tid}`));
-    const tasks = events.filter(({ name, pid, tid, dur }) => name === "RunTask" && dur && mainThreads.has(`${pid}/${tid}`));
+    // The mark identifies this tab's main thread among those of the browser's own pages.
+    const mark = events.find(({ name }) => name === "receiving");
+    const tasks = events.filter(({ name, pid, tid, dur }) => name === "RunTask" && dur && pid === mark?.pid && tid === mark.tid);
     const [longest] = tasks.sort((a, b) => Number(b.dur) - Number(a.dur));
     const [ms, cpuMs] = [Number(longest.dur) / 1000, Number(longest.tdur) / 1000];
     row(`Longest task while receiving ${load} in ${seconds.toFixed(1)} s`, `${ms.toFixed(0)} ms (${cpuMs.toFixed(0)} ms of CPU)`,
