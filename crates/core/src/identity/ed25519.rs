@@ -1,20 +1,14 @@
 //! Ed25519 verification, one signature at a time and in batches.
 //!
-//! Invariant (strict): [`Strict`] and [`Claim::each_holds`] accept exactly what
-//! `VerifyingKey::verify_strict` accepts.
+//! Invariant (strict): [`Strict`] accepts exactly what `VerifyingKey::verify_strict` accepts.
 //!
-//! [`Claim::all_hold`] may also accept a signature whose `R` has a small-order component, which only
-//! the key's owner can make. So it serves only signatures that no third party checks.
+//! A batch accepts those too. It may also accept a signature whose `R` has a small-order component,
+//! which only the key's owner can make. So batches serve only signatures that no third party checks.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use curve25519_dalek::constants::{ED25519_BASEPOINT_POINT, EIGHT_TORSION};
-use curve25519_dalek::edwards::CompressedEdwardsY;
-use curve25519_dalek::traits::{IsIdentity, VartimeMultiscalarMul};
-use curve25519_dalek::{EdwardsPoint, Scalar};
+use curve25519_dalek::constants::EIGHT_TORSION;
 use ed25519_dalek::VerifyingKey;
-use sha2::{Digest, Sha512};
 
 use super::Signature;
 
@@ -48,96 +42,34 @@ pub(crate) struct Claim {
     pub(super) signature: Signature,
 }
 
-/// The terms of RFC 8032's equation `[s]B = R + [k]A`, besides the key.
-struct Terms {
-    r: CompressedEdwardsY,
-    s: Scalar,
-    k: Scalar,
-}
-
 impl Claim {
-    /// `None` unless `s` is below the group's order.
-    fn terms(&self) -> Option<Terms> {
-        let signature = ed25519_dalek::Signature::from_bytes(&self.signature.0);
-        let hash = Sha512::new()
-            .chain_update(signature.r_bytes())
-            .chain_update(self.key.as_bytes())
-            .chain_update(self.transcript);
-        Some(Terms {
-            r: CompressedEdwardsY(*signature.r_bytes()),
-            s: Scalar::from_canonical_bytes(*signature.s_bytes()).into_option()?,
-            k: Scalar::from_bytes_mod_order_wide(&hash.finalize().into()),
-        })
-    }
-
-    /// Whether each claim holds strictly. Encoding a point needs a field inversion, and here all
-    /// claims share one.
-    pub(crate) fn each_holds(claims: &[&Self]) -> Vec<bool> {
-        let expect = |claim: &&Self| {
-            let terms = claim.terms();
-            let terms = terms.filter(|it| !SMALL_ORDER.contains(&it.r.0) && !claim.key.is_weak());
-            terms.map_or((None, EdwardsPoint::default()), |Terms { r, s, k }| {
-                let minus_a = -claim.key.to_edwards();
-                let point = EdwardsPoint::vartime_double_scalar_mul_basepoint(&k, &minus_a, &s);
-                (Some(r), point)
-            })
-        };
-        let (signed, expected): (Vec<_>, Vec<_>) = claims.iter().map(expect).unzip();
-        let expected = EdwardsPoint::compress_batch_alloc(&expected);
-        let holds = |(signed, expected)| signed == Some(expected);
-        signed.into_iter().zip(expected).map(holds).collect()
-    }
-
-    /// Whether a random linear combination of the claims' equations holds.
-    ///
-    /// This is the check of `ed25519_dalek::verify_batch`, except that the claims of one key share a
-    /// term. That halves the work, because all frames of a link have the same hop key.
-    pub(crate) fn all_hold(claims: &[&Self]) -> bool {
-        let terms = claims.iter().map(|claim| claim.terms());
-        let Some(terms) = terms.collect::<Option<Vec<_>>>() else {
-            return false;
-        };
-        // The weights depend on every input, so no signer can choose errors that cancel.
-        let mut weights = blake3::Hasher::new_derive_key("overlane signature batch");
-        for Terms { s, k, .. } in &terms {
-            weights.update(s.as_bytes()).update(k.as_bytes());
-        }
-        let mut weights = weights.finalize_xof();
-        let (mut scalars, mut points) = (Vec::new(), Vec::new());
-        let (mut keys, mut base) = (BTreeMap::new(), Scalar::ZERO);
-        for (claim, Terms { r, s, k }) in claims.iter().zip(terms) {
-            let mut weight = [0; 16];
-            weights.fill(&mut weight);
-            let weight = Scalar::from(u128::from_le_bytes(weight));
-            let key = keys.entry(claim.key.as_bytes());
-            key.or_insert((Scalar::ZERO, &claim.key)).0 += weight * k;
-            base -= weight * s;
-            scalars.push(weight);
-            points.push(r.decompress());
-        }
-        let keys = keys.into_values().map(|(sum, key)| (sum, key.to_edwards()));
-        for (scalar, point) in keys.chain([(base, ED25519_BASEPOINT_POINT)]) {
-            scalars.push(scalar);
-            points.push(Some(point));
-        }
-        EdwardsPoint::optional_multiscalar_mul(scalars, points).is_some_and(|sum| sum.is_identity())
+    /// Whether all claims hold. From four on, this takes about half the time of checking each.
+    pub(crate) fn all_hold<'a>(claims: impl Iterator<Item = &'a Self> + Clone) -> bool {
+        let keys: Vec<_> = claims.clone().map(|claim| claim.key).collect();
+        let transcripts: Vec<_> = claims.clone().map(|claim| &claim.transcript[..]).collect();
+        let signatures =
+            claims.map(|claim| ed25519_dalek::Signature::from_bytes(&claim.signature.0));
+        ed25519_dalek::verify_batch(&transcripts, &signatures.collect::<Vec<_>>(), &keys).is_ok()
     }
 }
 
-/// Accepts claims that were verified before, and checks every other signature strictly.
-pub(crate) struct StrictBesides<'a>(pub(crate) &'a [Option<&'a Claim>]);
+/// Accepts one claim that was verified before, and checks every other signature strictly.
+pub(crate) struct StrictBesides<'a>(pub(crate) Option<&'a Claim>);
 
 impl Verifier for StrictBesides<'_> {
     fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
-        let verified = |claim: &&Claim| {
+        let verified = |claim: &Claim| {
             claim.signature == *signature && claim.transcript == message && claim.key == *key
         };
-        self.0.iter().flatten().any(verified) || Strict.verify(key, message, signature)
+        self.0.is_some_and(verified) || Strict.verify(key, message, signature)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use curve25519_dalek::{EdwardsPoint, Scalar};
+    use sha2::{Digest, Sha512};
+
     use super::*;
 
     fn scalar(label: &str, number: u8) -> Scalar {
@@ -188,63 +120,6 @@ mod tests {
         signature
     }
 
-    fn claim(key: VerifyingKey, transcript: [u8; 32], signature: [u8; 64]) -> Claim {
-        let signature = Signature(signature);
-        Claim {
-            key,
-            transcript,
-            signature,
-        }
-    }
-
-    /// Six valid claims under two keys.
-    fn valid() -> Vec<Claim> {
-        let signed = |number: u8| {
-            let key = ed25519_dalek::SigningKey::from_bytes(&[number % 2; 32]);
-            let signature = ed25519_dalek::Signer::sign(&key, &[number; 32]);
-            claim(key.verifying_key(), [number; 32], signature.to_bytes())
-        };
-        (0..6).map(signed).collect()
-    }
-
-    /// The verdict of [`Claim::all_hold`], which must be the library's.
-    fn batch_verdict(claims: &[Claim]) -> bool {
-        let messages: Vec<_> = claims.iter().map(|it| &it.transcript[..]).collect();
-        let parse = |it: &Claim| ed25519_dalek::Signature::from_bytes(&it.signature.0);
-        let signatures: Vec<_> = claims.iter().map(parse).collect();
-        let keys: Vec<_> = claims.iter().map(|it| it.key).collect();
-        let expected = ed25519_dalek::verify_batch(&messages, &signatures, &keys).is_ok();
-        assert_eq!(Claim::all_hold(&Vec::from_iter(claims)), expected);
-        expected
-    }
-
-    #[test]
-    fn law_a_batch_holds_only_if_every_signature_does() {
-        assert!(batch_verdict(&valid()));
-        for byte in 0..64 {
-            let mut claims = valid();
-            claims[byte % 6].signature.0[byte] ^= 1;
-            assert!(!batch_verdict(&claims), "byte {byte}");
-        }
-        let changes: [fn(&mut [Claim]); 4] = [
-            |claims| claims[3].transcript[0] ^= 1,
-            |claims| claims[3].key = claims[2].key,
-            |claims| claims[3].signature.0 = unreduced(claims[3].signature.0),
-            // These errors would cancel under equal weights.
-            |claims| {
-                for (at, error) in [(0, Scalar::ONE), (2, -Scalar::ONE)] {
-                    let s = claims[at].terms().unwrap().s + error;
-                    claims[at].signature.0[32..].copy_from_slice(s.as_bytes());
-                }
-            },
-        ];
-        for (number, change) in changes.iter().enumerate() {
-            let mut claims = valid();
-            change(&mut claims);
-            assert!(!batch_verdict(&claims), "change {number}");
-        }
-    }
-
     #[test]
     fn law_strict_accepts_exactly_what_verify_strict_accepts() {
         let (mut accepted, mut only_lenient) = (0, 0);
@@ -254,7 +129,6 @@ mod tests {
                 _ => Scalar::ZERO,
             };
             let (secret, nonce, message) = (or_zero(1, "secret"), or_zero(2, "nonce"), [round; 32]);
-            let (mut claims, mut verdicts) = (Vec::new(), Vec::new());
             for a in encodings(secret) {
                 let key = VerifyingKey::from_bytes(&a).unwrap();
                 for r in encodings(nonce) {
@@ -267,13 +141,9 @@ mod tests {
                         let lenient = ed25519_dalek::Verifier::verify(&key, &message, &parsed);
                         accepted += u32::from(expected);
                         only_lenient += u32::from(lenient.is_ok() && !expected);
-                        claims.push(claim(key, message, bytes));
-                        verdicts.push(expected);
                     }
                 }
             }
-            let claims: Vec<_> = claims.iter().collect();
-            assert_eq!(Claim::each_holds(&claims), verdicts, "round {round}");
         }
         assert!(
             accepted > 16 && only_lenient > 48,

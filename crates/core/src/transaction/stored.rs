@@ -92,7 +92,7 @@ impl Admitted<Verified<Payload>> {
         let verify = |payload: Payload| {
             let hop = payload.hop_claim();
             Verified::verify_by(payload, |it| {
-                it.check_by(&StrictBesides(&[hop.as_ref()]), &context)
+                it.check_by(&StrictBesides(hop.as_ref()), &context)
             })
         };
         if !opened {

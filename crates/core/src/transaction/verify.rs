@@ -62,23 +62,13 @@ impl Checked for Payload {
 impl Payload {
     /// The hop signature, if the frame's delegations are at hand.
     pub(super) fn hop_claim(&self) -> Option<Claim> {
-        self.claims().map(|(hop, _)| hop)
-    }
-
-    /// The hop's signature and the origin's, if the frame's delegations are at hand.
-    pub(super) fn claims(&self) -> Option<(Claim, Claim)> {
-        let proof = self.transaction.proof();
-        let origin = proof.delegation().delegation()?;
+        let origin = self.transaction.proof().delegation().delegation()?;
         let carrier = match self.hop.delegation.digest() {
             digest if digest == origin.digest() => origin,
             _ => self.hop.delegation.delegation()?,
         };
-        let digest = self.transaction.transcript(origin).digest();
-        let subject = HopSubject(digest, &self.relay);
-        Some((
-            self.hop.claim(Role::Hop.domain(), &subject, carrier),
-            proof.claim(Role::Origin.domain(), &digest, origin),
-        ))
+        let subject = HopSubject(self.transaction.transcript(origin).digest(), &self.relay);
+        Some(self.hop.claim(Role::Hop.domain(), &subject, carrier))
     }
 
     pub(super) fn check_by(
