@@ -331,7 +331,10 @@ fn cli_metrics_each_moves_by_what_it_tells() {
         .into_iter()
         .flat_map(|it| &it.moved)
         .collect();
-    let still = families.iter().filter(|it| !moved.contains(it));
+    // A takeover needs a database, so the PostgreSQL failover test moves that gauge.
+    let still = families
+        .iter()
+        .filter(|it| !moved.contains(it) && *it != "overlane_active");
     let still: Vec<_> = still.collect();
     assert!(still.is_empty(), "nothing here moves {still:?}");
 }

@@ -24,6 +24,7 @@ fn cli_a_standby_takes_over_from_a_paused_and_from_a_killed_node() {
         ok(place, "config check");
     }
     assert_eq!(run(&second, "health --active").code, 1);
+    assert!(ok(&second, "metrics").out.contains("\noverlane_active 0"));
     assert_eq!(
         error(&second, &format!("send {peer_did} early")),
         "api/standby"
@@ -42,6 +43,7 @@ fn cli_a_standby_takes_over_from_a_paused_and_from_a_killed_node() {
     one.running.signal("-STOP");
     enqueue(&peer, &did, 400..600);
     becomes(&mut two, "active");
+    assert!(ok(&second, "metrics").out.contains("\noverlane_active 1"));
     assert!(ok(&second, "contact list").out.contains("friend"));
     enqueue(&second, peer_did, 200..400);
     one.running.signal("-CONT");
