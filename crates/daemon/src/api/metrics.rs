@@ -104,8 +104,7 @@ const fn histogram(
 }
 
 /// All that a standby reports.
-pub(super) const STANDBY_METRICS: &str =
-    "# TYPE overlane_active gauge\noverlane_active 0.0\n# EOF\n";
+pub const STANDBY_METRICS: &str = "# TYPE overlane_active gauge\noverlane_active 0.0\n# EOF\n";
 
 const FAMILIES: &[Family] = &[
     gauge(

@@ -114,6 +114,7 @@ pub use inbox::{
     ProbeReport, ProbedReport, TakeMailRequest, WaitingReport,
 };
 pub use json::to_json;
+pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use names::{ClassName, FaultName};
 pub use openapi::openapi;

@@ -1,7 +1,7 @@
 //! `metrics`: a node's numbers as OpenMetrics text.
 
 use overlane_core::Fault;
-use overlane_node::api::{BoundsReport, Client, FullStatusReport, metrics_page};
+use overlane_node::api::{BoundsReport, Client, FullStatusReport, STANDBY_METRICS, metrics_page};
 use overlane_node::home::Home;
 use serde_json::json;
 
@@ -21,15 +21,17 @@ pub(super) fn metrics(home: &Home, asked: &Metrics, output: &Output) -> Result<D
         return page(output);
     }
     let client = Client::of(home);
-    let (status, bounds) = ask(async {
-        let status = client.get::<FullStatusReport>("/v1/status").await;
-        let bounds = client.get::<BoundsReport>("/v1/bounds").await;
+    let text = ask(async {
         let failed = |error| Failure::of_daemon(&error);
-        Ok::<_, Failure>((status.map_err(failed)?, bounds.map_err(failed)?))
+        let status = match client.get::<FullStatusReport>("/v1/status").await {
+            Err(error) if error.code() == "api/standby" => return Ok(STANDBY_METRICS.to_owned()),
+            status => status.map_err(failed)?,
+        };
+        let bounds = client.get::<BoundsReport>("/v1/bounds").await;
+        status
+            .metrics_text(bounds.map_err(failed)?.bounds)
+            .map_err(|cause| Failure::new("cli/metrics", Fault::Usage, cause.to_string()))
     })?;
-    let text = status
-        .metrics_text(bounds.bounds)
-        .map_err(|cause| Failure::new("cli/metrics", Fault::Usage, cause.to_string()))?;
     output.answer(&json!({ "openmetrics": text }), |_| {
         Text::page(text.trim_end())
     })?;
