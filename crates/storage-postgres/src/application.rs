@@ -59,17 +59,19 @@ pub struct Routes {
     pub moved: Vec<MessageId>,
 }
 
-/// Sets the namespaces that go to SQL, and after how many failures a message is parked.
+/// Sets the namespaces that go to SQL, and after how many failures a message is parked. Without
+/// a list the namespaces stay, so a standby that lacks one routes as the active node did.
 ///
 /// # Errors
 /// The database fails, or the lease has ended.
-pub fn route(lease: &Lease, namespaces: &[String], failures_max: u32) -> Stored<Routes> {
+pub fn route(lease: &Lease, namespaces: Option<&[String]>, failures_max: u32) -> Stored<Routes> {
     const ROUTED: &str = "SELECT name, id FROM overlane_node.sql_namespaces WHERE routed";
     const MOVED: &str = "SELECT unnest(moved) FROM overlane_node.sql_namespaces WHERE NOT routed";
     let failures_max = i32::try_from(failures_max).unwrap_or(i32::MAX);
     let mut writer = lease.writer("sql-route")?;
     writer.write(&[(
-        "SELECT overlane_node.sql_route($1, $2)",
+        "SELECT overlane_node.sql_route(
+            coalesce($1::text[], ARRAY(SELECT name FROM overlane_node.sql_namespaces WHERE routed)), $2)",
         &[&namespaces, &failures_max],
     )])?;
     let routed = writer.read(ROUTED, &[])?;

@@ -1,6 +1,6 @@
 //! A node's stores in PostgreSQL, with fencing for active and standby nodes.
 //!
-//! A [`Database`] holds the state of one identity. Whoever holds its [`Lease`] may open the stores,
+//! A [`Database`] holds the state of one identity. The holder of its [`Lease`] may open the stores,
 //! each of which commits through a [`Writer`].
 //!
 //! Invariants:

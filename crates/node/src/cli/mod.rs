@@ -64,7 +64,7 @@ use overlane_node::home::{Home, HomeError};
 use overlane_node::logs::escape_line;
 
 use args::{CheckForks, Cli, Command, Config as Asked, Forks, Global, Receipt, Replay};
-use output::{Failure, Output, escape_around, notice};
+use output::{Failure, Output, escape_around, hide_passwords, notice};
 
 /// Does what was typed.
 pub(crate) fn main() -> ExitCode {
@@ -227,10 +227,11 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     };
     // The parser quotes the argument that it refused, which may be a ticket or name from a peer.
     let words: Vec<_> = typed.iter().map(|word| word.to_string_lossy()).collect();
-    if !asked_for_text && !output.json && words.iter().any(|word| escape_line(word) != *word) {
+    let is_unsafe = |word: &str| escape_line(word) != word || hide_passwords(word) != word;
+    if !asked_for_text && !output.json && words.iter().any(|word| is_unsafe(word)) {
         let parts = words.iter().flat_map(|word| word.split('='));
         let escaped = escape_around(&error.to_string(), &parts.collect::<Vec<_>>());
-        escaped.lines().for_each(notice);
+        hide_passwords(&escaped).lines().for_each(notice);
         return ExitCode::from(2);
     }
     if asked_for_text || !output.json {

@@ -4,6 +4,7 @@
 //! writer of such text is `recv`, whose output into a pipe is the message itself.
 
 pub(super) mod names;
+mod passwords;
 mod text;
 mod units;
 
@@ -20,6 +21,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::explain::to_do;
+pub(super) use passwords::hide_passwords;
 use text::Render;
 pub(super) use text::{Text, escape_around};
 pub(super) use units::{size, span};
@@ -123,6 +125,7 @@ impl Output {
             fields,
             ..
         } = failure;
+        let message = hide_passwords(message);
         let mut object = json!({"error": code, "message": message, "next": next, "exit": exit});
         if let Value::Object(object) = &mut object {
             object.extend(fields.iter().cloned());
@@ -132,7 +135,7 @@ impl Output {
 
     fn failure_in_words(&self, failure: &Failure, next: Option<&str>) -> io::Result<()> {
         let mut err = io::stderr().lock();
-        let message = names::in_message(&failure.message);
+        let message = hide_passwords(&names::in_message(&failure.message));
         writeln!(err, "error: {}", escape_line(&message))?;
         writeln!(err, "code:  {}", escape_line(&failure.code))?;
         next.map_or(Ok(()), |next| writeln!(err, "to do: {}", escape_line(next)))

@@ -230,7 +230,7 @@ impl Daemon<'_> {
         }
         tokio::select! {
             () = end(api, node) => {}
-            // Whoever asks a second time does not want to wait for the order of things.
+            // A second signal skips the graceful shutdown.
             () = self.stop.asked() => ended = Ended::Asked,
         }
         self.remove_socket();

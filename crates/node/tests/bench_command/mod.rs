@@ -1,7 +1,9 @@
 //! `overlane bench`, on one machine and against a serving process.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::process::Stdio;
 
 use serde_json::Value;
 
@@ -83,7 +85,19 @@ fn cli_bench_runs_against_a_peer_only_while_it_consents() {
     there
         .overlane(["join", ticket, "--json"])
         .is_refused(2, "ticket/malformed");
+    here.overlane(["bench", "--listen", ":0", "--json"])
+        .is_refused(2, "cli/usage");
+
+    let mut client = here.command(["bench", ticket, "--time", "10m"]);
+    let mut client = client.stderr(Stdio::piped()).spawn().expect("a process");
+    let mut lines = BufReader::new(client.stderr.take().expect("a pipe"))
+        .lines()
+        .map_while(Result::ok);
+    assert_eq!(lines.next().as_deref(), Some("measuring 1/4 latency"));
     assert_eq!(server.terminate(), Some(0));
+    let said: String = lines.collect();
+    assert!(said.contains("closed during the benchmark"), "{said}");
+    assert_eq!(client.wait().expect("an exit").code(), Some(5));
     assert_eq!(entries(&there.home()), before);
     assert_eq!(here.overlane(["bench", ticket]).code, 5);
 }

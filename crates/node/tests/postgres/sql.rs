@@ -153,6 +153,14 @@ fn cli_a_namespace_goes_either_to_sql_or_to_recv() {
         .place
         .overlane(["recv", "--json", "--namespace", "jobs"]);
     refused.is_refused(2, "delivery/routed_to_sql");
+
+    // A daemon without the setting, such as a new standby, keeps the route.
+    service.start(&[&peer], &[]);
+    let recv = ["recv", "--json", "--namespace", "jobs", "--timeout", "0"];
+    service
+        .place
+        .overlane(recv)
+        .is_refused(2, "delivery/routed_to_sql");
 }
 
 #[test]

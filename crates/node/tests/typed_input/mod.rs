@@ -147,3 +147,24 @@ fn cli_help_is_a_command() {
     assert_eq!(help, place.overlane(["group", "post", "--help"]).out);
     assert!(succeeds(place.overlane(["help"])).out.contains("Commands:"));
 }
+
+#[test]
+fn cli_a_misplaced_database_url_is_refused_without_its_password() {
+    let (place, url) = (Place::with_node(), "postgres://ann:s3cret@127.0.0.1:1/db");
+    for command in [
+        "store migrate --to",
+        "run --set",
+        "peer add",
+        "join",
+        "bench",
+        "explain",
+    ] {
+        for format in [None, Some("--json")] {
+            let answer = place.overlane(format.into_iter().chain(command.split(' ')).chain([url]));
+            assert!(
+                answer.code != 0 && !format!("{answer:?}").contains("s3cret"),
+                "{answer:?}"
+            );
+        }
+    }
+}

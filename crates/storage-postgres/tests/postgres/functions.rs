@@ -27,7 +27,7 @@ impl Fixture {
     fn new() -> Self {
         let database = TestDatabase::create();
         let (lease, role) = (database.lease(), database.name());
-        let namespace = route(&lease, &["jobs".into()], 2).unwrap().namespaces[0].1;
+        let namespace = route(&lease, Some(&["jobs".into()]), 2).unwrap().namespaces[0].1;
         let grants = format!(
             "CREATE ROLE {role} LOGIN PASSWORD 'secret';
             GRANT USAGE ON SCHEMA overlane TO {role};
@@ -239,7 +239,7 @@ fn a_namespace_that_is_no_longer_routed_can_be_drained() {
     let fixture = Fixture::new();
     let mut worker = fixture.worker();
     fixture.append(1, 1, 1);
-    let routes = route(&fixture.lease, &[], 2).unwrap();
+    let routes = route(&fixture.lease, Some(&[]), 2).unwrap();
     assert_eq!(routes.moved, [id(1, 1).parse().unwrap()]);
     let drain = "SELECT overlane.ack(id) FROM overlane.receive('jobs')";
     assert_eq!(worker.run(drain).len(), 1);

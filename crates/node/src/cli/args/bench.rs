@@ -19,10 +19,10 @@ pub(in crate::cli) struct Bench {
     #[arg(long)]
     pub(in crate::cli) serve: bool,
     /// With --serve, the TCP address that the other machine dials [default: 0.0.0.0:7429]
-    #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address, requires = "serve")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
     /// With --serve, the URL for the ticket, if the other machine reaches this one at another address
-    #[arg(long, value_name = "URL", requires = "serve")]
+    #[arg(long, value_name = "URL")]
     pub(in crate::cli) url: Vec<String>,
     /// How long each of the four measurements sends
     #[arg(long, value_name = "DURATION", value_parser = time, default_value = "3s", conflicts_with = "serve")]

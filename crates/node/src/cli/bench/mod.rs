@@ -34,6 +34,10 @@ const RUNS_MAX: u32 = 100;
 const TICKET_LIFETIME: Duration = Duration::from_secs(86_400);
 
 pub(super) fn bench(home: &Home, args: &Bench, output: &Output) -> Result<Done, Failure> {
+    if !args.serve && (args.listen.is_some() || !args.url.is_empty()) {
+        let message = "--listen and --url need --serve";
+        return Err(Failure::new("cli/usage", Fault::Usage, message));
+    }
     let invitation = args.peer.as_deref().map(invitation).transpose()?;
     let has_home = home.is_initialised()?;
     let settings = has_home.then(|| home.settings(&Sources::of_process()));
@@ -178,8 +182,14 @@ async fn run(
         )
     })?;
     let server: Did = invitation.ticket().did;
-    let report = Client::new(node, server, args, !output.json)
-        .measure()
-        .await?;
+    let mut links = node.watch_links();
+    let client = Client::new(node, server, args, !output.json);
+    let report = tokio::select! {
+        report = client.measure() => report?,
+        _ = links.wait_for(|links| links.is_empty()) => {
+            let message = "the link to the other node closed during the benchmark";
+            return Err(Failure::new("bench/stalled", Fault::Unreachable, message));
+        }
+    };
     output.answer(&report, report::describe)
 }

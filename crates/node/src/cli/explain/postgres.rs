@@ -41,12 +41,12 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "postgres/in_use",
         "A node of this identity is active and holds the lease of the database.",
-        "run the command on the active node's machine, or stop every daemon of this identity first",
+        "stop every daemon of this identity first, standbys included",
     ),
     entry(
         "postgres/moved",
         "The node's data has moved out of this database, or a migration is unfinished.",
-        "repeat `overlane store migrate` in the home that began it, or start the node where its data is now",
+        "if a migration was interrupted, repeat `overlane store migrate` in the home that began it; otherwise start the node where its data is now",
     ),
     entry(
         "postgres/no_access",

@@ -34,7 +34,7 @@ impl SqlBridge {
     /// Tells the database which namespaces go to SQL. Blocks.
     pub(crate) fn prepare(
         lease: &Lease,
-        namespaces: &[String],
+        namespaces: Option<&[String]>,
         failures_max: u32,
     ) -> Result<Self, StoreError> {
         Ok(Self {

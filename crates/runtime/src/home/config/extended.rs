@@ -36,8 +36,9 @@ pub struct ExtendedConfig {
     pub holds_mail: bool,
     /// The database that holds the stores, in place of the home.
     pub postgres_url: Option<PostgresUrl>,
-    /// Namespaces whose messages go to the SQL functions in that database.
-    pub postgres_namespaces: Vec<String>,
+    /// Namespaces whose messages go to the SQL functions in that database. `None` keeps the ones
+    /// that the database already has.
+    pub postgres_namespaces: Option<Vec<String>>,
     /// Whether the node is a leaf.
     pub leaf: bool,
 }
@@ -55,7 +56,7 @@ impl Default for ExtendedConfig {
             relaying: Relaying::default(),
             holds_mail: true,
             postgres_url: None,
-            postgres_namespaces: Vec::new(),
+            postgres_namespaces: None,
             leaf: false,
         }
     }
@@ -64,7 +65,12 @@ impl Default for ExtendedConfig {
 impl ExtendedConfig {
     /// Applies these settings to `builder`.
     pub fn apply(&self, builder: NodeBuilder) -> NodeBuilder {
-        if self.postgres_url.is_none() && !self.postgres_namespaces.is_empty() {
+        if self.postgres_url.is_none()
+            && self
+                .postgres_namespaces
+                .as_ref()
+                .is_some_and(|it| !it.is_empty())
+        {
             tracing::warn!(
                 "postgres.namespaces has no effect without postgres.url: no message goes to SQL"
             );

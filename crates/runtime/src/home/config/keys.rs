@@ -565,8 +565,8 @@ pub const KEYS: &[KeySpec] = &[
         kind: Kind::List("a namespace", SQL_NAMESPACES_MAX),
         unit: "",
         what: "Namespaces whose messages go only to the SQL functions in the node's database, and \
-               not to `overlane recv` or other consumers. Needs postgres.url. Give every standby \
-               the same list.",
+               not to `overlane recv` or other consumers. Needs postgres.url. If it is unset, the \
+               namespaces that already go to SQL stay as they are; an empty list removes them.",
     },
     KeySpec {
         key: Key::IceServers,

@@ -57,7 +57,7 @@ pub(super) fn set(
     }
     match spec.key {
         Key::PostgresUrl => extended.postgres_url = optional(value)?,
-        Key::PostgresNamespaces => extended.postgres_namespaces = namespaces(spec, value)?,
+        Key::PostgresNamespaces => extended.postgres_namespaces = Some(namespaces(spec, value)?),
         Key::Profile => drop(parsed::<super::Profile>(value)?),
         Key::Network => {
             let number = number(spec, value)?;
@@ -218,7 +218,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::GroupsKeepPosts => number(groups.keep_posts),
         Key::GroupsKeepBytes => number(groups.keep_max_bytes),
         Key::PostgresUrl => extended.postgres_url.as_ref()?.to_string().into(),
-        Key::PostgresNamespaces => Array::from_iter(&extended.postgres_namespaces).into(),
+        Key::PostgresNamespaces => Array::from_iter(extended.postgres_namespaces.as_ref()?).into(),
         Key::IceServers => ice_servers.iter().map(server).collect::<Array>().into(),
     })
 }

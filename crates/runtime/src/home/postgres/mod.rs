@@ -189,7 +189,7 @@ impl PostgresHome {
         builder.lease = Some(tenure.lease.clone());
         builder.sql = Some(SqlBridge::prepare(
             &tenure.lease,
-            &settings.extended.postgres_namespaces,
+            settings.extended.postgres_namespaces.as_deref(),
             settings.extended.queues.failures_max,
         )?);
         let lock = Arc::clone(&self.0.lock);

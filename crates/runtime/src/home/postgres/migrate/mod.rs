@@ -250,7 +250,9 @@ impl<'a> Migration<'a> {
         if self.state != State::Moved {
             let waiting = self.lease.application_backlog()?;
             if waiting > 0 {
-                let message = format_args!("{waiting} messages wait in the SQL functions' tables");
+                let message = format_args!(
+                    "{waiting} messages wait in the SQL functions' tables: unread, parked or not yet sent"
+                );
                 return Err(Mismatch::NotDrained.error(message).into());
             }
             let note = match self.state {
