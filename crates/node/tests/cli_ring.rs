@@ -11,7 +11,7 @@ mod leaf_daemons;
 mod private_overlay;
 mod support;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use serde_json::Value;
@@ -313,7 +313,8 @@ fn cli_five_daemons_reach_each_other_through_a_middle_that_alone_has_links() {
 /// What a node is linked to, as its events tell.
 struct Links {
     watch: Running,
-    up: BTreeSet<String>,
+    /// The peer of each link. A link that replaces another comes up before that one goes down.
+    up: BTreeMap<u64, String>,
 }
 
 impl Links {
@@ -321,13 +322,17 @@ impl Links {
     fn of(place: &Place) -> Self {
         let mut watch = place.start(["watch", "--events", "--json"]);
         assert_eq!(watch.line()["event"], "watching");
-        let up = BTreeSet::new();
+        let up = BTreeMap::new();
         Self { watch, up }
     }
 
     /// Waits until it is linked to all of these and, where so told, to nobody else.
     fn until(&mut self, wanted: &BTreeSet<String>, and_nobody_else: bool) {
-        while !self.up.is_superset(wanted) || and_nobody_else && self.up != *wanted {
+        loop {
+            let peers: BTreeSet<String> = self.up.values().cloned().collect();
+            if peers == *wanted || !and_nobody_else && peers.is_superset(wanted) {
+                return;
+            }
             self.line();
         }
     }
@@ -340,9 +345,9 @@ impl Links {
     fn line(&mut self) -> Value {
         let line = self.watch.line();
         let peer = line["peer"].as_str().unwrap_or_default().to_owned();
-        match line["event"].as_str() {
-            Some("link_up") => drop(self.up.insert(peer)),
-            Some("link_down") => drop(self.up.remove(&peer)),
+        match (line["event"].as_str(), line["link"].as_u64()) {
+            (Some("link_up"), Some(link)) => drop(self.up.insert(link, peer)),
+            (Some("link_down"), Some(link)) => drop(self.up.remove(&link)),
             _ => {}
         }
         line
