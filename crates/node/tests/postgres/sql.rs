@@ -183,7 +183,7 @@ fn crash_between_moving_and_acknowledging_repeats_no_message() {
             service.start(&[], &[JOBS]);
             assert_eq!(service.consume(1), ["waiting"]);
         } else {
-            service.start(&[], &[]);
+            service.start(&[], &["postgres.namespaces=[]"]);
             assert_eq!(recv(&service.place, 1), ["waiting"]);
         }
     }
