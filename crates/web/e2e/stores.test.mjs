@@ -52,4 +52,27 @@ export default [
       await assert.rejects(tab.run((node, ticket) => node.fetch(ticket), folder), { code: "share/not_a_file", message: /folder/ });
     },
   },
+  {
+    name: "stores: fetches from one owner overlap, and follow each other at once",
+    async run(world) {
+      const [daemon, tab] = await Promise.all([world.daemon(), world.tab()]);
+      const { path, digest } = randomFile("song.ogg", 200_000);
+      const ticket = await daemon.text(["share", path]);
+      const digests = await tab.run(async (node, ticket) => {
+        /** @param {Awaited<ReturnType<typeof node.fetch>>} file */
+        const read = async (file) => {
+          const parts = [];
+          for await (const part of file) parts.push(part);
+          return window.sha256(new Blob(parts));
+        };
+        // The first fetch dials the link, and ends before the second has read anything.
+        const [first, second] = [await node.fetch(ticket), await node.fetch(ticket)];
+        const digests = [await read(first), await read(second)];
+        for (let n = 0; n < 3; n += 1) digests.push(await read(await node.fetch(ticket)));
+        return digests;
+      }, ticket);
+      assert.deepEqual(digests, Array(5).fill(digest));
+      await until("the link of the fetches is closed", () => tab.run((node) => node.status().links.length === 0));
+    },
+  },
 ];

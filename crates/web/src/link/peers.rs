@@ -253,7 +253,8 @@ impl Links {
         std::future::pending().await
     }
 
-    fn is_linked(&self, peer: Did) -> bool {
+    /// Whether a link to `peer` is open, and not closing.
+    pub(crate) fn is_linked(&self, peer: Did) -> bool {
         self.link_to_peer(peer).is_some()
     }
 

@@ -65,8 +65,9 @@ impl Node {
 
     /// Waits until `owner` is linked or answers through relays.
     async fn reach(&self, owner: Did, url: Option<&str>) -> Result<Option<Dialled>> {
-        if self.until(move |it| Some(it.is_linked(owner))).await? {
-            return Ok(None);
+        // The link may exist only for another fetch, which closes it when it ends.
+        if self.links.is_linked(owner) {
+            return Ok(self.share_link(owner));
         }
         let direct = async {
             // The address's error is the one reported, as the user can act on it.

@@ -43,7 +43,7 @@ pub(super) fn saved_urls(image: &Image) -> Vec<String> {
 }
 
 impl Driver {
-    pub(super) fn is_linked(&self, peer: Did) -> bool {
+    fn is_linked(&self, peer: Did) -> bool {
         self.peer.links().any(|(_, linked)| linked == peer)
     }
 
@@ -112,9 +112,20 @@ impl Node {
     pub(super) async fn dial(&self, text: &str) -> Result<Dialled> {
         let joined = self.links.join(text).await;
         let joined = joined.map_err(|error| self.failure().unwrap_or_else(|| error.into()))?;
+        Ok(self.hold(joined))
+    }
+
+    /// Keeps the link to `peer`, if this tab dialled it by URL.
+    pub(super) fn share_link(&self, peer: Did) -> Option<Dialled> {
+        let mut dialled = self.links.peers().into_iter();
+        let url = dialled.find(|it| it.did == Some(peer))?.url;
+        Some(self.hold(Joined { peer, url }))
+    }
+
+    fn hold(&self, joined: Joined) -> Dialled {
         self.change_kept(&joined.url, |it| it.dials += 1);
         let node = self.clone();
-        Ok(Dialled { node, joined })
+        Dialled { node, joined }
     }
 
     /// Whether `peer` answers through the overlay.
