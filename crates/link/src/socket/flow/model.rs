@@ -44,6 +44,10 @@ const LOSS_SAMPLE_PACKETS: u64 = 100;
 /// The lowest factor by which congestion changes the rate in one round.
 const BACKOFF: f64 = 0.7;
 
+/// Slows the sender while the round trip shows a queue. The highest recent rate overestimates the
+/// path, and control messages would wait in the queue that this builds.
+const QUEUED_GAIN: f64 = 0.88;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// Doubles the rate each round.
@@ -149,6 +153,9 @@ impl Model {
         let (gain, floor_bytes) = match self.phase {
             Phase::Startup => (2.77, WINDOW_INITIAL_BYTES),
             Phase::Drain => (0.75, WINDOW_MIN_BYTES),
+            Phase::Cruise if self.latest_rtt > self.min_rtt + JITTER => {
+                (QUEUED_GAIN, WINDOW_MIN_BYTES)
+            }
             Phase::Cruise | Phase::Refresh => (1.0, WINDOW_MIN_BYTES),
             Phase::Probe => (1.25, WINDOW_MIN_BYTES),
         };

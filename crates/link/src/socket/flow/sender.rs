@@ -88,9 +88,9 @@ impl Sender {
         self.unsent_bytes
     }
 
-    /// Two bursts, so that the queue does not run empty.
+    /// Half a burst: enough for the next pacing interval, and little for control messages to wait behind.
     pub(super) fn backlog_max_bytes(&self) -> usize {
-        BACKLOG_MIN_BYTES.max(2 * self.model.burst_bytes() as usize)
+        BACKLOG_MIN_BYTES.max(self.model.burst_bytes() as usize / 2)
     }
 
     /// Queues the packet that `write` makes for the next number.

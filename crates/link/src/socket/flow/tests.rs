@@ -191,6 +191,17 @@ fn sim_a_path_is_filled_within_a_second_and_its_queue_stays_short() {
 }
 
 #[test]
+fn sim_an_overestimated_rate_leaves_no_standing_queue() {
+    let mut simulation = Simulation::new(WIDE, 1);
+    simulation.run(2_000);
+    simulation.path.mbit = 185;
+    let figures = simulation.run(800);
+    assert!(figures.share > 0.95, "{figures:?}");
+    // Pacing at the remembered rate would let it grow to 60 ms.
+    assert!(figures.longest_delay_ms < 50, "{figures:?}");
+}
+
+#[test]
 fn sim_occasional_loss_does_not_lower_the_rate() {
     for path in [WIDE, NARROW] {
         let mut simulation = Simulation::new(
@@ -243,10 +254,10 @@ fn sim_startup_ends_although_credit_limits_the_sender() {
         simulation.records = simulation.delivered + 1_000;
         simulation.run(1);
     }
-    // 8 ms at the path's rate are 200 kB, and at startup's pace 550 kB.
+    // 2 ms at the path's rate are 50 kB, and at startup's pace 138 kB.
     let backlog_bytes = simulation.ends[0].sender.backlog_max_bytes();
     assert!(
-        (140_000..350_000).contains(&backlog_bytes),
+        (35_000..87_000).contains(&backlog_bytes),
         "{backlog_bytes}"
     );
 }
