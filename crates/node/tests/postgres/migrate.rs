@@ -173,8 +173,6 @@ fn cli_a_migration_overwrites_and_strands_nothing() {
     let clear = "DELETE FROM overlane_node.sql_sends";
     database.session().batch(clear).expect("deleted");
     migrate(&other, "embedded");
-    database
-        .session()
-        .batch(&send)
-        .expect_err("nobody would send it");
+    let refused = database.session().batch(&send).expect_err("refused");
+    assert!(refused.to_string().contains("postgres/moved"), "{refused}");
 }

@@ -153,6 +153,8 @@ fn cli_a_namespace_goes_either_to_sql_or_to_recv() {
         .place
         .overlane(["recv", "--json", "--namespace", "jobs"]);
     refused.is_refused(2, "delivery/routed_to_sql");
+    let listed = service.place.overlane(["queue", "list", "--parked"]);
+    assert!(listed.err.contains("overlane.parked()"), "{}", listed.err);
 
     // A daemon without the setting, such as a new standby, keeps the route.
     service.start(&[&peer], &[]);

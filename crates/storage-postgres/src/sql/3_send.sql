@@ -60,6 +60,9 @@ BEGIN
                 'Use the 40 hexadecimal digits that `overlane contact list --json` or overlane.receive shows.']
         WHEN EXISTS (SELECT FROM overlane_node.node n WHERE encode(n.did, 'hex') = destination) THEN
             ARRAY['send/to_itself', 'the destination is this node itself', 'Name another node.']
+        WHEN EXISTS (SELECT FROM overlane_node.node n WHERE n.state = 'moved') THEN
+            ARRAY['postgres/moved', 'the node has moved out of this database, so nothing would send the message',
+                'Send through the node''s HTTP API, or run `overlane store migrate --to postgres`.']
         WHEN octet_length(body) > BODY_MAX_BYTES THEN
             ARRAY['delivery/too_large', format('the body has %s bytes and the limit is %s', octet_length(body), BODY_MAX_BYTES),
                 'Share it as a file instead.']

@@ -118,6 +118,13 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                         output.overlane
                     ));
                 }
+                // The hint is optional, so a home that cannot be read gets none.
+                if home.is_in_postgres().unwrap_or(false) {
+                    notice(format_args!(
+                        "for namespaces that go to SQL, run: SELECT * FROM overlane.{}()",
+                        if *parked { "parked" } else { "backlog" }
+                    ));
+                }
                 Ok(Done::Yes)
             }
             Queue::Retry { ids, all } => {
