@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::replay::SLOTS;
@@ -215,11 +215,16 @@ async fn main() -> Result<()> {
         let consumed = tokio::task::block_in_place(|| consumer.0.wait())?.success();
         let linked = nodes.iter().filter(|node| !node.links().is_empty()).count();
         ensure!(linked == args.links, "only {linked} links stayed up");
-        ensure!(
-            consumed,
-            "not every message arrived:\n{}",
-            output("bounds")?
-        );
+        if !consumed {
+            // Single transactions are not retried, so each refusal is a missing message.
+            let metrics = output("metrics")?;
+            let refusals = metrics.lines().filter(|it| it.contains("_refused_total{"));
+            let refusals = Vec::from_iter(refusals).join("\n");
+            bail!(
+                "not every message arrived:\n{refusals}\n{}",
+                output("bounds")?
+            );
+        }
         let rate = count as f64 / began.elapsed().as_secs_f64();
         let micros = (daemon.cpu_seconds()? - cpu) / count as f64 * 1e6;
         daemon.report(&format!(
