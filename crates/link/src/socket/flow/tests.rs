@@ -256,10 +256,7 @@ fn sim_startup_ends_although_credit_limits_the_sender() {
     }
     // 2 ms at the path's rate are 50 kB, and at startup's pace 138 kB.
     let backlog_bytes = simulation.ends[0].sender.backlog_max_bytes();
-    assert!(
-        (35_000..87_000).contains(&backlog_bytes),
-        "{backlog_bytes}"
-    );
+    assert!((35_000..87_000).contains(&backlog_bytes), "{backlog_bytes}");
 }
 
 #[test]
