@@ -281,6 +281,22 @@ export default [
     },
   },
   {
+    name: "a reload while the daemon is offline",
+    async run(world) {
+      const [daemon, tab] = await Promise.all([world.daemon(), world.tab()]);
+      const ticket = await daemon.invite();
+      await tab.join(ticket);
+      await daemon.kill();
+      await tab.page.reload();
+      await tab.open("tab", { wait: true });
+      assert.equal(await tab.join(ticket), daemon.did);
+      await tab.run((node, to) => node.send(to, "while down"), daemon.did);
+      await assert.rejects((await world.tab("stranger")).join(ticket), { code: "link/unreachable" });
+      await daemon.start();
+      assert.deepEqual((await daemon.receive(1)).map(({ text }) => text), ["while down"]);
+    },
+  },
+  {
     name: "an http URL from an https page",
     core: true,
     async run(world) {

@@ -82,8 +82,11 @@ async function openWhenUnlocked(name, { signal, wait, ...options }) {
       const node = await call(() => bindings.openNode({ ...options, name, onEvent: (event) => events.publish(event) }));
       return new OverlaneNode(node, events);
     } catch (error) {
+      if (!(error instanceof OverlaneError && error.code === "store/locked")) throw error;
       // Each attempt itself waits for the lock for a while.
-      if (!(wait && error instanceof OverlaneError && error.code === "store/locked")) throw error;
+      if (wait) continue;
+      error.message = `the node "${name}" is already open, here or in another tab: close it, or open with { wait: true }`;
+      throw error;
     }
   }
 }

@@ -54,6 +54,7 @@ export class OverlaneNode {
 
   /**
    * Links to a daemon and resolves to its DID. The node saves the peer and redials it, also after a reload.
+   * With the ticket of a saved peer, it also resolves while that peer is offline.
    * @param {string} ticket The output of `overlane invite`, or the daemon's URL.
    * @param {Abortable} [options]
    */

@@ -20,7 +20,9 @@ const size = (bytes) => (bytes < 1e3 ? `${bytes} B` : bytes < 1e6 ? `${Math.roun
 
 /** @param {unknown} [error] Without one, clears the last. */
 export function showProblem(error = "") {
-  const code = error instanceof Error && "code" in error && typeof error.code === "string" ? ` (${error.code})` : "";
+  const code = error instanceof Error && "code" in error && typeof error.code === "string" && !error.message.includes(error.code)
+    ? ` (${error.code})`
+    : "";
   element("problem").textContent = error instanceof Error ? error.message + code : String(error);
 }
 

@@ -104,6 +104,18 @@ fn parse_ticket(text: &str) -> Result<(Ticket, Option<Invitation>), NotATicket> 
     Ok((invitation.ticket().clone(), Some(invitation)))
 }
 
+impl Joined {
+    /// The node that a ticket or an invitation names.
+    pub(crate) fn named_by(text: &str) -> Option<Self> {
+        let (ticket, _) = parse_ticket(text.trim()).ok()?;
+        let address = Address::parse(&ticket.urls.join(URL_SEPARATOR)).ok()?;
+        Some(Self {
+            peer: ticket.did,
+            url: address.text,
+        })
+    }
+}
+
 impl Links {
     /// Links to the node of a ticket, an invitation or URLs, and keeps that link from then on.
     ///

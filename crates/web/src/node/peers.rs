@@ -63,7 +63,14 @@ impl Driver {
 impl Node {
     /// Links to the node of a ticket, an invitation or a URL, and saves it as a peer.
     pub(crate) async fn join(&self, text: &str) -> Result<(Did, String)> {
-        let dialled = self.dial(text).await?;
+        let dialled = match self.dial(text).await {
+            // A page joins at every load, and must also start while its daemon is offline.
+            Err(error) if error.code == "link/unreachable" => {
+                let saved = Joined::named_by(text).filter(|it| self.is_saved(&it.url));
+                return saved.map(|it| (it.peer, it.url)).ok_or(error);
+            }
+            dialled => dialled?,
+        };
         let (peer, url) = (dialled.joined.peer, dialled.joined.url.clone());
         let accepted = timeout(ACCEPT_MS, self.until(move |it| it.acceptance(peer))).await;
         if let Err(code) = accepted.unwrap_or(Ok(Err("ring/no_answer")))? {
@@ -82,18 +89,17 @@ impl Node {
 
     /// Deletes a saved peer and closes its link. Returns whether it was saved.
     pub(crate) async fn leave(&self, url: &str) -> Result<bool> {
-        if !self
-            .shared
-            .kept
-            .borrow()
-            .get(url)
-            .is_some_and(|it| it.is_saved)
-        {
+        if !self.is_saved(url) {
             return Ok(false);
         }
         self.change_kept(url, |it| it.is_saved = false);
         self.answer(self.shared.save(setting(url), None)).await?;
         Ok(true)
+    }
+
+    fn is_saved(&self, url: &str) -> bool {
+        let kept = self.shared.kept.borrow();
+        kept.get(url).is_some_and(|it| it.is_saved)
     }
 
     /// Notes a public key, so that the first message can be sealed while its node is offline.
