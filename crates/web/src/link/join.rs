@@ -77,6 +77,10 @@ pub(super) struct Address {
 }
 
 impl Address {
+    fn of(ticket: &Ticket) -> Result<Self, JoinError> {
+        Self::parse(&ticket.urls.join(URL_SEPARATOR))
+    }
+
     pub(super) fn parse(text: &str) -> Result<Self, JoinError> {
         let mut urls = NodeUrl::parse_list(text).map_err(LinkError::from)?;
         let text = Vec::from_iter(urls.iter().map(NodeUrl::to_string)).join(URL_SEPARATOR);
@@ -108,7 +112,7 @@ impl Joined {
     /// The node that a ticket or an invitation names.
     pub(crate) fn named_by(text: &str) -> Option<Self> {
         let (ticket, _) = parse_ticket(text.trim()).ok()?;
-        let address = Address::parse(&ticket.urls.join(URL_SEPARATOR)).ok()?;
+        let address = Address::of(&ticket).ok()?;
         Some(Self {
             peer: ticket.did,
             url: address.text,
@@ -131,7 +135,7 @@ impl Links {
                 let ticket = ticket.network;
                 return Err(JoinError::OtherNetwork { ticket, own });
             }
-            let address = Address::parse(&ticket.urls.join(URL_SEPARATOR))?;
+            let address = Address::of(&ticket)?;
             if let Some(invitation) = invitation {
                 self.accept(&invitation).await?;
             }
