@@ -37,6 +37,16 @@ pub enum DeliveryError {
         /// The budget.
         budget_bytes: u64,
     },
+    /// The disk has no room now. It has the code of [`OutboxFull`](Self::OutboxFull).
+    #[error(
+        "the outbox is full because its disk is (room for {room_bytes} bytes, {needed_bytes} needed): free disk space, wait for deliveries or cancel messages"
+    )]
+    DiskFull {
+        /// Bytes that the disk can take for this destination.
+        room_bytes: u64,
+        /// Bytes that the request needs.
+        needed_bytes: u64,
+    },
     /// The outbox tracks as many destinations as it can.
     #[error(
         "the outbox already tracks {CONVERSATIONS_MAX} destinations: retry when idle ones have been dropped"
@@ -123,7 +133,7 @@ impl Coded for DeliveryError {
             Self::NoStore => "delivery/no_store",
             Self::StoreFailed(_) => "delivery/store_failed",
             Self::Uncertain { .. } => "delivery/uncertain",
-            Self::OutboxFull { .. } => "delivery/outbox_full",
+            Self::OutboxFull { .. } | Self::DiskFull { .. } => "delivery/outbox_full",
             Self::TooManyDestinations => "delivery/too_many_destinations",
             Self::TooLarge { .. } => "delivery/too_large",
             Self::BadNamespace => "delivery/bad_namespace",
@@ -146,9 +156,10 @@ impl Coded for DeliveryError {
             Self::NoStore | Self::StoreFailed(_) | Self::Uncertain { .. } => {
                 Fault::StoreFailedClosed
             }
-            Self::OutboxFull { .. } | Self::TooManyDestinations | Self::TooLarge { .. } => {
-                Fault::RefusedByBound
-            }
+            Self::OutboxFull { .. }
+            | Self::DiskFull { .. }
+            | Self::TooManyDestinations
+            | Self::TooLarge { .. } => Fault::RefusedByBound,
             _ => Fault::Usage,
         }
     }

@@ -441,6 +441,10 @@ impl Queues {
         let oldest_age_ms = self.queue.oldest_age_ms(&mut self.cx)?;
         let mut stats = self.stats();
         stats.queue.oldest_age_ms = oldest_age_ms;
+        let (room, queue) = (self.cx.rows.room(), stats.queue);
+        stats.disk_full = room < crate::BUNDLE_BYTES as u64
+            || !stats.blocked_senders.is_empty()
+                && room < queue.budget_bytes.saturating_sub(queue.bytes);
         Ok(stats)
     }
 

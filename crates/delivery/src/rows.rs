@@ -72,6 +72,10 @@ pub(crate) struct Rows {
     changes: Changes,
     /// Whether an output may depend on the changes.
     urgent: bool,
+    /// The size of the changes.
+    changed_bytes: u64,
+    /// The store's room, once this round has asked for it.
+    room: Option<u64>,
     /// No timer is due before this Unix time.
     pub(crate) next_timer_ms: Option<u64>,
 }
@@ -82,6 +86,8 @@ impl Rows {
             store,
             changes: Changes::new(),
             urgent: false,
+            changed_bytes: 0,
+            room: None,
             next_timer_ms: Some(0),
         }
     }
@@ -151,7 +157,18 @@ impl Rows {
 
     pub(crate) fn put(&mut self, key: Vec<u8>, value: &impl Field) {
         self.urgent = true;
-        self.changes.insert(key, Some(value.to_bytes()));
+        let value = value.to_bytes();
+        self.changed_bytes += value.len() as u64;
+        self.changes.insert(key, Some(value));
+    }
+
+    /// How many more bytes the disk has room for.
+    pub(crate) fn room(&mut self) -> u64 {
+        let store = &mut self.store;
+        let room = self
+            .room
+            .get_or_insert_with(|| store.room().unwrap_or(u64::MAX));
+        room.saturating_sub(self.changed_bytes)
     }
 
     pub(crate) fn delete(&mut self, key: Vec<u8>) {
@@ -214,7 +231,9 @@ impl Rows {
     /// Commits if an output may depend on it, and says whether it did.
     pub(crate) fn commit(&mut self) -> Stored<bool> {
         let urgent = std::mem::take(&mut self.urgent);
+        self.room = None;
         if urgent {
+            self.changed_bytes = 0;
             self.store.commit(&std::mem::take(&mut self.changes))?;
         }
         Ok(urgent)

@@ -75,6 +75,8 @@ pub struct QueueStats {
     pub parked: u64,
     /// Senders that are held back because their share is full.
     pub blocked_senders: Vec<Did>,
+    /// Whether a lack of disk space, and not a budget, holds senders back or would refuse a send.
+    pub disk_full: bool,
     /// Incoming conversations.
     pub conversations: u64,
     /// Counts since the node started.

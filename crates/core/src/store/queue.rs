@@ -26,6 +26,12 @@ pub trait QueueStore: Send {
     /// The write failed. The reopened store holds either all of the changes or none.
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError>;
 
+    /// How many more bytes of messages the store can take while keeping its reserve, or `None` if
+    /// it cannot tell. Both queues lower their budgets to it. Called at most once for each commit.
+    fn room(&mut self) -> Option<u64> {
+        None
+    }
+
     /// Returns the space of deleted rows to the system. Called when the queues are idle.
     ///
     /// # Errors

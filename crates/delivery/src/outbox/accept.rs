@@ -96,6 +96,13 @@ impl Outbox {
                 budget_bytes,
             });
         }
+        let room_bytes = cx.rows.room().saturating_sub(own / RESERVED_FRACTION);
+        if needed_bytes > room_bytes {
+            return Err(DeliveryError::DiskFull {
+                room_bytes,
+                needed_bytes,
+            });
+        }
         let conversation = self.current(cx, to, capable)?;
         let (mut statuses, mut keys) = (Vec::<SendStatus>::with_capacity(plans.len()), Vec::new());
         for (message, plan) in messages.into_iter().zip(plans) {

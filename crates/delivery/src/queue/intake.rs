@@ -118,6 +118,11 @@ impl Intake {
         self.conversations.len()
     }
 
+    /// Whether any sender waits for room.
+    pub(super) fn holds_back(&self) -> bool {
+        !self.blocked.is_empty() || !self.held.is_empty()
+    }
+
     pub(super) fn blocked_senders(&self) -> BTreeSet<Did> {
         self.blocked
             .keys()

@@ -17,11 +17,16 @@ use intake::Intake;
 use pages::Pages;
 pub(crate) use repair::repair;
 
+/// Other programs can free disk space, so senders that wait for room are looked at this often.
+const RECHECK_MS: u64 = 1_000;
+
 pub(crate) struct ReceiveQueue {
     pages: Pages,
     intake: Intake,
     consumers: Consumers,
     high_water_bytes: u64,
+    /// When the senders that wait for room are looked at again.
+    recheck_ms: Option<u64>,
 }
 
 impl ReceiveQueue {
@@ -31,6 +36,7 @@ impl ReceiveQueue {
             intake: Intake::open(cx)?,
             consumers: Consumers::default(),
             high_water_bytes: 0,
+            recheck_ms: None,
         })
     }
 
@@ -52,17 +58,25 @@ impl ReceiveQueue {
         self.high_water_bytes = self.high_water_bytes.max(self.bytes());
         self.serve(cx)?;
         self.pages.write(cx)?;
-        if std::mem::take(&mut self.pages.freed) {
+        let recheck = self.recheck_ms.take_if(|at_ms| *at_ms <= cx.now.steady_ms);
+        if std::mem::take(&mut self.pages.freed) || recheck.is_some() {
             self.unblock(cx)?;
+        }
+        if self.intake.holds_back() {
+            self.recheck_ms.get_or_insert(cx.after(RECHECK_MS));
         }
         self.acknowledge(cx)
     }
 
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        [self.consumers.due_ms(), self.intake.due_ms()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.consumers.due_ms(),
+            self.intake.due_ms(),
+            self.recheck_ms,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     pub(crate) fn oldest_age_ms(&mut self, cx: &mut Context) -> Stored<u64> {

@@ -189,9 +189,10 @@ impl Pages {
     /// that holds nothing may store one message of any size that fits.
     pub(super) fn room(&self, cx: &mut Context, from: Did) -> Stored<Room> {
         let own = cx.rows.get(&Table::Usage.key(&from.0))?.unwrap_or_default();
+        let free = cx.limits.queue_bytes.saturating_sub(self.totals.bytes);
         Ok(Room {
             own,
-            free: cx.limits.queue_bytes.saturating_sub(self.totals.bytes),
+            free: free.min(cx.rows.room()),
         })
     }
 
