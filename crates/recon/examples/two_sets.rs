@@ -1,4 +1,4 @@
-//! A client that was away and the relay it comes back to: the whole exchange, message by message.
+//! A client that was offline catches up with its relay. Prints each message of the exchange.
 //!
 //! `cargo run -p overlane-recon --example two_sets`
 
@@ -13,7 +13,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         seq,
         id: Id(*blake3::hash(&seq.to_be_bytes()).as_bytes()),
     };
-    // The relay went on to 10,000; the client missed some, and made two of its own meanwhile.
+    // The relay has reached 10,000. The client missed some items, and created two while offline.
     let mut relay: ItemSet = (1..=10_000).map(item).collect();
     let mut client: ItemSet = (1..=9_500)
         .filter(|seq| seq % 1_000 != 0)
@@ -31,7 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         relay.len()
     );
 
-    // Take the limit on a message from the transport, and ask what to expect.
+    // Set the message limit to suit the transport, and predict the exchange's cost.
     let limits = Limits::default().message_bytes(64 * 1024);
     let expected = plan(client.len() as u64, Differences::Spread(10), &limits);
     println!(
@@ -62,7 +62,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                     }
                 }
             }
-            // The relay numbers what it is sent; the client re-keys the item before it goes on.
+            // The relay assigns a seq to the item, and the client adopts it before continuing.
             Request::Send(item) => {
                 relay.insert(Item {
                     seq: next_seq,

@@ -1,22 +1,23 @@
-//! What one peer may cost: work and pushed envelopes, refilled with time.
+//! Per-peer rate limits on hashing work and pushed envelopes.
 //!
-//! Law kept here: *bounded by cost*. Fifteen bytes can ask for everything, so a peer is charged for bytes hashed and
-//! envelopes pushed, never for frames.
+//! A 15-byte message can request the whole set, so a peer is charged for bytes hashed and pushed,
+//! never for the number of frames.
 
-/// A peer's allowance: two buckets that refill evenly and may be overdrawn by the message that empties them.
+/// A peer's rate limit: two token buckets, for work and for pushes. The message that empties a
+/// bucket may overdraw it.
 #[derive(Debug, Clone)]
 pub struct Budget {
     work: Bucket,
     push: Bucket,
 }
 
-/// The allowance is used up. The wire code is `retry/backpressure`.
+/// The peer exceeded its rate limit. The wire code is `retry/backpressure`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the peer exceeded its rate limit for {of}: retry in {retry_ms} ms")]
 pub struct Exhausted {
-    /// Which allowance: `work` or `pushes`.
+    /// The limit that was exceeded: `work` or `pushes`.
     pub of: &'static str,
-    /// When the bucket is above zero again, in milliseconds from now.
+    /// Milliseconds until the bucket is above zero again.
     pub retry_ms: u64,
 }
 
@@ -30,14 +31,15 @@ struct Bucket {
 const MINUTE_MS: u64 = 60_000;
 
 impl Default for Budget {
-    /// 4 GiB hashed and 1 GiB pushed a minute: what one peer may cost a relay of a million items at cold caches.
+    /// 4 GiB hashed and 1 GiB pushed per minute, sized for a relay with a million items and cold
+    /// caches.
     fn default() -> Self {
         Self::per_minute(1 << 32, 1 << 30)
     }
 }
 
 impl Budget {
-    /// Allows `work_bytes` hashed and `push_bytes` of envelopes pushed a minute, and as much at once.
+    /// Allows `work_bytes` hashed and `push_bytes` pushed per minute. The burst size is the same.
     #[must_use]
     pub fn per_minute(work_bytes: u64, push_bytes: u64) -> Self {
         Self {
@@ -46,7 +48,7 @@ impl Budget {
         }
     }
 
-    /// Refills up to `now_ms` and says whether the peer may ask.
+    /// Refills the buckets up to `now_ms`, then checks that neither is empty.
     pub fn ask(&mut self, now_ms: u64) -> Result<(), Exhausted> {
         self.work.refill(now_ms);
         self.push.refill(now_ms);
@@ -54,7 +56,7 @@ impl Budget {
         self.push.above_zero("pushes")
     }
 
-    /// Charges what the message has cost.
+    /// Deducts the cost of a message.
     pub fn charge(&mut self, work_bytes: u64, push_bytes: u64) {
         self.work.left -= i128::from(work_bytes);
         self.push.left -= i128::from(push_bytes);
@@ -71,7 +73,7 @@ impl Bucket {
     }
 
     fn refill(&mut self, now_ms: u64) {
-        // A clock that was set back refills nothing by that, and counts on from where it is.
+        // If the clock moved backwards, add no tokens for the jump and continue from the new time.
         self.updated_ms = self.updated_ms.map(|at_ms| at_ms.min(now_ms));
         let since = now_ms.saturating_sub(self.updated_ms.unwrap_or(now_ms));
         let added = i128::from(since) * i128::from(self.per_minute) / i128::from(MINUTE_MS);

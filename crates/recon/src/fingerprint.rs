@@ -1,7 +1,7 @@
-//! The fingerprint of a range: one BLAKE3 over a label, the count and the range's records.
+//! Range fingerprints: the BLAKE3 hash of a label, the record count and the range's records.
 //!
-//! Law kept here: *exact preimage*. `"weald negentropy fingerprint v1" || u64be(count) || records`, the count inside,
-//! so that no two different sets collide by construction. Source: seed 4, "The fingerprint".
+//! The preimage is exactly `"weald negentropy fingerprint v1" || u64be(count) || records`. It
+//! includes the count so that different sets cannot have the same preimage.
 
 use core::ops::Range;
 
@@ -27,7 +27,7 @@ pub fn of_range<S: Storage + ?Sized>(
     storage: &mut S,
     range: Range<usize>,
 ) -> Result<Fingerprint, S::Error> {
-    // The buffer is cleared for each range, so a small range gets a small one.
+    // The buffer is zeroed on every call, so use a small one for a small range.
     match HEADER_BYTES + range.len() * RECORD_BYTES {
         0..=1024 => staged::<S, 1024>(storage, range),
         1025..=2048 => staged::<S, 2048>(storage, range),
@@ -35,14 +35,14 @@ pub fn of_range<S: Storage + ?Sized>(
     }
 }
 
-/// A hasher that has taken the header of `count` records.
+/// Returns a hasher that has already absorbed the header for `count` records.
 pub(crate) fn begin(count: usize) -> blake3::Hasher {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&header(count));
     hasher
 }
 
-/// Sixteen chunks: what the widest vector unit hashes at once.
+/// Sixteen chunks, the number that the widest SIMD implementation hashes in parallel.
 const STAGE_BYTES: usize = 16 * blake3::CHUNK_LEN;
 
 fn header(count: usize) -> [u8; HEADER_BYTES] {
@@ -55,8 +55,8 @@ fn header(count: usize) -> [u8; HEADER_BYTES] {
     header
 }
 
-/// Hashes a range through a buffer that keeps every update but the last on a multiple of its size: the header would
-/// else shift all records off the edges at which BLAKE3 hashes many chunks at once.
+/// Hashes a range through a buffer, so that every update but the last is a multiple of `N` bytes.
+/// Otherwise the header would misalign the records, and BLAKE3 could not hash chunks in parallel.
 fn staged<S: Storage + ?Sized, const N: usize>(
     storage: &mut S,
     range: Range<usize>,
@@ -74,7 +74,7 @@ fn staged<S: Storage + ?Sized, const N: usize>(
 struct Stage<const N: usize> {
     buffer: [u8; N],
     filled: usize,
-    /// Made when the buffer first overflows: what fits is hashed in one call.
+    /// Created when the buffer first overflows. Input that fits is hashed in one call instead.
     hasher: Option<blake3::Hasher>,
 }
 

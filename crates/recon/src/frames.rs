@@ -1,7 +1,8 @@
-//! The frames around an exchange, and the envelope whose hash an item's id is.
+//! The transport frames of an exchange, and the envelope whose hash is an item's id.
 //!
-//! The algorithm never looks at them; they are here so that an implementer finds the whole exchange in one place.
-//! Law kept here: *one encoding*, as for the payload. Source: seed 4 and its vectors, kinds `envelope` and `frame`.
+//! The algorithm does not use these types. They are here so that implementers find the whole
+//! protocol in one place. As with payloads, each value has exactly one encoding. The test vectors
+//! of kinds `envelope` and `frame` cover them.
 
 use alloc::vec::Vec;
 
@@ -9,7 +10,7 @@ use crate::codec::CborFault;
 use crate::codec::cbor::{self, ARRAY, Reader, UINT};
 use crate::item::Id;
 
-/// Most bytes of one frame: 1 MiB and 4 KiB.
+/// The maximum frame size: 1 MiB + 4 KiB.
 pub const FRAME_BYTES_MAX: usize = 1024 * 1024 + 4096;
 
 const RECON: u64 = 9;
@@ -27,15 +28,15 @@ pub struct Envelope<'a> {
     pub group: &'a [u8; 32],
     /// The group's key epoch.
     pub epoch: u64,
-    /// The relay's number; outside the address, so numbering does not change it.
+    /// The sequence number that the relay assigned. It is not hashed, so numbering keeps the id.
     pub seq: u64,
-    /// When it was made, in milliseconds; outside the address.
+    /// The creation time, in milliseconds. It is not hashed.
     pub made_ms: u64,
     /// The content.
     pub content: &'a [u8],
 }
 
-/// A frame of an exchange, one in each message of the transport.
+/// A frame of an exchange. Each transport message carries one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Frame<'a> {
     /// A RECON payload of a group.
@@ -49,42 +50,43 @@ pub enum Frame<'a> {
     Push(&'a [u8]),
     /// An encoded envelope from the client.
     Send(&'a [u8]),
-    /// The relay's number for a sent envelope, new or not.
+    /// Acknowledges a sent envelope with its sequence number, even if it was a duplicate.
     SendAck {
         /// The envelope's hash.
         hash: &'a [u8; 32],
-        /// Its number.
+        /// Its sequence number.
         seq: u64,
     },
-    /// A refusal. The session lives on.
+    /// A refusal. The session remains usable.
     Error {
         /// The code's first half: `reject`, `retry` or `quota`.
         class: &'a [u8],
         /// The code's second half, without the class.
         reason: &'a [u8],
-        /// When to try again, in seconds; zero for unsaid.
+        /// Seconds to wait before retrying, or zero if unspecified.
         retry_after_s: u64,
-        /// More for a machine to read; its meaning goes with the code.
+        /// Machine-readable details, whose meaning depends on the code.
         detail: &'a [u8],
     },
 }
 
-/// Why bytes are no frame of an exchange.
+/// Why a frame could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameFault {
-    /// Not canonical CBOR of the frame's shape.
+    /// The input is not canonical CBOR, or does not have the frame's structure.
     #[error("the frame is not canonical CBOR: {0}")]
     Cbor(#[from] CborFault),
-    /// A tag that has no part in an exchange.
+    /// The tag is not one that an exchange uses.
     #[error("unexpected frame tag {0}")]
     Tag(u64),
-    /// More bytes than a frame may have.
+    /// The input exceeds the maximum frame size.
     #[error("frame too large: {0} bytes (limit 1 MiB + 4 KiB)")]
     TooLarge(usize),
 }
 
 impl Envelope<'_> {
-    /// The content address: BLAKE3 over version, flag, group, epoch and content, each as encoded, without array head.
+    /// The content address: the BLAKE3 hash of the encoded version, encryption flag, group, epoch
+    /// and content, without an array head.
     #[must_use]
     pub fn hash(&self) -> Id {
         let mut head = Vec::with_capacity(64);
@@ -95,7 +97,7 @@ impl Envelope<'_> {
         Id(*hasher.finalize().as_bytes())
     }
 
-    /// The encoded envelope, its hash inside.
+    /// Encodes the envelope, including its hash.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.content.len() + 128);
@@ -117,7 +119,7 @@ impl Envelope<'_> {
 }
 
 impl<'a> Frame<'a> {
-    /// The frame's bytes.
+    /// Encodes the frame.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -161,7 +163,7 @@ impl<'a> Frame<'a> {
         out
     }
 
-    /// Reads a frame; what it holds borrows from the input.
+    /// Decodes a frame. Its fields borrow from the input.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, FrameFault> {
         if bytes.len() > FRAME_BYTES_MAX {
             return Err(FrameFault::TooLarge(bytes.len()));

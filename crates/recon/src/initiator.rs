@@ -1,11 +1,15 @@
-//! The driving side, as a state machine without I/O.
+//! The sans-I/O state machine of the side that drives an exchange.
 //!
-//! Laws kept here: *acknowledgements before advancing* (the next message is computed after every SEND was answered,
-//! so nothing comes back as a push) and *typed ends* (an exchange settles, gives up at a named bound, or is refused
-//! with a code; it never just stops).
+//! Invariants:
 //!
-//! An item that the peer lacks at its seq may stand at another seq there. So its SEND is deferred while the peer has
-//! ranges that were not listed yet, and dropped once the peer pushes the id: the item then has the peer's seq.
+//! - The next message is computed only after every SEND is acknowledged or refused, so sent items
+//!   do not come back as pushes.
+//! - Every exchange ends with a reason: it settles, aborts at a named limit, or is refused with a
+//!   code.
+//!
+//! An item that the peer lacks at one seq may exist there at another. Its SEND is therefore
+//! deferred while the peer has unlisted ranges. If the peer pushes the id, the SEND is dropped and
+//! the item takes the peer's seq.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -23,16 +27,16 @@ use crate::report::{Bound, End, Refused, Report};
 use crate::set::ItemSet;
 use crate::storage::{Storage, infallible};
 
-/// What an initiator makes of one answer.
+/// The result of processing one answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// The next payload; none when everything is settled.
+    /// The next payload, or `None` if all ranges are settled.
     pub reply: Option<Vec<u8>>,
-    /// Ids the peer holds and this side lacks, ascending, each once. They come as pushes after the reply.
+    /// Ids that only the peer has, ascending and unique. The peer pushes them after the reply.
     pub want: Vec<Id>,
-    /// Items the peer lacks, ascending by id, each id once.
+    /// Items that the peer lacks, in ascending order of id, one per id.
     pub send: Vec<Item>,
-    /// Whether the planner laid the reply out because the plain one would break a limit.
+    /// Whether the planner produced the reply, because the plain one would exceed a limit.
     pub planned: bool,
 }
 
@@ -41,7 +45,7 @@ pub fn initiate<S: Storage>(set: &mut S, limits: &Limits) -> Result<Vec<u8>, S::
     open(set, limits)
 }
 
-/// One step of the driving side, on an answer and the set as it is now.
+/// Performs one stateless initiator step: compares an answer with the current set.
 pub fn advance<S: Storage>(
     set: &mut S,
     payload: &[u8],
@@ -55,7 +59,7 @@ pub fn advance<S: Storage>(
     step(set, payload, limits, &settling).map(|(step, _)| step)
 }
 
-/// The step, and whether a differing range of the peer's is still unlisted.
+/// Returns the step, and whether the peer has a differing range that it has not listed yet.
 fn step<S: Storage>(
     set: &mut S,
     payload: &[u8],
@@ -84,16 +88,16 @@ fn step<S: Storage>(
     Ok((step, unlisted))
 }
 
-/// Bounds of a whole exchange, from the driving side.
+/// The initiator's limits for a whole exchange. Reaching one aborts the exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Patience {
     /// Rounds, each a message and its answer.
     pub rounds: u32,
     /// Payload bytes, both directions.
     pub bytes: u64,
-    /// Pushes, whatever comes of them.
+    /// Pushes received, whether accepted or not.
     pub pushes: u64,
-    /// Milliseconds without an answer, a push of something new or an acknowledgement.
+    /// Milliseconds without an answer, a push of a new item or an acknowledgement.
     pub idle_ms: u64,
 }
 
@@ -108,24 +112,24 @@ impl Default for Patience {
     }
 }
 
-/// What an initiator wants sent.
+/// An output of the initiator, for the caller to transmit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     /// A RECON payload.
     Recon(Vec<u8>),
-    /// The envelope of an item, to be answered by an acknowledgement or a refusal.
+    /// An item's envelope. The peer must acknowledge or refuse it.
     Send(Item),
 }
 
-/// One exchange from opening to end.
+/// Drives one exchange from its opening message to its end.
 #[derive(Debug)]
 pub struct Initiator {
     limits: Limits,
     patience: Patience,
     due: VecDeque<Request>,
-    /// Whether a message of ours is out and unanswered.
+    /// Whether a transmitted message is awaiting its answer.
     asked: bool,
-    /// The answer in hand while its sends are not acknowledged.
+    /// The latest answer, retained until the sends that it caused are acknowledged.
     answer: Option<Vec<u8>>,
     unacknowledged: BTreeMap<Id, Item>,
     refused_by_peer: BTreeMap<Id, String>,
@@ -137,7 +141,7 @@ pub struct Initiator {
     pushed: BTreeMap<Id, u64>,
     /// Items that are sent at the end unless the peer pushes their id, up to [`MISSING_TRACKED_MAX`].
     deferred: BTreeMap<Id, Item>,
-    /// The end that waits for the deferred items.
+    /// The result to report once the deferred items have been sent.
     ending: Option<End>,
     last: Vec<u8>,
     repeats: u32,
@@ -148,7 +152,7 @@ pub struct Initiator {
 }
 
 impl Initiator {
-    /// Opens an exchange over the set: the opening message is due at once.
+    /// Starts an exchange over the set and queues the opening message.
     pub fn open(set: &mut ItemSet, limits: Limits, patience: Patience, now_ms: u64) -> Self {
         Self::open_from(set, 0, limits, patience, now_ms)
     }
@@ -193,22 +197,23 @@ impl Initiator {
         self.may_renumber = false;
     }
 
-    /// What to send next, until there is nothing.
+    /// Returns the next output to transmit. Call it until it returns `None`.
     pub fn poll_transmit(&mut self) -> Option<Request> {
         let request = self.due.pop_front();
         self.asked |= matches!(request, Some(Request::Recon(_)));
         request
     }
 
-    /// When to call [`Self::handle_timeout`], in milliseconds of the caller's clock; none once ended.
+    /// When to call [`Self::handle_timeout`], in milliseconds on the caller's clock. Returns `None`
+    /// once the exchange has ended.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<u64> {
         let due = self.progress_ms.saturating_add(self.patience.idle_ms);
         self.report.end.is_none().then_some(due)
     }
 
-    /// A pushed envelope arrived and its content address was found right: the item is added. One that was held
-    /// already is no progress.
+    /// Adds a pushed item to the set. The caller must have verified its content address. A
+    /// duplicate does not count as progress.
     pub fn handle_push(
         &mut self,
         set: &mut ItemSet,
@@ -233,8 +238,9 @@ impl Initiator {
         Ok(())
     }
 
-    /// A pushed envelope was refused here, for `reason`. Its id no longer keeps a range open, up to
-    /// [`MISSING_TRACKED_MAX`] ids: beyond, they are counted, and what keeps the ranges open ends the exchange as stalled.
+    /// Records that this side refused a pushed envelope, so that its id no longer keeps a range
+    /// open. Beyond [`MISSING_TRACKED_MAX`] ids, refusals are only counted; their ranges stay open
+    /// and the exchange ends as stalled.
     pub fn handle_push_refused(&mut self, id: Id, reason: String) {
         self.count_push();
         self.wanted.remove(&id);
@@ -245,8 +251,9 @@ impl Initiator {
         }
     }
 
-    /// The peer answered. On an error nothing changed but the end, if the answer itself was no RECON. An answer to
-    /// no message that was polled is counted as unexpected and does nothing.
+    /// Processes the peer's answer. An invalid payload returns an error and ends the exchange
+    /// without changing the set. An answer is ignored, and counted as unexpected, unless a polled
+    /// message awaits it.
     pub fn handle_answer(
         &mut self,
         set: &mut ItemSet,
@@ -292,7 +299,8 @@ impl Initiator {
         Ok(())
     }
 
-    /// The peer acknowledged a sent item at `seq`: it is re-keyed. After the last one the exchange advances.
+    /// Moves a sent item to the `seq` that the peer acknowledged. The exchange advances after the
+    /// last outstanding acknowledgement.
     pub fn handle_ack(
         &mut self,
         set: &mut ItemSet,
@@ -306,7 +314,7 @@ impl Initiator {
         };
         set.renumber(item, seq)?;
         self.unacknowledged.remove(&id);
-        // Named by the peer under its own seq, and held under another until now.
+        // The peer may have listed this id at its own seq, while we had it at another.
         self.wanted.remove(&id);
         self.progress_ms = now_ms;
         self.changes += 1;
@@ -315,7 +323,8 @@ impl Initiator {
         Ok(())
     }
 
-    /// The peer refused a sent item with a code. The item stays here and no longer keeps a range open.
+    /// Records that the peer refused a sent item. The item stays in the local set, but no longer
+    /// keeps a range open.
     pub fn handle_send_refused(&mut self, set: &mut ItemSet, id: Id, code: String, now_ms: u64) {
         if self.unacknowledged.remove(&id).is_none() {
             self.report.unexpected += 1;
@@ -326,19 +335,19 @@ impl Initiator {
         self.advance_if_acknowledged(set);
     }
 
-    /// The peer refused the message itself with a code: the exchange ends.
+    /// Ends the exchange because the peer refused a message with `code`.
     pub fn handle_refusal(&mut self, code: String) {
         let code = shortened(code);
         self.end(End::Refused { code });
     }
 
-    /// The link is gone: the exchange ends.
+    /// Ends the exchange because the link closed.
     pub fn handle_closed(&mut self) {
         self.end(End::GaveUp(Bound::Link));
     }
 
-    /// Time has come to `now_ms`: gives up if nothing moved for too long, or if the caller's clock was set back by as
-    /// much: an answer that was lost would else be waited for until the clock is there again.
+    /// Aborts the exchange if the idle timeout has expired. It also aborts if the clock moved back
+    /// by that much, since a lost answer would otherwise be awaited until the clock caught up.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         if now_ms.abs_diff(self.progress_ms) >= self.patience.idle_ms {
             self.end(End::GaveUp(Bound::Idle));
@@ -351,7 +360,7 @@ impl Initiator {
         self.report.end.as_ref()
     }
 
-    /// What happened so far, or in all once ended.
+    /// The exchange's progress so far. It is final once the exchange has ended.
     #[must_use]
     pub fn report(&self) -> Report {
         let refused = |(id, why): (&Id, &String)| Refused {
@@ -455,7 +464,8 @@ impl Initiator {
         }
     }
 
-    /// Says a message, unless it was said often enough with nothing changed in between.
+    /// Queues a message, or ends the exchange as stalled if the message has repeated too often over
+    /// an unchanged set.
     fn say(&mut self, payload: Vec<u8>) {
         self.repeats = if payload == self.last && self.changes == 0 {
             self.repeats + 1
@@ -495,14 +505,15 @@ impl Initiator {
     }
 }
 
-/// What a message says of the range that contains `seq`.
+/// The content of the message's range that contains `seq`.
 fn content_at<'a>(message: &Message<'a>, seq: u64) -> Option<Content<'a>> {
     let ranges = message.ranges();
     let range = ranges.get(ranges.partition_point(|range| range.upper <= seq))?;
     Some(range.content)
 }
 
-/// The opening of a set with no item below `from`, preceded by a skip up to there. None if nothing can be skipped.
+/// Prefixes an opening message with a skip up to `from`. The set must have no item below `from`.
+/// Returns `None` if nothing can be skipped.
 fn skipping(from: u64, opening: &[u8]) -> Option<Vec<u8>> {
     if !(1..TOP).contains(&from) {
         return None;
@@ -525,7 +536,7 @@ fn skipping(from: u64, opening: &[u8]) -> Option<Vec<u8>> {
     Some(encoder.finish())
 }
 
-/// A peer's words, cut to what is kept of them.
+/// Truncates a peer's text to [`REASON_BYTES_MAX`], at a character boundary.
 fn shortened(mut words: String) -> String {
     let most = words.len().min(REASON_BYTES_MAX);
     let end = (0..=most).rev().find(|end| words.is_char_boundary(*end));

@@ -1,4 +1,4 @@
-//! An item of a reconciled set, its record, and the fingerprint of a run of records.
+//! Items, their fixed-size records, and the fingerprint type.
 
 use core::fmt;
 
@@ -8,14 +8,14 @@ use crate::bounds::TOP;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub [u8; 32]);
 
-/// BLAKE3 over the items of a range. Source: seed 4, "The fingerprint".
+/// The BLAKE3 hash of the items in a range.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
 /// One item: the sequence number the relay gave it, and its content address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Item {
-    /// Place in the sequence space; never [`TOP`].
+    /// The sequence number. Never [`TOP`].
     pub seq: u64,
     /// Content address.
     pub id: Id,
@@ -27,16 +27,16 @@ pub type Record = [u8; RECORD_BYTES];
 /// Bytes of a [`Record`].
 pub const RECORD_BYTES: usize = 40;
 
-/// An item at seq 2^64-1 lies in no range, so no set holds one.
+/// An item has the seq 2^64-1, which lies outside every range and so cannot be in a set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("seq 2^64-1 is reserved as the upper bound: give item {id} a lower one")]
 pub struct ReservedSeq {
-    /// The item that was offered.
+    /// The rejected item's id.
     pub id: Id,
 }
 
 impl ReservedSeq {
-    /// The stable code of this refusal.
+    /// The stable error code.
     #[must_use]
     pub fn code(&self) -> &'static str {
         "recon/reserved_seq"
@@ -44,7 +44,7 @@ impl ReservedSeq {
 }
 
 impl Item {
-    /// The item's record. Refused at [`TOP`].
+    /// Encodes the item as a record. Fails if its seq is [`TOP`].
     pub fn record(&self) -> Result<Record, ReservedSeq> {
         if self.seq == TOP {
             return Err(ReservedSeq { id: self.id });
@@ -58,7 +58,7 @@ impl Item {
         Ok(record)
     }
 
-    /// The item a record stands for.
+    /// Decodes a record.
     #[must_use]
     pub fn from_record(record: &Record) -> Self {
         Self {

@@ -1,12 +1,17 @@
-//! Deterministic reconciliation of two sets over their sequence space (RECON): after days apart, two sides find what
-//! differs at the cost of what differs.
+//! Deterministic range-based set reconciliation (RECON). Two peers find the difference between
+//! their sets, at a cost that depends on the size of the difference.
 //!
-//! The laws, each checked by a test that names it: *exact* (every published vector, byte for byte), *always ends* (an
-//! exchange settles, gives up at a named bound, or is refused with a code), *never too large* (no message above the
-//! caller's limit), *total* (any bytes decode or are refused), *bounded* (memory and work per byte received).
+//! Tests check these guarantees:
 //!
-//! Start at [`Initiator`] and [`Responder`], or at the pure steps [`initiate`], [`respond`] and [`advance`] under
-//! them. The bytes are described in the crate's README. No I/O, no clock, no randomness; `no_std` with `alloc`.
+//! - The output matches every published test vector byte for byte.
+//! - Every exchange ends: it settles, aborts at a named limit, or is refused with a code.
+//! - No message exceeds the caller's size limit.
+//! - Any input either decodes or is rejected.
+//! - Memory and work per received byte are bounded.
+//!
+//! Start with [`Initiator`] and [`Responder`], or with the stateless functions that they use:
+//! [`initiate`], [`respond`] and [`advance`]. The crate's README specifies the wire format. The
+//! crate uses no I/O, clock or randomness, and is `no_std` with `alloc`.
 #![no_std]
 
 extern crate alloc;

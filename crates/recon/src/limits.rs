@@ -1,10 +1,11 @@
-//! What a side may be asked to stay under: bytes and open ranges of a message, ids named to the application.
+//! Configurable limits on message size, open ranges and transferred items.
 
 use crate::bounds::{
     MESSAGE_BYTES, MESSAGE_BYTES_MIN, OPEN_RANGES_MIN, OPEN_RANGES_PLAIN_PEER, PUSH_IDS, RANGES_MAX,
 };
 
-/// Limits of the messages one side makes. Below all of them its answers are the plain ones, byte for byte.
+/// Limits on the messages that one side produces. While none is exceeded, its answers are the plain
+/// ones that the test vectors specify.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     message_bytes: usize,
@@ -29,36 +30,39 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Messages of at most this many bytes, [`MESSAGE_BYTES_MIN`] at least. Derive it from the transport's own limit.
+    /// Limits the message size, to no less than [`MESSAGE_BYTES_MIN`]. Derive it from the
+    /// transport's limit.
     #[must_use]
     pub fn message_bytes(mut self, bytes: usize) -> Self {
         self.message_bytes = bytes.max(MESSAGE_BYTES_MIN);
         self
     }
 
-    /// At most this many ranges that are not skipped, between [`OPEN_RANGES_MIN`] and [`RANGES_MAX`].
+    /// Limits the open (not skipped) ranges per message. The value is clamped between
+    /// [`OPEN_RANGES_MIN`] and [`RANGES_MAX`].
     #[must_use]
     pub fn open_ranges(mut self, ranges: usize) -> Self {
         self.open_ranges = ranges.clamp(OPEN_RANGES_MIN, RANGES_MAX);
         self
     }
 
-    /// At most this many ids pushed for one message, or sent for one answer.
+    /// Limits the items pushed per message, or sent per answer.
     #[must_use]
     pub fn push_ids(mut self, ids: usize) -> Self {
         self.push_ids = ids;
         self
     }
 
-    /// At most this many bytes of envelopes pushed for one message, as sized by the caller; one envelope at least.
+    /// Limits the envelope bytes pushed per message, as measured by the caller. One envelope is
+    /// always allowed.
     #[must_use]
     pub fn push_bytes(mut self, bytes: u64) -> Self {
         self.push_bytes = bytes;
         self
     }
 
-    /// For a peer that answers plainly whatever it costs: few open ranges, so that its range budget never binds
-    /// and the exchange always ends. Slower: use it when the peer is not known to plan.
+    /// Keeps so few ranges open that a peer without a planner never exhausts its range budget, and
+    /// the exchange always ends. This is slower; use it unless the peer is known to have a planner.
     #[must_use]
     pub fn for_plain_peer(self) -> Self {
         let mut limits = self.open_ranges(self.open_ranges.min(OPEN_RANGES_PLAIN_PEER));
@@ -66,9 +70,12 @@ impl Limits {
         limits
     }
 
-    /// Splits at positions that do not move while a set grows at its end: every bucket is a power of two, cut at its
-    /// multiples. Ranges asked for again, by this peer or another in step with it, are then answered from what is
-    /// kept instead of hashed. Legal for any peer, but not the bytes of plain answers, so it is off unless asked for.
+    /// Splits at multiples of a power of two, so that range bounds stay fixed as items are
+    /// appended. Ranges that this peer or a similar one requests again are then served from the
+    /// cache.
+    ///
+    /// Any peer can read these splits. They are off by default because they differ from the test
+    /// vectors.
     #[must_use]
     pub fn stable_splits(mut self) -> Self {
         self.stable_splits = true;
@@ -87,7 +94,8 @@ impl Limits {
         self.open_ranges
     }
 
-    /// Ranges of a message. For a plain peer every open range may have a merged skip on both sides, and no more.
+    /// The most ranges per message. For a plain peer, that is the open ranges plus one merged skip
+    /// on either side of each.
     pub(crate) fn ranges(&self) -> usize {
         if self.peer_has_planner {
             RANGES_MAX
@@ -104,8 +112,8 @@ impl Limits {
         self.push_bytes
     }
 
-    /// Items a planned split aims to leave in a range, to be named next: as many as let the byte and the range limit
-    /// bind together.
+    /// The number of items per range that a planned split aims for. It is chosen so that listing
+    /// those ranges reaches the byte limit and the range limit together.
     pub(crate) fn planned_piece(&self) -> usize {
         if !self.peer_has_planner {
             return PLANNED_PIECE_MIN;

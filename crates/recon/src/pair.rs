@@ -1,7 +1,8 @@
-//! Two sides in one process: for tests, examples and measurements, and to merge two sets at hand.
+//! Runs both sides of an exchange in one process, for tests, examples and benchmarks, or to merge
+//! two local sets.
 //!
-//! The driver does what a client and a relay do around an exchange, in the order the protocol demands, and nothing
-//! else: no transport, no clock of its own.
+//! The driver performs the client's and the relay's steps in protocol order, without a transport or
+//! a clock.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,20 +15,20 @@ use crate::report::Report;
 use crate::responder::{NotAnswered, Outgoing, Responder};
 use crate::set::ItemSet;
 
-/// A relay's part: a set in which every id has one seq, and the next seq to give.
+/// The relay's state: a set in which each id has one seq, and the next seq to assign.
 #[derive(Debug, Clone, Default)]
 pub struct Relay {
     /// The items it holds.
     pub set: ItemSet,
-    /// Where an id may stand: the first eight bytes of the ids of the items held at the start, and their seqs. Made
-    /// when the first item is sent, as most exchanges send none; 16 bytes an item.
+    /// A sorted index of the initial items: the first eight bytes of each id, and its seq. It takes
+    /// 16 bytes per item and is built on the first send, since most exchanges send nothing.
     places: Option<Vec<(u64, u64)>>,
     accepted: BTreeMap<Id, u64>,
     next: u64,
 }
 
 impl Relay {
-    /// A relay that holds the items. Of several with one id the first stays.
+    /// Creates a relay with these items. If several share an id, the first is kept.
     #[must_use]
     pub fn new(items: impl IntoIterator<Item = Item>) -> Self {
         let mut seen = BTreeSet::new();
@@ -39,7 +40,7 @@ impl Relay {
         )
     }
 
-    /// A relay over a set in which no id has two seqs.
+    /// Creates a relay from a set in which no id has two seqs.
     #[must_use]
     pub fn over(set: ItemSet) -> Self {
         Self {
@@ -49,7 +50,8 @@ impl Relay {
         }
     }
 
-    /// Takes a sent item and says its seq: the one it has, or the next.
+    /// Accepts a sent item and returns its seq: the existing one for a known id, otherwise the
+    /// next.
     pub fn accept(&mut self, id: Id) -> Result<u64, ReservedSeq> {
         if let Some(seq) = self.seq_of(id) {
             return Ok(seq);
@@ -85,12 +87,12 @@ fn prefix(id: &Id) -> u64 {
     u64::from_be_bytes(*id.0.first_chunk().unwrap_or(&[0; 8]))
 }
 
-/// What happens in an exchange, as it happens.
+/// An event that is reported to the observer of an exchange.
 #[derive(Debug, Clone, Copy)]
 pub enum Event<'a> {
-    /// A side begins to work; everything up to the next turn is its work.
+    /// A side starts working. All work until the next `Turn` is attributed to it.
     Turn(Side),
-    /// A side says a payload.
+    /// A side sends a payload.
     Said(Side, &'a [u8]),
     /// The relay pushes an item.
     Pushed(Item),
@@ -101,15 +103,15 @@ pub enum Event<'a> {
 /// One of the two sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// The side that drives.
+    /// The initiator.
     Client,
-    /// The side that answers.
+    /// The responder.
     Relay,
-    /// Neither: envelopes on their way.
+    /// Neither side: data is in transit.
     Between,
 }
 
-/// Runs one exchange to its end. Time stands still, so only the bounds on rounds, bytes and repetition apply.
+/// Runs one exchange to its end. Time does not advance, so the idle timeout never applies.
 pub fn reconcile(
     client: &mut ItemSet,
     relay: &mut Relay,
@@ -155,7 +157,7 @@ pub fn reconcile(
                         Outgoing::Reply(reply) => {
                             observe(Event::Said(Side::Relay, &reply));
                             observe(Event::Turn(Side::Client));
-                            // A refusal is the exchange's end, and stands in the report.
+                            // An error ends the exchange and is recorded in the report.
                             let _ = initiator.handle_answer(client, &reply, 0);
                         }
                     }
@@ -169,7 +171,7 @@ pub fn reconcile(
 mod tests {
     use super::*;
 
-    /// An id has one seq for ever: the one it was held at, or the one it was accepted at.
+    /// An id's seq never changes, whether the relay started with the item or accepted it later.
     #[test]
     fn law_an_id_is_numbered_once() {
         let id = |first: u8, last: u8| {
@@ -177,7 +179,7 @@ mod tests {
             id[31] = last;
             Id(id)
         };
-        // All of one prefix, so that the place of an id has to be looked up.
+        // All ids share a prefix, so the index alone cannot identify them.
         let items = (1..=9).map(|seq| Item {
             seq,
             id: id(7, seq as u8),

@@ -1,7 +1,8 @@
-//! What an exchange will take, before it is opened.
+//! Predicts the rounds and bytes of an exchange before it starts.
 //!
-//! The guess follows the tree of ranges level by level, as the plain and the planned answers make it: how many ranges
-//! differ at each, what naming the last ones takes, and how many messages of the caller's limit that fills.
+//! The estimate follows the tree of ranges level by level, as plain and planned answers would split
+//! it. It counts the differing ranges at each level, the cost of listing the last level, and the
+//! messages that these fill at the caller's limits.
 
 use crate::bounds::{IDLIST_LIMIT, RANGES_MAX, SPLIT_FACTOR};
 use crate::limits::Limits;
@@ -9,9 +10,10 @@ use crate::limits::Limits;
 /// Where differences are expected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Differences {
-    /// Anywhere, this many.
+    /// This many, scattered over the set.
     Spread(u64),
-    /// In one run this side lacks, most often the end after time apart: found as one place, and pushed unnamed.
+    /// This many consecutive items that this side lacks, typically the newest after being offline.
+    /// The run is located like a single difference, and pushed without being listed.
     Run(u64),
 }
 
@@ -22,22 +24,23 @@ pub struct Plan {
     pub rounds: u32,
     /// Payload bytes, both directions, envelopes not counted.
     pub bytes: u64,
-    /// Whether answers are expected to need the planner, being too large or of too many ranges.
+    /// Whether plain answers are expected to exceed the byte or range limit, and so need the
+    /// planner.
     pub planned: bool,
 }
 
-/// Bytes of a fingerprint range with a middling bound, and of the skip that most often follows it.
+/// Typical encoded sizes of a fingerprint range, of the skip that usually follows it, and of an id.
 const FINGERPRINT_BYTES: f64 = 41.0;
 const SKIP_BYTES: f64 = 8.0;
 const ID_BYTES: f64 = 34.0;
 
-/// Share of a planned message's ranges that is news; the rest keeps the place of what comes later.
+/// The share of a planned message's ranges that makes progress. The rest is the folded tail.
 const PLANNED_FILL: f64 = 0.8;
 
 /// Messages before the first full one and after the last.
 const RAMP_MESSAGES: f64 = 7.0;
 
-/// Predicts an exchange over a set of `items` against a peer's that differs from it as given.
+/// Predicts an exchange between a set of `items` items and a peer's set with the given differences.
 #[must_use]
 pub fn plan(items: u64, differences: Differences, limits: &Limits) -> Plan {
     let places = as_float(match differences {
@@ -64,7 +67,7 @@ pub fn plan(items: u64, differences: Differences, limits: &Limits) -> Plan {
     }
 }
 
-/// Sums over the levels of a descent.
+/// Totals over the levels of the range tree.
 struct Tree {
     levels: f64,
     ranges: f64,
@@ -74,7 +77,8 @@ struct Tree {
 }
 
 impl Tree {
-    /// Splits eightfold from everything down to ranges of `named` items, which are named by both sides.
+    /// Splits the set eightfold at each level until ranges have `named` items. Both sides list
+    /// those.
     fn descend(items: f64, places: f64, named: f64) -> Self {
         let split = as_float(SPLIT_FACTOR as u64);
         let mut tree = Self {
@@ -112,10 +116,11 @@ impl Tree {
     }
 }
 
-/// Of `made` ranges among `count` of one width, how many hold one of `places` differences at least.
+/// Estimates how many of `count` equal ranges contain at least one of `places` differences. The
+/// result is capped at `made`.
 fn touched(made: f64, count: f64, places: f64) -> f64 {
     let x = places / count;
-    // 1 - e^-x, well enough for a guess.
+    // Approximates 1 - e^-x.
     let differs = if x < 4.0 {
         x / (1.0 + x / 2.0 + x * x / 12.0)
     } else {

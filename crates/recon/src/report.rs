@@ -1,4 +1,4 @@
-//! How an exchange ended and what it moved.
+//! The outcome and statistics of an exchange.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,21 +12,21 @@ use crate::item::Id;
 pub enum End {
     /// Every range is settled. Items refused on either side are in the report.
     Settled,
-    /// A bound was reached first; opening again later is safe and continues from what is held by then.
+    /// Aborted at a limit. A new exchange is safe, and continues from the items transferred so far.
     GaveUp(Bound),
     /// The peer refused the message with a code.
     Refused {
         /// The code, as `class/reason`.
         code: String,
     },
-    /// The peer's answer is no RECON message.
+    /// Protocol violation: the peer's answer is not a valid RECON message.
     BrokeRules {
-        /// What is wrong with it.
+        /// Why the answer was rejected.
         refusal: Refusal,
     },
 }
 
-/// The bound at which an exchange gave up.
+/// The reason that an exchange was aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
     /// Too many rounds.
@@ -35,16 +35,16 @@ pub enum Bound {
     Bytes,
     /// Too many pushes.
     Pushes,
-    /// Nothing moved for too long.
+    /// The idle timeout expired.
     Idle,
-    /// The same message again and again over an unchanged set: the peer repeats itself.
+    /// The same message kept repeating over an unchanged set.
     Stalled,
     /// The link closed.
     Link,
 }
 
 impl End {
-    /// The stable code of the end.
+    /// The stable code of this outcome.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
@@ -87,7 +87,7 @@ impl fmt::Display for Bound {
     }
 }
 
-/// An item one side would not take.
+/// An item that one side refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     /// Its content address.
@@ -96,34 +96,34 @@ pub struct Refused {
     pub why: String,
 }
 
-/// What an exchange did.
+/// The outcome and statistics of an exchange.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// How it ended; none while it runs.
+    /// The outcome, or `None` while the exchange is running.
     pub end: Option<End>,
-    /// Messages sent, each with or waiting for an answer.
+    /// Messages sent, whether answered yet or not.
     pub rounds: u32,
     /// Payload bytes sent.
     pub bytes_out: u64,
     /// Payload bytes received.
     pub bytes_in: u64,
-    /// Bytes of the largest payload of either direction.
+    /// The size of the largest payload in either direction.
     pub largest_message: usize,
-    /// Pushes that came, whatever became of them.
+    /// Pushes received, whether accepted or not.
     pub pushes: u64,
-    /// Items received by push.
+    /// New items received by push.
     pub received: u64,
-    /// Items pushed that were held already.
+    /// Pushed items that were already in the set.
     pub received_again: u64,
     /// Items sent and acknowledged.
     pub sent: u64,
-    /// Messages of ours that the planner laid out.
+    /// Outgoing messages that the planner produced.
     pub planned: u64,
-    /// Answers and acknowledgements nobody waited for.
+    /// Unsolicited answers and acknowledgements.
     pub unexpected: u64,
-    /// Ids the peer named and did not push, ascending.
+    /// Ids that the peer listed but did not push, ascending.
     pub missing: Vec<Id>,
-    /// Further such ids, beyond the bound of what is remembered; one id may count more than once.
+    /// Missing ids beyond the tracking limit. One id may be counted more than once.
     pub missing_untracked: u64,
     /// Items sent and neither acknowledged nor refused, ascending.
     pub unacknowledged: Vec<Id>,
@@ -131,7 +131,7 @@ pub struct Report {
     pub refused_by_peer: Vec<Refused>,
     /// Pushed items refused here, and why.
     pub refused_here: Vec<Refused>,
-    /// Further refused pushes, beyond the bound of what is remembered.
+    /// Refused pushes beyond the tracking limit.
     pub refused_untracked: u64,
 }
 

@@ -1,7 +1,7 @@
-//! The answering side, as a state machine without I/O.
+//! The sans-I/O state machine of the side that answers an exchange.
 //!
-//! Law kept here: *pushes before the answer*. What is to be sent is handed out in the one order that lets the peer
-//! compute its next message against what it will hold. Source: seed 4, "Two ordering rules".
+//! Invariant: pushes are sent before the answer. The peer then computes its next message with those
+//! items in its set, and does not request envelopes that are already in flight.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -13,20 +13,22 @@ use crate::item::Item;
 use crate::limits::Limits;
 use crate::storage::Storage;
 
-/// What a responder says to one message.
+/// The responder's output for one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response {
-    /// Items the peer lacks, ascending by id, each id once. Their envelopes go out before the reply.
+    /// Items that the peer lacks, in ascending order of id, one per id. Send their envelopes before
+    /// the reply.
     pub push: Vec<Item>,
-    /// Whether a push bound left items out; their ranges stay open, so the peer asks again.
+    /// Whether a push limit omitted items. Their ranges stay open, so the peer asks again.
     pub push_cut: bool,
-    /// The answering payload.
+    /// The answer's payload.
     pub reply: Vec<u8>,
-    /// Whether the planner laid the reply out because the plain one would break a limit.
+    /// Whether the planner produced the reply, because the plain one would exceed a limit.
     pub planned: bool,
 }
 
-/// Answers one message. The state is the peer's to keep: this depends on the set and the payload alone.
+/// Answers one message. The result depends only on the set and the payload; the initiator keeps all
+/// exchange state.
 pub fn respond<S: Storage>(
     set: &mut S,
     payload: &[u8],
@@ -58,7 +60,7 @@ pub fn respond_sized<S: Storage>(
     })
 }
 
-/// One peer's exchanges over one set.
+/// Answers one peer's messages about one set.
 #[derive(Debug, Default)]
 pub struct Responder {
     limits: Limits,
@@ -67,7 +69,7 @@ pub struct Responder {
     served: Served,
 }
 
-/// What a responder wants sent, in this order.
+/// An output of the responder. Transmit outputs in the order in which they are polled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outgoing {
     /// The envelope of an item.
@@ -76,29 +78,30 @@ pub enum Outgoing {
     Reply(Vec<u8>),
 }
 
-/// What a responder has done for its peer.
+/// A responder's counters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Served {
     /// Messages answered.
     pub messages: u64,
-    /// Messages refused: payload, allowance, or sent before the last answer was taken.
+    /// Messages refused because they were invalid, exceeded the rate limit, or arrived before the
+    /// previous answer was drained.
     pub refused: u64,
     /// Items pushed.
     pub pushed: u64,
-    /// Answers the planner laid out.
+    /// Answers that the planner produced.
     pub planned: u64,
 }
 
-/// Why a responder did not answer. The session lives on after each.
+/// Why a responder did not answer. The session remains usable in every case.
 #[derive(Debug, thiserror::Error)]
 pub enum NotAnswered<E: core::error::Error + 'static> {
-    /// The payload is refused or the set could not be read.
+    /// The payload is invalid, or the set could not be read.
     #[error(transparent)]
     Step(#[from] StepError<E>),
-    /// The peer's allowance is used up.
+    /// The peer exceeded its rate limit.
     #[error(transparent)]
     Exhausted(#[from] Exhausted),
-    /// The peer sent a message before it was given the last answer whole.
+    /// The peer sent a message while the previous answer was still queued.
     #[error("the previous answer is still being sent ({0} pieces queued)")]
     Unread(usize),
 }
@@ -125,7 +128,8 @@ impl Responder {
         }
     }
 
-    /// A message arrived. `envelope_bytes` sizes what would be pushed. Poll [`Self::poll_transmit`] next.
+    /// Processes a message. `envelope_bytes` returns the size of an item's envelope. Drain
+    /// [`Self::poll_transmit`] afterwards.
     pub fn handle_message<S: Storage>(
         &mut self,
         set: &mut S,
@@ -141,12 +145,12 @@ impl Responder {
         outcome
     }
 
-    /// What to send next, until there is nothing: pushes first, then the reply.
+    /// Returns the next output: pushes first, then the reply. Call it until it returns `None`.
     pub fn poll_transmit(&mut self) -> Option<Outgoing> {
         self.due.pop_front()
     }
 
-    /// What was done so far.
+    /// The counters so far.
     #[must_use]
     pub fn served(&self) -> Served {
         self.served

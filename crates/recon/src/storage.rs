@@ -1,4 +1,5 @@
-//! What the algorithm needs of a set, so that a log on disk can answer without being loaded.
+//! The algorithm's interface to a set. It lets an on-disk log answer without being loaded into
+//! memory.
 
 use core::convert::Infallible;
 use core::ops::Range;
@@ -6,39 +7,41 @@ use core::ops::Range;
 use crate::fingerprint;
 use crate::item::{Fingerprint, Record};
 
-/// A set of items in the order of their records. Positions count items from the start, from zero.
+/// A set of items in record order. Positions are zero-based indices in that order.
 ///
-/// Law asked of an implementation: between two calls of one message the set does not change, no two records are
-/// equal, and none has the seq 2^64-1.
+/// An implementation must ensure that the set does not change while one message is processed, that
+/// no two records are equal, and that no record has the seq 2^64-1.
 pub trait Storage {
-    /// What reading can fail with: [`Infallible`] in memory.
+    /// The read error. In-memory sets use [`Infallible`].
     type Error: core::error::Error + 'static;
 
-    /// Items below `bound` by seq: the position at which a range from `bound` starts.
+    /// The number of items with a seq below `bound`, which is the position where a range from
+    /// `bound` starts.
     fn position(&mut self, bound: u64) -> Result<usize, Self::Error>;
 
     /// The seq of the item at `position`, `None` past the end.
     fn seq_at(&mut self, position: usize) -> Result<Option<u64>, Self::Error>;
 
-    /// Hands the records of `range` to `each`, in order, in as few runs as is convenient.
+    /// Passes the records of `range` to `each` in order, in slices as large as is convenient.
     fn visit(
         &mut self,
         range: Range<usize>,
         each: &mut dyn FnMut(&[Record]),
     ) -> Result<(), Self::Error>;
 
-    /// The fingerprint over `range`. An implementation that keeps some overrides this.
+    /// The fingerprint of `range`. Override this to use a cache.
     fn fingerprint(&mut self, range: Range<usize>) -> Result<Fingerprint, Self::Error> {
         fingerprint::of_range(self, range)
     }
 
-    /// Bytes read or hashed since the storage was made, to charge a peer for the work it causes. Zero if not counted.
+    /// Total bytes read or hashed, used to charge a peer for the work that it causes. Zero if not
+    /// counted.
     fn work_bytes(&self) -> u64 {
         0
     }
 }
 
-/// Takes a result that cannot fail apart.
+/// Unwraps a result that cannot be an error.
 pub(crate) fn infallible<T>(result: Result<T, Infallible>) -> T {
     match result {
         Ok(value) => value,

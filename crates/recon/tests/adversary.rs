@@ -1,4 +1,5 @@
-//! Peers that lie, repeat, withhold, flood or fall silent: memory and work stay bounded, and every exchange ends.
+//! Peers that lie, repeat, withhold, flood or stop responding: memory and work stay bounded, and
+//! every exchange ends.
 
 #![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
 
@@ -18,7 +19,7 @@ fn set(items: u64) -> ItemSet {
     (1..=items).map(item).collect()
 }
 
-/// A legal message drawn from a seed: random cover, random claims.
+/// Generates a valid message with random ranges and contents.
 fn legal_message(seed: u64, ranges: usize) -> Vec<u8> {
     let mut rng = Rng(seed);
     let bounds = rng.distinct(ranges.min(1_000), 10_000);
@@ -74,7 +75,8 @@ fn head(out: &mut Vec<u8>, major: u8, argument: u64) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// Whatever a legal message claims, an answer stays within its limits and its work within two passes.
+    /// For any valid message, the answer stays within its limits and the work within a few passes
+    /// over the set.
     #[test]
     fn prop_any_legal_message_has_a_bounded_answer(
         seed in any::<u64>(),
@@ -112,8 +114,8 @@ proptest! {
         }
     }
 
-    /// An initiator against a relay that answers with whatever is legal ends at one of its bounds, and names nothing
-    /// more than it may.
+    /// When a relay answers with arbitrary valid messages, the initiator ends within its round
+    /// limit and never exceeds the message size.
     #[test]
     fn prop_a_lying_relay_is_left(seed in any::<u64>(), items in 0_u64..2_000) {
         let mut held = set(items);
@@ -138,12 +140,12 @@ proptest! {
 fn law_a_relay_that_repeats_itself_is_left_as_stalled() {
     let mut held = set(500);
     let mut initiator = Initiator::open(&mut held, Limits::default(), Patience::default(), 0);
-    // Never equal, whatever is asked.
+    // A fingerprint that never matches.
     let mut answer = vec![0x82, 0x01, 0x81, 0x83];
     head(&mut answer, 0, TOP);
     answer.extend([0x01, 0x58, 0x20]);
     answer.extend([9; 32]);
-    // The first answer is met by the opening once more.
+    // The initiator's reply to the first answer already repeats its opening message.
     for _ in 0..REPEATS_MAX {
         assert!(initiator.ended().is_none());
         assert!(matches!(initiator.poll_transmit(), Some(Request::Recon(_))));
@@ -236,7 +238,7 @@ fn law_refused_pushes_are_remembered_up_to_a_bound() {
     assert_eq!(report.refused_untracked, 3);
 }
 
-/// Relays that name more than is remembered: the rest is counted.
+/// When a relay lists more missing ids than can be tracked, the rest are counted.
 #[test]
 fn law_missing_ids_are_remembered_up_to_a_bound() {
     let mut held = ItemSet::new();
@@ -259,7 +261,7 @@ fn law_missing_ids_are_remembered_up_to_a_bound() {
         relay
             .iter()
             .for_each(|id| list.extend([0x58, 0x20].iter().chain(id)));
-        // Something new each time, so that it does not count as a stall.
+        // Push a new item each round, so that the exchange does not stall.
         initiator
             .handle_push(&mut held, item(1_000_000 + turn), 0)
             .unwrap();
@@ -310,7 +312,7 @@ fn law_silence_refusal_nonsense_and_a_lost_link_are_typed_ends() {
     assert_eq!(lost.poll_transmit(), None);
 }
 
-/// Each of a few items again and again, and such as are refused.
+/// Duplicate and refused pushes count towards the push limit, but do not reset the idle timeout.
 #[test]
 fn law_pushes_without_end_are_a_typed_end_and_old_ones_no_progress() {
     let pushes = 100;
@@ -328,7 +330,7 @@ fn law_pushes_without_end_are_a_typed_end_and_old_ones_no_progress() {
             let item = item(1 + number % 3);
             initiator.handle_push(&mut held, item, number).unwrap();
         }
-        // The last new one came at 2.
+        // The last new item arrived at time 2.
         assert_eq!(initiator.poll_timeout(), Some(number.min(2) + IDLE_MS));
     }
     initiator.handle_push(&mut held, item(9), 0).unwrap();
@@ -389,7 +391,7 @@ fn law_pushes_leave_before_the_answer_and_a_flood_waits() {
     assert_eq!(responder.served().refused, 1);
 }
 
-/// Fifteen bytes ask for everything: what they cost is charged to who sent them.
+/// A 15-byte message can request the whole set, and its sender is charged the full cost.
 #[test]
 fn law_work_and_pushes_are_charged_to_the_peer() {
     let mut held = set(1_000);
@@ -422,7 +424,7 @@ fn law_envelope_bytes_bound_pushes() {
     assert_eq!(pushed, ids.get(..3).unwrap());
 }
 
-/// A relay that answers what was not asked yet: it gets neither work nor memory for it.
+/// Unsolicited answers cost no work or memory.
 #[test]
 fn law_answers_to_nothing_asked_are_counted_and_dropped() {
     let (mut held, mut relay) = (set(2_000), set(2_500));
@@ -442,7 +444,7 @@ fn law_answers_to_nothing_asked_are_counted_and_dropped() {
     assert_eq!(initiator.report().rounds, 2);
 }
 
-/// A refusal may carry a megabyte of words; few of them are kept, cut where a character ends.
+/// A refusal may carry a megabyte of text. It is truncated at a character boundary.
 #[test]
 fn law_a_peers_words_are_kept_up_to_a_bound() {
     let mut held = set(5);
@@ -478,8 +480,8 @@ fn law_a_peers_words_are_kept_up_to_a_bound() {
     assert_eq!(code.len(), REASON_BYTES_MAX);
 }
 
-/// The first open range is settled but for thousands of pushes that were put off, and the rest is too much for a
-/// plain answer: the range must not be named, as no list may hold what is in it.
+/// The first open range is settled except for thousands of postponed pushes, and the rest of the
+/// message needs the planner. The range must not be listed, because it can exceed the list limit.
 #[test]
 fn law_a_range_left_open_for_its_pushes_is_not_named() {
     for wide in [3_000, 5_000] {

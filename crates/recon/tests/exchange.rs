@@ -1,4 +1,5 @@
-//! Whole exchanges: any two sets end equal, within the round bound, at no redundant push, under the limits.
+//! Complete exchanges: any two sets converge within the round and size limits, with no redundant
+//! pushes.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,7 +16,8 @@ use overlane_recon::{Bound, End, Item, ItemSet, Limits, Message};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-/// Rounds within which sets of up to 5,000 items must be equal, whatever the limits of these tests.
+/// Sets of up to 5,000 items must converge within this many rounds, given messages of 64 KiB or
+/// more.
 const ROUNDS: u32 = 64;
 
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +30,7 @@ enum Shape {
     Renumbered,
 }
 
-/// Two sets of up to `size` items that differ in the shape's way.
+/// Generates two sets of up to `size` items, whose differences follow `shape`.
 fn pair(shape: Shape, size: usize, differing: usize, seed: u64) -> (ItemSet, Relay) {
     let mut rng = Rng(seed);
     let top = 3 * size as u64 + 1;
@@ -62,8 +64,8 @@ fn pair(shape: Shape, size: usize, differing: usize, seed: u64) -> (ItemSet, Rel
     (client, Relay::new(relay))
 }
 
-/// Equal items; where some were renumbered, equal ids: a list names ids and no seqs, so an item whose two seqs lie in
-/// one listed range keeps the one it has.
+/// Compares items, or only ids if some were renumbered. Lists carry no seqs, so an item whose two
+/// seqs fall in one listed range keeps its own seq.
 fn equal(shape: Shape, client: &mut ItemSet, relay: &mut Relay) -> bool {
     let ids = |set: &ItemSet| -> std::collections::BTreeSet<_> {
         set.iter().map(|item| item.id).collect()
@@ -111,7 +113,7 @@ proptest! {
         prop_assert!(report.missing.is_empty());
     }
 
-    /// Against a peer that answers plainly, a client with few open ranges still gets there.
+    /// A client that keeps few ranges open converges with a peer that gives plain answers.
     #[test]
     fn prop_a_plain_peer_is_reconciled_too(
         shape in shapes(),
@@ -129,7 +131,7 @@ proptest! {
             let open = message.ranges().iter().filter(|range| range.content != overlane_recon::Content::Skip);
             prop_assert!(open.count() <= overlane_recon::bounds::OPEN_RANGES_PLAIN_PEER);
         }
-        // Its range budget never binds, so its plain answers never need more than they may have.
+        // The peer never exhausts its range budget, so its answers stay within the range limit.
         for payload in &seen.relay {
             prop_assert!(Message::decode(payload).unwrap().ranges().len() <= RANGES_MAX);
         }
@@ -172,7 +174,7 @@ fn ends_equal(mut client: ItemSet, mut relay: Relay, limits: Limits, bytes: usiz
     assert!(report.rounds <= rounds, "{} rounds", report.rounds);
 }
 
-/// Sets on which plain answers on both sides repeat themselves for ever.
+/// With plain answers on both sides, these exchanges would repeat forever.
 #[test]
 fn law_the_never_ending_cases_end() {
     for (size, differing) in [(20_000, 10_000), (50_000, 25_000), (100_000, 50_000)] {
@@ -219,7 +221,8 @@ fn law_a_bound_on_pushes_reopens_and_ends() {
     }
 }
 
-/// More items at one seq than a list may name cannot be told apart: the exchange says so instead of going on.
+/// Items that share a seq cannot be split. If there are too many to list, the exchange ends as
+/// stalled instead of looping.
 #[test]
 fn law_what_cannot_be_split_ends_as_stalled() {
     let mut client: ItemSet = (1..=5_000).map(|n| Item { seq: 7, ..item(n) }).collect();
@@ -229,7 +232,7 @@ fn law_what_cannot_be_split_ends_as_stalled() {
     assert_eq!(report.end, Some(End::GaveUp(Bound::Stalled)));
 }
 
-/// Progress, as the paper states it: answer by answer, the first open range begins later or ends earlier.
+/// With each answer, the first open range starts later or ends earlier.
 #[test]
 fn law_the_first_open_range_shrinks() {
     for (client, relay, limits) in [
@@ -255,7 +258,7 @@ fn law_the_first_open_range_shrinks() {
     }
 }
 
-/// With stable splits the bounds stay where they are while a set grows, so a range is hashed for the first peer only.
+/// Stable splits keep their bounds as a set grows, so a range is hashed only for the first peer.
 #[test]
 fn law_stable_splits_keep_their_bounds_while_a_set_grows() {
     let stable = Limits::default().stable_splits();
@@ -276,16 +279,17 @@ fn law_stable_splits_keep_their_bounds_while_a_set_grows() {
         }
         seen = Some(now);
     }
-    // And where they double, every other bound stays.
+    // When the bucket size doubles, every second bound is kept.
     let (before, after) = (bounds(4_096, &stable), bounds(4_097, &stable));
     assert_eq!(after[..3], [before[1], before[3], before[5]]);
-    // Plain splits move, or this law would hold without the option.
+    // Control: plain splits do move, so the option is the cause.
     assert_ne!(
         bounds(2_500, &Limits::default())[0],
         bounds(3_333, &Limits::default())[0]
     );
 
-    // Thirty clients of thirty sizes: what the relay hashes for the later ones is little more than their last ranges.
+    // Thirty clients of different sizes. After the first, the relay hashes little more than each
+    // client's last ranges.
     let hashed = |limits: Limits| {
         let mut relay = Relay::new((1..=60_000).map(item));
         let mut work = Vec::new();
@@ -305,7 +309,7 @@ fn law_stable_splits_keep_their_bounds_while_a_set_grows() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
-    /// Stable splits at either side, or both, against a peer that does not know of them.
+    /// Sets converge whether one side or both use stable splits.
     #[test]
     fn prop_stable_splits_end_equal_with_a_peer_without_them(
         shape in shapes(),

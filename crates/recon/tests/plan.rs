@@ -1,4 +1,4 @@
-//! Predictions against what exchanges take.
+//! Compares predicted rounds and bytes with real exchanges.
 
 #![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
 
@@ -8,7 +8,7 @@ use common::{Rng, item, run};
 use overlane_recon::pair::Relay;
 use overlane_recon::{Differences, End, ItemSet, Limits, plan};
 
-/// Predictions are good to this factor, both ways, and to this many rounds beside it.
+/// Predictions must be within this factor in either direction, plus `ROUNDS_OFF` for rounds.
 const FACTOR: f64 = 2.5;
 const ROUNDS_OFF: f64 = 2.0;
 

@@ -1,4 +1,4 @@
-//! The set in memory against a plain model, and a log on disk that answers without being loaded.
+//! Checks the in-memory set against a simple model, and an on-disk log against the in-memory set.
 
 #![allow(
     clippy::unwrap_used,
@@ -23,7 +23,8 @@ use proptest::prelude::*;
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
-    /// Whatever is inserted, removed and asked in between, kept fingerprints are what hashing anew gives.
+    /// After any sequence of insertions, removals and queries, cached fingerprints equal fresh
+    /// ones.
     #[test]
     fn prop_the_set_is_its_model(seed in any::<u64>(), start in 0_u64..12_000) {
         let mut rng = Rng(seed);
@@ -104,7 +105,7 @@ fn law_a_repeated_range_and_a_growing_tail_are_not_hashed_again() {
     assert!(each <= 20 * 1024, "{each} bytes hashed for one more item");
 }
 
-/// A log of records in a file, read where it is asked.
+/// A file of records, read on demand.
 struct Log {
     file: File,
     records: usize,

@@ -1,6 +1,6 @@
-//! Every case of the published and derived vectors, byte for byte.
+//! Checks all published and derived test vectors, byte for byte.
 //!
-//! Further files of the same format are named in `OVERLANE_RECON_VECTORS`, separated by colons.
+//! `OVERLANE_RECON_VECTORS` may name more files in the same format, separated by colons.
 
 #![allow(
     clippy::unwrap_used,
@@ -162,7 +162,7 @@ fn advanced(case: &Value) -> Checked {
     list("send", &ids(&step.send), case, "send")
 }
 
-/// The whole exchange as the two machines have it, and each step of it as the pure functions see it.
+/// Checks a whole exchange between the state machines, then each step with the stateless functions.
 fn dialogue(case: &Value) -> Checked {
     let limits = Limits::default();
     let relay_limits = match &case["push_limit"] {
@@ -356,7 +356,7 @@ fn same<A: PartialEq<B> + std::fmt::Debug, B: std::fmt::Debug>(
     ))
 }
 
-/// Bytes given in full under `key`, or by `key_blake3` and `key_len`.
+/// Compares bytes with the case's `key` field, or with its `key_blake3` and `key_len` fields.
 fn payload(what: &str, found: &[u8], case: &Value, key: &str) -> Checked {
     if let Some(digest) = case.get(format!("{key}_blake3")) {
         same(
@@ -373,7 +373,7 @@ fn payload(what: &str, found: &[u8], case: &Value, key: &str) -> Checked {
     )
 }
 
-/// Ids given in full under `key`, by `key_blake3` and `key_count`, or by `key_count` alone.
+/// Compares ids with the case's `key` field, or with `key_count` and, if present, `key_blake3`.
 fn list(what: &str, found: &[Id], case: &Value, key: &str) -> Checked {
     if let Some(count) = case.get(format!("{key}_count")) {
         same(what, found.len() as u64, number(count))?;
@@ -387,7 +387,7 @@ fn list(what: &str, found: &[Id], case: &Value, key: &str) -> Checked {
     same(what, &Value::from(found), &case[key])
 }
 
-/// The set's own fingerprints agree with hashing the records as they stand.
+/// Cached fingerprints equal those computed directly from the records.
 #[test]
 fn law_a_kept_fingerprint_is_what_hashing_anew_gives() {
     let mut set: ItemSet = (1..=5000).map(common::item).collect();

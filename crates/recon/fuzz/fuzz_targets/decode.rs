@@ -1,4 +1,4 @@
-//! Any bytes decode or are refused, and what decodes has one encoding.
+//! Any input decodes or is rejected, and a decoded value encodes back to the same bytes.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

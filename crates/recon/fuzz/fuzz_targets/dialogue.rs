@@ -1,5 +1,5 @@
-//! Two sets drawn from the input always end equal, under limits drawn from it too; then a peer that says the input
-//! itself never keeps an initiator from ending.
+//! Two sets always converge, with sets and limits derived from the input. An initiator also
+//! terminates when its peer replies with the raw input every time.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -7,7 +7,7 @@ use overlane_recon::pair::{Relay, reconcile};
 use overlane_recon::{End, Id, Initiator, Item, ItemSet, Limits, Patience, Request};
 
 fuzz_target!(|bytes: &[u8]| {
-    // Enough for every path; more only makes each run slower.
+    // This is enough to reach every code path; longer inputs only slow the run.
     let bytes = bytes.get(..400).unwrap_or(bytes);
     let Some(([limit, open], bytes)) = bytes.split_first_chunk() else {
         return;

@@ -1,4 +1,5 @@
-//! Any bytes are answered within the limits, or refused, by both roles. The first bytes choose set and limits.
+//! Both roles either reject the input or answer it within their limits. The first four bytes choose
+//! the set and the limits.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

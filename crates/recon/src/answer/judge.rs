@@ -1,6 +1,8 @@
-//! The comparison: which incoming ranges are settled, and what each side lacks in the ranges that name ids.
+//! Compares an incoming message with the local set: finds the settled ranges and, in ranges that
+//! list ids, the items that each side lacks.
 //!
-//! Law kept here: *only a list proves a lack*. Nothing is pushed, sent or wanted for a fingerprint.
+//! Invariant: only an id list proves that an item is missing. A differing fingerprint never causes
+//! an item to be pushed, sent or requested.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -13,32 +15,34 @@ use crate::storage::Storage;
 /// An incoming range after comparison.
 pub(crate) struct Judged {
     pub(crate) upper: u64,
-    /// Positions of the own items in the range.
+    /// Positions of the local items in the range.
     pub(crate) span: Range<usize>,
-    /// Nothing left to do here.
+    /// The range needs no further comparison.
     pub(crate) settled: bool,
     /// The peer skipped it; nothing was compared.
     pub(crate) skipped: bool,
-    /// The range named ids, so the own ones beyond them are on their way.
+    /// The peer listed its ids, so the local items absent from that list are being transferred.
     pub(crate) named: bool,
-    /// Greatest own id the peer's list lacks.
+    /// The greatest local id that the peer's list lacks.
     pub(crate) greatest_lacked: Option<Id>,
 }
 
-/// When an id list settles its range.
+/// The condition under which an id list settles its range.
 pub(crate) enum Settling<'a> {
-    /// The peer names nothing this side lacks: a responder pushes the rest. Source: seed 4, "Roles".
+    /// The responder's rule: every listed id is present locally. It pushes the unlisted items.
     NothingStrange,
-    /// Both sides hold the same ids, those aside that were refused and will never match.
+    /// The initiator's rule: both sides have the same ids. Refused ids are ignored, because they
+    /// will never match.
     Equal {
-        /// Ids of ours that the peer refused.
+        /// Tests whether the peer refused a local id.
         refused_by_peer: &'a dyn Fn(&Id) -> bool,
-        /// Ids of the peer's that we refused.
+        /// Tests whether this side refused one of the peer's ids.
         refused_here: &'a dyn Fn(&Id) -> bool,
     },
 }
 
-/// Judges every range of a message. Items the peer's lists lack go to `lacked`, ids this side lacks to `strange`.
+/// Compares every range of a message with the set. Adds the local items that the peer's lists lack
+/// to `lacked`, and calls `strange` for each listed id that this side lacks.
 pub(crate) fn judge<S: Storage>(
     set: &mut S,
     message: &Message<'_>,
@@ -74,7 +78,7 @@ pub(crate) fn judge<S: Storage>(
     Ok(judged)
 }
 
-/// Walks the own records of the range once against the peer's list, whatever their number.
+/// Compares the range's local records with the peer's list in a single pass.
 fn compare<S: Storage>(
     set: &mut S,
     judged: &mut Judged,

@@ -1,16 +1,18 @@
-//! The least ids of a stream of items, in bounded memory: what is pushed or sent for one message.
+//! Selects the items to push or send for one message: those with the smallest ids, in bounded
+//! memory.
 
 use alloc::vec::Vec;
 
 use super::Cutoff;
 use crate::item::{Id, Item};
 
-/// Keeps the `limit` items of least id, one per id. Ids ascend, so peers that cut agree on where.
+/// Keeps the `limit` items with the smallest ids, one per id. Ordering by id makes all
+/// implementations truncate at the same point.
 pub(crate) struct Least {
     limit: usize,
     items: Vec<Item>,
     sorted: usize,
-    /// Nothing above this can be among the least any more.
+    /// Ids above this one can no longer be among the smallest `limit`.
     ceiling: Option<Id>,
     omitted: bool,
 }
@@ -37,7 +39,8 @@ impl Least {
         }
     }
 
-    /// The items by id, and where they were cut, if they were: by count here, by `bytes` of envelopes next.
+    /// Returns the items in id order, and the cutoff if any were omitted. Applies the count limit
+    /// first, then the limit of `bytes` on envelope sizes, which always allows one item.
     pub(crate) fn finish(
         mut self,
         bytes: u64,

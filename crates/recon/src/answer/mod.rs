@@ -1,7 +1,8 @@
-//! One step of the comparison: an incoming message and a set in, an answer out. Both roles take the same step.
+//! Computes the answer to an incoming message. Both roles use the same steps.
 //!
-//! `judge` says of every incoming range whether it is settled; `plain` lays the answer out as every implementation
-//! does; `planner` takes over when that would break a limit; `write` turns the layout into bytes.
+//! `judge` decides which incoming ranges are settled. `plain` lays out the standard answer, which
+//! all implementations share. `planner` takes over if that answer would exceed a limit. `write`
+//! encodes the layout.
 
 mod judge;
 mod least;
@@ -22,7 +23,7 @@ use crate::item::Id;
 use crate::limits::Limits;
 use crate::storage::Storage;
 
-/// One range of an answer, before its bytes: `span` are the positions it speaks of.
+/// One range of an answer, before encoding. Its content refers to items by position in the set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) upper: u64,
@@ -36,19 +37,19 @@ pub(crate) enum Says {
     Ids(Range<usize>),
 }
 
-/// Why a step could not be taken.
+/// Why a reconciliation step failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError<E: core::error::Error + 'static> {
-    /// The peer's payload is refused, with a code to answer it with. The session lives on.
+    /// The peer's payload is invalid. Reply with the error code; the session remains usable.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Reading the own set failed: nothing was answered, and nothing is settled.
+    /// Reading the local set failed. No answer was produced and no range was settled.
     #[error("cannot read the set: {0}")]
     Storage(E),
 }
 
 impl<E: core::error::Error + 'static> StepError<E> {
-    /// The stable code of the failure.
+    /// The stable error code.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
@@ -58,7 +59,7 @@ impl<E: core::error::Error + 'static> StepError<E> {
     }
 }
 
-/// The opening: all ids of a small set, else a split of everything.
+/// Builds the opening message: an id list for a small set, otherwise a split of the whole set.
 pub(crate) fn open<S: Storage>(set: &mut S, limits: &Limits) -> Result<Vec<u8>, S::Error> {
     let all = 0..set.position(TOP)?;
     let mut parts = if all.len() <= IDLIST_LIMIT {
@@ -73,14 +74,15 @@ pub(crate) fn open<S: Storage>(set: &mut S, limits: &Limits) -> Result<Vec<u8>, 
         )?
     };
     if !fits(&parts, limits) {
-        // Only items of one seq, named because they do not split, can be too many bytes.
+        // Items that share a seq cannot be split and are listed instead. Only such a list can
+        // exceed the byte limit.
         parts = alloc::vec![Part::fingerprint(TOP, all)];
     }
     write::message(set, &parts)
 }
 
-/// The answer to judged ranges, and whether any of it is open. `cutoff` is the greatest id that is still pushed;
-/// ranges that hold an omitted one are opened again.
+/// Builds the answer to the compared ranges. `cutoff` gives the greatest id that is pushed; ranges
+/// with an omitted id are reopened.
 pub(crate) fn answer<S: Storage>(
     set: &mut S,
     judged: &[Judged],
@@ -106,23 +108,23 @@ pub(crate) fn answer<S: Storage>(
     })
 }
 
-/// Which side answers.
+/// The side that is answering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Initiator,
     Responder,
 }
 
-/// An answer's bytes.
+/// An encoded answer.
 pub(crate) struct Answered {
     pub(crate) payload: Vec<u8>,
     /// Whether any range is not skipped.
     pub(crate) open: bool,
-    /// Whether the planner laid it out.
+    /// Whether the planner produced the layout.
     pub(crate) planned: bool,
 }
 
-/// Where pushing was cut: ids above `last` were omitted, all of them if there is none.
+/// The point at which pushes were truncated. Ids above `last` were omitted; `None` means all were.
 pub(crate) struct Cutoff {
     pub(crate) last: Option<Id>,
 }
@@ -155,7 +157,7 @@ impl Part {
         }
     }
 
-    /// Bytes of the part in a message; an upper limit where items share an id.
+    /// The encoded size. This is an upper bound if several items share an id.
     fn bytes(&self) -> usize {
         write::part_bytes(self)
     }
@@ -169,7 +171,7 @@ fn fits(parts: &[Part], limits: &Limits) -> bool {
         && bytes + crate::bounds::MESSAGE_HEAD_BYTES <= limits.bytes()
 }
 
-/// Whether a span may be named as an id list at all.
+/// Whether the span is small enough to send as one id list.
 fn nameable(span: &Range<usize>) -> bool {
     span.len() <= IDS_PER_RANGE_MAX
 }

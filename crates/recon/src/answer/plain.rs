@@ -1,7 +1,8 @@
-//! The plain answer: what every implementation says, byte for byte, as long as no limit is near.
+//! The plain answer: the layout that all implementations produce while no limit is exceeded.
 //!
-//! Law kept here: *byte-exact*. The range budget, the fewer than eight sub-ranges of a small split, the cut that
-//! moves past items of one seq and the reopening after a push bound are those of the published vectors.
+//! Invariant: the output matches the published test vectors byte for byte. That fixes the range
+//! budget, the splitting of small ranges into fewer than eight parts, the way cuts move past items
+//! that share a seq, and the reopening of ranges at the push limit.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -12,9 +13,10 @@ use crate::storage::Storage;
 
 pub(super) struct Plain {
     pub(super) parts: Vec<Part>,
-    /// Where the parts of each judged range end.
+    /// For each incoming range, the index in `parts` just after its last part.
     ends: Vec<usize>,
-    /// A range was answered by its own fingerprint for want of room, which may go on for ever.
+    /// The range budget ran out, so a range was answered with one unsplit fingerprint. This can
+    /// repeat forever.
     pub(super) stuck: bool,
 }
 
@@ -49,7 +51,8 @@ pub(super) fn lay_out<S: Storage>(
 }
 
 impl Plain {
-    /// Opens every range that holds an omitted id again: its last part becomes one fingerprint over the whole range.
+    /// Reopens each range with an omitted id, by replacing its last part with a fingerprint of the
+    /// whole range.
     pub(super) fn reopen(&mut self, judged: &[Judged], cutoff: &Cutoff) {
         for (range, end) in judged.iter().zip(&self.ends) {
             if cutoff.omits(range.greatest_lacked.as_ref())
@@ -61,8 +64,8 @@ impl Plain {
     }
 }
 
-/// Splits a range at item positions into at most `buckets` fingerprints. A range that does not split is named, or,
-/// with too many items for a list, stays one fingerprint.
+/// Splits a range by item position into at most `buckets` fingerprints. A range that cannot be
+/// split becomes an id list, or a single fingerprint if it has too many items to list.
 pub(super) fn split_or_name<S: Storage>(
     set: &mut S,
     upper: u64,
@@ -86,18 +89,18 @@ pub(super) fn split_or_name<S: Storage>(
     Ok(parts)
 }
 
-/// The power of two whose multiples cut the span into two to `buckets` ranges: five to eight of a whole set. None
-/// where the span lies so that there is none, as can be for two or three buckets.
+/// Finds a power of two whose multiples cut the span into 2 to `buckets` ranges (5 to 8 for a whole
+/// set). Returns `None` if there is none, which can happen with two or three buckets.
 fn stable_bucket(span: &Range<usize>, buckets: usize) -> Option<usize> {
     let least = span.len().div_ceil(buckets.max(1)).next_power_of_two();
-    // A span may begin and end inside a bucket, and then touches one more.
+    // An unaligned span touches one extra bucket, so the next size may be needed.
     [least, least * 2].into_iter().find(|bucket| {
         let inside = span.end.saturating_sub(1) / bucket - span.start / bucket;
         (1..buckets).contains(&inside)
     })
 }
 
-/// Cuts a span after its start, and after every cut, where `next` has the next cut.
+/// Splits a span into fingerprint ranges. `next` maps the start of a part to its proposed end.
 fn split<S: Storage>(
     set: &mut S,
     upper: u64,

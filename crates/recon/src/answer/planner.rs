@@ -1,12 +1,12 @@
-//! The answer when the plain one would break a limit or stand still.
+//! Lays out the answer when the plain one would exceed a limit or make no progress.
 //!
-//! Answer from the left as plainly as ever, merge neighbouring skips, and when the rest no longer fits, fold it into
-//! a few ranges up to the top.
+//! The planner answers ranges from the left and merges adjacent skips. When the remaining ranges no
+//! longer fit, it folds (merges) them into a few ranges that cover the rest of the sequence space.
 //!
-//! Law kept here: *progress*. The first open range of the incoming message is always answered in full, so after each
-//! answer it is settled, named, or strictly smaller; the proof is in `papers/reconciliation.tex`. Folding keeps wide
-//! ranges as they are: both sides then keep the same bounds from message to message, know their fingerprints by
-//! heart, and need not descend again from one range over everything.
+//! Invariant: every answer makes progress. The first open range of the incoming message is always
+//! answered in full, so it is settled, listed or made strictly smaller; `papers/reconciliation.tex`
+//! has the proof. Folding leaves wide ranges unchanged. Both sides therefore keep the same bounds
+//! between messages, reuse cached fingerprints, and need not split the whole space again.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -16,28 +16,29 @@ use crate::bounds::{IDLIST_LIMIT, MESSAGE_HEAD_BYTES, SPLIT_FACTOR, TAIL_SHARE, 
 use crate::limits::Limits;
 use crate::storage::Storage;
 
-/// A folded range has at most one in this many of the items between it and the answered ones.
+/// The target width of a folded range is its distance from the answered ranges, in items, divided
+/// by this number.
 const FOLD_STEPS: usize = 32;
 
-/// Items a responder names without waiting for the initiator to do so.
+/// The most items that a responder lists without waiting for the initiator's list.
 const SMALL_LIST: usize = 8;
 
-/// Narrow ranges in a message from which their differing ones are taken for a rate.
+/// Narrow ranges that a message needs before they alone are used to estimate the density.
 const NARROW_ENOUGH: usize = 16;
 
-/// Most differences a range is taken to hold however many of its kind differ.
+/// Cap on the estimated differences per range, for when nearly all sampled ranges differ.
 const DIFFERENCES_PER_RANGE_MAX: f64 = 4.0;
 
-/// Differences per named range above which ranges are named twice as long.
+/// Above this many expected differences per listed range, lists are made twice as long.
 const DENSE_PIECE: f64 = 0.4;
 
-/// Differences per named range below which ranges are named short.
+/// Below this many expected differences per listed range, lists are kept short.
 const SPARSE_PIECE: f64 = 0.2;
 
-/// How many messages' worth of ranges an answer may leave to be answered next.
+/// The most work that an answer may create for the peer, in full messages of ranges.
 const AHEAD_MESSAGES: f64 = 3.0;
 
-/// What a message, or a part of one, takes.
+/// The share of each limit that a message, or a part of one, uses.
 #[derive(Debug, Clone, Copy, Default)]
 struct Cost {
     ranges: usize,
@@ -70,8 +71,9 @@ pub(super) fn lay_out<S: Storage>(
         && *answer == Answer::Defer
         && !range.settled
     {
-        // Progress: the first open range is answered in full whatever it costs. A settled one is open only until its
-        // pushes are through, each answer brings some, and it may hold more than can be named.
+        // To guarantee progress, answer the first open range in full at any cost. A settled range
+        // is exempt: it is open only until its pushes finish, which each answer advances, and it
+        // may have too many items to list.
         *answer = Answer::Name;
     }
     #[cfg(test)]
@@ -112,7 +114,8 @@ pub(super) fn lay_out<S: Storage>(
                 let taken = parts
                     .iter()
                     .fold(layout.cost, |sum, part| sum.and(Cost::of(part)));
-                // Items of one seq do not split; where their list has no room, the exchange will end as stalled.
+                // Items that share a seq cannot be split. If their list does not fit, the exchange
+                // will end as stalled.
                 let alone = parts.len() == 1 && !taken.and(tail).within(whole);
                 if alone {
                     layout.push(Part::fingerprint(range.upper, span));
@@ -129,8 +132,8 @@ pub(super) fn lay_out<S: Storage>(
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
     Skip,
-    /// Own fingerprint over the same range: settled but for items whose push was put off, or left for the initiator
-    /// to name, whose list alone may settle it.
+    /// Send the local fingerprint of the same range. Either the range is settled except for
+    /// postponed pushes, or it is left for the initiator to list, since only that list settles it.
     Defer,
     Name,
     Split(usize),
@@ -170,8 +173,8 @@ fn cost(range: &Judged, answer: Answer) -> Cost {
     }
 }
 
-/// A guess of how many differences there are per item, from how many of the narrow ranges differ. A guess steers how
-/// fast an exchange goes, never where it ends.
+/// Estimates differences per item from the share of narrow ranges that differ. The estimate affects
+/// only the speed of an exchange, never its result.
 fn density(judged: &[Judged], piece: usize) -> f64 {
     let of_width = |most: usize| {
         let compared = judged
@@ -195,8 +198,8 @@ fn density(judged: &[Judged], piece: usize) -> f64 {
     odds.min(DIFFERENCES_PER_RANGE_MAX) * as_float(count) / as_float(items.max(1))
 }
 
-/// Items to leave in a range: few where few would differ, as naming is then the dearer part, and twice as many where
-/// nearly all would.
+/// Chooses the target number of items per range. With sparse differences, id lists dominate the
+/// cost, so ranges are small. If nearly all ranges would differ, they are twice the usual size.
 fn piece(density: f64, piece: usize) -> usize {
     match density * as_float(piece) {
         expected if expected > DENSE_PIECE => 2 * piece,
@@ -205,8 +208,8 @@ fn piece(density: f64, piece: usize) -> usize {
     }
 }
 
-/// What the other side will need to answer what was laid out so far: beyond a message's worth, splitting further
-/// ranges is work and bytes for nothing.
+/// Estimates the ranges that the peer needs to answer the layout so far. Once that reaches
+/// [`AHEAD_MESSAGES`] full messages, further splitting wastes work and bytes.
 struct Ahead {
     density: f64,
     piece: f64,
@@ -244,7 +247,7 @@ fn as_float(count: usize) -> f64 {
     f64::from(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
-/// For each range, what it and all after it take when answered in full.
+/// For each range, the cost of answering it and all later ranges in full.
 fn rest_costs(judged: &[Judged], answers: &[Answer]) -> Vec<Cost> {
     let mut sum = Cost::default();
     let mut costs: Vec<Cost> = judged
@@ -260,8 +263,8 @@ fn rest_costs(judged: &[Judged], answers: &[Answer]) -> Vec<Cost> {
     costs
 }
 
-/// Folds what is left into ranges that widen with their distance from here: fine where the next message will go on,
-/// coarse where it will not come to. Ranges that are wide already stay as they are.
+/// Merges the remaining ranges into ones that widen with distance: narrow where the next message
+/// will continue, wide where it will not reach. Ranges that are already wide are unchanged.
 fn fold(rest: &[(&Judged, &Answer)], span: Range<usize>, room: Cost) -> Vec<Part> {
     let mut steps = FOLD_STEPS;
     while steps > 0 {
@@ -306,7 +309,7 @@ struct Group {
 }
 
 impl Group {
-    /// Whether two neighbours become one range where ranges should have `width` items.
+    /// Whether two adjacent groups should merge, given a target of `width` items per range.
     fn joins(&self, next: &Self, width: usize) -> bool {
         let both_skipped = !self.open && !next.open;
         both_skipped || (self.span.len() < width && next.span.len() < width)
@@ -321,7 +324,7 @@ impl Group {
     }
 }
 
-/// Parts with neighbouring skips merged, and what they take.
+/// The parts of an answer, with adjacent skips merged, and their total cost.
 #[derive(Default)]
 struct Layout {
     parts: Vec<Part>,

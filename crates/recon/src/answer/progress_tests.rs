@@ -1,5 +1,5 @@
-//! Planners that are broken on purpose, to show that the progress property tells them from the real one. The hooks
-//! are compiled into this crate's own unit tests and nowhere else.
+//! Deliberately broken planners, which show that the progress check can fail. The hooks are
+//! compiled only into this crate's unit tests.
 
 use std::cell::Cell;
 use std::vec::Vec;
@@ -14,12 +14,13 @@ use crate::{End, Patience, Report};
 #[path = "../../tests/common/progress.rs"]
 mod progress;
 
-/// What is wrong with a planner.
+/// The fault to inject into the planner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Broken {
-    /// It answers its front with its own fingerprint over the same range.
+    /// Answers the first open range with a fingerprint of the same range.
     LeavesFront,
-    /// It folds from the front on when the rest does not fit, as it may from any later range.
+    /// Folds the first open range too when the answer does not fit. Only later ranges may be
+    /// folded.
     FoldsFront,
 }
 
@@ -27,7 +28,7 @@ std::thread_local! {
     static BROKEN: Cell<Option<Broken>> = const { Cell::new(None) };
 }
 
-/// The hook after the answers were chosen.
+/// Hook that the planner calls after choosing its answers.
 pub(super) fn spoil(answers: &mut [Answer]) {
     if BROKEN.get() == Some(Broken::LeavesFront)
         && let Some(front) = answers.iter_mut().find(|answer| **answer != Answer::Skip)
@@ -36,12 +37,12 @@ pub(super) fn spoil(answers: &mut [Answer]) {
     }
 }
 
-/// The hook where the front is recognised.
+/// Hook that the planner calls at the first open range.
 pub(super) fn front_is_folded() -> bool {
     BROKEN.get() == Some(Broken::FoldsFront)
 }
 
-/// A pair of sets whose plain answers pass the limit below from the second round on.
+/// Reconciles two sets whose plain answers exceed the message limit from the second round on.
 fn exchange(broken: Option<Broken>) -> (Report, Result<(), [progress::Front; 2]>) {
     let item = |seq: u64| Item {
         seq,

@@ -1,4 +1,4 @@
-//! From a layout to bytes: fingerprints and ids go from the set into their place in the message.
+//! Encodes a layout, writing fingerprints and ids directly from the set into the message.
 
 use alloc::vec::Vec;
 

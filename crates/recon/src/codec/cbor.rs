@@ -1,11 +1,12 @@
-//! The part of deterministic CBOR a message is made of: unsigned integers, byte strings, arrays and null.
+//! The subset of deterministic CBOR that messages use: unsigned integers, byte strings, arrays and
+//! null.
 //!
-//! Law kept here: *one encoding*. A head is accepted only in its shortest form, and a length only when that many
-//! bytes are still there, so nothing is ever allocated for a claimed length.
+//! Invariant: each value has exactly one encoding, because only the shortest form of a head is
+//! accepted. A declared length must fit in the remaining input, so it cannot force an allocation.
 
 use alloc::vec::Vec;
 
-/// Why bytes are not the one canonical encoding. The wire code is always `reject/noncanonical_cbor`.
+/// Why the input is not canonical CBOR. The wire code is always `reject/noncanonical_cbor`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CborFault {
     /// The input ends inside an item.
@@ -17,36 +18,36 @@ pub enum CborFault {
     /// Additional information 28 to 31: reserved, indefinite length, or a break.
     #[error("additional information {0} is reserved or indefinite")]
     Reserved(u8),
-    /// An item of another kind than the grammar has at this place.
+    /// An item has a different type from the one that the grammar requires.
     #[error("expected {expected}, found initial byte {found:#04x}")]
     Unexpected {
-        /// What the grammar has here.
+        /// The required type.
         expected: &'static str,
-        /// The byte that stood there.
+        /// The item's initial byte.
         found: u8,
     },
-    /// A byte string or array longer than the bytes that are left.
+    /// A byte string or array is declared longer than the remaining input.
     #[error("declared length {claimed} exceeds the {left} remaining bytes")]
     TooLong {
-        /// The claimed length.
+        /// The declared length.
         claimed: u64,
         /// Bytes left in the input.
         left: usize,
     },
-    /// An array that must have a fixed number of members has another.
+    /// A fixed-length array has the wrong number of elements.
     #[error("expected an array of {expected} elements, found {found}")]
     WrongCount {
-        /// Members due.
+        /// The required number of elements.
         expected: u64,
-        /// Members claimed.
+        /// The declared number of elements.
         found: u64,
     },
-    /// A byte string that must have a fixed length has another.
+    /// A fixed-length byte string has the wrong length.
     #[error("expected a byte string of {expected} bytes, found {found}")]
     WrongLength {
-        /// Bytes due.
+        /// The required length.
         expected: usize,
-        /// Bytes claimed.
+        /// The declared length.
         found: u64,
     },
     /// Bytes after the end of the message.
@@ -72,7 +73,8 @@ impl<'a> Reader<'a> {
         self.head(UINT, "an unsigned integer")
     }
 
-    /// An array's count, never more than the bytes that are left: every member takes at least one.
+    /// Reads an array's length. Each element takes at least one byte, so the length may not exceed
+    /// the remaining input.
     pub(crate) fn array(&mut self) -> Result<usize, CborFault> {
         let claimed = self.head(ARRAY, "an array")?;
         self.fits(claimed)
@@ -124,7 +126,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// What is left, from here on.
+    /// The unread input.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.rest
     }

@@ -1,4 +1,5 @@
-//! The total decoder. Everything it hands out borrows from the input.
+//! The message decoder. It handles any input without panicking, and its results borrow from the
+//! input.
 
 use alloc::vec::Vec;
 
@@ -8,22 +9,22 @@ use super::encode::ENTRY_BYTES;
 use crate::bounds::{IDS_PER_RANGE_MAX, RANGES_MAX, TOP, VERSION};
 use crate::item::Id;
 
-/// A decoded message: a complete cover of the sequence space, from zero to [`TOP`].
+/// A decoded message. Its ranges cover the whole sequence space, from zero to [`TOP`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message<'a> {
     ranges: Vec<Range<'a>>,
 }
 
-/// One range of a message: from the previous range's upper bound (or zero) up to, and without, `upper`.
+/// One range of a message. It starts at the previous range's `upper`, or at zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Range<'a> {
     /// Exclusive upper bound.
     pub upper: u64,
-    /// What the sender says of the range.
+    /// The sender's summary of the range.
     pub content: Content<'a>,
 }
 
-/// What a message says of one range.
+/// The sender's summary of one range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content<'a> {
     /// Settled, nothing to do.
@@ -34,30 +35,30 @@ pub enum Content<'a> {
     Ids(IdList<'a>),
 }
 
-/// Ids in strictly ascending order, still in the message's bytes.
+/// Ids in strictly ascending order, borrowed from the encoded message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IdList<'a> {
     entries: &'a [[u8; ENTRY_BYTES]],
 }
 
-/// Why a payload is refused. [`Refusal::code`] is the contract; the rest is for people.
+/// Why a payload was rejected. Only [`Refusal::code`] is stable; the details are for diagnostics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The bytes are not the one canonical encoding of anything.
+    /// The payload is not canonical CBOR.
     #[error("the payload is not canonical CBOR: {0}")]
     NoncanonicalCbor(#[from] CborFault),
-    /// The bytes are canonical and break a rule of the message.
+    /// The payload is canonical CBOR, but not a valid message.
     #[error("invalid RECON payload: {0}")]
     MalformedHeader(#[from] HeaderFault),
 }
 
-/// A rule of the message that canonical bytes broke. Source: seed 4, "Rules a receiver enforces".
+/// The message rule that a canonically encoded payload violates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderFault {
-    /// Another version than [`VERSION`].
+    /// The version is not [`VERSION`].
     #[error("unsupported version {0}: only version 1 is supported")]
     Version(u64),
-    /// A message without ranges covers nothing.
+    /// The message has no ranges.
     #[error("a message must have at least one range")]
     NoRanges,
     /// More than [`RANGES_MAX`] ranges.
@@ -69,9 +70,9 @@ pub enum HeaderFault {
     /// Upper bounds must strictly ascend.
     #[error("bound {upper} is not greater than the previous bound {previous}")]
     BoundOrder {
-        /// The bound before.
+        /// The previous range's upper bound.
         previous: u64,
-        /// The bound that should have been above it.
+        /// The bound that is out of order.
         upper: u64,
     },
     /// More than [`IDS_PER_RANGE_MAX`] ids in one range.
@@ -89,7 +90,7 @@ pub enum HeaderFault {
 }
 
 impl Refusal {
-    /// The wire code a receiver answers with, one of two.
+    /// The wire code to reply with.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
@@ -100,7 +101,8 @@ impl Refusal {
 }
 
 impl<'a> Message<'a> {
-    /// Decodes and checks a payload. The order of the checks is part of the protocol, as it decides which code wins.
+    /// Decodes and validates a payload. The order of the checks is part of the protocol, because it
+    /// decides the error code when a payload has several faults.
     pub fn decode(payload: &'a [u8]) -> Result<Self, Refusal> {
         let mut reader = Reader::new(payload);
         reader.array_of(2)?;
@@ -136,13 +138,13 @@ impl<'a> Message<'a> {
         Ok(Self { ranges })
     }
 
-    /// The ranges in order, the last one reaching [`TOP`].
+    /// The ranges in order. The last one ends at [`TOP`].
     #[must_use]
     pub fn ranges(&self) -> &[Range<'a>] {
         &self.ranges
     }
 
-    /// The message's one encoding: the bytes it was decoded from.
+    /// Encodes the message. The result equals the bytes that it was decoded from.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut encoder = Encoder::new(self.ranges.len(), 0);
@@ -160,7 +162,7 @@ impl<'a> Message<'a> {
 }
 
 impl<'a> IdList<'a> {
-    /// How many ids are named.
+    /// The number of ids.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
@@ -177,7 +179,7 @@ impl<'a> IdList<'a> {
         self.entries.iter().map(entry_id)
     }
 
-    /// Where in the list an id stands, if it is named.
+    /// The index of `id` in the list, if present.
     #[must_use]
     pub fn find(&self, id: &Id) -> Option<usize> {
         self.entries
@@ -220,7 +222,8 @@ fn read_ids<'a>(reader: &mut Reader<'a>, upper: u64) -> Result<IdList<'a>, Refus
         }
         last = Some(id);
     }
-    // Each id was just read as a head of two bytes and 32 bytes of its own, so the chunks are the entries.
+    // The loop verified that each entry is a 2-byte head and 32 bytes, so fixed-size chunks match
+    // the entries.
     let (entries, _) = start.as_chunks();
     let entries = entries.get(..count).unwrap_or_default();
     Ok(IdList { entries })
@@ -232,7 +235,7 @@ mod tests {
 
     #[test]
     fn law_nothing_is_allocated_for_a_claimed_length() {
-        // 2^64-1 ranges claimed by eleven bytes: refused before a range is looked at.
+        // Eleven bytes declare 2^64-1 ranges. They are rejected before any range is read.
         let payload = [0x82, 0x01, 0x9b, 255, 255, 255, 255, 255, 255, 255, 255];
         let refusal = Message::decode(&payload).unwrap_err();
         assert!(matches!(

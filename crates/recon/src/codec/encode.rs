@@ -1,4 +1,4 @@
-//! The encoder: writes into one buffer, ids straight from the set into their place.
+//! The message encoder. It writes into a single buffer, copying ids directly from the set.
 
 use alloc::vec::Vec;
 
@@ -16,7 +16,7 @@ pub(crate) struct Encoder {
     out: Vec<u8>,
 }
 
-/// Where the ids of a list are written.
+/// Appends the ids of a list to the output.
 pub(crate) struct Entries<'a> {
     out: &'a mut Vec<u8>,
 }
@@ -28,7 +28,7 @@ impl Entries<'_> {
 }
 
 impl Encoder {
-    /// Starts a message of `ranges` ranges. `bytes` is a hint for the buffer.
+    /// Starts a message of `ranges` ranges. `bytes` is the buffer's initial capacity.
     pub(crate) fn new(ranges: usize, bytes: usize) -> Self {
         let mut out = Vec::with_capacity(bytes);
         cbor::put_head(&mut out, ARRAY, 2);
@@ -54,8 +54,9 @@ impl Encoder {
         write(&mut self.out);
     }
 
-    /// An id list of about `count` ids, given in any order and written where they will stay. A span is ordered by seq
-    /// and may hold one id at two seqs; its list ascends by id and names each once.
+    /// Writes an id list from about `count` unordered ids, sorting and deduplicating them in place.
+    /// A span is ordered by seq and may have one id at two seqs, but a list must strictly ascend by
+    /// id.
     pub(crate) fn ids_in_any_order<E>(
         &mut self,
         upper: u64,
@@ -74,7 +75,7 @@ impl Encoder {
         if given == count && entries.is_sorted_by(|a, b| a < b) {
             return Ok(());
         }
-        // Rare: the head counted an id twice, so the list is written again without it.
+        // Rare case: the count in the head included a duplicate, so rewrite the list without it.
         let mut distinct = entries.to_vec();
         distinct.dedup();
         self.out.truncate(start);
@@ -95,17 +96,17 @@ impl Encoder {
     }
 }
 
-/// Bytes a skip range takes.
+/// The encoded size of a skip range.
 pub(crate) fn skip_bytes(upper: u64) -> usize {
     3 + cbor::head_bytes(upper)
 }
 
-/// Bytes a fingerprint range takes.
+/// The encoded size of a fingerprint range.
 pub(crate) fn fingerprint_bytes(upper: u64) -> usize {
     2 + cbor::head_bytes(upper) + 34
 }
 
-/// Bytes an id list range takes.
+/// The encoded size of an id list range.
 pub(crate) fn ids_bytes(upper: u64, count: usize) -> usize {
     2 + cbor::head_bytes(upper) + cbor::head_bytes(count as u64) + 34 * count
 }

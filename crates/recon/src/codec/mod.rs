@@ -1,7 +1,7 @@
-//! The message and its bytes.
+//! Message encoding and decoding.
 //!
-//! Laws kept here: *one encoding* (what decodes encodes to the same bytes) and *total* (any input decodes or is
-//! refused with one of two codes, in a fixed order of checks, in time bounded by its length).
+//! Invariants: a decoded message encodes to the same bytes. Any input either decodes or is rejected
+//! with one of two codes, by checks in a fixed order, in time bounded by its length.
 
 pub(crate) mod cbor;
 mod decode;

@@ -1,21 +1,22 @@
-//! Records in leaf blocks: a middle insertion moves one block, a whole block hashes at full speed.
+//! Sorted records, stored in leaf blocks. An insertion shifts the records of only one block, and a
+//! block is large enough to hash at full speed.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::item::{RECORD_BYTES, Record, record_seq};
 
-/// Most records in a leaf: 80 KiB. A leaf that overflows in the middle is cut in two.
+/// The most records in a leaf (80 KiB). A leaf that overflows on insertion is split in two.
 pub(super) const LEAF_RECORDS: usize = 2048;
 
 #[derive(Clone)]
 pub(super) struct Leaf {
     records: Vec<Record>,
-    /// When the leaf last changed other than by an append at the very end of the set.
+    /// The logical time of the leaf's last change, not counting appends to the end of the set.
     stamp: u64,
 }
 
-/// All records, ascending, and the clock by which caches tell what changed.
+/// All records in ascending order, with a logical clock that caches use to detect changes.
 #[derive(Clone, Default)]
 pub(super) struct Leaves {
     leaves: Vec<Leaf>,
@@ -30,7 +31,7 @@ impl Leaves {
         self.len
     }
 
-    /// The present time: everything stamped later changed after now.
+    /// The current logical time. Later changes get a greater stamp.
     pub(super) fn clock(&self) -> u64 {
         self.clock
     }
@@ -48,7 +49,7 @@ impl Leaves {
             .get(position.checked_sub(*start)?)
     }
 
-    /// Records with a seq below `bound`.
+    /// The number of records with a seq below `bound`.
     pub(super) fn position(&self, bound: u64) -> usize {
         let later = self.leaves.partition_point(|leaf| leaf.first_seq() < bound);
         let Some(index) = later.checked_sub(1) else {
@@ -67,7 +68,7 @@ impl Leaves {
             .is_some_and(|leaf| leaf.records.binary_search(record).is_ok())
     }
 
-    /// The runs of records that make up a range.
+    /// The contiguous slices of records that make up a range.
     pub(super) fn runs(&self, range: Range<usize>) -> impl Iterator<Item = &[Record]> {
         let first = self
             .leaf_of_position(range.start)
@@ -97,7 +98,7 @@ impl Leaves {
             .map(|(_, start)| (*start).max(range.start))
     }
 
-    /// Adds a record above all others.
+    /// Appends a record, which must be greater than all others.
     pub(super) fn append(&mut self, record: Record) {
         self.len += 1;
         if let Some(leaf) = self.leaves.last_mut()
@@ -120,7 +121,7 @@ impl Leaves {
         });
     }
 
-    /// Adds a record at its place. False if it is there already.
+    /// Inserts a record in order. Returns false if it is already present.
     pub(super) fn insert(&mut self, record: Record) -> bool {
         if self.last().is_none_or(|last| *last < record) {
             self.append(record);
@@ -148,7 +149,7 @@ impl Leaves {
         true
     }
 
-    /// Takes a record out. False if it is not there.
+    /// Removes a record. Returns false if it is absent.
     pub(super) fn remove(&mut self, record: &Record) -> bool {
         let Some(index) = self.leaf_of_record(record) else {
             return false;
@@ -174,7 +175,7 @@ impl Leaves {
         true
     }
 
-    /// Takes out every record with a seq below `bound`. Returns how many.
+    /// Removes all records with a seq below `bound`, and returns their number.
     pub(super) fn remove_before(&mut self, bound: u64) -> usize {
         let removed = self.position(bound);
         if removed == 0 {
@@ -200,7 +201,7 @@ impl Leaves {
         removed
     }
 
-    /// Bytes held, spare room included.
+    /// Allocated bytes, including spare capacity.
     pub(super) fn bytes(&self) -> usize {
         let records: usize = self.leaves.iter().map(|leaf| leaf.records.capacity()).sum();
         records * RECORD_BYTES
@@ -243,7 +244,7 @@ impl Leaf {
         self.records.first().map_or(0, record_seq)
     }
 
-    /// Keeps the lower half and gives the upper one away.
+    /// Splits off and returns the upper half.
     fn cut(&mut self, stamp: u64) -> Leaf {
         let half = self.records.len() / 2;
         let mut records = Vec::with_capacity(LEAF_RECORDS);

@@ -1,34 +1,35 @@
-//! Fingerprints of ranges that were hashed before: a table of fixed size, one slot per key.
+//! A bounded, direct-mapped cache of range fingerprints.
 
 use alloc::vec::Vec;
 
 use crate::item::{Fingerprint, Record};
 
-/// Ranges of fewer records are hashed anew: cheaper than a slot.
+/// Ranges with fewer records are not cached, because rehashing them is cheaper.
 pub(super) const MEMO_RANGE_RECORDS: usize = 64;
 
-/// Most slots, reached when the set holds [`RECORDS_PER_SLOT`] times as many records.
+/// The maximum table size. The table has one slot per [`RECORDS_PER_SLOT`] records of the set.
 const SLOTS_MAX: usize = 16_384;
 const SLOTS_MIN: usize = 64;
 const RECORDS_PER_SLOT: usize = 64;
 
 #[derive(Clone, Copy)]
 struct Entry {
-    /// The range's first record, and how many follow: with unchanged leaves between, that is the range.
+    /// The range's first record. With `count`, it identifies the range while its leaves are
+    /// unchanged.
     first: Record,
     count: usize,
     made: u64,
     fingerprint: Fingerprint,
 }
 
-/// Law kept here: *no stale answer*. An entry is used only if no leaf of its range changed since it was made.
+/// Invariant: an entry is used only if no leaf in its range has changed since it was cached.
 #[derive(Clone, Default)]
 pub(super) struct Memo {
     slots: Vec<Option<Entry>>,
 }
 
 impl Memo {
-    /// The fingerprint kept for a range, if `fresh(made)` says that nothing in the range changed since.
+    /// Returns a range's cached fingerprint, if `fresh(made)` confirms that the range is unchanged.
     pub(super) fn find(
         &self,
         first: &Record,
@@ -82,7 +83,8 @@ impl Memo {
         }
     }
 
-    /// A fixed mix of the key: the table's place, never its truth.
+    /// Maps a key to a slot with a fixed hash. Collisions are harmless, since lookups compare the
+    /// key.
     fn slot(&self, first: &Record, count: usize) -> usize {
         let words = first.as_chunks::<8>().0.iter();
         let mixed = words.fold(count as u64, |mixed, word| {

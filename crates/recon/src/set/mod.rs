@@ -1,7 +1,8 @@
-//! The set in memory: flat 40-byte records in leaf blocks, with the fingerprints worth keeping.
+//! The in-memory set: 40-byte records in leaf blocks, with two fingerprint caches. The memo caches
+//! whole fingerprints. A pyramid caches the BLAKE3 subtrees for one range start.
 //!
-//! Laws kept here: *exact* (a kept fingerprint is what hashing anew would give) and *bounded* (memo and pyramids
-//! together stay within a few bytes per record).
+//! Invariants: a cached fingerprint equals a freshly computed one, and the caches together use only
+//! a few bytes per record.
 
 mod leaves;
 mod memo;
@@ -18,13 +19,13 @@ use crate::fingerprint;
 use crate::item::{Fingerprint, Item, RECORD_BYTES, Record, ReservedSeq, record_seq};
 use crate::storage::{Storage, infallible};
 
-/// Ranges of at least this many records get a pyramid: below, hashing anew is as cheap.
+/// Ranges of at least this many records use a pyramid. Smaller ones are as cheap to rehash.
 const PYRAMID_RANGE_RECORDS: usize = 2048;
 
-/// Most starts that have a pyramid. The longest unused quarter makes room.
+/// The most pyramids. At this limit, the least recently used quarter is evicted.
 const PYRAMIDS_MAX: usize = 1024;
 
-/// Bytes of all pyramids, per record of the set.
+/// The memory budget for all pyramids, per record of the set.
 const PYRAMID_BYTES_PER_RECORD: usize = 4;
 
 /// A set of items in memory.
@@ -41,7 +42,7 @@ pub struct ItemSet {
 #[derive(Clone, Default)]
 struct Kept {
     pyramid: Pyramid,
-    /// The set's clock when the pyramid was last known true, and for how many records.
+    /// The set's logical time when the pyramid was last validated, for the first `count` records.
     made: u64,
     count: usize,
     used: u64,
@@ -54,37 +55,38 @@ impl ItemSet {
         Self::default()
     }
 
-    /// Items held.
+    /// The number of items.
     #[must_use]
     pub fn len(&self) -> usize {
         self.leaves.len()
     }
 
-    /// Whether nothing is held.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether the item is held, at that seq.
+    /// Whether the set has this id at this seq.
     #[must_use]
     pub fn contains(&self, item: &Item) -> bool {
         item.record()
             .is_ok_and(|record| self.leaves.contains(&record))
     }
 
-    /// Adds an item: cheap above all others, local to a leaf block elsewhere. Says whether it is new.
+    /// Adds an item and returns whether it is new. Appending is cheapest; inserting elsewhere
+    /// shifts the records of one leaf block.
     pub fn insert(&mut self, item: Item) -> Result<bool, ReservedSeq> {
         Ok(self.leaves.insert(item.record()?))
     }
 
-    /// Takes an item out. Says whether it was held.
+    /// Removes an item and returns whether it was present.
     pub fn remove(&mut self, item: &Item) -> bool {
         item.record()
             .is_ok_and(|record| self.leaves.remove(&record))
     }
 
-    /// Moves an item to the seq its relay gave it. The old one need not be held.
+    /// Moves an item to the seq that its relay assigned. `old` need not be in the set.
     pub fn renumber(&mut self, old: &Item, seq: u64) -> Result<bool, ReservedSeq> {
         let record = Item { seq, id: old.id }.record()?;
         if old.seq != seq {
@@ -93,7 +95,7 @@ impl ItemSet {
         Ok(self.leaves.insert(record))
     }
 
-    /// Takes out every item below `seq`. Returns how many.
+    /// Removes all items below `seq`, and returns their number.
     pub fn remove_before(&mut self, seq: u64) -> usize {
         self.leaves.remove_before(seq)
     }
@@ -106,7 +108,7 @@ impl ItemSet {
             .map(Item::from_record)
     }
 
-    /// The item above all others.
+    /// The greatest item.
     #[must_use]
     pub fn last(&self) -> Option<Item> {
         self.leaves.last().map(Item::from_record)
@@ -117,7 +119,7 @@ impl ItemSet {
         infallible(self.fingerprint(0..self.len()))
     }
 
-    /// Bytes held: records with spare room, memo and pyramids.
+    /// Allocated bytes, including spare capacity and the fingerprint caches.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.leaves.bytes()
@@ -148,7 +150,7 @@ impl ItemSet {
         fingerprint
     }
 
-    /// Drops the longest unused pyramids when there are too many, or they are too large for the set.
+    /// Evicts the least recently used pyramids if they exceed the count limit or the memory budget.
     fn make_room(&mut self) {
         let room = PYRAMID_BYTES_PER_RECORD * self.len();
         if self.pyramids.len() < PYRAMIDS_MAX && self.pyramid_bytes <= room {
@@ -219,7 +221,7 @@ impl Storage for ItemSet {
 }
 
 impl FromIterator<Item> for ItemSet {
-    /// Items at the reserved seq are left out; insert them one by one to be told.
+    /// Silently skips items at the reserved seq. Use `insert` to get an error for them.
     fn from_iter<I: IntoIterator<Item = Item>>(items: I) -> Self {
         let mut set = Self::new();
         for item in items {

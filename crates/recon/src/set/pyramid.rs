@@ -1,9 +1,10 @@
-//! Chaining values of the BLAKE3 tree over the records from one start, so that a range from that start to any end
-//! costs a logarithm instead of a pass.
+//! Caches the chaining values of the BLAKE3 tree over the records from one start position. Any
+//! range from that start can then be fingerprinted in logarithmic time.
 //!
-//! Law kept here: *same bytes*. The count of a range stands in the first chunk only, so every later chunk of the
-//! tree is the same for all ends; the tree is put together as BLAKE3 (section 2.1 of its paper) does. A leaf of this
-//! pyramid is a group of [`GROUP_CHUNKS`] chunks. A range with another start shares no chunk, by construction.
+//! Invariant: the result equals a plain BLAKE3 hash of the range. Only the first chunk contains the
+//! record count, so the later chunks are the same wherever the range ends. Subtrees are combined as
+//! in section 2.1 of the BLAKE3 paper. Each leaf of the pyramid is a group of [`GROUP_CHUNKS`]
+//! chunks. Ranges with different starts share no chunks.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -18,7 +19,8 @@ use crate::item::{Fingerprint, RECORD_BYTES};
 
 const CHUNK_BYTES: usize = blake3::CHUNK_LEN;
 
-/// Chunks in a group, a power of two: as many as the widest vector unit hashes at once.
+/// Chunks per group: a power of two, and the number that the widest SIMD implementation hashes in
+/// parallel.
 const GROUP_CHUNKS: usize = 16;
 const GROUP_BYTES: usize = GROUP_CHUNKS * CHUNK_BYTES;
 const _: () = assert!(GROUP_CHUNKS.is_power_of_two() && GROUP_CHUNKS > 1);
@@ -26,14 +28,16 @@ const _: () = assert!(HEADER_BYTES < CHUNK_BYTES);
 
 #[derive(Clone, Default)]
 pub(super) struct Pyramid {
-    /// Subtrees beside chunk 0 inside the first group: chunk 1, chunks 2 and 3, chunks 4 to 7.
+    /// The first group's subtrees other than chunk 0: chunk 1, chunks 2 and 3, chunks 4 to 7, and
+    /// so on.
     head: Vec<ChainingValue>,
-    /// `levels[h][k - 1]` covers groups `k << h` to `(k + 1) << h`; `k = 0` would hold the count and is not kept.
+    /// `levels[h][k - 1]` covers groups `k << h` to `(k + 1) << h`. The node with `k = 0` depends
+    /// on the record count, so it is not cached.
     levels: Vec<Vec<ChainingValue>>,
 }
 
 impl Pyramid {
-    /// Forgets what was made of records at or after `count` from the start.
+    /// Discards the values that depend on any record after the first `count`.
     pub(super) fn cut(&mut self, count: usize) {
         let whole = (HEADER_BYTES + count * RECORD_BYTES) / GROUP_BYTES;
         if whole == 0 {
@@ -82,7 +86,7 @@ impl Pyramid {
             + self.levels.capacity() * size_of::<Vec<ChainingValue>>()
     }
 
-    /// Hashes the whole groups that are not kept yet.
+    /// Hashes the complete groups that are not cached yet, and returns the bytes hashed.
     fn extend(&mut self, stream: &Stream<'_>) -> usize {
         let whole = stream.bytes() / GROUP_BYTES;
         let mut hashed = 0;
@@ -190,7 +194,8 @@ impl Stream<'_> {
         HEADER_BYTES + self.count * RECORD_BYTES
     }
 
-    /// Chaining value over the bytes `from..to`, `from` on a chunk's edge after the first chunk.
+    /// The chaining value of bytes `from..to`. `from` must be a chunk boundary after the first
+    /// chunk.
     fn subtree(&self, from: usize, to: usize) -> ChainingValue {
         let mut hasher = blake3::Hasher::new();
         hasher.set_input_offset(from as u64);
@@ -198,8 +203,9 @@ impl Stream<'_> {
         hasher.finalize_non_root()
     }
 
-    /// Gives the hasher the bytes `from..to`, both after the header: in one update where one leaf holds them, else
-    /// put together first, as a hasher fed in pieces cannot use its widest path.
+    /// Feeds bytes `from..to`, which must lie after the header, to the hasher in a single update.
+    /// Bytes that span leaves are copied together first, because small updates bypass the widest
+    /// SIMD path.
     fn feed(&self, hasher: &mut blake3::Hasher, from: usize, to: usize) {
         let (from, to) = (from - HEADER_BYTES, to - HEADER_BYTES);
         let records = from / RECORD_BYTES..to.div_ceil(RECORD_BYTES);
@@ -230,7 +236,7 @@ impl Stream<'_> {
     }
 }
 
-/// The largest power of two below `count`, for a count of at least two: where BLAKE3 parts a tree.
+/// The largest power of two below `count`, which must be at least 2. BLAKE3 splits its tree there.
 fn largest_power_below(count: usize) -> usize {
     count.next_power_of_two() / 2
 }

@@ -1,4 +1,4 @@
-//! What the tests of this crate share.
+//! Shared test helpers.
 #![allow(
     dead_code,
     missing_docs,
@@ -23,7 +23,7 @@ pub fn item(seq: u64) -> Item {
     Item { seq, id }
 }
 
-/// What an exchange was like.
+/// The traffic observed during an exchange.
 #[derive(Debug, Default)]
 pub struct Seen {
     pub client: Vec<Vec<u8>>,
@@ -71,7 +71,7 @@ pub fn run_between(
     (report, seen)
 }
 
-/// A small generator, so that a case is its seed.
+/// A small PRNG, so that a seed reproduces a test case.
 pub struct Rng(pub u64);
 
 impl Rng {

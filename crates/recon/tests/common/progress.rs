@@ -1,4 +1,5 @@
-//! The property that exchanges owe their end to, as `papers/reconciliation.tex` states it: the front moves.
+//! Checks the progress property that `papers/reconciliation.tex` uses to prove termination: the
+//! front, a message's first open range, advances with every answer.
 #![allow(
     unreachable_pub,
     clippy::unwrap_used,
@@ -7,11 +8,11 @@
 
 use overlane_recon::{Content, Message};
 
-/// Where a message's first range that is not skipped begins and ends, and whether it is named.
+/// The start and end of a message's first open range, and whether it is an id list.
 pub type Front = (u64, u64, bool);
 
-/// Checks that from each message to its answer the front begins later, or ends earlier, or is the same and named
-/// before or after. Gives the two fronts where it does not.
+/// Checks that each answer's front starts later, ends earlier, or is the same range sent as an id
+/// list. Otherwise returns the two offending fronts.
 pub fn check<'a>(said: impl IntoIterator<Item = &'a [u8]>) -> Result<(), [Front; 2]> {
     let mut before: Option<Front> = None;
     for payload in said {
@@ -19,7 +20,7 @@ pub fn check<'a>(said: impl IntoIterator<Item = &'a [u8]>) -> Result<(), [Front;
         if let Some(before) = before {
             let later = after.0 > before.0 || (after.0 == before.0 && after.1 < before.1);
             let same = (after.0, after.1) == (before.0, before.1);
-            // An open front stays only by being named; a named one may be named back.
+            // A front may keep its bounds only if the answer lists it, even in reply to a list.
             let moved = later || (same && after.2);
             if !moved {
                 return Err([before, after]);
