@@ -1,12 +1,12 @@
-//! What a node keeps for others: references that outlive a connection, logs, and mail.
+//! State that a node stores for others: references that outlive a connection, logs, and mail.
 //!
-//! Nothing here does I/O, reads a clock or draws randomness. Time comes in as milliseconds, frames
-//! come in and go out as bytes.
+//! The crate does no I/O, reads no clock and uses no randomness. Callers pass the time in
+//! milliseconds, and exchange frames as bytes.
 //!
-//! - [`inbox`]: mail for those who are away, held by others.
-//! - [`log`]: sets of sealed envelopes, numbered by who holds them and reconciled.
+//! - [`inbox`]: mail that other nodes hold for offline recipients.
+//! - [`log`]: sets of sealed envelopes, which their holder numbers and peers reconcile.
 //! - [`manifest`]: the list of files in a shared folder.
-//! - [`refs`]: names between two nodes that can be dropped, revoked and resolved.
+//! - [`refs`]: references between two nodes, which can be dropped, revoked and resolved.
 
 pub mod inbox;
 pub mod log;

@@ -1,4 +1,4 @@
-//! The account of one log: its next number, how much it holds, and whose that is.
+//! Per-log metadata: the next sequence number, the total size, and each author's usage.
 
 use super::bounds::{EVICTED_PER_CALL, SHARELESS_MAX};
 use super::evicted::Evictions;
@@ -10,22 +10,23 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The slot of what another holder handed on: the slot that brought it first is not known here.
+/// The connection slot charged for envelopes from another holder, whose original slot is unknown
+/// here.
 pub(crate) const HANDED_ON_SLOT: u32 = u32::MAX;
 
 pub(super) const HEAD_ROWS: u8 = b'H';
 pub(super) const AUTHOR_ROWS: u8 = b'A';
 
-/// Who numbers a log at this node.
+/// Which node assigns the sequence numbers of this node's copy of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Numbering {
     /// This node: it holds the log for others.
     Own,
-    /// That account's node: this one follows it, and keeps its numbers.
+    /// That account's node. This node follows it and uses its numbers.
     Of(Did),
 }
 
-/// Part of a log.
+/// A count of entries and bytes, for a whole log or for one author.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Share {
     pub(super) entries: u64,
@@ -36,14 +37,15 @@ pub(super) struct Share {
 pub(super) struct Book {
     pub(super) numbering: Numbering,
     pub(super) next_seq: u64,
-    /// Nothing below is held.
+    /// No entry has a lower number.
     pub(super) first_seq: u64,
     pub(super) whole: Share,
     authors: BTreeMap<Did, Share>,
-    /// Where an author's oldest was looked for last: it has none below.
+    /// For each author, where to resume the search for its oldest entry. It has none below this
+    /// number.
     oldest: BTreeMap<Did, u64>,
     changed: BTreeSet<Did>,
-    /// All entries, of a log that makes room fairly and has few.
+    /// All entries, cached for logs with fair eviction. Such logs are small.
     pub(super) few: Option<BTreeMap<u64, Entry>>,
     pub(super) evictions: Evictions,
 }
@@ -63,7 +65,7 @@ impl Book {
         }
     }
 
-    /// The account that these rows keep.
+    /// Decodes the metadata from its head row and author rows.
     pub(super) fn load(
         head: &[u8],
         authors: impl Iterator<Item = (Did, Vec<u8>)>,
@@ -83,12 +85,12 @@ impl Book {
         key(AUTHOR_ROWS, log, &[])
     }
 
-    /// The author whose share a row of this name is.
+    /// Extracts the author from the key of an author row.
     pub(super) fn author_of(row: &[u8]) -> Option<Did> {
         row.get(33..).and_then(|did| did.try_into().ok()).map(Did)
     }
 
-    /// The rows that changed since last asked; the head is always one.
+    /// Returns the rows changed since the last call. The head row is always included.
     pub(super) fn changed_rows(&mut self, log: &LogId) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let mut rows = vec![(Self::head_key(log), Some(to_vec(&*self)))];
         for author in std::mem::take(&mut self.changed) {
@@ -131,20 +133,25 @@ impl Book {
         }
     }
 
-    /// Whether an envelope more of this length is too much.
+    /// Whether adding an envelope of `bytes` bytes would exceed the retention limits.
     pub(super) fn is_full(&self, bytes: usize, retention: &Retention) -> bool {
         self.whole.entries >= retention.entries
             || self.whole.bytes.saturating_add(bytes as u64) > retention.bytes
     }
 
-    /// Whether the log has more than is kept of it.
+    /// Whether the log already exceeds its retention limits.
     pub(super) fn is_over(&self, retention: &Retention) -> bool {
         self.whole.entries > retention.entries || self.whole.bytes > retention.bytes
     }
 
-    /// Whose oldest makes room for an author, in a full log that lets go of its oldest: its own once it has its share,
-    /// else that of whoever has most of what there is too much of. So who has less than its share loses nothing to others.
-    /// A share is the log's bound divided by the authors that have one of their own, and one for all others together.
+    /// Chooses whose oldest entry is evicted when `author` adds to a full oldest-first log.
+    ///
+    /// An author that has used its share evicts its own entry. Otherwise the victim is the largest
+    /// user of the exhausted resource, entries or bytes. An author below its share therefore never
+    /// loses entries to others.
+    ///
+    /// A share is the log's limit divided by the number of authors. All authors without a share of
+    /// their own count as one.
     pub(super) fn makes_room(
         &self,
         author: &Did,
@@ -190,7 +197,8 @@ impl Book {
         gives.map(|(author, _)| author)
     }
 
-    /// Whether the author is a new one that finds no place among those that have no share of their own.
+    /// Whether `author` is new, has no share of its own, and would exceed the limit on such
+    /// authors.
     pub(super) fn has_no_place(&self, author: &Did, has_share: &dyn Fn(&Did) -> bool) -> bool {
         if self.authors.contains_key(author) || has_share(author) {
             return false;
@@ -199,18 +207,19 @@ impl Book {
         others.count() >= SHARELESS_MAX
     }
 
-    /// From which number on an author's oldest is to be looked for.
+    /// The number at which to start searching for the author's oldest entry.
     pub(super) fn oldest_from(&self, author: &Did) -> u64 {
         let known = self.oldest.get(author).copied();
         known.unwrap_or_default().max(self.first_seq)
     }
 
-    /// An author has nothing below this number.
+    /// Records that the author has no entry below `seq`.
     pub(super) fn note_oldest(&mut self, author: Did, seq: u64) {
         self.oldest.insert(author, seq);
     }
 
-    /// Who gives way to a newcomer of this slot and author, in a log that makes room fairly.
+    /// Under fair eviction, chooses the entry to evict for a new envelope from this slot and
+    /// author.
     pub(super) fn gives_way(&self, slot: u32, author: &Did) -> Option<Entry> {
         let few = self.few.as_ref()?;
         let slots = |slot: u32| few.values().filter(|it| it.slot == slot).count();
@@ -231,12 +240,12 @@ impl Book {
         let (by_slot, by_author) = weight(heaviest.slot, &heaviest.author);
         let lighter =
             by_slot > newcomer.0 + 1 || (heaviest.slot == slot && by_author > newcomer.1 + 1);
-        // What an author has here does not give way to what it brings next, by whichever slot.
+        // An author never displaces its own entry, whichever slot it uses.
         (lighter && heaviest.author != *author).then_some(*heaviest)
     }
 }
 
-/// A call makes so much room and no more.
+/// Limits the number of evictions in one call.
 pub(super) fn check_evicted(evicted: usize) -> Result<(), Refusal> {
     if evicted >= EVICTED_PER_CALL {
         return Err(Refusal::Busy);
@@ -244,7 +253,7 @@ pub(super) fn check_evicted(evicted: usize) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether all entries of such a log are kept in its account.
+/// Whether the log uses fair eviction, and so caches all its entries in its metadata.
 pub(super) fn is_few(retention: &Retention) -> bool {
     retention.full == Full::Fair
 }
@@ -289,7 +298,7 @@ impl<'a> Decode<'a> for Share {
     }
 }
 
-/// The head: `[numbering host or null, next number, first number, [entries, bytes]]`.
+/// The head row: `[numbering host or null, next number, first number, [entries, bytes]]`.
 impl Encode for Book {
     fn encode(&self, writer: &mut Writer) {
         let host = match self.numbering {

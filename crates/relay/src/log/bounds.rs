@@ -1,23 +1,24 @@
-//! How much a log, a peer or a batch may cost, and what follows from what.
+//! Limits on logs, peers and write batches. Relations between them are checked at compile time.
 
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 
-/// The largest frame: it rides in one application or storage transaction.
+/// The largest frame. It fits in one application or storage transaction.
 pub const FRAME_MAX_BYTES: usize = DATA_MAX_BYTES - 512;
 
-/// The largest envelope: a PUSH of it fits a frame.
+/// The largest envelope. Its PUSH fits in one frame.
 pub const ENVELOPE_MAX_BYTES: usize = FRAME_MAX_BYTES - FRAME_OVERHEAD_BYTES;
 
-/// The largest RECON payload this side makes.
+/// The largest RECON payload that this side sends.
 pub const RECON_MAX_BYTES: usize = FRAME_MAX_BYTES - FRAME_OVERHEAD_BYTES;
 
-/// What a frame adds to what it carries, at most: heads, the log's name, a number or two.
+/// The most that a frame adds to its content: CBOR heads, the log ID and a few integers.
 pub const FRAME_OVERHEAD_BYTES: usize = 128;
 
 /// The longest code in a refusal, in bytes.
 pub const CODE_MAX_BYTES: usize = 64;
 
-/// Envelopes pushed for one RECON message. What is left out keeps its range open, so the peer asks again.
+/// The most envelopes pushed per RECON message. Omitted ones keep their range open, so the peer
+/// asks again.
 pub const PUSH_IDS: usize = 1_024;
 
 /// Envelopes staged for one transaction, after which a flush is due.
@@ -26,35 +27,37 @@ pub const STAGED_MAX: usize = 1_024;
 /// Bytes staged for one transaction, after which a flush is due.
 pub const STAGED_MAX_BYTES: usize = 8 * 1024 * 1024;
 
-/// Peers with something in memory: what they are owed and what they may still cost.
+/// The most peers with in-memory state: a send queue and a rate limit.
 pub const PEERS_MAX: usize = 1_024;
 
-/// How long a peer that says nothing and is owed nothing is remembered, in milliseconds: what it may
-/// cost is whole again by then.
+/// Milliseconds before an idle peer with an empty send queue is forgotten. Its rate limit has fully
+/// refilled by then.
 pub const PEER_IDLE_MS: u64 = 60_000;
 
-/// Frames owed to one peer that it has not been given yet, acknowledgements and refusals included.
+/// The most frames queued for one peer, including acknowledgements and refusals.
 pub const OWED_MAX: usize = 2 * PUSH_IDS;
 
-/// RECON messages of one peer that wait for the next flush.
+/// The most RECON messages from one peer that may wait for the next flush.
 pub const ASKED_MAX: usize = 4;
 
-/// Reconciliations this node drives at a time; each holds the index of its log in memory.
+/// The most concurrent reconciliations that this node initiates. Each loads its log's index into
+/// memory.
 pub const EXCHANGES_MAX: usize = 4;
 
-/// Items of a log that this node takes into memory to drive a reconciliation.
+/// The most items that this node loads into memory to initiate a reconciliation.
 pub const EXCHANGE_ITEMS_MAX: u64 = 2 * 1_048_576;
 
-/// The highest number that is taken from another: a host that lies gives none from which this node's own could not go on.
+/// The highest sequence number accepted from a peer. It stops a malicious host from exhausting the
+/// numbers that this node may later have to assign.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
-/// Authors of one log that have no share of their own there; together they have one.
+/// The most authors in one log without a share of their own. They share a single one.
 pub const SHARELESS_MAX: usize = 1_024;
 
-/// Logs whose account is kept in memory between flushes.
+/// The most logs whose metadata stays cached between flushes.
 pub const BOOKS_CACHED: usize = 1_024;
 
-/// Envelopes that one call lets go of by age or by bound.
+/// The most envelopes that one call evicts, by age or by size.
 pub const EVICTED_PER_CALL: usize = 256;
 
 /// Tombstones that a log keeps at least. Older evictions are remembered as a floor for each author.
@@ -66,46 +69,46 @@ pub const TOMBSTONES_MAX: usize = TOMBSTONES_KEPT + 1_024;
 /// Authors of a log with a floor of their own. Beyond it, the lowest floor applies to every author.
 pub const FLOORS_MAX: usize = 2_048;
 
-/// Envelopes, over all logs and peers, that are remembered as held on one side only; 40 bytes each. Beyond it, they
-/// are offered and refused in every reconciliation.
+/// The most envelopes, over all logs and peers, that are remembered as present on one side only.
+/// Each takes 40 bytes. Further ones are offered and refused in every reconciliation.
 pub const DIFFERENCES_MAX: usize = 2 * 1_048_576;
 
-/// Pairs of an inbox and a peer for which mail that found no room is remembered. Beyond it, such mail is transferred and
-/// refused in every reconciliation.
+/// The most (inbox, peer) pairs for which mail refused by a full inbox is remembered. Beyond this,
+/// such mail is transferred and refused in every reconciliation.
 pub const OVERFLOWS_MAX: usize = 1_024;
 
-/// Mails that are remembered for one such pair.
+/// The most mails remembered for one such pair.
 pub const OVERFLOW_ITEMS_MAX: usize = 2_048;
 
-/// How long after a refusal for lack of room a mail is offered to an unchanged inbox again, in milliseconds.
+/// Milliseconds before mail that a full inbox refused is offered again, if the inbox is unchanged.
 pub const OVERFLOW_RETRY_MS: u64 = 3_600_000;
 
-/// Up to this many envelopes are too few to fill a log, or to make naming them expensive.
+/// Up to this many envelopes are too few to fill a log, and cheap to list.
 pub const FEW_ITEMS: usize = 255;
 
-/// Entries that are read at once to find an author's oldest.
+/// Entries read per page when searching for an author's oldest entry.
 pub const OLDEST_PAGE: usize = 1_024;
 
-/// How often that is done in a call; the next goes on from there.
+/// The most pages read per search. The next search resumes where it stopped.
 pub const OLDEST_PAGES_PER_CALL: usize = 64;
 
-/// Bytes hashed for one peer in a minute, and at once.
+/// Bytes hashed for one peer per minute. Also the burst size.
 pub const WORK_BYTES_PER_MINUTE: u64 = 4 << 30;
 
-/// Bytes of envelopes pushed to one peer in a minute, and at once.
+/// Envelope bytes pushed to one peer per minute. Also the burst size.
 pub const PUSH_BYTES_PER_MINUTE: u64 = 1 << 30;
 
-/// Envelopes named in a plan, after which it says what it came to so far.
+/// A dry run stops, with partial totals, once it has found this many envelopes to receive.
 pub const PLAN_ITEMS_MAX: u64 = 16 * 1_024;
 
-/// What naming one envelope costs of [`WORK_BYTES_PER_MINUTE`].
+/// The charge against [`WORK_BYTES_PER_MINUTE`] for listing one envelope in a dry run.
 pub const NAMED_WORK_BYTES: u64 = 512;
 
-/// What checking one sent envelope costs of [`WORK_BYTES_PER_MINUTE`]: three signatures, in bytes that
-/// hash in the same time.
+/// The charge against [`WORK_BYTES_PER_MINUTE`] for verifying a sent envelope. Hashing this many
+/// bytes takes as long as checking its three signatures.
 pub const CHECK_WORK_BYTES: u64 = 512 * 1024;
 
-/// What any frame costs of it besides.
+/// The additional work charge for every frame.
 pub const FRAME_WORK_BYTES: u64 = 4 * 1024;
 
 const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::group::POST_MAX_BYTES);

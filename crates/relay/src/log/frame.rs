@@ -1,6 +1,7 @@
-//! What two sides of a log say to each other.
+//! The wire frames of the log protocol.
 //!
-//! Law (one form): bytes are accepted only if encoding what they say gives the same bytes again.
+//! Invariant: the encoding is canonical. Input is accepted only if re-encoding gives the same
+//! bytes.
 
 use super::bounds::{CODE_MAX_BYTES, ENVELOPE_MAX_BYTES, FRAME_MAX_BYTES, PUSH_IDS};
 use super::id::{EnvelopeId, LogId};
@@ -11,35 +12,35 @@ use overlane_core::wire::cbor::{
 /// The sequence space a reconciliation runs over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Space {
-    /// The holder's numbers. What is new stands at the end, so little is said about it.
+    /// The holder's sequence numbers. New envelopes cluster at the end, so they are cheap to find.
     Numbered,
-    /// The envelopes' own addresses: for two holders, each of which numbers for itself.
+    /// Positions derived from envelope IDs. Used between two holders that number independently.
     Shared,
 }
 
-/// Whose turn a RECON payload is.
+/// The role of a RECON payload in its exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Turn {
-    /// Of the side that drives.
+    /// A request from the initiator.
     Ask,
-    /// Of the side that answers.
+    /// A reply from the responder.
     Answer,
-    /// Of the side that drives and only wants to know: what it lacks is named and not pushed.
+    /// A request in a dry run: the responder lists missing envelopes instead of pushing them.
     Plan,
 }
 
-/// An envelope that a plan names.
+/// An envelope listed in a dry run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Named {
-    /// The number it has at the sender.
+    /// Its sequence number at the sender.
     pub seq: u64,
-    /// The envelope.
+    /// Its ID.
     pub id: EnvelopeId,
-    /// Its bytes.
+    /// Its size in bytes.
     pub bytes: u32,
 }
 
-/// Bytes of one envelope that is named: its number, its name, its length, each big-endian.
+/// The encoded size of a listed envelope: its number, ID and length. Integers are big-endian.
 pub(super) const NAMED_BYTES: usize = 44;
 
 impl Named {
@@ -49,7 +50,7 @@ impl Named {
         into.extend(self.bytes.to_be_bytes());
     }
 
-    /// What a frame names.
+    /// Decodes the `items` of a frame.
     pub fn read(items: &[u8]) -> impl Iterator<Item = Self> {
         let (items, _) = items.as_chunks::<NAMED_BYTES>();
         items.iter().filter_map(|item| {
@@ -64,26 +65,26 @@ impl Named {
     }
 }
 
-/// What a refusal is about.
+/// The subject of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Refused {
     /// The RECON message.
     Recon,
-    /// The envelope of this name.
+    /// The envelope with this ID.
     Envelope(EnvelopeId),
 }
 
-/// One frame. What it holds borrows from the bytes it was read from.
+/// A log frame. Its fields borrow from the encoded bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Frame<'a> {
-    /// `[0, log, envelope]`: keep this.
+    /// `[0, log, envelope]`: asks the receiver to store the envelope.
     Send {
         /// The log.
         log: LogId,
         /// The envelope.
         envelope: &'a [u8],
     },
-    /// `[1, log, id, seq]`: it is durable, and has this number here.
+    /// `[1, log, id, seq]`: the envelope is durable at the sender, under this number.
     SendAck {
         /// The log.
         log: LogId,
@@ -92,56 +93,56 @@ pub enum Frame<'a> {
         /// Its number.
         seq: u64,
     },
-    /// `[2, log, seq, envelope]`: you lack this.
+    /// `[2, log, seq, envelope]`: an envelope that the receiver lacks.
     Push {
         /// The log.
         log: LogId,
-        /// The number it has at the sender.
+        /// Its sequence number at the sender.
         seq: u64,
         /// The envelope.
         envelope: &'a [u8],
     },
-    /// `[3, log, space, turn, payload]`: a message of a reconciliation, or of a plan of one.
+    /// `[3, log, space, turn, payload]`: a message of a reconciliation or a dry run.
     Recon {
         /// The log.
         log: LogId,
-        /// The space it runs over.
+        /// The sequence space.
         space: Space,
-        /// Whose turn it is.
+        /// Whether it is a request or a reply.
         turn: Turn,
         /// The payload.
         payload: &'a [u8],
     },
-    /// `[4, log, what, code, retry_ms]`: not done; `what` is null for the RECON message.
+    /// `[4, log, what, code, retry_ms]`: a refusal. `what` is null for a RECON message.
     Refuse {
         /// The log.
         log: LogId,
-        /// What is refused.
+        /// The refused message or envelope.
         what: Refused,
-        /// The stable code of the reason.
+        /// The stable error code.
         code: &'a str,
-        /// When to try again, in milliseconds; zero for never as it is.
+        /// Milliseconds to wait before retrying. Zero means that an unchanged retry will fail too.
         retry_ms: u64,
     },
-    /// `[5, log, items]`: you lack these ([`Named`]); to one that asked with [`Turn::Plan`].
+    /// `[5, log, items]`: lists the envelopes that the receiver lacks, in reply to [`Turn::Plan`].
     Named {
         /// The log.
         log: LogId,
-        /// The envelopes, one after the other.
+        /// Concatenated [`Named`] items.
         items: &'a [u8],
     },
 }
 
 impl<'a> Frame<'a> {
-    /// The frame's one form.
+    /// Encodes the frame.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The frame that `bytes` are the one form of.
+    /// Decodes a frame.
     ///
     /// # Errors
-    /// Over [`FRAME_MAX_BYTES`], or bytes that [`Frame::to_bytes`] would not have written.
+    /// The input exceeds [`FRAME_MAX_BYTES`], or is not what [`Frame::to_bytes`] would write.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, CborError> {
         if bytes.len() > FRAME_MAX_BYTES {
             return Err(over(0, FRAME_MAX_BYTES, bytes.len()));
@@ -149,7 +150,7 @@ impl<'a> Frame<'a> {
         from_slice(bytes)
     }
 
-    /// The log it speaks of.
+    /// The log that the frame refers to.
     pub fn log(&self) -> LogId {
         match self {
             Self::Send { log, .. }

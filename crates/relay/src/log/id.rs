@@ -1,4 +1,4 @@
-//! The names of logs and of envelopes.
+//! Log and envelope IDs.
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Reader};
@@ -7,10 +7,10 @@ use std::fmt;
 
 pub use overlane_recon::Id as EnvelopeId;
 
-/// Context of the name of an inbox's log.
+/// The key derivation context for the ID of an inbox's log.
 const INBOX_CONTEXT: &str = "overlane inbox";
 
-/// The name of a log.
+/// The ID of a log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId(pub [u8; 32]);
 
@@ -35,14 +35,14 @@ pub fn address(envelope: &[u8]) -> EnvelopeId {
     overlane_recon::Id(*blake3::hash(envelope).as_bytes())
 }
 
-/// Mail is named by its transaction's digest: two holders that hold one mail under their own proofs
-/// hold the same.
+/// A mail's ID is its transaction digest. It is therefore the same at every holder, although each
+/// stores the mail with its own proof.
 pub(crate) fn mail_id(digest: TransactionDigest) -> EnvelopeId {
     overlane_recon::Id(digest.0)
 }
 
-/// The place of an envelope in the space that every holder shares: its first eight bytes, one bit
-/// short, as no item stands at the top.
+/// An envelope's position in the sequence space that all holders share: the first 63 bits of its
+/// ID. Dropping one bit avoids the reserved top number.
 pub fn shared_place(id: &EnvelopeId) -> u64 {
     u64::from_be_bytes(*id.0.first_chunk().unwrap_or(&[0; 8])) >> 1
 }

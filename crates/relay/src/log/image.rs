@@ -5,7 +5,7 @@
 //!
 //! | Key | Value |
 //! |---|---|
-//! | `0`, the name of a [`Change::Row`] | Its value |
+//! | `0`, the key of a [`Change::Row`] | Its value |
 //! | `1`, a log, a big-endian number | The CBOR array `[entry, envelope]` |
 
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ impl LogImage {
     /// Adds a row that [`take_unsaved`](Self::take_unsaved) once returned.
     ///
     /// # Errors
-    /// The row is malformed, or repeats the number or name of another envelope.
+    /// The row is malformed, or repeats the number or ID of another envelope.
     pub fn restore(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), CborError> {
         let invalid = || Reader::invalid(0, "log row");
         let change = match key.split_first() {
@@ -85,7 +85,7 @@ impl LogImage {
         std::mem::take(&mut self.unsaved)
     }
 
-    /// Whether the entry's number is valid, and neither it nor its name is taken.
+    /// Whether the entry's number is valid, and neither it nor the entry's ID is taken.
     pub(super) fn has_room_for(&self, log: &LogId, entry: &Entry) -> bool {
         let is_free =
             |log: &Log| !log.entries.contains_key(&entry.seq) && !log.ids.contains_key(&entry.id);

@@ -1,41 +1,41 @@
-//! Deliberately broken rules. A suite that does not find each of them is itself broken. Only a build
-//! with the feature `mutants` can choose one.
+//! Deliberate faults for mutation testing. The test suite must detect each one. They can be enabled
+//! only with the `mutants` feature.
 
-/// One rule, broken.
+/// A deliberate fault.
 #[cfg_attr(
     not(feature = "mutants"),
     expect(unreachable_pub, reason = "public where the logs can be broken")
 )]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mutant {
-    /// An envelope is acknowledged when it arrives.
+    /// Acknowledges an envelope on arrival, before it is durable.
     AckAtOnce,
-    /// The answer leaves before its pushes.
+    /// Sends the answer before its pushes.
     AnswerFirst,
-    /// Who lost its access is pushed what it asked for before.
+    /// Serves the earlier requests of a peer that has lost access.
     ServeTheRemoved,
-    /// A question is answered although the last answer was not taken.
+    /// Answers a request while the previous answer is still queued.
     AnswerTheUnread,
-    /// A member may bring what another wrote.
+    /// Lets a member send another author's envelope.
     AnyAuthor,
-    /// Whoever wrote the oldest envelope makes room.
+    /// Evicts the oldest envelope, regardless of its author's share.
     OldestOfAnyone,
-    /// A plan is answered with the envelopes themselves.
+    /// Pushes envelopes in a dry run.
     PushThePlanned,
-    /// What waits for the number of a host that is asked no more is let go of.
+    /// Discards the outbox when this node takes over numbering from a host.
     LoseTheWaiting,
-    /// Whoever wrote something has a share of the log of its own.
+    /// Gives every author its own share of the log.
     OneShareEach,
-    /// Any number of a host's is taken.
+    /// Accepts any sequence number from a host.
     AnyNumber,
-    /// A holder that leaves takes a reconciliation that ran before for one of all that it holds.
+    /// A departing holder treats an earlier reconciliation as if it had covered all its mail.
     HandOnWhatWasNotAsked,
-    /// What waits is read from the store whenever it is counted.
+    /// Rereads the outbox from the store whenever it is counted.
     CountTheStored,
-    /// What a log has more than is kept of it stays until something comes.
+    /// Leaves a log over its retention limits until a new envelope arrives.
     TrimNothing,
-    /// The store is read anew for each envelope that makes room.
+    /// Rereads the store for each evicted envelope.
     ReadForEach,
-    /// Every name of a log is read for each question in the space that its holders share.
+    /// Reads all of a log's IDs for each request in the shared sequence space.
     LoadTheShared,
 }

@@ -1,4 +1,4 @@
-//! What peers are owed, and what each may still cost.
+//! Per-peer send queues and rate limits.
 
 use super::bounds::{
     ASKED_MAX, CHECK_WORK_BYTES, FRAME_WORK_BYTES, OWED_MAX, PEER_IDLE_MS, PEERS_MAX,
@@ -16,7 +16,8 @@ use overlane_recon::Budget;
 use std::collections::VecDeque;
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// What to send next, until there is nothing: peer by peer, each in its order.
+    /// Returns the next frame to send, serving peers round-robin and each peer's frames in order.
+    /// Call it until it returns `None`.
     ///
     /// # Errors
     /// The store fails.
@@ -36,7 +37,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(None)
     }
 
-    /// What to send to one peer next, in its order; nothing while it is owed nothing.
+    /// Returns the next frame queued for one peer, if any.
     ///
     /// # Errors
     /// The store fails.
@@ -53,7 +54,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(None)
     }
 
-    /// The peers that are owed something.
+    /// The peers that have queued frames.
     pub fn owing(&self) -> impl Iterator<Item = Did> {
         let peers = self.peers.iter();
         peers
@@ -61,14 +62,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             .map(|(did, _)| *did)
     }
 
-    /// The link to a peer is gone: what it was owed and what it asked are forgotten.
+    /// Drops a disconnected peer's queued frames and pending requests, and ends its
+    /// reconciliations.
     pub fn handle_disconnected(&mut self, peer: &Did) {
         self.peers.remove(peer);
         self.end_exchanges(peer);
     }
 
-    /// Forgets peers that are owed nothing and have said nothing for [`PEER_IDLE_MS`]: by then what
-    /// they may cost is whole again.
+    /// Forgets peers that have nothing queued and have been silent for [`PEER_IDLE_MS`]. Their rate
+    /// limits have fully refilled by then.
     pub fn forget_idle(&mut self, now_ms: u64) {
         let exchanges = &self.exchanges;
         self.peers.retain(|did, peer| {
@@ -78,7 +80,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         });
     }
 
-    /// Charges a frame to its peer before anything is done for it.
+    /// Charges a frame to the peer's rate limit, before it is processed.
     pub(super) fn charge(
         &mut self,
         account: &Did,
@@ -100,8 +102,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Gives a place to a peer that a log is shared with. Where none is free, the stranger heard longest ago gives way;
-    /// or else, as anybody can have an inbox, one that waits for nothing.
+    /// Allocates state for a peer that shares a log with this node. If the table is full, evicts
+    /// the least recently heard peer that shares none. Failing that, evicts a peer with nothing
+    /// pending, because anyone can have an inbox and so fill the table.
     pub(super) fn welcome(&mut self, account: &Did) {
         if self.peer(account).is_err() {
             let at_rest = |it: &PeerState| it.owed.is_empty() && it.asked.is_empty();
@@ -132,8 +135,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }))
     }
 
-    /// Queues a frame for a peer. One that takes nothing of what it is owed loses what is owed
-    /// beyond the bound: it asks or sends again.
+    /// Queues a frame for a peer. If the peer's queue is full, the frame is dropped and the peer
+    /// must retry.
     pub(super) fn owe(&mut self, to: Did, owed: Owed) {
         if let Ok(peer) = self.peer(&to) {
             if peer.owed.len() < OWED_MAX {
@@ -149,7 +152,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.owe(to, Owed::Refuse(log, what, code, refusal.retry_ms()));
     }
 
-    /// The next peer that is owed something, after the one served last.
+    /// The next peer with queued frames, in round-robin order.
     fn next_peer(&mut self) -> Option<Did> {
         let owing = |(did, peer): (&Did, &PeerState)| (!peer.owed.is_empty()).then_some(*did);
         let after = self.turn.and_then(|turn| {

@@ -12,8 +12,8 @@ use super::store::{Change, LogStore};
 /// Entries read at a time.
 const PAGE_ENTRIES: usize = 4_096;
 
-/// Recomputes every log's totals from its envelopes. `logs` names those that have any, and `full`
-/// is their eviction policy. A log whose head is lost is numbered by this node from now on.
+/// Recomputes every log's totals from its envelopes. `logs` lists the logs that have envelopes, and
+/// `full` is their eviction policy. If a log's head row is lost, this node numbers it from now on.
 ///
 /// # Errors
 /// The store fails.

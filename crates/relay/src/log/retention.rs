@@ -1,31 +1,32 @@
-//! How much of a log is kept.
+//! Retention limits and eviction policies.
 
-/// What makes room in a full log.
+/// The eviction policy of a full log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Full {
-    /// The oldest envelope goes: of whoever has most, for an author that has less than its fair share of
-    /// the log, its bound divided by the number of authors; of its own, for one that has it.
+    /// Evicts the oldest envelope of one author. An author below its fair share (the log's limit
+    /// divided by the number of authors) displaces the largest user. Any other author displaces its
+    /// own envelope.
     Oldest,
-    /// Whoever has most gives way to whoever has least, by the slot that brought it and then by the
-    /// author. Where all have as much, nothing new comes in. For logs of few entries.
+    /// Lighter users displace the heaviest, compared by connection slot and then by author. If
+    /// usage is even, new envelopes are refused. For small logs.
     Fair,
 }
 
-/// The bounds of one log.
+/// The retention limits of one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
-    /// Envelopes.
+    /// The most envelopes.
     pub entries: u64,
-    /// Bytes of envelopes.
+    /// The most bytes of envelopes.
     pub bytes: u64,
-    /// How long an envelope is kept since it came, in milliseconds.
+    /// How long an envelope is kept after it arrives, in milliseconds.
     pub age_ms: u64,
-    /// What makes room.
+    /// The eviction policy.
     pub full: Full,
 }
 
 impl Retention {
-    /// What a group's log has unless its host decides otherwise: a million envelopes, 4 GiB, 90 days.
+    /// The default for a group's log: a million envelopes, 4 GiB and 90 days.
     pub const GROUP: Self = Self {
         entries: 1_048_576,
         bytes: 4 << 30,

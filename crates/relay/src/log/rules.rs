@@ -1,4 +1,4 @@
-//! Who may do what with a log, and what an envelope of it is.
+//! Access control and envelope validation for logs.
 
 use super::bounds::{PUSH_BYTES_PER_MINUTE, WORK_BYTES_PER_MINUTE};
 use super::id::{EnvelopeId, LogId, address};
@@ -6,34 +6,34 @@ use super::refusal::Refusal;
 use super::retention::Retention;
 use overlane_core::Did;
 
-/// What a peer may do with a log.
+/// A peer's permissions on a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Nothing; it is not told whether the log is here.
+    /// No access. The peer does not learn whether the log exists.
     None,
-    /// Read it, and add what it wrote itself.
+    /// The peer may read the log and add its own envelopes.
     Member,
-    /// Read it, and add what anyone wrote who may: another holder.
+    /// The peer is another holder. It may read the log and add any valid author's envelopes.
     Holder,
 }
 
-/// What an envelope is, once its log's rules took it.
+/// The metadata of a validated envelope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Judged {
-    /// Its name, by its content.
+    /// Its content-derived ID.
     pub id: EnvelopeId,
-    /// Who wrote it, which its content proves.
+    /// Its verified author.
     pub author: Did,
-    /// The last instant at which it is kept; [`u64::MAX`] where only the log's retention says.
+    /// The time after which it expires, or [`u64::MAX`] if only the log's retention applies.
     pub expires_ms: u64,
 }
 
-/// What one peer may cost in a minute, and at once.
+/// A peer's rate limits, per minute. The burst sizes are the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Allowance {
-    /// Bytes hashed, or read and checked, for it.
+    /// Bytes hashed, or read and verified, for the peer.
     pub work_bytes: u64,
-    /// Bytes of envelopes pushed to it.
+    /// Envelope bytes pushed to the peer.
     pub push_bytes: u64,
 }
 
@@ -48,18 +48,18 @@ impl Default for Allowance {
 
 /// The rules of the logs of one node.
 pub trait Rules {
-    /// What `peer` may do with `log` now.
+    /// The current permissions of `peer` on `log`.
     fn access(&self, log: &LogId, peer: &Did) -> Access;
 
-    /// How much of the log is kept, and what happens when it is full.
+    /// The log's retention limits and eviction policy.
     fn retention(&self, log: &LogId) -> Retention;
 
-    /// Whether an author has a share of the log of its own; all that have none have one together.
+    /// Whether an author has its own share of the log. All other authors share a single one.
     fn has_share(&self, _log: &LogId, _author: &Did) -> bool {
         true
     }
 
-    /// The name under which an envelope is refused, before anything of it was checked.
+    /// The ID of an envelope that has not been validated, for use in a refusal.
     fn name(&self, envelope: &[u8]) -> EnvelopeId {
         address(envelope)
     }
@@ -75,25 +75,26 @@ pub trait Rules {
         true
     }
 
-    /// What one peer may cost.
+    /// The rate limits for each peer.
     fn allowance(&self) -> Allowance {
         Allowance::default()
     }
 
-    /// Bytes that one slot may have brought into logs that make room fairly.
+    /// The most bytes that one connection slot may store in logs with fair eviction.
     fn slot_bytes(&self) -> u64 {
         u64::MAX
     }
 
-    /// Bytes that all such logs may hold.
+    /// The most bytes in all logs with fair eviction together.
     fn all_bytes(&self) -> u64 {
         u64::MAX
     }
 
-    /// Checks an envelope that `from` brought: every signature in it, and that it belongs here.
+    /// Validates an envelope received from `from`: checks all its signatures, and that it belongs
+    /// in this log.
     ///
     /// # Errors
-    /// The reason, which the peer is told by its code.
+    /// The envelope is refused. The peer receives the refusal's code.
     fn judge(
         &mut self,
         log: &LogId,

@@ -1,9 +1,9 @@
-//! Answering: what a peer asks about a log, and the frames it is owed.
+//! The responder's side: answers reconciliation requests and encodes queued frames.
 //!
-//! Law (bounded work per byte): a question is answered against the peer's allowance of bytes hashed
-//! and bytes pushed, and only when everything the last one brought was taken. An envelope is read
-//! when its frame leaves, so what waits for a slow peer is names. Both spaces are answered out of the
-//! store's index: what is read are the records of the ranges that are open.
+//! Invariant: work is bounded. A request is charged to the peer's limits on bytes hashed and
+//! pushed, and is answered only after the previous answer has been sent in full. Envelopes are read
+//! when their frames are sent, so the queue of a slow peer holds only identifiers. Both sequence
+//! spaces are served from the store's index, which reads only the records of open ranges.
 
 use super::bounds::{FEW_ITEMS, NAMED_WORK_BYTES, PUSH_IDS, RECON_MAX_BYTES};
 use super::frame::{Frame, NAMED_BYTES, Named, Refused, Space, Turn};
@@ -18,7 +18,7 @@ use overlane_core::Did;
 use overlane_recon::bounds::TOP;
 use overlane_recon::{Limits, Response, StepError, Storage, respond};
 
-/// The limits of what this side says.
+/// The limits on outgoing RECON messages.
 pub(super) fn limits() -> Limits {
     Limits::default()
         .message_bytes(RECON_MAX_BYTES)
@@ -26,7 +26,7 @@ pub(super) fn limits() -> Limits {
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// A RECON message is put where the next flush finds it: behind what was sent before it.
+    /// Queues a RECON message until the next flush, so that earlier frames take effect first.
     pub(super) fn handle_recon(
         &mut self,
         peer: Did,
@@ -50,7 +50,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Answers what was asked, and goes on with what was answered.
+    /// Answers pending requests, and advances the exchanges that have received an answer.
     pub(super) fn answer_all(&mut self, now_ms: u64) -> Closing<(), S> {
         let asking: Vec<Did> = self.peers.keys().copied().collect();
         for peer in asking {
@@ -87,7 +87,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 let mut named = Vec::new();
                 let mut numbers = Vec::with_capacity(response.push.len());
                 for item in response.push {
-                    // In the shared space an item's place is not its number.
+                    // In the shared space, an item's position is not its sequence number.
                     numbers.extend(match space {
                         Space::Numbered => Some(item.seq),
                         Space::Shared => self.find(&log, &item.id)?,
@@ -123,7 +123,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Names an envelope in a plan.
+    /// Appends an envelope to a dry run's list.
     fn name(&mut self, log: &LogId, seq: u64, named: &mut Vec<u8>) -> Closing<(), S> {
         if let Some(entry) = self.store.entry(log, seq).map_err(LogsError::Store)? {
             let (id, bytes) = (entry.id, entry.bytes);
@@ -162,12 +162,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         response
     }
 
-    /// The frame that is owed, its envelope read now; none if the envelope has gone since.
+    /// Encodes a queued frame, reading its envelope now. Returns `None` if the envelope is gone or
+    /// the peer has lost access.
     pub(super) fn frame(&mut self, to: Did, owed: Owed) -> Closing<Option<Vec<u8>>, S> {
         let frame = match owed {
             Owed::Ack(log, id, seq) => Frame::SendAck { log, id, seq }.to_bytes(),
             Owed::Recon(log, space, turn, payload) => {
-                // Nor the names of what is there.
+                // A peer that has lost access must not learn the log's IDs either.
                 let answers = turn == Turn::Answer && !self.is_broken(Mutant::ServeTheRemoved);
                 if answers && self.rules.access(&log, &to) == Access::None {
                     return Ok(None);
@@ -192,7 +193,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 .to_bytes()
             }
             Owed::Push(log, seq) => {
-                // A member that was removed while it synchronised is given nothing more.
+                // A member removed during a reconciliation receives nothing more.
                 let allowed = self.rules.access(&log, &to) != Access::None
                     || self.is_broken(Mutant::ServeTheRemoved);
                 let envelope = self.store.envelope(&log, seq).map_err(LogsError::Store)?;
@@ -236,7 +237,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(Some(frame))
     }
 
-    /// A pushed envelope, from a peer that this node asked.
+    /// Stages an envelope that a peer pushed at this node's request.
     pub(super) fn take_pushed(
         &mut self,
         log: LogId,

@@ -1,5 +1,5 @@
-//! A store in memory that a test can make fail, and take a copy of as after a crash. For tests and
-//! measurements: it forgets everything with its process.
+//! An in-memory store for tests and benchmarks, with injected commit failures and simulated
+//! restarts. It persists nothing.
 
 use super::id::{EnvelopeId, LogId};
 use super::image::{ImageIndex, LogImage};
@@ -8,7 +8,7 @@ use overlane_recon::{Fingerprint, Record, Storage};
 use std::convert::Infallible;
 use std::ops::Range;
 
-/// What the store in memory fails with.
+/// The injected failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the store was made to fail")]
 pub struct MadeToFail;
@@ -25,7 +25,7 @@ pub struct MemoryLogs {
     pub envelopes_read: u64,
     /// Reads so far.
     pub reads: u64,
-    /// The commit that fails, counted from one, and whether its changes are kept all the same.
+    /// The commit to fail, counted from one, and whether its changes are applied anyway.
     pub fail_at: Option<(u64, bool)>,
     failed: bool,
 }
@@ -35,7 +35,7 @@ pub struct MemoryLogs {
 pub struct MemoryIndex<'s>(ImageIndex<'s>);
 
 impl MemoryLogs {
-    /// The store as it is after the process ended.
+    /// Simulates a restart: keeps the data and clears the failure.
     #[must_use]
     pub fn reopened(mut self) -> Self {
         self.failed = false;
@@ -43,7 +43,7 @@ impl MemoryLogs {
         self
     }
 
-    /// Bytes of index records that were read or hashed so far, of the log in both orders.
+    /// Bytes read or hashed so far in both of the log's indexes.
     #[must_use]
     pub fn index_bytes(&self, log: &LogId) -> u64 {
         self.image.index_bytes(log)

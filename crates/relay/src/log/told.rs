@@ -1,5 +1,4 @@
-//! What the logs say to whoever drives them: frames to send, events, counts, errors; and what they
-//! owe a peer.
+//! The outputs of the logs (frames, events, counters and errors), and the per-peer send state.
 
 use super::frame::{Refused, Space, Turn};
 use super::id::{EnvelopeId, LogId};
@@ -9,44 +8,44 @@ use overlane_core::{Coded, Did, Fault};
 use overlane_recon::{Budget, Report};
 use std::collections::VecDeque;
 
-/// A peer as its link knows it.
+/// A peer, as identified by its link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Peer {
-    /// The account that proved itself.
+    /// The authenticated account.
     pub account: Did,
-    /// The connection slot that what it brings is charged to.
+    /// The connection slot that its envelopes are charged to.
     pub slot: u32,
 }
 
 /// A frame to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transmit {
-    /// To whom.
+    /// The recipient.
     pub to: Did,
     /// The frame.
     pub frame: Vec<u8>,
 }
 
-/// What happened, told once it is durable.
+/// An event. It is emitted only after the change is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// An envelope is kept that was not before.
+    /// A new envelope was stored.
     Kept {
         /// The log.
         log: LogId,
-        /// What is known of it.
+        /// Its metadata.
         entry: Entry,
     },
-    /// An envelope went: its time was over, or its log is full.
+    /// An envelope was evicted, because it expired or its log was full.
     LetGo {
         /// The log.
         log: LogId,
-        /// What was known of it.
+        /// Its metadata.
         entry: Entry,
-        /// Whether its own time was over; else it made room.
+        /// True if it expired, false if it was evicted to make room.
         expired: bool,
     },
-    /// An envelope of this node's own was refused by the host of a log it follows.
+    /// The host of a followed log refused one of this node's envelopes.
     PostRefused {
         /// The log.
         log: LogId,
@@ -55,57 +54,57 @@ pub enum Event {
         /// The host's code.
         code: String,
     },
-    /// A reconciliation that this node drove has ended.
+    /// A reconciliation that this node initiated has ended.
     Synced {
         /// The log.
         log: LogId,
-        /// With whom.
+        /// The peer.
         with: Did,
-        /// How, and what it moved.
+        /// The outcome and transfer statistics.
         report: Report,
     },
-    /// A plan of a reconciliation has ended.
+    /// A dry run has ended.
     Planned {
         /// The log.
         log: LogId,
-        /// With whom.
+        /// The peer.
         with: Did,
-        /// What the reconciliation would move.
+        /// The transfers that a reconciliation would make.
         planned: Planned,
     },
 }
 
-/// What a reconciliation would move, found by going through its rounds with names in place of envelopes.
+/// The result of a dry run: the transfers that a reconciliation would make.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Planned {
-    /// Envelopes that would come.
+    /// Envelopes that would be received.
     pub receive: u64,
     /// Their bytes.
     pub receive_bytes: u64,
-    /// Envelopes that would go, those that wait for a number among them.
+    /// Envelopes that would be sent, including the outbox.
     pub send: u64,
     /// Their bytes.
     pub send_bytes: u64,
-    /// How the rounds ended, and what they took.
+    /// The outcome and cost of the dry run's rounds.
     pub report: Report,
 }
 
-/// What the logs did since they were opened.
+/// Counters since the logs were opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Transactions that became durable.
     pub flushes: u64,
-    /// Envelopes kept.
+    /// New envelopes stored.
     pub kept: u64,
-    /// Envelopes that were here already.
+    /// Duplicate envelopes.
     pub known: u64,
     /// Envelopes refused.
     pub refused: u64,
-    /// Envelopes let go of.
+    /// Envelopes evicted for any reason.
     pub let_go: u64,
-    /// Those of them that made room for others in a full log.
+    /// Envelopes evicted to make room in a full log.
     pub made_room: u64,
-    /// Those of these that made room for their own author, which had its share.
+    /// Envelopes evicted to make room for their own author, who had used its share.
     pub own_room: u64,
     /// RECON messages answered.
     pub answered: u64,
@@ -113,26 +112,26 @@ pub struct Counters {
     pub not_answered: u64,
     /// Envelopes pushed.
     pub pushed: u64,
-    /// Frames that nothing was asked for.
+    /// Unsolicited frames, and frames dropped because a peer's send queue was full.
     pub unexpected: u64,
 }
 
-/// Why the logs do nothing more, or a peer's frame was none.
+/// A store failure that closes the logs, or a refusal that is returned to the caller.
 #[derive(Debug, thiserror::Error)]
 pub enum LogsError<E> {
-    /// The peer sent what no honest peer sends, and there is no log to tell it about.
+    /// A refusal that cannot be sent to a peer: a frame was malformed, or the request was local.
     #[error(transparent)]
     Peer(Refusal),
     /// The store failed.
     #[error("log store failed: {0}")]
     Store(E),
-    /// A row of the store's is not what this node wrote.
+    /// A stored row cannot be decoded.
     #[error("log store is corrupt: cannot decode metadata for log {log}")]
     Corrupt {
         /// The log.
         log: LogId,
     },
-    /// The store failed before.
+    /// The store failed earlier.
     #[error("log store is closed after an earlier failure: reopen it")]
     Closed,
 }
@@ -155,33 +154,33 @@ impl<E> Coded for LogsError<E> {
     }
 }
 
-/// A frame that is owed to a peer, its envelope still in the store.
+/// A frame queued for a peer. Its envelope, if any, stays in the store until the frame is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Owed {
     Ack(LogId, EnvelopeId, u64),
     Push(LogId, u64),
-    /// Envelopes that are named and not pushed, as they stand in the frame.
+    /// A dry run's list of envelopes, already encoded.
     Named(LogId, Vec<u8>),
     Send(LogId, EnvelopeId),
-    /// An envelope of the outbox.
+    /// An envelope from the outbox.
     Post(LogId, EnvelopeId),
     Recon(LogId, Space, Turn, Vec<u8>),
     Refuse(LogId, Refused, String, u64),
 }
 
-/// What one peer is owed and may still cost.
+/// One peer's send queue, pending requests and rate limit.
 #[derive(Debug)]
 pub(super) struct PeerState {
     pub(super) owed: VecDeque<Owed>,
     pub(super) asked: VecDeque<(LogId, Space, Turn, Vec<u8>)>,
-    /// When it was last heard.
+    /// When its last frame arrived.
     pub(super) heard_ms: u64,
-    /// Whether it spoke of a log that is open to it, or was asked about one.
+    /// Whether it referred to a log that it has access to, or this node opened an exchange with it.
     pub(super) welcome: bool,
     pub(super) budget: Budget,
 }
 
-/// Refused, or the store failed.
+/// A refusal or a store failure.
 #[derive(Debug)]
 pub(super) enum Failure<E> {
     Refused(Refusal),
@@ -200,7 +199,7 @@ impl<E> From<LogsError<E>> for Failure<E> {
     }
 }
 
-/// Where an accepted envelope is numbered.
+/// How an accepted envelope is numbered: with the next number, or with the host's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     Next,

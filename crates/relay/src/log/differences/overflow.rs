@@ -1,7 +1,8 @@
 //! Mail that one holder has and another has no room for.
 //!
-//! Unlike an eviction, this is not final: the mail is offered again as soon as the full inbox changes, and after
-//! [`OVERFLOW_RETRY_MS`] in any case. Until then it is named in reconciliations and not transferred.
+//! Unlike an eviction, this is not final: the mail is offered again as soon as the full inbox
+//! changes, and after [`OVERFLOW_RETRY_MS`] in any case. Until then, reconciliations list it but do
+//! not transfer it.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ use crate::log::store::LogStore;
 
 pub(in crate::log) const SHARE_FULL: &str = "log/share_full";
 
-/// What did not fit when one inbox was last reconciled with one peer.
+/// The mail that did not fit when one inbox was last reconciled with one peer.
 #[derive(Debug, Default)]
 pub(in crate::log) struct Overflow {
     /// The peer's mail that was refused here, and the state of the inbox here at that time.
@@ -60,7 +61,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(overflow)
     }
 
-    /// A reconciliation of an inbox has ended with this set.
+    /// Records the mail that did not fit, when an inbox's reconciliation ends with this set.
     pub(in crate::log) fn note_overflow(
         &mut self,
         key: (LogId, Did),
@@ -75,7 +76,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             .filter(full)
             .map(|it| it.id)
             .collect();
-        // A former holder that cannot hand off its mail takes none either.
+        // A former holder that cannot hand off its mail accepts no new mail either.
         let stuck = |it: &&Refused| it.why == "inbox/not_a_holder" && !there.is_empty();
         let here = report
             .refused_here
@@ -109,7 +110,7 @@ fn state_of(book: &Book) -> (u64, u64) {
     (book.next_seq, book.whole.entries)
 }
 
-/// A hash of what the peer holds after a settled reconciliation.
+/// A hash of the peer's ids after a settled reconciliation.
 fn state_at_peer(set: &ItemSet, report: &Report) -> [u8; 32] {
     let mut ids: BTreeSet<_> = set.iter().map(|it| it.id).collect();
     ids.extend(report.refused_here.iter().map(|it| it.id));
