@@ -1,110 +1,110 @@
-//! Why an epoch ended, and why a request of the application was refused.
+//! Errors that end a link's epoch, and errors that reject an application's request.
 
 use super::table::LinkId;
 use super::wire::{Epoch, Seq, WireId};
 use overlane_core::wire::cbor::CborError;
 use overlane_core::{Coded, Fault};
 
-/// What ended the epoch of a link. Ids are written as the frame of the peer has them.
+/// Why a link's epoch ended. Ids appear as they were written in the peer's frame.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum LinkError {
-    /// Bytes that are no frame.
+    /// The frame cannot be decoded.
     #[error("malformed frame: {0}")]
     Malformed(Malformed),
-    /// An acknowledgement of what was never sent.
+    /// The peer acknowledged a frame that was never sent.
     #[error("the peer acknowledged frame {acked}, but only {sent} were sent")]
     AckBeyondSent {
-        /// What was acknowledged.
+        /// The acknowledged frame.
         acked: Seq,
         /// Our newest frame.
         sent: Seq,
     },
-    /// A reference that was known once and is not any more.
+    /// The peer used an id that is no longer valid.
     #[error("the {0} is no longer known")]
     UnknownRef(WireId),
-    /// A reference that was never given.
+    /// The peer used an id that was never introduced.
     #[error("the {0} was never given to the peer")]
     ForgedRef(WireId),
-    /// An id introduced again after it was dropped or retired.
+    /// The peer reintroduced an id that was dropped or retired.
     #[error("the id of the {0} was reused")]
     IdReuse(WireId),
-    /// An id introduced before the one that is next.
+    /// The peer introduced an id out of sequence.
     #[error("the peer introduced the {0}, but the next id is {1}")]
     IdJump(WireId, /** The number that would be next. */ u64),
-    /// A drop of what was dropped.
+    /// The peer dropped an id twice.
     #[error("the {0} was already dropped")]
     DoubleDrop(WireId),
-    /// A drop of what the peer does not hold.
+    /// The peer dropped a reference that it does not hold.
     #[error("the peer dropped the {0} without holding it")]
     NotHeld(WireId),
-    /// A message to what the peer itself owns.
+    /// The peer sent a message to its own object.
     #[error("the peer sent a message to its own {0}")]
     Misdirected(WireId),
-    /// A resolution of, or a claim to resolve, what the peer does not decide.
+    /// The peer resolved or delegated a promise that it does not decide.
     #[error("the peer may not resolve the {0}")]
     NotDecider(WireId),
-    /// A revocation of what the peer does not own.
+    /// The peer revoked an object that it does not own.
     #[error("the peer may not revoke the {0}")]
     NotExported(WireId),
-    /// A revocation that adds nothing to the one before.
+    /// The peer repeated a revocation without making it harder.
     #[error("the {0} was already revoked")]
     RepeatedRevoke(WireId),
-    /// An object where a promise belongs, or the other way round.
+    /// The peer used an object where a promise is required, or the reverse.
     #[error("the {0} has the wrong type for this operation")]
     KindMismatch(WireId),
-    /// More than was agreed on.
+    /// The peer exceeded a negotiated limit.
     #[error("too many {what} (negotiated limit {limit})")]
     LimitExceeded {
-        /// What there is too much of.
+        /// The limited resource.
         what: &'static str,
         /// The limit.
         limit: u32,
     },
-    /// Too many messages to what the peer knew takes none.
+    /// The peer sent too many messages to targets that it knew were unusable.
     #[error("the peer sent {0} messages to references that it knew were unusable")]
     SoftViolations(u32),
-    /// The peer is connected and does not acknowledge.
+    /// The peer is connected, but missed the acknowledgement deadline.
     #[error("frame {seq} was not acknowledged within {waited_ms} ms")]
     AckDeadline {
-        /// The oldest frame that waits.
+        /// The oldest unacknowledged frame.
         seq: Seq,
         /// How long it has waited.
         waited_ms: u64,
     },
-    /// The peer has lost what it acknowledged: its store was put back to an earlier state.
+    /// The peer's store was rolled back, and lost frames that it had sent or acknowledged.
     #[error(
         "the peer's store was rolled back: it has frames up to {recv}, but had acknowledged {acked}"
     )]
     PeerRolledBack {
-        /// What the peer says it processed, or sent.
+        /// The newest frame that the peer now reports as processed, or as sent.
         recv: Seq,
-        /// What it had acknowledged, or what of it was processed here.
+        /// The newest frame that it acknowledged earlier, or that this node processed from it.
         acked: Seq,
     },
-    /// This node has lost what it sent or acknowledged: its store was put back to an earlier state.
+    /// This node's store was rolled back, and lost frames that it had sent or acknowledged.
     #[error(
         "this node's store was rolled back: the peer has frame {peer}, but this node's last is {ours}"
     )]
     WeRolledBack {
-        /// What the peer knows.
+        /// The frame number that the peer reports.
         peer: Seq,
-        /// What this node knows.
+        /// The corresponding frame number at this node.
         ours: Seq,
     },
     /// The peer began another epoch.
     #[error("reference session mismatch: the peer is in epoch {theirs}, this node in {ours}")]
     OtherEpoch {
-        /// The peer's.
+        /// The peer's epoch.
         theirs: Epoch,
-        /// Ours.
+        /// This node's epoch.
         ours: Epoch,
     },
     /// The peer ended the epoch.
     #[error("the peer ended the reference session with {code}: {text}")]
     PeerClosed {
-        /// The stable code it gave.
+        /// The peer's stable error code.
         code: String,
-        /// What it said.
+        /// The peer's human-readable message.
         text: String,
     },
     /// This node's operator or policy ended the epoch.
@@ -112,7 +112,7 @@ pub enum LinkError {
     Ended,
 }
 
-/// A decoding error that can be kept in a table.
+/// A decoding error that implements `Hash`, so that it can be part of hashed state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Malformed(pub CborError);
 
@@ -173,39 +173,39 @@ impl Coded for LinkError {
     }
 }
 
-/// Why a request of the application changed nothing.
+/// Why an application's request was rejected. The tables are unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum SendError {
-    /// The other end of the link holds as much of ours as it may.
+    /// The peer already holds the maximum number of our references.
     #[error(
         "the peer on link {0} holds too many references: revoke some, or wait for it to drop them"
     )]
     TableFull(LinkId),
-    /// Too much is unacknowledged.
+    /// The link's send window is full.
     #[error("too many unacknowledged frames on link {0}: retry later")]
     WindowFull(LinkId),
-    /// Too much waits for one promise.
+    /// Too many messages are queued on the promise.
     #[error("too many messages are queued on the promise: wait until it resolves")]
     QueueFull,
     /// The message does not fit a frame.
     #[error("the message does not fit in one frame: split it")]
     TooLarge,
-    /// The message speaks of promises whose outcomes together are too many for a frame.
+    /// The message mentions more resolved promises than one frame can carry.
     #[error("the message contains too many resolved promises: split it")]
     TooManyResolutions,
-    /// The message mentions an object that was revoked for good.
+    /// The message mentions a hard-revoked object.
     #[error("the message contains a hard-revoked reference")]
     Taboo,
     /// The application does not hold the reference.
     #[error("the reference was released or never received")]
     NotHeld,
-    /// The promise is not this application's to resolve, or is resolved.
+    /// The promise is already resolved, or this application is not its decider.
     #[error("the promise is already resolved or belongs to another node")]
     NotDecider,
     /// The object is not this application's.
     #[error("only the node that owns the object can revoke it")]
     NotOwner,
-    /// The object was revoked as much as this before.
+    /// The object is already revoked, at the same or a harder level.
     #[error("the object is already revoked")]
     AlreadyRevoked,
     /// There is no such link, or its epoch has ended.

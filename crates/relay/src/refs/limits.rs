@@ -1,8 +1,8 @@
-//! How much one link may cost. Both ends say their own limits before any frame, and each direction
-//! keeps to the lower: what is over a limit is then never an honest peer's.
+//! Per-link limits. Both ends announce their limits before any frame, and the lower value applies
+//! in each direction. An honest peer therefore never exceeds a limit.
 //!
-//! Law (bounded): no table of a link grows past its limit, and what breaks one ends that link's
-//! epoch alone, before anything is released.
+//! Invariant: no table of a link grows past its limit. A frame that would exceed one ends only that
+//! link's epoch, before any of its effects are released.
 
 use super::wire::{OPS_PER_FRAME_MAX, RESOLUTIONS_PER_OP_MAX};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -10,36 +10,37 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 /// The limits of one link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// Objects that the other end may hold of ours.
+    /// The most objects of ours that the peer may hold.
     pub exports: u32,
-    /// Objects that we hold of the other end's.
+    /// The most objects of the peer's that we may hold.
     pub imports: u32,
-    /// Promises with a name on the link, for each end that introduced them.
+    /// The most promises that each end may have introduced on the link at one time.
     pub promises: u32,
-    /// Frames that the peer has not acknowledged, after which the application must wait. What an
-    /// incoming frame asks for may take as many again.
+    /// The send window: the application must wait once this many frames are unacknowledged. Frames
+    /// caused by the peer's frames may use as many again.
     pub unacked_frames: u32,
-    /// Messages that wait for one promise.
+    /// The most messages queued on one promise.
     pub queued_messages: u32,
-    /// References that the peer may introduce in a second.
+    /// The most references that the peer may introduce per second.
     pub introductions_per_s: u32,
-    /// Frames of the peer that are processed in a second, however short they are.
+    /// The most frames processed from the peer per second, regardless of size.
     pub frames_per_s: u32,
-    /// Messages to what the peer knows is revoked or data, and the like, before the epoch ends.
+    /// Minor protocol violations tolerated before the epoch ends, such as messages to a target that
+    /// the peer knows is revoked or is data.
     pub soft_violations: u32,
-    /// How long an acknowledgement waits for a frame to ride on, in milliseconds.
+    /// How long an acknowledgement waits to be piggybacked on a frame, in milliseconds.
     pub ack_delay_ms: u64,
-    /// How long a frame stays unacknowledged before the peer is asked where it is, in milliseconds.
+    /// How long a frame stays unacknowledged before the peer is probed, in milliseconds.
     pub probe_ms: u64,
     /// How long a frame may stay unacknowledged while connected, in milliseconds.
     pub ack_deadline_ms: u64,
-    /// Whether frames say their number. Without, both ends count, and what carries the frames must
-    /// lose none.
+    /// Whether frames carry their sequence number. If not, both ends count frames, and the
+    /// transport must be lossless.
     pub explicit_seq: bool,
 }
 
 impl Default for Limits {
-    /// The limits of a node that was not told otherwise.
+    /// The default limits.
     fn default() -> Self {
         Self {
             exports: 4_096,
@@ -59,7 +60,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// What holds on a link whose ends have these limits, seen from the end of `self`.
+    /// The limits negotiated with `peer`, as seen from this end.
     #[must_use]
     pub fn with(self, peer: Self) -> Self {
         Self {
@@ -76,8 +77,8 @@ impl Limits {
         (self.unacked_frames as usize).saturating_mul(2)
     }
 
-    /// The most rows that wait for an acknowledgement: no operation adds more than one for each
-    /// reference it names.
+    /// The most rows that can await an acknowledgement. An operation adds at most one for each
+    /// reference in it.
     pub fn pending_rows(self) -> usize {
         self.outbox_frames()
             .saturating_mul(OPS_PER_FRAME_MAX * RESOLUTIONS_PER_OP_MAX)
@@ -95,7 +96,7 @@ impl Encode for Limits {
     }
 }
 
-/// What the other end says; what is left out concerns the end that said it alone.
+/// Decodes a peer's announced limits. The other fields are local policy, and are not transmitted.
 impl<'a> Decode<'a> for Limits {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         reader.expect_array(4)?;
@@ -130,9 +131,9 @@ mod tests {
         assert_eq!((here.exports, here.imports), (9, 7));
         assert_eq!((there.exports, there.imports), (7, 9));
         assert_eq!((here.promises, there.promises), (3, 3));
-        // A window of nothing would be no link.
+        // The window is at least one frame, or the link would be unusable.
         assert_eq!((here.unacked_frames, there.unacked_frames), (1, 1));
-        // What one end puts up with is its own affair.
+        // Tolerance for violations is local policy.
         assert_eq!(here.soft_violations, generous.soft_violations);
     }
 }

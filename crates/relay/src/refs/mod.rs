@@ -1,15 +1,14 @@
 //! References: the drop, ack, revoke and resolve protocol between two nodes.
 //!
-//! A reference names an object or a promise of another node. Both ends can let go of it without a
-//! round trip, it survives reconnects, and the node it belongs to can take it back. Source: seed 3
-//! (distributed drop protocol).
+//! A reference is a capability for an object or a promise on another node. It survives reconnects,
+//! either end can release it without a round trip, and its owner can revoke it.
 //!
-//! - [`wire`]: frames and operations, in their one form.
-//! - [`table`]: all that a node knows of references, changed one transaction at a time.
-//! - [`limits`]: how much one link may cost.
-//! - [`store`]: the order in which a step becomes durable and is told.
+//! - [`wire`]: frames and operations, and their canonical encoding.
+//! - [`table`]: a node's reference state, which changes one transaction at a time.
+//! - [`limits`]: per-link limits.
+//! - [`store`]: commits each step before releasing its outputs.
 //!
-//! What is not here: a store on a disk, and the node that carries the frames.
+//! The on-disk store and the transport are in other crates.
 
 mod error;
 pub mod limits;

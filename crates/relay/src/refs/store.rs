@@ -1,21 +1,20 @@
-//! The order in which a step becomes durable and is told.
+//! Persists the tables, committing each step before releasing its outputs.
 //!
-//! Law (durable first): nothing that came of a change is seen outside before the change is durable.
-//! A change runs on the tables, its rows are committed, and only then is its result handed out. If
-//! the store fails, the result is lost with it, and nothing more is done until the tables are opened
-//! again from what was kept: a frame was then neither processed nor acknowledged, and comes again.
-//! Source: seed 3, protocol decision 9.
+//! Invariant: no effect of a change is visible before the change is durable. A change runs on the
+//! tables, its rows are committed, and only then is its result returned. If the commit fails, the
+//! result is discarded and the tables refuse further changes until they are reopened from the
+//! store. The frame that caused it was not acknowledged, so the peer retransmits it.
 
 use super::limits::Limits;
 use super::table::{Change, LoadError, Tables};
 use overlane_core::{Coded, Fault};
 
-/// A row: its name and its bytes.
+/// A row's key and value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// Rows by their names.
+/// A transactional key-value store for the tables.
 pub trait Store {
-    /// Why it failed.
+    /// The store's error type.
     type Error;
 
     /// All rows, in any order.
@@ -24,7 +23,7 @@ pub trait Store {
     /// They cannot be read.
     fn rows(&mut self) -> Result<Vec<Row>, Self::Error>;
 
-    /// Makes all of these changes durable, or none of them.
+    /// Applies the changes atomically and durably.
     ///
     /// # Errors
     /// It is not known whether they are durable.
@@ -40,7 +39,7 @@ pub trait Store {
     }
 }
 
-/// Tables that a store follows.
+/// Tables whose changes are committed to a store.
 #[derive(Debug)]
 pub struct DurableTables<S> {
     tables: Tables,
@@ -48,16 +47,16 @@ pub struct DurableTables<S> {
     failed: bool,
 }
 
-/// Why the tables could not be opened, or a change is not known to be durable.
+/// Why the tables could not be opened, or a change may not be durable.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError<E> {
     /// The store failed.
     #[error("reference store failed: {0}")]
     Store(E),
-    /// What was kept are no tables.
+    /// The stored rows are corrupt.
     #[error("reference store is corrupt: {0}")]
     Load(LoadError),
-    /// The store failed before.
+    /// The store failed earlier.
     #[error("reference store is closed after an earlier failure: reopen it")]
     Closed,
 }
@@ -77,10 +76,10 @@ impl<E> Coded for StoreError<E> {
 }
 
 impl<S: Store> DurableTables<S> {
-    /// The tables that `store` kept, or empty ones. No link is connected to begin with.
+    /// Loads the tables from `store`, which may be empty. All links start disconnected.
     ///
     /// # Errors
-    /// The store fails, or its rows are no tables.
+    /// The store fails, or its rows are corrupt.
     pub fn open(mut store: S, limits: Limits) -> Result<Self, StoreError<S::Error>> {
         let rows = store.rows().map_err(StoreError::Store)?;
         let rows = rows.iter().map(|(key, value)| (&key[..], &value[..]));
@@ -96,15 +95,15 @@ impl<S: Store> DurableTables<S> {
         })
     }
 
-    /// The tables as they are.
+    /// The current tables.
     pub fn tables(&self) -> &Tables {
         &self.tables
     }
 
-    /// Changes the tables, and hands out what came of it when that is durable.
+    /// Runs `change` on the tables, commits the changed rows, then returns its result.
     ///
     /// # Errors
-    /// The store fails now, or failed before. Nothing may be sent or told then.
+    /// The store fails now, or failed earlier. No frame or event may be released in that case.
     pub fn change<T>(
         &mut self,
         change: impl FnOnce(&mut Tables) -> T,
@@ -123,7 +122,7 @@ impl<S: Store> DurableTables<S> {
         Ok(result)
     }
 
-    /// The store, to open it again.
+    /// Returns the store, so that it can be reopened.
     pub fn into_store(self) -> S {
         self.store
     }

@@ -1,4 +1,4 @@
-//! What the application asks for.
+//! The application's operations on the tables.
 
 use super::Tables;
 use super::emit::Reach;
@@ -10,19 +10,19 @@ use crate::refs::error::SendError;
 use crate::refs::wire::{Body, ERROR_MAX_BYTES, Hardness, Outcome, Reason};
 use std::convert::Infallible;
 
-/// What is to become of the answer to a message.
+/// How the answer to a message is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Answer {
-    /// Nobody waits for it.
+    /// No answer is wanted.
     Unwanted,
-    /// It resolves a promise made for it, which the application holds.
+    /// The answer resolves a new promise, which the application holds.
     New,
-    /// It resolves this promise, which was the application's to resolve and is so no longer.
+    /// The answer resolves this existing promise. The application gives up the right to resolve it.
     Passed(LocalPromise),
 }
 
 impl Tables {
-    /// Makes an object of the application, which holds one handle of it.
+    /// Creates an object owned by the application, which gets one handle to it.
     pub fn export(&mut self) -> LocalObject {
         let made = self.transact(0, |tx| {
             let mut object = Object::new(Owner::App);
@@ -35,7 +35,7 @@ impl Tables {
         }
     }
 
-    /// Makes a promise that the application resolves, and holds one handle of.
+    /// Creates a promise for the application to resolve. The application gets one handle to it.
     pub fn promise_new(&mut self) -> LocalPromise {
         let made = self.transact(0, |tx| {
             let mut promise = Promise::new(Decider::App);
@@ -48,12 +48,13 @@ impl Tables {
         }
     }
 
-    /// Sends a message to what `target` is, or becomes. The promise of the answer is returned.
+    /// Sends a message to `target`, or to the object that it resolves to. Returns the promise for
+    /// the answer, if one is wanted.
     ///
     /// # Errors
-    /// A bound on the way, a reference that is not held, or an object that was revoked for good among
-    /// those that are mentioned. Nothing changed then. A message to what was revoked is sent: its
-    /// answer is the error.
+    /// A limit is reached, the application does not hold a reference, or the body mentions a
+    /// hard-revoked object. The tables are then unchanged. Sending to a revoked target succeeds,
+    /// and the answer carries the revocation's error.
     pub fn send(
         &mut self,
         target: Local,
@@ -78,11 +79,12 @@ impl Tables {
         })
     }
 
-    /// Says what a promise of the application's became.
+    /// Resolves a promise that the application decides.
     ///
     /// # Errors
-    /// The promise is not open for the application to resolve, or the outcome mentions what it does
-    /// not hold. A promise that is resolved to a promise is broken instead.
+    /// The promise is already resolved or has another decider, or the outcome mentions a reference
+    /// that the application does not hold. Resolving to another promise is not an error, but breaks
+    /// the promise.
     pub fn resolve(
         &mut self,
         promise: LocalPromise,
@@ -110,12 +112,12 @@ impl Tables {
         resolved.map(|((), step)| step)
     }
 
-    /// Takes an object of the application's back. Nobody needs to agree, and everyone who holds it is
-    /// told; `error` answers messages that were sent before.
+    /// Revokes one of the application's objects and notifies every holder. No holder's consent is
+    /// needed. Messages already in flight are answered with `error`.
     ///
     /// # Errors
-    /// The object is another node's, was revoked as much before, or the error is over
-    /// [`ERROR_MAX_BYTES`].
+    /// The object belongs to another node, is already revoked at this level or harder, or `error`
+    /// exceeds [`ERROR_MAX_BYTES`].
     pub fn revoke(
         &mut self,
         object: LocalObject,
@@ -133,10 +135,10 @@ impl Tables {
         revoked.map(|((), step)| step)
     }
 
-    /// One more handle of a reference that the application holds.
+    /// Adds a handle to a reference that the application holds.
     ///
     /// # Errors
-    /// It holds none.
+    /// The application has no handle to it.
     pub fn retain(&mut self, local: Local) -> Result<(), SendError> {
         let retained = self.transact(0, |tx| {
             tx.held(local)?;
@@ -146,10 +148,11 @@ impl Tables {
         retained.map(|((), _)| ())
     }
 
-    /// One handle less. With the last one, what nobody else here needs is dropped.
+    /// Releases one handle. After the last one, the reference is dropped unless this node still
+    /// needs it.
     ///
     /// # Errors
-    /// The application holds none.
+    /// The application has no handle to it.
     pub fn release(&mut self, local: Local, now_ms: u64) -> Result<Step, SendError> {
         let released = self.transact(now_ms, |tx| {
             tx.held(local)?;
@@ -159,7 +162,8 @@ impl Tables {
         released.map(|((), step)| step)
     }
 
-    /// Ends the epoch of a link: its references are broken, what it held is free.
+    /// Ends a link's epoch. References imported from the peer break, and those it held are
+    /// released.
     ///
     /// # Errors
     /// The link has no epoch.

@@ -1,5 +1,5 @@
-//! The invariants that one node can check of itself, by counting everything again. A checker runs
-//! this after every step; an operator's `doctor` may too.
+//! Checks a node's local invariants by recounting all references. The model checker runs this after
+//! every step, and diagnostics such as `doctor` may run it too.
 
 use super::Tables;
 use super::link::{LinkTable, Pending, Way};
@@ -8,24 +8,24 @@ use super::names::{By, Id, LinkId, Local, LocalObject, LocalPromise};
 use crate::refs::wire::{Hardness, Kind};
 use std::collections::BTreeMap;
 
-/// Tables that contradict themselves, which no input may bring about.
+/// A violated table invariant. No input should be able to cause one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{law}: {found}")]
 pub struct Inconsistency {
-    /// The invariant that does not hold.
+    /// The violated invariant.
     pub law: &'static str,
-    /// Where.
+    /// The offending state.
     pub found: String,
 }
 
-/// References found by looking: links, outcomes, pins.
+/// The recounted references to each row: from links, from outcomes, and pins.
 type Found = BTreeMap<Local, (u32, u32, u32)>;
 
 impl Tables {
-    /// Counts everything again.
+    /// Recounts all references and checks the tables' invariants.
     ///
     /// # Errors
-    /// The first contradiction found.
+    /// Returns the first violation found.
     pub fn audit(&self) -> Result<(), Inconsistency> {
         for (&link, table) in &self.links {
             table.audit(link)?;

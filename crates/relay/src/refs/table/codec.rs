@@ -1,4 +1,4 @@
-//! Rows as bytes: what a store keeps, in the one form of everything that is stored.
+//! The canonical CBOR encoding of stored rows.
 
 use super::Next;
 use super::link::{Due, Entry, Head, Pending, Sent, Tombstone, Way};
@@ -8,7 +8,7 @@ use crate::refs::wire::{FRAME_MAX_BYTES, Hardness, Reason, Seq, Side, WireId};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
 
-/// Values that are one integer.
+/// Encodes newtypes as their integer.
 macro_rules! numbers {
     ($($name:ident),*) => {$(
         impl Encode for $name {
@@ -27,7 +27,7 @@ macro_rules! numbers {
 
 numbers!(LinkId, LocalObject, LocalPromise);
 
-/// Structures that are an array of their fields.
+/// Encodes structs as an array of their fields.
 macro_rules! structures {
     ($($name:ident { $($field:ident),* $(,)? })*) => {$(
         impl Encode for $name {
@@ -83,7 +83,7 @@ impl<'a> Decode<'a> for Way {
     }
 }
 
-/// One integer, of which the lowest bit tells a promise.
+/// Encoded as one integer, whose lowest bit is set for a promise.
 impl Encode for Local {
     fn encode(&self, writer: &mut Writer) {
         writer.uint(match self {
@@ -116,7 +116,7 @@ impl<'a> Decode<'a> for Packed {
     }
 }
 
-/// As our own frames write it.
+/// Encoded as in our outgoing frames.
 impl Encode for Id {
     fn encode(&self, writer: &mut Writer) {
         self.written().encode(writer);
@@ -134,7 +134,7 @@ impl<'a> Decode<'a> for Id {
     }
 }
 
-/// The application is null.
+/// The application is encoded as null.
 impl Encode for Source {
     fn encode(&self, writer: &mut Writer) {
         match self {
@@ -152,7 +152,7 @@ impl<'a> Decode<'a> for Source {
     }
 }
 
-/// The application is null.
+/// The application is encoded as null.
 impl Encode for Decider {
     fn encode(&self, writer: &mut Writer) {
         match self {
@@ -193,7 +193,7 @@ impl<'a> Decode<'a> for Owner {
     }
 }
 
-/// A pair of values, which is an array of both.
+/// A pair, encoded as a two-element array.
 struct Pair<A, B>(A, B);
 
 impl<A: Encode, B: Encode> Encode for Pair<A, B> {
@@ -209,7 +209,7 @@ impl<'a, A: Decode<'a>, B: Decode<'a>> Decode<'a> for Pair<A, B> {
     }
 }
 
-/// A byte string that is shared.
+/// A reference-counted byte string.
 struct Shared(Arc<[u8]>);
 
 impl Encode for Shared {

@@ -1,7 +1,8 @@
-//! Who still needs what: references are counted, and looked at once when a transaction ends.
+//! Garbage collection of objects and promises, by reference counting.
 //!
-//! Law (exact counts): a count equals what is found by looking. Zeros in the middle of a transaction
-//! mean nothing, so rows are judged at its end, until nothing more goes.
+//! Invariant: every count equals the number of actual references. A count may be zero temporarily
+//! during a transaction, so rows are collected only at its end, repeating until nothing more is
+//! freed.
 
 use super::link::Due;
 use super::local::{Decider, Owner, Refs, State};
@@ -11,17 +12,17 @@ use super::step::Event;
 use super::tx::Tx;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What kind of reference a row may have lost.
+/// The kind of reference that a row may have lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lost {
-    /// A handle of the application, which knows that.
+    /// An application handle. The application released it itself, so it needs no notification.
     Handle,
-    /// What others had.
+    /// A reference from a link, an outcome or a queued message.
     Other,
 }
 
 impl Tx<'_> {
-    /// Has a row judged at the end.
+    /// Schedules a row to be checked at the end of the transaction.
     pub(super) fn check(&mut self, local: Local) {
         self.checks.entry(local).or_insert(Lost::Handle);
     }
@@ -44,7 +45,7 @@ impl Tx<'_> {
         }
     }
 
-    /// One more handle of the application; whether it is the only one.
+    /// Adds an application handle, and returns whether it is the only one.
     pub(super) fn add_app_ref(&mut self, local: Local) -> bool {
         self.change_refs(local, |refs| refs.app = refs.app.saturating_add(1))
             .is_some_and(|refs| refs.app == 1)
@@ -78,7 +79,7 @@ impl Tx<'_> {
         self.check_lost(local);
     }
 
-    /// Frees what nobody needs, until nothing more goes.
+    /// Frees unreferenced rows, repeating until none is left.
     pub(super) fn settle(&mut self) {
         loop {
             let mut cyclic = BTreeSet::new();
@@ -122,7 +123,8 @@ impl Tx<'_> {
         }
     }
 
-    /// True if only the outcomes of other promises mention it.
+    /// Collects a promise if it is unreferenced. Returns true if only promise outcomes still
+    /// mention it, so it may be part of a cycle.
     fn judge_promise(&mut self, promise: LocalPromise, lost: Lost) -> bool {
         let Some(row) = self.promise(promise) else {
             return false;
@@ -136,7 +138,7 @@ impl Tx<'_> {
             }
             State::Unresolved(Decider::Link(link)) => {
                 let link = *link;
-                // Its name on that link is what may be dropped.
+                // Do not count the decider's link: its id is the one that would be dropped.
                 let others = Refs {
                     links: refs.links.saturating_sub(1),
                     ..refs
@@ -176,8 +178,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Frees resolved promises that only mention each other. Looks at what `candidates` lead to, and
-    /// no further.
+    /// Frees cycles of resolved promises that only mention each other. Visits only the promises
+    /// reachable from `candidates`.
     fn mark_pass(&mut self, candidates: BTreeSet<LocalPromise>) {
         if candidates.is_empty() {
             return;

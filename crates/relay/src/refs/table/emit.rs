@@ -1,8 +1,9 @@
-//! Sending: names become ids, operations become frames.
+//! The send path: translates local references to wire ids, and packs operations into frames.
 //!
-//! Operations that belong together (a message, the outcomes of what it mentions, the revocations of
-//! what it introduces) go into one frame. A group that does not fit what is left of a frame is undone
-//! and built again for the next, so that every number it writes down is the number of its frame.
+//! Related operations must share a frame: a message, the resolutions of the promises that it
+//! mentions, and the revocations of the objects that it introduces. If such a group does not fit in
+//! the current frame, it is rolled back and rebuilt for the next, so that the frame numbers it
+//! records are correct.
 
 use super::link::{Entry, Pending, Way};
 use super::local::{Decider, Promise, Queued, State};
@@ -24,27 +25,27 @@ pub(super) struct Open {
     pub(super) bytes: Vec<u8>,
 }
 
-/// Who asks for a frame: the application keeps to the window, what a frame of a peer asks for has
-/// as much room again.
+/// The origin of a frame, which decides its window. The application is limited to the send window.
+/// Frames caused by a peer's frame may use twice that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     App,
     Caused,
 }
 
-/// Operations of one frame that belong together.
+/// Related operations that must share a frame.
 pub(super) struct Group {
     link: LinkId,
     pub(super) seq: Seq,
     /// Resolved promises that have an id in this group.
     pub(super) named: BTreeMap<LocalPromise, Id>,
-    /// Those whose outcome is not written yet.
+    /// Those whose outcome has not been written yet.
     pub(super) unwritten: VecDeque<(LocalPromise, Id)>,
     revocations: Vec<Revocation>,
 }
 
 impl Tx<'_> {
-    /// Puts what `build` makes into the frame that is being filled, or into the next.
+    /// Adds the operations from `build` to the current frame, or to the next if they do not fit.
     pub(super) fn emit(
         &mut self,
         link: LinkId,
@@ -87,7 +88,7 @@ impl Tx<'_> {
         }
     }
 
-    /// The number of the frame that is filled next, if the window lets one be sent.
+    /// Returns the next frame's number, or an error if the window is full.
     fn window(&mut self, link: LinkId, reach: Reach) -> Result<Seq, SendError> {
         let table = self.link_mut(link).ok_or(SendError::NoLink(link))?;
         let frames = match reach {
@@ -101,7 +102,7 @@ impl Tx<'_> {
         }
     }
 
-    /// The group's operations: its own, then the outcomes and the revocations it needs.
+    /// Returns the group's operations: `op`, then the resolutions and revocations that it requires.
     fn complete(&mut self, group: &mut Group, op: Option<Op>) -> Result<Vec<Op>, SendError> {
         let mut ops: Vec<_> = op.into_iter().collect();
         let mut resolutions = Vec::new();
@@ -127,7 +128,7 @@ impl Tx<'_> {
         Ok(ops)
     }
 
-    /// A message to something that the other end of `link` owns or decides.
+    /// Sends a message to a target that the peer on `link` owns or decides.
     pub(super) fn emit_message(
         &mut self,
         link: LinkId,
@@ -160,7 +161,7 @@ impl Tx<'_> {
         Some(id.written())
     }
 
-    /// S6: whoever gets the message decides the promise.
+    /// Makes the receiver of a message the decider of its result promise.
     fn pass_decision(
         &mut self,
         group: &mut Group,
@@ -171,7 +172,7 @@ impl Tx<'_> {
             Some(row) if row.decider() == Some(Decider::App) => row.hold.is_some(),
             _ => return Err(SendError::NotDecider),
         };
-        // While messages to it are held here, another promise takes its place on the way.
+        // While messages to the promise are held here, send a stand-in promise instead.
         let promise = if held {
             let mut stand_in = Promise::new(decider);
             stand_in.followed_by = Some(promise);
@@ -246,7 +247,8 @@ impl Tx<'_> {
         }
     }
 
-    /// S1 and S2.
+    /// Translates an object to its wire id, introducing it if necessary. For an export, records
+    /// this frame as its newest mention, so that a DROP that crosses the frame is ignored.
     fn mention_object(
         &mut self,
         group: &mut Group,
@@ -274,7 +276,7 @@ impl Tx<'_> {
         self.introduce_object(group, object).map(Slot::Ref)
     }
 
-    /// A new name for an object. If it was taken back, that is said beside it.
+    /// Allocates a wire id for an object. If the object is revoked, a REVOKE joins the same frame.
     fn introduce_object(
         &mut self,
         group: &mut Group,
@@ -324,7 +326,8 @@ impl Tx<'_> {
         Ok(id.written())
     }
 
-    /// S4: the peer will be told what it becomes.
+    /// Translates an unresolved promise to its wire id, which subscribes the peer to its
+    /// resolution.
     fn mention_open(&mut self, group: &mut Group, promise: LocalPromise) -> Result<Id, SendError> {
         let bump = !self.is(Mutant::NoPromiseBump);
         let seq = group.seq;
@@ -341,8 +344,8 @@ impl Tx<'_> {
         self.introduce_promise(group, promise, entry)
     }
 
-    /// S5: what was announced is never named again; a fresh id lives until its RESOLVE, which goes
-    /// into the same frame, is acknowledged.
+    /// Translates a resolved promise. Its old id is never used again, so it gets a fresh one with a
+    /// RESOLVE in the same frame. The fresh id lives until that frame is acknowledged.
     fn mention_resolved(
         &mut self,
         group: &mut Group,
@@ -389,7 +392,7 @@ impl Tx<'_> {
     }
 }
 
-/// What a frame holds besides its operations, at most: two array heads, a tag and three numbers.
+/// A frame's maximum size without its operations: two array heads, a tag and three integers.
 const FRAME_OVERHEAD_BYTES: usize = 1 + 1 + 3 * 9 + 3;
 
 impl Open {

@@ -1,12 +1,14 @@
-//! The life of a link: opening, reconnecting, timers, and the end of an epoch.
+//! The lifecycle of a link: opening, reconnecting, timers, and ending an epoch.
 //!
-//! Law (isolation): the end of one link reaches another only by what the lost references mean there:
-//! objects of the lost peer are revoked as disconnected, promises it decided are broken, and what it
-//! alone held is dropped.
-//! Law (named rollback): two ends that remember different histories end the epoch and say which of
-//! them lost its memory. They never go on.
-//! Law (resume pause): a peer that says again and again that it misses frames has them sent again
-//! once a pause, whatever it says.
+//! Invariants:
+//!
+//! - Ending one link affects others only through the lost references. The lost peer's objects are
+//!   revoked as disconnected, the promises that it decided are broken, and references that only it
+//!   held are dropped.
+//! - If the two ends have conflicting histories, the epoch always ends, with an error that says
+//!   whose store was rolled back.
+//! - Frames are retransmitted at most once per `RESUME_PAUSE_MS` on a connection, however often the
+//!   peer reports them missing.
 
 use super::Tables;
 use super::link::{Entry, LinkTable, Way};
@@ -24,19 +26,20 @@ use overlane_core::Coded;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-/// The number of the object that each end gives the other before anything is said: where the first
-/// message goes.
+/// The id of the bootstrap object, which each end holds from the start as the target of its first
+/// message.
 const DOOR: u64 = 0;
 
-/// How often at most frames are sent again to a peer that stays connected, and asked for.
+/// The minimum interval, within one connection, between retransmissions and between requests for
+/// them.
 const RESUME_PAUSE_MS: u64 = 1_000;
 
 impl Tables {
-    /// Begins an epoch. `door` is the object of the application that the peer gets to begin with; the
-    /// peer's is returned, with one handle.
+    /// Begins an epoch. `door` is the application's bootstrap object, which the peer holds from the
+    /// start. Returns the peer's bootstrap object, with one handle.
     ///
     /// # Errors
-    /// The link has an epoch, or `door` is not an object of the application's that works.
+    /// The link already has an epoch, or `door` is not an unrevoked object of the application.
     pub fn open_link(
         &mut self,
         link: LinkId,
@@ -73,14 +76,15 @@ impl Tables {
         }
     }
 
-    /// The peer can be reached again: it is told where this node is, and will say the same.
+    /// Marks the peer as reachable and sends it a Resume frame with this node's position. The peer
+    /// does the same.
     pub fn handle_connected(&mut self, link: LinkId, now_ms: u64) -> Step {
         self.infallible(now_ms, |tx| {
             if let Some(table) = tx.link_mut(link) {
                 let limits = table.limits;
                 let head = table.head.change();
                 head.connected_since_ms = Some(now_ms);
-                // These may be of a process whose clock was ahead.
+                // Clamp stored timers, which may come from a process whose clock was ahead.
                 let within = |ms| move |due_ms: u64| due_ms.min(now_ms.saturating_add(ms));
                 head.ack_due_ms = head.ack_due_ms.map(within(limits.ack_delay_ms));
                 head.probe_due_ms = head.probe_due_ms.map(within(limits.probe_ms));
@@ -90,7 +94,7 @@ impl Tables {
         })
     }
 
-    /// The peer cannot be reached. Nothing is lost by that.
+    /// Marks the peer as unreachable. The epoch and its unacknowledged frames are kept.
     pub fn handle_disconnected(&mut self, link: LinkId) -> Step {
         self.infallible(0, |tx| {
             if let Some(table) = tx.link_mut(link) {
@@ -99,12 +103,13 @@ impl Tables {
         })
     }
 
-    /// When [`Tables::handle_timeout`] is to be called, if nothing happens before.
+    /// When to call [`Tables::handle_timeout`], unless another input arrives first.
     pub fn poll_timeout(&self) -> Option<u64> {
         self.links.values().filter_map(LinkTable::timeout).min()
     }
 
-    /// Says what is due by now, and ends the epochs of peers that do not acknowledge.
+    /// Sends the acknowledgements and probes that are due, and ends the epochs of peers that missed
+    /// the acknowledgement deadline.
     pub fn handle_timeout(&mut self, now_ms: u64) -> Step {
         let mut step = self.infallible(now_ms, |tx| {
             let links: Vec<_> = tx.tables.links.keys().copied().collect();
@@ -125,7 +130,7 @@ impl Tables {
         step
     }
 
-    /// The frames that the peer has not acknowledged, oldest first, as they were sent.
+    /// The unacknowledged frames, oldest first, exactly as they were sent.
     pub fn outbox(&self, link: LinkId) -> impl Iterator<Item = (Seq, &Arc<[u8]>)> {
         let rows = self.links.get(&link).into_iter();
         rows.flat_map(|table| table.outbox.iter().map(|(&seq, sent)| (seq, &sent.bytes)))
@@ -156,7 +161,7 @@ impl LinkTable {
         times.into_iter().flatten().min()
     }
 
-    /// The oldest unacknowledged frame, and when it will have waited too long.
+    /// The oldest unacknowledged frame, and its deadline.
     fn deadline(&self) -> Option<(Seq, u64)> {
         let (&seq, sent) = self.outbox.first()?;
         let since_ms = sent.at_ms.max(self.head.get().connected_since_ms?);
@@ -226,8 +231,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Where the peer is: what it misses is sent again, and two histories that contradict each other
-    /// end the epoch.
+    /// Handles the peer's reported position. Retransmits the frames that it lacks, or ends the
+    /// epoch if the two histories conflict.
     pub(super) fn receive_resume(&mut self, link: LinkId, resume: Resume) -> Result<(), LinkError> {
         let now_ms = self.now_ms;
         let Some(table) = self.link_mut(link) else {
@@ -249,7 +254,7 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// The frames that the peer misses, from this one on.
+    /// Retransmits the unacknowledged frames from `first` on.
     fn send_again(&mut self, link: LinkId, first: Seq) {
         let now_ms = self.now_ms;
         let Some(table) = self.link_mut(link) else {
@@ -269,8 +274,8 @@ impl Tx<'_> {
         self.step.transmits.extend(again);
     }
 
-    /// Asks for frames that are missing, unless that was said just now: of a window in which the
-    /// first is lost, each other one shows the same gap.
+    /// Requests missing frames, unless it did so recently. After one loss, every later frame in the
+    /// window reveals the same gap.
     pub(super) fn ask_again(&mut self, link: LinkId) {
         let now_ms = self.now_ms;
         let Some(table) = self.link_mut(link) else {
@@ -357,7 +362,7 @@ fn has_passed(at_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(at_ms) >= RESUME_PAUSE_MS
 }
 
-/// Whether the peer's memory and ours are of one history.
+/// Checks that the peer's counters and ours belong to the same history.
 fn judge(peer: Resume, sent: Seq, recv: Seq, peer_acked: Seq) -> Result<(), LinkError> {
     if peer.recv > sent {
         return Err(LinkError::WeRolledBack {

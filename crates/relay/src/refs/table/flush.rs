@@ -1,9 +1,9 @@
-//! The end of a transaction: what is due is said, as far as the window allows, and frames get their
-//! numbers.
+//! The end of a transaction: emits pending operations as far as the window allows, and numbers the
+//! frames.
 //!
-//! Law (split): an answer too large for a frame is sent in parts, of which only the last
-//! acknowledges what caused it, and drops are in no part before that one: there they would be judged
-//! as not having seen the newest mention, and leak.
+//! Invariant: if the output is split over several frames, only the last one acknowledges the frame
+//! that caused it, and DROPs go only in that last frame. In an earlier frame, a DROP would appear
+//! not to have seen the newest mention. The peer would ignore it, and the reference would leak.
 
 use super::emit::{Group, Reach};
 use super::link::{Due, Pending, Sent, Tombstone};
@@ -18,7 +18,7 @@ use crate::refs::wire::{
 };
 
 impl Tx<'_> {
-    /// Says what is due on every link that was touched, as far as its window allows.
+    /// Emits the pending operations of every touched link, as far as its window allows.
     pub(super) fn flush(&mut self) {
         let links: Vec<_> = self.touched.iter().copied().collect();
         for link in links {
@@ -93,7 +93,8 @@ impl Tx<'_> {
         })
     }
 
-    /// S8. What cannot be written within the bounds of a frame breaks the promise for this peer.
+    /// Sends a promise's resolution, and retires its id. If the resolution exceeds a frame's
+    /// limits, this peer sees the promise as broken instead.
     fn emit_resolution(&mut self, link: LinkId, promise: LocalPromise) -> Result<(), SendError> {
         let at_once = self.is(Mutant::RetireAtOnce);
         let retire = |tx: &mut Self, group: &mut Group| {
@@ -126,7 +127,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Whether a name whose drop is due is still unused, and nothing that needs it is under way.
+    /// Whether an id that is scheduled for dropping is still unused, and no frame in flight needs
+    /// it.
     fn may_drop(&mut self, link: LinkId, id: Id) -> bool {
         let careless = self.is(Mutant::DropInFlight);
         let Some(table) = self.link(link) else {
@@ -158,7 +160,8 @@ impl Tx<'_> {
         careless || entry.is_some_and(|entry| entry.passed <= acked)
     }
 
-    /// S7: the names are ours no longer from this frame on, whose acknowledgement is the one of now.
+    /// Drops the ids. They are removed in the same step that stamps the frame's acknowledgement, so
+    /// the DROP covers exactly the mentions processed so far.
     fn emit_drops(&mut self, link: LinkId, ids: &[Id]) -> Result<(), SendError> {
         self.emit(link, Reach::Caused, |tx, group| {
             for &id in ids {
@@ -206,8 +209,8 @@ impl Tx<'_> {
         }
     }
 
-    /// The broken rule of [`Mutant::LateStamp`]: the name goes when the drop is decided, its DROP in a
-    /// later frame, whatever came in between.
+    /// Implements [`Mutant::LateStamp`]: removes the id when the drop is decided, but sends the
+    /// DROP in a later frame, regardless of mentions received in between.
     fn late_drop(&mut self, link: LinkId, id: Id, decided: bool) {
         if decided {
             self.bury(link, id, Seq(u64::MAX));
@@ -227,8 +230,8 @@ impl Tx<'_> {
         });
     }
 
-    /// Gives the frame that is being filled its number. The last of a step acknowledges what was
-    /// processed.
+    /// Numbers the current frame and queues it for sending. The last frame of a step carries the
+    /// acknowledgement.
     pub(super) fn seal(&mut self, link: LinkId, last: bool) {
         let Some(open) = self.open.remove(&link) else {
             return;

@@ -1,4 +1,4 @@
-//! Which rows a transaction changed, and tables made again from rows that were kept.
+//! Persistence: tracks the rows that transactions change, and rebuilds the tables from stored rows.
 
 use super::Tables;
 use super::link::{Due, Head, LinkTable};
@@ -12,27 +12,27 @@ use std::collections::BTreeSet;
 /// A row to write, or to remove.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Change {
-    /// The row's name.
+    /// The row's key.
     pub key: Vec<u8>,
-    /// Its bytes, if it is there.
+    /// Its new value, or `None` to delete it.
     pub value: Option<Vec<u8>>,
 }
 
-/// Rows that are not those of tables.
+/// Why stored rows could not be loaded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// A row that does not decode.
     #[error("cannot decode row {key:02x?}: {error}")]
     Row {
-        /// The row's name.
+        /// The row's key.
         key: Vec<u8>,
-        /// What is wrong with it.
+        /// The decoding error.
         error: CborError,
     },
-    /// A row of a link that has none of its own.
+    /// A row belongs to a link whose header row is missing.
     #[error("row {key:02x?} refers to link {link}, which has no session")]
     NoLink {
-        /// The row's name.
+        /// The row's key.
         key: Vec<u8>,
         /// The link.
         link: LinkId,
@@ -42,13 +42,13 @@ pub enum LoadError {
     Inconsistent(#[from] super::Inconsistency),
 }
 
-/// The name of a row.
+/// A row's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Key {
     Next,
     Object(LocalObject),
     Promise(LocalPromise),
-    /// Before the other rows of the link.
+    /// The link's header row. It sorts before the link's other rows.
     Link(LinkId),
     Entry(LinkId, Id),
     Pending(LinkId, Seq, u32),
@@ -58,7 +58,7 @@ pub(super) enum Key {
     Hold(LinkId, Seq, LocalPromise),
 }
 
-/// What is kept of a link besides its tables.
+/// A link's header row: its state apart from its tables.
 struct LinkRow {
     epoch: Epoch,
     limits: Limits,
@@ -66,7 +66,7 @@ struct LinkRow {
 }
 
 impl Tables {
-    /// Tables made of the rows that a store kept, which it follows from now on.
+    /// Rebuilds the tables from stored rows, and starts tracking changes for the store.
     ///
     /// # Errors
     /// A row that does not decode, or rows that contradict each other.
@@ -113,8 +113,7 @@ impl Tables {
         Ok(tables)
     }
 
-    /// The rows that changed since they were taken last. A store that follows the tables keeps all
-    /// of them, or none.
+    /// Returns the rows changed since the last call. The store must commit them atomically.
     pub fn take_changes(&mut self) -> Vec<Change> {
         let Some(unsaved) = &mut self.unsaved else {
             return Vec::new();
@@ -127,7 +126,7 @@ impl Tables {
         changes.collect()
     }
 
-    /// Whether there is anything that a store has not been told of.
+    /// Whether any changed rows have not been taken yet.
     pub fn has_changes(&self) -> bool {
         self.unsaved.as_ref().is_some_and(|keys| !keys.is_empty())
     }
@@ -144,7 +143,7 @@ impl Tables {
         }
     }
 
-    /// Notes what a transaction changed, before its logs are cleared.
+    /// Records the rows that a transaction changed. Must run before its undo logs are cleared.
     pub(super) fn record(&mut self, touched: &BTreeSet<LinkId>) {
         let Some(unsaved) = &mut self.unsaved else {
             return;
@@ -174,7 +173,7 @@ impl Tables {
         }
     }
 
-    /// Notes that nothing is left of a link.
+    /// Records that all of a link's rows are deleted.
     pub(super) fn record_end(&mut self, link: LinkId, table: &LinkTable) {
         let Some(unsaved) = &mut self.unsaved else {
             return;
@@ -185,7 +184,7 @@ impl Tables {
 }
 
 impl LinkTable {
-    /// The names of all rows of the link but its first.
+    /// The keys of all the link's rows except its header row.
     fn keys(&self, link: LinkId) -> impl Iterator<Item = Key> {
         let entries = self
             .entries
@@ -248,7 +247,7 @@ impl LinkTable {
     }
 }
 
-/// A row of which only the name says something.
+/// Validates a marker row, whose key carries all its information.
 fn present(value: &[u8]) -> Result<(), CborError> {
     match from_slice(value)? {
         true => Ok(()),

@@ -1,5 +1,5 @@
-//! What this node keeps of one link: its c-list, what waits for an acknowledgement, and the frames
-//! that may have to be sent again.
+//! Per-link state: the c-list (the map between wire ids and local references), the actions that
+//! await an acknowledgement, and the frames kept for retransmission.
 
 use super::names::{By, Id, Local, LocalObject, LocalPromise, Packed};
 use super::rows::{Logged, Rows};
@@ -14,50 +14,50 @@ pub(super) struct Head {
     pub(super) sent: Seq,
     /// The peer's newest numbered frame that we processed.
     pub(super) recv: Seq,
-    /// Its frames that we processed since our newest numbered frame.
+    /// The peer's frames processed since our newest numbered frame.
     pub(super) unacked_in: u64,
-    /// Our newest frame that the peer processed, by its numbered frames alone.
+    /// Our newest frame that the peer acknowledged in a numbered frame.
     pub(super) acked_by_frames: Seq,
-    /// The same, by whatever it said.
+    /// Our newest frame that the peer acknowledged in any kind of frame.
     pub(super) peer_acked: Seq,
-    /// The next id of ours.
+    /// The next ids that we allocate.
     pub(super) next_object: u64,
     pub(super) next_promise: u64,
     /// The highest id the peer has introduced.
     pub(super) high_object: u64,
     pub(super) high_promise: u64,
-    /// Objects the peer holds.
+    /// Objects of ours that the peer holds.
     pub(super) exports: u32,
     /// Objects of the peer's that we hold.
     pub(super) imports: u32,
-    /// Promises that we introduced and that are still named, our tombstones included.
+    /// Promises that we introduced and that still have an id, including tombstones.
     pub(super) our_promises: u32,
-    /// Promises that the peer introduced and that it did not see retired by us.
+    /// Promises that the peer introduced, except those that we are retiring.
     pub(super) peer_promises: u32,
-    /// Messages of the peer to what it knew was revoked, and the like.
+    /// The peer's minor violations, such as messages to an object that it knew was revoked.
     pub(super) soft_violations: u32,
-    /// The second in which introductions are counted, and how many there were.
+    /// The start of the current rate window for introductions, and their count in it.
     pub(super) introductions_since_ms: u64,
     pub(super) introductions: u32,
-    /// The second in which the peer's frames are counted, and how many there were.
+    /// The start of the current rate window for the peer's frames, and their count in it.
     pub(super) frames_since_ms: u64,
     pub(super) frames: u32,
-    /// Whether the peer waits for an acknowledgement, and from when on we say it by itself.
+    /// When to send a standalone acknowledgement, if the peer is waiting for one.
     pub(super) ack_due_ms: Option<u64>,
-    /// When to ask whether the peer has what we sent.
+    /// When to probe the peer about unacknowledged frames.
     pub(super) probe_due_ms: Option<u64>,
-    /// Since when frames can reach the peer.
+    /// When the peer became reachable, if it is.
     pub(super) connected_since_ms: Option<u64>,
-    /// When the peer was asked last for frames that are missing, if none came since.
+    /// When we last requested missing frames, if none has arrived since.
     pub(super) asked_ms: Option<u64>,
-    /// When frames were sent again last, since frames can reach the peer.
+    /// When we last retransmitted on this connection.
     pub(super) resent_ms: Option<u64>,
 }
 
 impl Head {
-    /// Counts one more of what the peer may do so often in a second; whether that is too often.
+    /// Counts one event in the current rate window, and returns whether the limit is exceeded.
     pub(super) fn is_over(since_ms: &mut u64, count: &mut u32, now_ms: u64, limit: u32) -> bool {
-        // A second that was kept by a process whose clock was ahead is over too.
+        // A window stored by a process whose clock was ahead also counts as over.
         if now_ms.abs_diff(*since_ms) >= RATE_WINDOW_MS {
             *since_ms = now_ms;
             *count = 0;
@@ -67,10 +67,10 @@ impl Head {
     }
 }
 
-/// In which the frames and introductions of a peer are counted.
+/// The rate window for a peer's frames and introductions.
 const RATE_WINDOW_MS: u64 = 1_000;
 
-/// Which end of a link an object belongs to, or neither in the case of promises.
+/// The direction of a c-list entry. Promises have none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Way {
     Export,
@@ -78,23 +78,24 @@ pub(super) enum Way {
     Promise,
 }
 
-/// One reference that both ends have a name for.
+/// A c-list entry: a reference for which both ends have a wire id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Entry {
     /// Read it with [`Entry::local`].
     pub(super) local: Packed,
     pub(super) way: Way,
-    /// Our newest frame that mentions it. Kept for what the peer may drop.
+    /// Our newest frame that mentions it. A DROP is ignored unless the peer has processed that
+    /// frame.
     pub(super) last_mentioned: Seq,
     /// Our newest frame that sends a message to this promise.
     pub(super) last_targeted: Seq,
-    /// Our frame that handed the decision of this promise to the peer, if it knew it already.
+    /// The frame that made the peer the decider of this promise, if it already knew the promise.
     pub(super) passed: Seq,
-    /// A promise whose RESOLVE is under way.
+    /// For a promise: its RESOLVE is in flight.
     pub(super) retiring: bool,
-    /// An object of ours: the revocation that was decided.
+    /// For an export: the level at which it is revoked.
     pub(super) revoked: Option<Hardness>,
-    /// An object of ours: messages that crossed the REVOKE must still get its error.
+    /// For an export: messages that cross the REVOKE in flight must still get its error.
     pub(super) needs_error: bool,
 }
 
@@ -117,8 +118,8 @@ impl Entry {
     }
 }
 
-/// A name we dropped, until the peer has seen the DROP: a mention that crossed it brings the
-/// reference back, with the revocation that crossed it too.
+/// An id that we dropped, kept until the peer acknowledges the DROP. A mention that crosses the
+/// DROP restores the reference, including any revocation that also crossed it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Tombstone {
     /// The frame with the DROP.
@@ -127,7 +128,7 @@ pub(super) struct Tombstone {
     pub(super) revoked: Option<(Hardness, Reason)>,
 }
 
-/// What happens when the peer acknowledges the frame of the row.
+/// An action to take when the peer acknowledges a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Pending {
     RetirePromise(Id),
@@ -135,7 +136,7 @@ pub(super) enum Pending {
     DropSent(Id),
 }
 
-/// What is to be told when the window has room.
+/// An operation to send once the window has room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Due {
     Revoke(LocalObject),
@@ -166,7 +167,7 @@ pub(super) struct LinkTable {
     pub(super) holds: Rows<(Seq, LocalPromise), ()>,
 }
 
-/// How far each log of a link was.
+/// A position in each of a link's undo logs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LinkSavepoint([usize; 8]);
 
@@ -214,7 +215,7 @@ impl LinkTable {
         Some(entry)
     }
 
-    /// A promise of ours is announced: its name is not used again.
+    /// Starts retiring a promise whose RESOLVE is in frame `seq`. We never send its id again.
     pub(super) fn retire(&mut self, id: Id, seq: Seq) {
         let Some(&entry) = self.entries.get(&id) else {
             return;

@@ -1,19 +1,20 @@
-//! What this node knows of objects and promises, whatever links they are known on.
+//! The node-wide state of objects and promises, independent of any link.
 
 use super::names::{LinkId, Local, LocalPromise};
 use crate::refs::wire::{Body, Hardness, Outcome, Reason, Seq};
 use std::sync::Arc;
 
-/// Who keeps a local row alive. The row goes when all are zero (and a promise's outcome is known).
+/// The reference counts of a local row. The row is freed when all are zero and, for a promise, it
+/// is resolved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct Refs {
-    /// Handles of the application, those in events it has not looked at yet included.
+    /// Application handles, including those in events that the application has not read yet.
     pub(super) app: u32,
     /// Links to which we export it (objects) or on which it has an id (promises).
     pub(super) links: u32,
     /// Mentions in the outcomes of other promises.
     pub(super) data: u32,
-    /// Mentions in messages that wait here, and holds.
+    /// Mentions in messages queued here, and ordering holds.
     pub(super) pins: u32,
 }
 
@@ -28,7 +29,7 @@ impl Refs {
 pub(super) enum Owner {
     App,
     Link(LinkId),
-    /// Nowhere: revoked for good, or its epoch has ended.
+    /// Nowhere: the object is hard-revoked, or its link's epoch has ended.
     Gone,
 }
 
@@ -36,18 +37,18 @@ pub(super) enum Owner {
 pub(super) struct Object {
     pub(super) owner: Owner,
     pub(super) refs: Refs,
-    /// In a place of its own, as most objects never are.
+    /// The revocation, boxed because most objects are never revoked.
     taken_back: Option<Box<TakenBack>>,
 }
 
-/// What there is to say of an object that was taken back.
+/// The revocation state of an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct TakenBack {
     /// Kept for as long as the row.
     pub(super) hardness: Hardness,
     pub(super) reason: Reason,
-    /// What messages to it are answered with. An owner keeps it until no link needs it any more, an
-    /// importer as long as the row.
+    /// The error that answers messages to the object. The owner keeps it until no link needs it; an
+    /// importer keeps it as long as the row.
     pub(super) error: Option<Arc<[u8]>>,
     /// Links on which an importer may not have seen the revocation yet.
     pub(super) error_needed: u32,
@@ -83,7 +84,7 @@ impl Object {
         self.taken_back().map_or(0, |taken| taken.error_needed)
     }
 
-    /// It is taken back, or taken back for good after it was softly.
+    /// Revokes the object, or upgrades a soft revocation to a hard one.
     pub(super) fn take_back(&mut self, hardness: Hardness, reason: Reason, error: Arc<[u8]>) {
         let error_needed = self.error_needed();
         self.taken_back = Some(Box::new(TakenBack {
@@ -94,7 +95,7 @@ impl Object {
         }));
     }
 
-    /// One link more may not have seen that it was taken back.
+    /// Counts one more link that may not have seen the revocation.
     pub(super) fn error_is_needed(&mut self) {
         if let Some(taken_back) = &mut self.taken_back {
             taken_back.error_needed += 1;
@@ -102,14 +103,14 @@ impl Object {
         }
     }
 
-    /// One link less.
+    /// Counts one fewer link that may not have seen the revocation.
     pub(super) fn error_was_seen(&mut self) {
         if let Some(taken_back) = &mut self.taken_back {
             taken_back.error_needed = taken_back.error_needed.saturating_sub(1);
         }
     }
 
-    /// An owner does not keep what no link needs.
+    /// At the owner, discards the error once no link needs it.
     pub(super) fn forget_error(&mut self) {
         if let Some(taken_back) = &mut self.taken_back
             && self.owner == Owner::App
@@ -120,7 +121,7 @@ impl Object {
     }
 }
 
-/// Who may say what a promise becomes.
+/// The party that may resolve a promise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Decider {
     App,
@@ -142,7 +143,7 @@ pub enum Source {
     Link(LinkId),
 }
 
-/// A message that waits for the promise it was sent to.
+/// A message queued on its target promise.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Queued {
     pub(super) from: Source,
@@ -154,16 +155,17 @@ pub(super) struct Queued {
 pub(super) struct Promise {
     pub(super) state: State,
     pub(super) refs: Refs,
-    /// The application holds it and was told what it became.
+    /// The application holds the promise and has been notified of its outcome.
     pub(super) told: bool,
-    /// Messages that others than this link send wait until it has acknowledged our frame of this
-    /// number: what we sent it before may still come back.
+    /// An ordering hold. Messages from other sources than this link wait until the link
+    /// acknowledges this frame, because messages that we sent it earlier may still be forwarded
+    /// back.
     pub(super) hold: Option<(LinkId, Seq)>,
-    /// Messages that wait for our own decision.
+    /// Messages that wait for this node to resolve the promise.
     pub(super) queue: Vec<Queued>,
     /// Messages that wait for the hold to end.
     pub(super) held: Vec<Queued>,
-    /// A promise of ours that becomes what this one does.
+    /// A local promise that resolves to the same outcome as this one.
     pub(super) followed_by: Option<LocalPromise>,
 }
 
@@ -187,7 +189,7 @@ impl Promise {
         }
     }
 
-    /// Its outcome, once it may be told to others.
+    /// The outcome, if the promise is resolved and no hold delays its announcement.
     pub(super) fn announced(&self) -> Option<&Arc<Outcome<Local>>> {
         match &self.state {
             State::Resolved(outcome) if self.hold.is_none() => Some(outcome),

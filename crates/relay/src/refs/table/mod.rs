@@ -1,18 +1,18 @@
-//! The tables of a node: what it knows of objects and promises, and of each link on which they have
-//! names.
+//! A node's reference tables: its objects and promises, and their wire ids on each link.
 //!
-//! Every method that changes something is one transaction: it takes effect whole, and returns what
-//! happened as a [`Step`], or it leaves no trace. Nothing else changes the tables, so what a store
-//! and a checker see is what runs.
+//! Every mutating method is one transaction. It either takes full effect and returns a [`Step`], or
+//! changes nothing. Nothing else modifies the tables, so the store and the model checker see
+//! exactly what runs in production.
 //!
-//! Law (frame-atomic): a frame with one operation that no honest peer sends has no effect but the
-//! end of that link's epoch.
-//! Law (one frame back): processing one frame yields at most one frame for each link; if that is too
-//! large it is split, and only the last part acknowledges. So what a peer's frame caused arrives
-//! no later than its acknowledgement.
-//! Law (no drift): nothing is counted across the link. A drop is judged by comparing two numbers.
+//! Invariants:
 //!
-//! Source: seed 3, the converged design ("Chip and I worked out some details").
+//! - A frame is atomic. If one of its operations is invalid, its only effect is to end that link's
+//!   epoch.
+//! - Processing one frame produces at most one frame per link. If that frame is too large, it is
+//!   split, and only the last part carries the acknowledgement. The effects of a peer's frame
+//!   therefore reach it no later than the acknowledgement.
+//! - No reference count spans a link, so counts cannot drift. A DROP is validated by comparing its
+//!   frame's acknowledgement with the newest frame that mentioned the reference.
 
 mod app;
 mod audit;
@@ -59,13 +59,13 @@ pub struct Tables {
     objects: Rows<LocalObject, Object>,
     promises: Rows<LocalPromise, Promise>,
     next: Logged<Next>,
-    /// Rows that a store has not been told of, if one follows these tables.
+    /// The keys of changed rows that the store has not taken yet. `None` if there is no store.
     unsaved: Option<BTreeSet<kept::Key>>,
     #[cfg(feature = "mutants")]
     mutants: Mutants,
 }
 
-/// The next local names.
+/// The counters for allocating local ids.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Next {
     object: u64,
@@ -73,7 +73,7 @@ struct Next {
 }
 
 impl Tables {
-    /// Empty tables of a node that keeps every link within `limits`.
+    /// Creates empty tables. `limits` applies to every link.
     pub fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -87,7 +87,7 @@ impl Tables {
         }
     }
 
-    /// The same tables with some of their rules broken, for a checker to find.
+    /// Injects deliberate faults, for the model checker to find.
     #[cfg(feature = "mutants")]
     #[must_use]
     pub fn broken_by(self, mutants: &[Mutant]) -> Self {

@@ -1,53 +1,52 @@
-//! Deliberately broken rules. A checker that does not find each of them is itself broken. Only a
-//! build with the feature `mutants` can choose one.
+//! Deliberate faults for mutation testing. The model checker must detect each one. They can be
+//! enabled only with the `mutants` feature.
 
-/// One rule, broken.
+/// A deliberate fault.
 #[cfg_attr(
     not(feature = "mutants"),
     expect(unreachable_pub, reason = "public where the tables can be broken")
 )]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mutant {
-    /// The acknowledgement beside a DROP is the one of when the frame leaves, not of when the drop
-    /// was decided.
+    /// Stamps a DROP's acknowledgement when its frame is sent, instead of when the drop is decided.
     LateStamp,
-    /// A drop that has seen exactly the newest mention is ignored.
+    /// Ignores a DROP whose acknowledgement is exactly the frame of the newest mention.
     StrictlyLater,
-    /// A mention of what the peer has a name for already is not recorded.
+    /// Does not record a mention of an object that the peer already has an id for.
     NoBump,
-    /// A REVOKE counts as a mention.
+    /// Counts a REVOKE as a mention.
     RevokeMentions,
-    /// A dropped name is forgotten at once.
+    /// Forgets a dropped id immediately.
     NoTombstones,
-    /// The acknowledgement of a soft REVOKE removes the name.
+    /// Removes an id when its soft REVOKE is acknowledged.
     SoftDeletes,
-    /// A hard REVOKE removes the name before it is acknowledged.
+    /// Removes an id before its hard REVOKE is acknowledged.
     HardForgets,
-    /// Ids are used again after they were freed.
+    /// Reuses freed ids.
     ReuseIds,
-    /// A REVOKE that crosses a DROP is forgotten (the seed as it is written).
+    /// Forgets a REVOKE that crosses a DROP, so a later mention restores the object as unrevoked.
     TombstoneForgets,
-    /// A revoked object is introduced without a word of it.
+    /// Introduces a revoked object without a REVOKE.
     SilentIntroduction,
-    /// Messages overtake those that come back through a resolution.
+    /// Lets new messages overtake those that are being forwarded back after a resolution.
     NoHold,
-    /// What a frame says is acknowledged when it arrives.
+    /// Acknowledges a frame on arrival, before processing it.
     AckOnReceipt,
-    /// A promise's name is forgotten before its RESOLVE is acknowledged.
+    /// Forgets a promise's id before its RESOLVE is acknowledged.
     RetireAtOnce,
-    /// An acknowledgement alone is believed although frames before it are missing.
+    /// Accepts a standalone acknowledgement although earlier frames are missing.
     AckAcrossGap,
-    /// The first part of a split answer acknowledges.
+    /// Puts the acknowledgement in the first part of a split answer.
     FirstPartAcks,
-    /// A repeated mention of a promise is not recorded.
+    /// Does not record a repeated mention of a promise.
     NoPromiseBump,
-    /// A promise is dropped while messages that the peer sent to it may be on their way.
+    /// Drops a promise while the peer's messages to it may be in flight.
     DropInFlight,
-    /// Others are told an outcome while earlier messages may still come back.
+    /// Announces an outcome while earlier messages may still be forwarded back.
     ToldEarly,
-    /// Outcomes that mention each other keep each other.
+    /// Never collects cycles of outcomes.
     NoMarkPass,
-    /// A frame that arrives again is counted again.
+    /// Applies the acknowledgement in a duplicate frame again.
     DuplicatesCount,
 }
 

@@ -1,17 +1,17 @@
-//! Names inside a node, and ids as a table keeps them.
+//! Local identifiers, and the tables' compact form of wire ids.
 
 use crate::refs::wire::{AsKind, Kind, Side, WireId};
 use std::fmt;
 
-/// A link of this node, named by the driver for the life of the tables.
+/// Identifies a link. The driver assigns it, and it stays valid for the life of the tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u32);
 
-/// An object known to this node: its own, or one it imported. Never used again for another.
+/// The local id of an owned or imported object. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LocalObject(pub u64);
 
-/// A promise known to this node. Never used again for another.
+/// The local id of a promise. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LocalPromise(pub u64);
 
@@ -63,15 +63,15 @@ impl fmt::Display for LocalPromise {
     }
 }
 
-/// Which end of a link chose an id, seen from this node.
+/// The end of a link that allocated an id, as seen from this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum By {
     Us,
     Peer,
 }
 
-/// An id on one link, seen from this node: the same for both directions. One word, as there are many:
-/// a bit for its kind, one for who chose it, and the number, which has no more than 62 bits.
+/// A wire id as seen from this node, so it is the same in both directions. Ids are numerous, so
+/// each is packed into a `u64`: a kind bit, an allocator bit and a 62-bit number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Id(u64);
 
@@ -110,7 +110,7 @@ impl Id {
         self.0 & WireId::NUMBER_MAX
     }
 
-    /// As a frame of the peer names it.
+    /// Converts an id from a peer's frame.
     pub(super) fn read(wire: WireId) -> Self {
         let by = match wire.side {
             Side::Sender => By::Peer,
@@ -119,7 +119,7 @@ impl Id {
         Self::new(wire.kind, by, wire.number)
     }
 
-    /// As a frame of ours names it. The way back of [`Id::read`] for the peer.
+    /// Converts the id for one of our frames. The peer decodes it with [`Id::read`].
     pub(super) fn written(self) -> WireId {
         WireId {
             kind: self.kind(),
@@ -131,7 +131,7 @@ impl Id {
         }
     }
 
-    /// As a frame of the peer names it, for a message about that frame.
+    /// The id as the peer's frames write it, for error messages about those frames.
     pub(super) fn as_read(self) -> WireId {
         let written = self.written();
         WireId {
@@ -150,8 +150,8 @@ impl fmt::Debug for Id {
     }
 }
 
-/// A [`Local`] in one word, as it is kept: a bit for a promise, and the number, which a node does not
-/// live long enough to give 63 bits.
+/// A [`Local`] packed into a `u64` for storage: a promise bit and a 63-bit number. No node runs
+/// long enough to exhaust those bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Packed(u64);
 

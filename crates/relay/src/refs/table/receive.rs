@@ -1,7 +1,8 @@
-//! Receiving: a frame is judged and applied in one order, and an error anywhere undoes all of it.
+//! The receive path: validates and applies a frame. Any error rolls back the whole frame.
 //!
-//! First whether it came before, then its acknowledgement, then what the acknowledgement settles,
-//! then its operations. The peer had processed what it acknowledges when it wrote the operations.
+//! The order is fixed: check for a duplicate, validate the acknowledgement, apply what it settles,
+//! then run the operations. The acknowledgement comes first because the peer had already processed
+//! those frames when it wrote the operations.
 
 use super::Tables;
 use super::link::{Due, Entry, Head, Pending, Way};
@@ -17,10 +18,10 @@ use crate::refs::wire::{
 use std::sync::Arc;
 
 impl Tables {
-    /// A frame of the other end of `link` arrived.
+    /// Processes a frame from the peer on `link`.
     ///
-    /// What no honest peer sends ends the epoch of the link, which is told by the step; the frame
-    /// itself then had no effect. Frames for a link without an epoch are counted and ignored.
+    /// A protocol violation ends the link's epoch, which the step reports; the frame has no other
+    /// effect. Frames for a link without an epoch are counted and ignored.
     pub fn handle_frame(&mut self, link: LinkId, bytes: &[u8], now_ms: u64) -> Step {
         let early_ack = self.ack_on_receipt(link, bytes);
         match self.transact(now_ms, |tx| tx.receive(link, bytes)) {
@@ -34,7 +35,7 @@ impl Tables {
         }
     }
 
-    /// The broken rule of [`Mutant::AckOnReceipt`].
+    /// Implements [`Mutant::AckOnReceipt`].
     fn ack_on_receipt(&self, link: LinkId, bytes: &[u8]) -> Option<Transmit> {
         if !self.is(Mutant::AckOnReceipt) {
             return None;
@@ -95,7 +96,7 @@ impl Tx<'_> {
         let next = Seq(head.recv.0.saturating_add(1));
         let seq = frame.seq.unwrap_or(next);
         if seq < next {
-            // It was lost on the way back that this one is known: say it again.
+            // A duplicate means that our acknowledgement was lost, so send it again.
             let head = table.head.change();
             head.ack_due_ms.get_or_insert(now_ms);
             if counts_twice {
@@ -179,7 +180,8 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// R2 and R3: the peer has processed our frames up to `acked`.
+    /// Records that the peer has processed our frames up to `acked`, and runs the actions that
+    /// waited for that. Fails if `acked` was never sent.
     fn raise_ack(&mut self, link: LinkId, acked: Seq) -> Result<(), LinkError> {
         let Some(table) = self.link_mut(link) else {
             return Ok(());
@@ -224,8 +226,8 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// Ends the holds that waited for what the peer has acknowledged by now. Whatever it sent back
-    /// before that is routed already.
+    /// Releases the holds whose frames the peer has now acknowledged. Every message that it
+    /// forwarded back before then has already been routed.
     fn lift_holds(&mut self, link: LinkId) {
         let Some(table) = self.link_mut(link) else {
             return;
@@ -241,7 +243,7 @@ impl Tx<'_> {
         self.work.extend(lifted);
     }
 
-    /// A promise's RESOLVE was seen: its name is gone at both ends.
+    /// Removes a promise's id once its RESOLVE has been processed, so that neither end has it.
     pub(super) fn forget_promise(&mut self, link: LinkId, id: Id) {
         let entry = self.link_mut(link).and_then(|table| table.leave(id));
         if let Some(Local::Promise(promise)) = entry.map(|entry| entry.local()) {
@@ -266,7 +268,7 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// What a message is for: an object of ours, or a promise that we decide or decided.
+    /// Translates a message's target: one of our objects, or a promise that we decide or decided.
     fn read_target(&mut self, link: LinkId, wire: WireId) -> Result<Local, LinkError> {
         let id = Id::read(wire);
         let entry = self
@@ -286,7 +288,7 @@ impl Tx<'_> {
         }
     }
 
-    /// The promise that the answer resolves, which this node decides from now on.
+    /// Translates a message's result promise, and makes this node its decider.
     fn read_result(&mut self, link: LinkId, wire: WireId) -> Result<LocalPromise, LinkError> {
         if wire.kind != Kind::Promise {
             return Err(LinkError::KindMismatch(wire));
@@ -349,7 +351,7 @@ impl Tx<'_> {
         })
     }
 
-    /// Why an object may not be mentioned any more.
+    /// If the object is hard-revoked, and so may not be mentioned, returns the reason.
     pub(super) fn taboo(&self, local: Local) -> Option<Reason> {
         let Local::Object(object) = local else {
             return None;
@@ -360,7 +362,7 @@ impl Tx<'_> {
         }
     }
 
-    /// The local reference that an id of the peer's names, known or introduced here.
+    /// Translates an id in a peer's frame to a local reference, importing it if it is new.
     pub(super) fn read_ref(&mut self, link: LinkId, wire: WireId) -> Result<Local, LinkError> {
         let id = Id::read(wire);
         let Some(table) = self.link_mut(link) else {
@@ -412,7 +414,7 @@ impl Tx<'_> {
         local
     }
 
-    /// Ids come strictly in order, within what was agreed on.
+    /// Accepts a new id from the peer. Ids must be consecutive and within the negotiated limits.
     fn introduce(&mut self, link: LinkId, id: Id) -> Result<(), LinkError> {
         let now_ms = self.now_ms;
         let reuse = self.is(Mutant::NoTombstones);
@@ -436,7 +438,7 @@ impl Tx<'_> {
             ),
         };
         if id.number() <= *high {
-            // Without tombstones nothing tells a name that comes back from one that is used again.
+            // Without tombstones, a restored id cannot be distinguished from a reused one.
             if reuse {
                 return Ok(());
             }
@@ -458,7 +460,7 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// The error for an id that names nothing.
+    /// The error for an id that has no entry.
     pub(super) fn unknown(&self, link: LinkId, wire: WireId) -> LinkError {
         if self.was_given(link, Id::read(wire)) {
             LinkError::UnknownRef(wire)
@@ -467,7 +469,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Whether an id was in use at some time.
+    /// Whether an id was ever introduced in this epoch.
     pub(super) fn was_given(&self, link: LinkId, id: Id) -> bool {
         let Some(table) = self.link(link) else {
             return false;
@@ -481,7 +483,8 @@ impl Tx<'_> {
         }
     }
 
-    /// What an honest peer with a fault may do, a bounded number of times.
+    /// Counts a violation that a buggy but honest peer might commit. Only a limited number is
+    /// tolerated.
     pub(super) fn soft_violation(&mut self, link: LinkId) -> Result<(), LinkError> {
         self.step.counts.soft_violations += 1;
         let Some(table) = self.link_mut(link) else {
@@ -503,7 +506,7 @@ impl Tx<'_> {
             return Ok(());
         };
         let Some(entry) = table.entries.get(&id).copied() else {
-            // Both ends let go of a promise whose decision was on its way.
+            // Both ends dropped the promise while a change of its decider was in flight.
             if table
                 .tombstones
                 .get(&id)
@@ -543,7 +546,7 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// The peer holds an object of ours no longer.
+    /// Removes an export that the peer no longer holds.
     pub(super) fn forget_export(&mut self, link: LinkId, id: Id) {
         let Some(entry) = self.link_mut(link).and_then(|table| table.leave(id)) else {
             return;
@@ -560,7 +563,7 @@ impl Tx<'_> {
         self.unref_link(entry.local());
     }
 
-    /// The object behind an import of ours.
+    /// The local object for an imported id.
     pub(super) fn imported(&self, link: LinkId, id: Id) -> Option<LocalObject> {
         let entry = self.link(link)?.entries.get(&id)?;
         match (entry.way, entry.local()) {

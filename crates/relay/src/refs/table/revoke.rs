@@ -1,11 +1,13 @@
-//! Taking back. Soft: messages are refused from now on, the identity stays. Hard: the identity goes
-//! as well, and naming it is taboo.
+//! Revocation. A soft revocation makes the object refuse messages but keeps its identity. A hard
+//! revocation also removes its identity, so it may no longer be mentioned.
 //!
-//! Law (always answered): a message that was sent before its sender saw the REVOKE is answered with
-//! the error; so the error is kept until every importer has acknowledged. The reason code is kept as
-//! long as the object is known, for those it is introduced to later.
-//! Law (monotone): what was seen to be revoked is never seen otherwise; a name that comes back from a
-//! crossing DROP comes back revoked.
+//! Invariants:
+//!
+//! - A message sent before its sender saw the REVOKE is answered with the error, so the error is
+//!   kept until every importer has acknowledged. The reason code is kept as long as the object is
+//!   known, for peers that it is introduced to later.
+//! - A reference that was seen as revoked never appears unrevoked again. An id that is restored
+//!   after a crossing DROP is restored as revoked.
 
 use super::link::Due;
 use super::local::{Object, Owner};
@@ -17,7 +19,7 @@ use crate::refs::wire::{Hardness, Kind, Reason, Revocation};
 use std::sync::Arc;
 
 impl Tx<'_> {
-    /// S9 and S10: the application takes an object of its own back.
+    /// Revokes one of the application's own objects, softly or hard.
     pub(super) fn revoke(
         &mut self,
         object: LocalObject,
@@ -40,7 +42,7 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// Has every importer told.
+    /// Schedules a REVOKE for every importer.
     fn spread(&mut self, object: LocalObject, hardness: Hardness) {
         let links: Vec<_> = self.tables.links.keys().copied().collect();
         for link in links {
@@ -68,7 +70,7 @@ impl Tx<'_> {
             return;
         };
         let Some(entry) = table.entries.get(&id).copied() else {
-            // A DROP was faster.
+            // A DROP removed the entry first.
             return;
         };
         if deletes {
@@ -81,7 +83,7 @@ impl Tx<'_> {
         }
     }
 
-    /// One link less needs the error of an object.
+    /// Records that one fewer link needs the object's error.
     pub(super) fn error_not_needed(&mut self, object: LocalObject) {
         self.tables.objects.update(&object, Object::error_was_seen);
         self.keep_needed_error(object);
@@ -91,7 +93,7 @@ impl Tx<'_> {
         self.tables.objects.update(&object, Object::forget_error);
     }
 
-    /// A REVOKE of the peer.
+    /// Processes a REVOKE from the peer.
     pub(super) fn receive_revocation(
         &mut self,
         link: LinkId,
@@ -145,7 +147,8 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// An imported object was taken back: the application and those we passed it to are told.
+    /// Marks an imported object as revoked, and notifies the application and the peers that we
+    /// exported it to.
     pub(super) fn lose(
         &mut self,
         object: LocalObject,
@@ -165,7 +168,7 @@ impl Tx<'_> {
     }
 }
 
-/// Whether a revocation takes more than the one before.
+/// Whether a revocation is the first, or harder than the previous one.
 fn adds(before: Option<(Hardness, Reason)>, now: Hardness) -> bool {
     before.is_none_or(|(before, _)| before < now)
 }

@@ -1,10 +1,12 @@
-//! Where messages go, and what happens when a promise becomes something.
+//! Message routing and promise resolution.
 //!
-//! Law (order): messages from one sender through one reference arrive in the order they were sent,
-//! also across a resolution that points back at the sender's side. After such a resolution messages
-//! to the promise are held until the decider has acknowledged our newest message to it: it sends
-//! back what it got before in the frame that first acknowledges it. Until then nobody is told the
-//! outcome, or they would take the short way too.
+//! Invariant: messages from one sender through one reference arrive in order, even when a promise
+//! resolves to an object on the sender's side.
+//!
+//! After such a resolution, new messages to the promise are held until the decider acknowledges our
+//! newest message to it. The decider forwards earlier messages back no later than the frame with
+//! that acknowledgement. The outcome is not announced until then, because others would send to the
+//! object directly and overtake those messages.
 
 use super::link::{Due, Way};
 use super::local::{Decider, Owner, Promise, Queued, Source, State};
@@ -18,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Tx<'_> {
-    /// Sends a message to where its target is now.
+    /// Routes a message to its target's current location.
     pub(super) fn route(&mut self, target: Local, message: Queued) -> Result<(), SendError> {
         match target {
             Local::Object(object) => self.route_to_object(object, message),
@@ -102,7 +104,7 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// Keeps a message, and what it mentions, until the promise lets it go on.
+    /// Queues a message on a promise, and pins the references in it.
     fn wait_at(
         &mut self,
         target: LocalPromise,
@@ -127,15 +129,15 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// A message left this node: whoever sent it waits for the other end to resolve its result. What
-    /// waited here for that result goes on after it.
+    /// Called after a message is sent to a peer, which now decides its result promise. Forwards the
+    /// messages that were queued on that promise.
     fn passed_on(&mut self, message: &Queued) {
         if let Some(result) = message.result {
             self.send_on(result, |row| std::mem::take(&mut row.queue));
         }
     }
 
-    /// Routes again what waited at a promise.
+    /// Reroutes the messages that were queued on a promise.
     fn send_on(&mut self, promise: LocalPromise, take: impl FnOnce(&mut Promise) -> Vec<Queued>) {
         let idle = self
             .promise(promise)
@@ -152,7 +154,8 @@ impl Tx<'_> {
         }
     }
 
-    /// A promise becomes something. `by` is the link that decided it.
+    /// Resolves a promise. `by` is the link that decided it, if any, with the frame that must be
+    /// acknowledged before the outcome is announced.
     pub(super) fn resolve(
         &mut self,
         promise: LocalPromise,
@@ -177,8 +180,8 @@ impl Tx<'_> {
         self.work.push_back(Work::Announce(promise));
     }
 
-    /// Tells everyone who waits for a promise what it became, after what waited here for it has gone
-    /// on. A held promise is announced when its hold ends.
+    /// Forwards a promise's queued messages, then announces its outcome to all subscribers. A held
+    /// promise is announced when its hold ends.
     pub(super) fn announce(&mut self, promise: LocalPromise) {
         self.send_on(promise, |row| std::mem::take(&mut row.queue));
         let Some(row) = self.promise(promise) else {
@@ -211,7 +214,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Tells the application what it should know of a reference that it holds.
+    /// Notifies the application if a reference that it holds is revoked or resolved.
     pub(super) fn tell_state(&mut self, local: Local) {
         match local {
             Local::Object(object) => {
@@ -246,7 +249,8 @@ impl Tx<'_> {
         }
     }
 
-    /// A handle for the application, which is told what is known of it.
+    /// Gives the application a handle. For the first one, also schedules a notification of the
+    /// reference's state.
     pub(super) fn hand_out(&mut self, local: Local) {
         let first = self.add_app_ref(local);
         let news = match local {
@@ -260,7 +264,8 @@ impl Tx<'_> {
         }
     }
 
-    /// A RESOLVE: all its promises become something together, so that they may mention each other.
+    /// Processes a RESOLVE. Its promises resolve together, so their outcomes may mention each
+    /// other.
     pub(super) fn receive_resolutions(
         &mut self,
         link: LinkId,
@@ -296,8 +301,9 @@ impl Tx<'_> {
         Ok(())
     }
 
-    /// The frame with our newest message to a promise, if what it became is not at the other end of
-    /// `link` and the message may therefore still come back.
+    /// Returns the frame with our newest message to a promise, if that message may still be
+    /// forwarded back. That is so if it is unacknowledged and the outcome is an object that the
+    /// peer does not own.
     fn comes_back(&self, link: LinkId, id: Id, outcome: &Outcome<Local>) -> Option<Seq> {
         let Outcome::Reference(Local::Object(object)) = outcome else {
             return None;
@@ -317,8 +323,8 @@ impl Tx<'_> {
         (targeted > table.head.get().peer_acked).then_some(targeted)
     }
 
-    /// S6 at the receiver: a promise that the peer decided is ours to decide. Messages we sent it
-    /// come back.
+    /// Takes over as the decider of a promise that the peer decided until now. Messages that we
+    /// sent to it will be forwarded back, so it is held while any are in flight.
     pub(super) fn take_decision(&mut self, link: LinkId, promise: LocalPromise) {
         let id = self
             .link(link)
@@ -350,7 +356,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Everything that was to come back has: what waited goes on, and the outcome is told.
+    /// Ends a hold, once all earlier messages have come back. Forwards the held messages and
+    /// announces the outcome.
     pub(super) fn release_hold(&mut self, promise: LocalPromise) {
         let held = self.promise(promise).is_some_and(|row| row.hold.is_some());
         if !held {
@@ -362,7 +369,7 @@ impl Tx<'_> {
         self.work.push_back(Work::Announce(promise));
     }
 
-    /// Whether a name on `link` belongs to an object that is exported there.
+    /// The object's id on `link`, if it is exported there.
     pub(super) fn exported_on(&self, link: LinkId, object: LocalObject) -> Option<Id> {
         let table = self.link(link)?;
         let id = table.by_local.get(&object.into())?;

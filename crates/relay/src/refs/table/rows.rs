@@ -1,8 +1,7 @@
-//! Rows that remember what they were until a transaction ends.
+//! Tables and values with undo logs, which make each step atomic.
 //!
-//! Law (frame-atomic): a step either takes effect whole or leaves no trace. Every change is logged
-//! with the row it replaced; undoing plays the log backwards, and a store that follows the tables
-//! finds in it which rows to write.
+//! Every change is logged with the row that it replaced. A rollback replays the log backwards, and
+//! a commit uses it to find the rows to write to the store.
 
 use super::sorted::Sorted;
 
@@ -44,7 +43,7 @@ impl<K: Ord + Clone, V: Clone> Rows<K, V> {
         self.rows.iter()
     }
 
-    /// The rows whose keys are this one or come after it.
+    /// The rows with keys at or after `key`.
     pub(super) fn starting_at(&self, key: &K) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.rows.starting_at(key)
     }
@@ -64,7 +63,7 @@ impl<K: Ord + Clone, V: Clone> Rows<K, V> {
         Some(old)
     }
 
-    /// Changes a row that is there.
+    /// Modifies a row, if it exists.
     pub(super) fn update<T>(&mut self, key: &K, change: impl FnOnce(&mut V) -> T) -> Option<T> {
         let row = self.rows.get_mut(key)?;
         self.log.push((key.clone(), Some(row.clone())));
@@ -98,13 +97,13 @@ impl<K: Ord + Clone, V: Clone> Rows<K, V> {
         self.log.iter().map(|(key, _)| key)
     }
 
-    /// Puts back a row that was kept elsewhere.
+    /// Inserts a row from the store, without logging it.
     pub(super) fn load(&mut self, key: K, value: V) {
         self.rows.insert(key, value);
     }
 }
 
-/// One value that remembers what it was until a transaction ends.
+/// A single value with an undo log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Logged<T> {
     value: T,

@@ -1,17 +1,17 @@
-//! A sorted map that is close to full: rows lie in runs, one behind the other.
+//! A memory-efficient sorted map, stored as a sequence of sorted runs.
 //!
-//! Names are given in ascending order, so a run is full before the next one begins. A B-tree of the
-//! standard library splits its nodes in half then, and would hold the same rows in twice the room.
+//! Ids are allocated in ascending order, so each run fills before the next begins. With such keys,
+//! the standard library's B-tree leaves its nodes half full and uses twice the memory.
 
 use std::hash::{Hash, Hasher};
 
-/// The most rows of a run. Two neighbours that have half of it together become one.
+/// The most rows in a run. Adjacent runs are merged when together they have at most half this many.
 const RUN_MAX: usize = 64;
 
-/// Rows by their keys, ascending. Two maps of the same rows are equal, however they lie.
+/// A sorted map. Equality depends only on the rows, not on how they are divided into runs.
 #[derive(Debug, Clone)]
 pub(super) struct Sorted<K, V> {
-    /// Ascending, none of them empty.
+    /// The runs in ascending order. None is empty.
     runs: Vec<Vec<(K, V)>>,
     len: usize,
 }
@@ -25,7 +25,7 @@ impl<K, V> Default for Sorted<K, V> {
     }
 }
 
-/// A run is made for so many rows: an empty table takes little, a long one has its full runs.
+/// The initial capacity of a run at the front, so that a small table uses little memory.
 const RUN_MIN: usize = 4;
 
 fn run_with<K, V>(key: K, value: V, rows: usize) -> Vec<(K, V)> {
@@ -54,7 +54,7 @@ impl<K: Ord, V> Sorted<K, V> {
 
     pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let Some(at) = self.run_of(&key) else {
-            // Before the first row, or the first of all.
+            // The key precedes all rows, or the map is empty.
             match self.runs.first_mut() {
                 Some(run) if run.len() < RUN_MAX => run.insert(0, (key, value)),
                 _ => self.runs.insert(0, run_with(key, value, RUN_MIN)),
@@ -102,7 +102,7 @@ impl<K: Ord, V> Sorted<K, V> {
         Some(removed)
     }
 
-    /// Makes one of two neighbours that are nearly empty.
+    /// Merges the run at `at` with a neighbour if both are nearly empty.
     fn close_up(&mut self, at: usize) {
         let length = |at: usize| self.runs.get(at).map(Vec::len);
         let few = |at: usize| Some(length(at)? + length(at + 1)? <= RUN_MAX / 2);
@@ -123,7 +123,7 @@ impl<K: Ord, V> Sorted<K, V> {
         rows.map(|(key, value)| (key, value))
     }
 
-    /// The rows whose keys are this one or come after it.
+    /// The rows with keys at or after `key`.
     pub(super) fn starting_at(&self, key: &K) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         let first = self.run_of(key).unwrap_or(0);
         let runs = self.runs.get(first..).unwrap_or_default();
@@ -138,10 +138,10 @@ impl<K: Ord, V> Sorted<K, V> {
         rows.map(|(key, value)| (key, value))
     }
 
-    /// The run in which the key is, if it is anywhere.
+    /// The only run that can contain the key.
     fn run_of(&self, key: &K) -> Option<usize> {
         let begins = |run: &Vec<(K, V)>| run.first().is_some_and(|(first, _)| first <= key);
-        // Most names that are asked for are among the newest.
+        // Most lookups are for recent ids.
         match self.runs.last() {
             Some(last) if begins(last) => Some(self.runs.len() - 1),
             _ => self.runs.partition_point(begins).checked_sub(1),
@@ -191,7 +191,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// Whatever is done to it, it is the map that the standard library has.
+        /// After any sequence of operations, the map equals a `BTreeMap`.
         #[test]
         fn prop_the_rows_are_those_of_a_btree(
             acts in prop::collection::vec((0_u8..4, 0_u16..700, any::<u16>()), 0..2_000),
@@ -224,7 +224,7 @@ mod tests {
         }
     }
 
-    /// The reason for it: rows that came in order lie close.
+    /// Keys inserted in order are stored densely, which is the purpose of this map.
     #[test]
     fn law_runs_that_came_in_order_are_full_and_thin_ones_become_one() {
         let mut sorted = Sorted::default();

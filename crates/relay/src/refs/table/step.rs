@@ -1,4 +1,4 @@
-//! What one transaction did: told to the application, sent, and counted.
+//! The outputs of one transaction: events, frames and counters.
 
 use super::local::Source;
 use super::names::{LinkId, Local, LocalObject, LocalPromise};
@@ -6,98 +6,99 @@ use crate::refs::error::LinkError;
 use crate::refs::wire::{Body, Hardness, Outcome, Reason, Seq};
 use std::sync::Arc;
 
-/// What one transaction did. The changed tables must be durable before any of it leaves the node.
+/// The outputs of one transaction. The changed rows must be durable before any output is released.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Step {
-    /// The frame that caused it, if it was one. Together with an event's index it names the event
-    /// for ever.
+    /// The incoming frame that caused the step, if any. With an event's index, it identifies the
+    /// event permanently.
     pub cause: Option<(LinkId, Seq)>,
-    /// What the application is told, in order. Every reference in it is a handle that the
-    /// application releases when it is done with it.
+    /// Events for the application, in order. Every reference in them is a handle that the
+    /// application must release.
     pub events: Vec<Event>,
     /// Frames to send, in order for each link.
     pub transmits: Vec<Transmit>,
-    /// What happened, for metrics.
+    /// Counters for metrics.
     pub counts: Counts,
 }
 
 /// A frame to send.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Transmit {
-    /// Where to.
+    /// The destination link.
     pub link: LinkId,
-    /// Its number, if it has one: it may have to be sent again until it is acknowledged.
+    /// The frame's number, if it has one. A numbered frame may be retransmitted until it is
+    /// acknowledged.
     pub seq: Option<Seq>,
     /// The frame.
     pub bytes: Arc<[u8]>,
 }
 
-/// Something the application is told.
+/// An event for the application.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Event {
     /// A message to an object of the application.
     Deliver {
-        /// Who sent it, or passed it on.
+        /// The sender, or the link that forwarded it.
         from: Source,
         /// The object.
         target: LocalObject,
-        /// What it says.
+        /// The message.
         body: Body<Local>,
         /// The promise to resolve with the answer.
         result: Option<LocalPromise>,
     },
-    /// A promise that the application holds became something.
+    /// A promise that the application holds was resolved.
     Resolved {
         /// The promise.
         promise: LocalPromise,
-        /// What it became.
+        /// Its outcome.
         outcome: Outcome<Local>,
     },
-    /// An object that the application holds was taken back, or lost with its link.
+    /// An object that the application holds was revoked, or its link's epoch ended.
     Revoked {
         /// The object.
         object: LocalObject,
-        /// Whether its identity went too.
+        /// Whether the revocation also removed its identity.
         hardness: Hardness,
-        /// Why.
+        /// The reason code.
         reason: Reason,
-        /// What its owner says about it.
+        /// The owner's error data.
         error: Arc<[u8]>,
     },
-    /// Nobody but the application itself holds this object of its own any more.
+    /// Only the application itself still holds this object, which it owns.
     Unreferenced(LocalObject),
-    /// Nobody waits any more for what the application was asked to resolve.
+    /// Nobody is waiting any longer for this promise, which the application was to resolve.
     Unwanted(LocalPromise),
-    /// The epoch of a link is over, and its references with it.
+    /// A link's epoch ended, which invalidates its references.
     Ended {
         /// The link.
         link: LinkId,
-        /// Why.
+        /// The cause.
         cause: LinkError,
     },
 }
 
-/// How often what happened in a step.
+/// Counters for one step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Counts {
-    /// Drops that freed a name.
+    /// Drops that freed an id.
     pub drops_executed: u32,
-    /// Drops that had not seen the newest mention, and were ignored.
+    /// Drops that were ignored because the peer had not seen the newest mention.
     pub drops_uninformed: u32,
-    /// Names that a crossing mention brought back.
+    /// Dropped ids that a crossing mention restored.
     pub resurrections: u32,
-    /// Messages without a result that could not be answered.
+    /// Refused messages that had no result promise to report the error to.
     pub dead_letters: u32,
-    /// Messages that a bound kept from their target.
+    /// Messages that could not be delivered because of a limit.
     pub undeliverable: u32,
-    /// Messages to what the peer knew takes none.
+    /// Minor protocol violations, such as messages to a target that the peer knew was unusable.
     pub soft_violations: u32,
-    /// Frames that had been processed before.
+    /// Duplicate frames.
     pub duplicates: u32,
-    /// Frames, and acknowledgements, that came before one that is missing.
+    /// Frames and acknowledgements that arrived ahead of a missing frame.
     pub gaps: u32,
     /// Frames of another epoch.
     pub stale: u32,
-    /// Frames that were asked for again too soon, and not sent again.
+    /// Retransmission requests that were ignored because they came too soon.
     pub hurried: u32,
 }

@@ -10,22 +10,22 @@ use super::{Tables, mutant::Mutant};
 use crate::refs::wire::{Body, Outcome};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What is still to be done before a transaction ends.
+/// Work that must finish before a transaction ends.
 #[derive(Debug)]
 pub(super) enum Work {
-    /// Send a message to where its target is now.
+    /// Route a message to its target's current location.
     Route(Local, Queued),
-    /// A promise that we decide becomes something.
+    /// Resolve a promise that we decide.
     Resolve(LocalPromise, Outcome<Local>),
-    /// A promise became something: tell those who wait.
+    /// Announce a promise's outcome to its subscribers.
     Announce(LocalPromise),
-    /// A hold ended.
+    /// End a promise's ordering hold.
     Release(LocalPromise),
-    /// The application got a handle of something it should be told about.
+    /// Notify the application of the state of a reference that it just received.
     Tell(Local),
 }
 
-/// A transaction: the tables as they are being changed, and what comes of it.
+/// A transaction in progress: the tables being changed, and the outputs so far.
 pub(super) struct Tx<'a> {
     pub(super) tables: &'a mut Tables,
     pub(super) now_ms: u64,
@@ -34,12 +34,12 @@ pub(super) struct Tx<'a> {
     pub(super) work: VecDeque<Work>,
     /// Rows that lost a reference.
     pub(super) checks: BTreeMap<Local, Lost>,
-    /// How much of a window messages may take.
+    /// The window that applies to outgoing messages.
     pub(super) reach: Reach,
     pub(super) step: Step,
 }
 
-/// How far the logs were that a group of operations for one link can change.
+/// A position in each undo log that a group of operations for one link can change.
 pub(super) struct Savepoint {
     objects: usize,
     promises: usize,
@@ -168,7 +168,7 @@ impl Tx<'_> {
         self.step.events.push(event);
     }
 
-    /// Does what there is to do, in the order it came up.
+    /// Runs the queued work in FIFO order.
     pub(super) fn drain(&mut self) {
         while let Some(work) = self.work.pop_front() {
             match work {
@@ -181,7 +181,7 @@ impl Tx<'_> {
         }
     }
 
-    /// A message that is refused for a bound: whoever waits for its answer is told.
+    /// Routes a message. If a limit prevents that, breaks its result promise as undeliverable.
     pub(super) fn route_or_refuse(&mut self, target: Local, message: Queued) {
         let result = message.result;
         if self.route(target, message).is_err() {
@@ -201,7 +201,7 @@ impl Tx<'_> {
         }
     }
 
-    /// A message from `from` that is not sent yet.
+    /// Builds a message from `from`, ready for routing.
     pub(super) fn message(from: Source, body: Body<Local>, result: Option<LocalPromise>) -> Queued {
         Queued { from, body, result }
     }

@@ -1,4 +1,4 @@
-//! What the tables say when they are asked.
+//! Read-only queries on the tables.
 
 use super::Tables;
 use super::link::{Pending, Way};
@@ -6,29 +6,29 @@ use super::local::{Decider, Object, Owner, Promise, State};
 use super::names::{LinkId, Local, LocalObject, LocalPromise};
 use crate::refs::wire::{Epoch, Hardness, Outcome, Reason, Seq, WireId};
 
-/// What an object is to this node.
+/// The state of an object at this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ObjectState {
     /// Messages reach it.
     Live,
-    /// Messages are refused; it is still itself.
+    /// It is soft-revoked: it refuses messages but keeps its identity.
     Revoked(Reason),
-    /// It is gone: revoked for good, or lost with its link.
+    /// It is hard-revoked, or its link's epoch has ended.
     Broken(Reason),
 }
 
-/// What a promise is to this node.
+/// The state of a promise at this node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum PromiseState {
     /// The application resolves it.
     Open,
     /// Another node resolves it.
     Elsewhere(LinkId),
-    /// It became something.
+    /// It is resolved.
     Resolved(Outcome<Local>),
 }
 
-/// The numbers of a link, for metrics and for an operator.
+/// A link's statistics, for metrics and operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LinkView {
     /// Its epoch.
@@ -43,34 +43,35 @@ pub struct LinkView {
     pub exports: usize,
     /// Objects that we hold of the peer's.
     pub imports: usize,
-    /// Promises with a name on the link.
+    /// Promises with an id on the link.
     pub promises: usize,
     /// Rows that wait for an acknowledgement.
     pub pending: usize,
-    /// Dropped names whose DROP was not acknowledged.
+    /// Dropped ids whose DROP is unacknowledged.
     pub tombstones: usize,
-    /// Frames that may have to be sent again.
+    /// Frames kept for retransmission.
     pub outbox: usize,
     /// Revocations whose error is kept for the peer.
     pub revokes_outstanding: usize,
-    /// What waits for the window to open.
+    /// Operations that wait for room in the window.
     pub due: usize,
 }
 
-/// A name that a reference has on a link.
+/// A c-list entry: a reference and its wire id on one link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Name {
-    /// As a frame of ours writes it.
+    /// The id as our frames write it.
     pub id: WireId,
-    /// What is behind it.
+    /// The local reference.
     pub local: Local,
-    /// Whether messages to it come here: an object of this side, or a promise it decides.
+    /// Whether messages to it are routed here, as an export or a promise that the peer does not
+    /// decide.
     pub ours: bool,
-    /// Whether the object was taken back, and why.
+    /// The reason code, if the object is revoked.
     pub revoked: Option<Reason>,
 }
 
-/// A reference that concerns the application of this node.
+/// A reference that the application owns or holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Concern {
     /// The reference.
@@ -82,8 +83,8 @@ pub struct Concern {
 }
 
 impl Tables {
-    /// Everything that the application owns or has a handle of, in order: what a driver that starts
-    /// again compares with what it knows of.
+    /// All references that the application owns or holds, in order. After a restart, the driver
+    /// compares them with its own records.
     pub fn concerns(&self) -> impl Iterator<Item = Concern> {
         let objects = self.objects.iter().map(|(&object, row)| Concern {
             local: object.into(),
@@ -99,13 +100,14 @@ impl Tables {
         all.filter(|concern| concern.own || concern.handles > 0)
     }
 
-    /// Whether this side ever named anything but its door in the link's epoch: gave an object or a promise, or asked.
+    /// Whether this side has introduced any id but its bootstrap object in the link's epoch, by
+    /// exporting an object or a promise, or by making a call.
     pub fn has_introduced(&self, link: LinkId) -> bool {
         let head = self.links.get(&link).map(|table| table.head.get());
         head.is_some_and(|head| head.next_object > 1 || head.next_promise > 1)
     }
 
-    /// The names on a link, in order.
+    /// A link's c-list entries, in id order.
     pub fn names(&self, link: LinkId) -> impl Iterator<Item = Name> {
         let tables = self.links.get(&link).into_iter();
         let entries = tables.flat_map(|table| table.entries.iter());
@@ -131,7 +133,7 @@ impl Tables {
         })
     }
 
-    /// What an object is, if it is known.
+    /// An object's state, if it is known.
     pub fn object(&self, object: LocalObject) -> Option<ObjectState> {
         let row = self.objects.get(&object)?;
         Some(match (row.revoked(), row.owner) {
@@ -144,7 +146,8 @@ impl Tables {
         })
     }
 
-    /// The link whose other end an object belongs to, as long as that lasts.
+    /// The link that an object was imported from, unless it is hard-revoked or that epoch has
+    /// ended.
     pub fn owner(&self, object: LocalObject) -> Option<LinkId> {
         match self.objects.get(&object)?.owner {
             Owner::Link(link) => Some(link),
@@ -158,7 +161,8 @@ impl Tables {
         row.is_some_and(|row| row.owner == Owner::App)
     }
 
-    /// What a promise is, if it is known. What it became is told once it may be.
+    /// A promise's state, if it is known. While an ordering hold lasts, the outcome is not
+    /// revealed.
     pub fn promise(&self, promise: LocalPromise) -> Option<PromiseState> {
         let row = self.promises.get(&promise)?;
         Some(match &row.state {
@@ -205,7 +209,7 @@ impl Tables {
         self.links.keys().copied()
     }
 
-    /// The numbers of a link.
+    /// A link's statistics.
     pub fn link(&self, link: LinkId) -> Option<LinkView> {
         let table = self.links.get(&link)?;
         let head = table.head.get();

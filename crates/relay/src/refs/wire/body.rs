@@ -1,5 +1,5 @@
-//! What a message holds, and what a promise becomes. Written over the kind of name: ids on the
-//! wire, local references in the tables.
+//! Message bodies and promise outcomes. They are generic over the reference type: wire ids in
+//! frames, and local references in the tables.
 
 use super::{ERROR_MAX_BYTES, FRAME_MAX_BYTES, Kind, REFS_PER_BODY_MAX, WireId};
 use overlane_core::wire::cbor::{self, CborError, CborReason, Decode, Encode, Reader, Writer};
@@ -13,35 +13,35 @@ pub struct Reason(pub u32);
 impl Reason {
     /// The epoch in which it was known has ended.
     pub const DISCONNECTED: Self = Self(1);
-    /// A message was sent to a promise that became data.
+    /// A message was sent to a promise that resolved to data.
     pub const CANNOT_SEND_TO_DATA: Self = Self(2);
-    /// A message could not be forwarded: a bound of the way to its target was reached.
+    /// A message could not be forwarded, because a limit on its route was reached.
     pub const UNDELIVERABLE: Self = Self(3);
     /// A promise was resolved to a promise, or to itself.
     pub const RESOLVED_TO_PROMISE: Self = Self(4);
-    /// The node it was for works on as many messages of that sender's as it takes.
+    /// The target node is already processing its maximum number of messages from this sender.
     pub const BUSY: Self = Self(5);
-    /// The program that answered is gone, and was not to be started again.
+    /// The service that handled the object has ended and will not be restarted.
     pub const SERVICE_ENDED: Self = Self(6);
-    /// A ticket that the node does not know, or knows no longer.
+    /// The ticket is unknown to the node, or no longer known.
     pub const UNKNOWN_TICKET: Self = Self(7);
     /// The first number an application may use.
     pub const FIRST_FREE: Self = Self(256);
 }
 
-/// A place in a message for a reference.
+/// A reference slot in a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Slot<R> {
     /// A reference.
     Ref(R),
-    /// What is left of a reference that was revoked for good before the message arrived.
+    /// A placeholder for a reference that was hard-revoked before the message arrived.
     Broken(Reason),
 }
 
-/// A message: bytes the protocol does not look at, and the references they speak of.
+/// A message: opaque application bytes, and the references that they refer to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Body<R> {
-    /// The references, in the order the bytes count them.
+    /// The references. The bytes refer to them by index.
     pub slots: Vec<Slot<R>>,
     /// The application's bytes.
     pub bytes: Arc<[u8]>,
@@ -64,7 +64,7 @@ impl<R> Body<R> {
         }
     }
 
-    /// The references that still work.
+    /// The references that are not broken.
     pub fn refs(&self) -> impl Iterator<Item = &R> {
         self.slots.iter().filter_map(|slot| match slot {
             Slot::Ref(name) => Some(name),
@@ -73,26 +73,26 @@ impl<R> Body<R> {
     }
 }
 
-/// What a promise became.
+/// The result of a promise.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Outcome<R> {
     /// One object: messages to the promise go there.
     Reference(R),
-    /// Data, which takes no messages.
+    /// Data, which cannot receive messages.
     Data(Body<R>),
-    /// An application's refusal.
+    /// A rejection by the application.
     Rejected(Body<R>),
-    /// The protocol's refusal: whatever should have answered was revoked, lost or unreachable.
+    /// A failure in the protocol: the target was revoked, lost or unreachable.
     Broken {
-        /// Why.
+        /// The reason code.
         reason: Reason,
-        /// What its owner said about it. It holds no references.
+        /// The owner's error data. It contains no references.
         error: Arc<[u8]>,
     },
 }
 
 impl<R> Outcome<R> {
-    /// A refusal by the protocol that has nothing more to say.
+    /// A broken outcome without error data.
     pub fn broken(reason: Reason) -> Self {
         Self::Broken {
             reason,
@@ -100,7 +100,7 @@ impl<R> Outcome<R> {
         }
     }
 
-    /// The references in it that still work.
+    /// The references in it that are not broken.
     pub fn refs(&self) -> impl Iterator<Item = &R> {
         let (one, body) = match self {
             Self::Reference(name) => (Some(name), None),
@@ -123,7 +123,7 @@ impl<'a> Decode<'a> for Reason {
     }
 }
 
-/// A name, which is an integer, or a reason alone in an array.
+/// A reference is encoded as an integer, and a broken slot as an array containing its reason.
 impl<R: Encode> Encode for Slot<R> {
     fn encode(&self, writer: &mut Writer) {
         match self {
@@ -189,7 +189,7 @@ impl<'a, R: Decode<'a>> Decode<'a> for Outcome<R> {
     }
 }
 
-/// A byte string of at most `bound` bytes, copied only after its length was judged.
+/// Reads a byte string of at most `bound` bytes, checking its length before copying it.
 pub(super) fn bounded(reader: &mut Reader<'_>, bound: usize) -> Result<Arc<[u8]>, CborError> {
     let at = reader.at();
     let bytes = reader.bytes()?;
@@ -204,16 +204,16 @@ pub(super) fn bounded(reader: &mut Reader<'_>, bound: usize) -> Result<Arc<[u8]>
 }
 
 impl<R: AsKind> Outcome<R> {
-    /// Whether this would resolve a promise to another promise, which is not done: the promise is
-    /// broken instead.
+    /// Whether this outcome is another promise. That is not allowed, and breaks the promise
+    /// instead.
     pub fn is_promise(&self) -> bool {
         matches!(self, Self::Reference(name) if name.kind() == Kind::Promise)
     }
 }
 
-/// A name that knows what it refers to.
+/// A reference that knows whether it is an object or a promise.
 pub trait AsKind {
-    /// What it refers to.
+    /// Whether it is an object or a promise.
     fn kind(&self) -> Kind;
 }
 

@@ -1,8 +1,8 @@
-//! Frames: the numbered ones that carry operations, and the three that count for nothing.
+//! Frames: numbered frames carry operations, and three unnumbered kinds control the link.
 //!
-//! Law (stamped once): a numbered frame is encoded when it is decided, and the bytes sent again
-//! after a loss are the same bytes. A DROP is judged by the acknowledgement in its frame, so a
-//! later stamp would free a reference that is in use.
+//! Invariant: a numbered frame is encoded once, when its contents are decided, and retransmitted
+//! byte for byte. A DROP is validated against the acknowledgement in its frame, so updating that
+//! acknowledgement later could free a reference that is in use.
 
 use super::op::some;
 use super::{CLOSE_TEXT_MAX_BYTES, Epoch, FRAME_MAX_BYTES, OPS_PER_FRAME_MAX, Op, Seq};
@@ -10,50 +10,49 @@ use overlane_core::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
 };
 
-/// What one transmission says.
+/// A frame of the reference protocol.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Frame {
-    /// Operations, in order, all or none of which take effect.
+    /// Operations that are applied in order and atomically.
     Numbered(Numbered),
-    /// An acknowledgement when there is nothing else to say.
+    /// A standalone acknowledgement, for when there are no operations to send.
     AckOnly(AckOnly),
-    /// Where one end is, after a reconnect or a gap.
+    /// The sender's position, sent after a reconnect or a gap.
     Resume(Resume),
     /// The sender ended the epoch.
     Close(Close),
 }
 
-/// A frame that takes a number.
+/// A frame that has a sequence number.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Numbered {
-    /// The life of the link it belongs to.
+    /// The link's epoch.
     pub epoch: Epoch,
-    /// Its number, which is one more than that of the frame before. It may be left out, and is
-    /// counted all the same.
+    /// The sequence number, one more than the previous frame's. If it is omitted, the frame still
+    /// counts.
     pub seq: Option<Seq>,
     /// How many of the receiver's frames the sender processed since its previous numbered frame.
     pub ack_delta: u64,
-    /// What is done, in order.
+    /// The operations, in order.
     pub ops: Vec<Op>,
 }
 
-/// An acknowledgement without a number, which changes no counter and wants no answer.
+/// An unnumbered acknowledgement. It consumes no sequence number and is not itself acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct AckOnly {
-    /// The life of the link it belongs to.
+    /// The link's epoch.
     pub epoch: Epoch,
-    /// The sender's newest numbered frame when it said this. A receiver that has not processed that
-    /// one must not believe the rest: frames decided before what is acknowledged here are still to
-    /// come, and may name what the acknowledgement would let it forget.
+    /// The sender's newest numbered frame. A receiver that has not processed that frame must ignore
+    /// `recv`: the missing frames may mention ids that this acknowledgement would let it forget.
     pub after: Seq,
     /// The receiver's newest frame that the sender processed.
     pub recv: Seq,
 }
 
-/// What one end knows. Said by both after a reconnect, and by one that noticed a gap.
+/// One end's frame counters. Both ends send it after a reconnect, and either sends it on a gap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Resume {
-    /// The life of the link the sender is in.
+    /// The sender's current epoch.
     pub epoch: Epoch,
     /// The sender's newest numbered frame.
     pub sent: Seq,
@@ -63,27 +62,27 @@ pub struct Resume {
     pub acked: Seq,
 }
 
-/// The end of an epoch, said once.
+/// Ends an epoch. It is not retransmitted.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Close {
-    /// The life of the link that ended.
+    /// The epoch that ended.
     pub epoch: Epoch,
     /// The stable code of the cause.
     pub code: String,
-    /// The cause for a reader.
+    /// The human-readable cause.
     pub text: String,
 }
 
 impl Frame {
-    /// The frame's one form.
+    /// Encodes the frame.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The frame that `bytes` are the one form of.
+    /// Decodes a frame.
     ///
     /// # Errors
-    /// Bytes over [`FRAME_MAX_BYTES`], and bytes that [`Frame::to_bytes`] would not have written.
+    /// The input exceeds [`FRAME_MAX_BYTES`], or is not what [`Frame::to_bytes`] would write.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         if bytes.len() > FRAME_MAX_BYTES {
             let (found, bound) = (bytes.len(), FRAME_MAX_BYTES);
@@ -93,7 +92,7 @@ impl Frame {
         from_slice(bytes)
     }
 
-    /// The epoch the frame speaks of.
+    /// The frame's epoch.
     pub fn epoch(&self) -> Epoch {
         match self {
             Self::Numbered(frame) => frame.epoch,
@@ -105,7 +104,7 @@ impl Frame {
 }
 
 impl Numbered {
-    /// The bytes of a numbered frame whose operations are encoded already, one after another.
+    /// Encodes a numbered frame from operations that are already encoded and concatenated.
     pub(crate) fn assemble(
         epoch: Epoch,
         seq: Option<Seq>,

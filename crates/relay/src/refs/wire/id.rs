@@ -1,4 +1,4 @@
-//! Numbers with a meaning: frame numbers, epochs, and the ids references have on one link.
+//! Frame numbers, epochs, and the wire ids of references.
 
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use std::fmt;
@@ -8,43 +8,43 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seq(pub u64);
 
-/// One life of the tables two nodes keep of each other. Ids mean nothing outside it.
+/// One lifetime of the tables that two nodes share. Wire ids are valid only within their epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 
-/// What a reference is to.
+/// The type of a reference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// Something that takes messages.
+    /// An object, which receives messages.
     Object,
-    /// The outcome of something still running.
+    /// The future result of an operation.
     Promise,
 }
 
-/// Which end of the link chose an id. An id is written for its reader's convenience: the side flips
-/// with the direction of the frame.
+/// The end of the link that allocated an id. It is relative to the frame, so the same id has
+/// opposite sides in the two directions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Side {
-    /// The sender of the frame chose it.
+    /// The frame's sender allocated it.
     Sender,
-    /// The receiver of the frame chose it.
+    /// The frame's receiver allocated it.
     Receiver,
 }
 
-/// A reference as a frame names it. One integer on the wire: the number, then a bit each for kind
+/// A reference's id in a frame. It is encoded as one integer: the number, then a bit each for kind
 /// and side.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WireId {
-    /// What it refers to.
+    /// Whether it is an object or a promise.
     pub kind: Kind,
-    /// Who chose it.
+    /// The end that allocated it.
     pub side: Side,
     /// The number, unique for its kind and side in an epoch, at most [`WireId::NUMBER_MAX`].
     pub number: u64,
 }
 
 impl WireId {
-    /// The highest number: two bits of the integer are taken.
+    /// The highest number. The other two bits of the encoded integer hold the kind and side.
     pub const NUMBER_MAX: u64 = u64::MAX >> 2;
 }
 

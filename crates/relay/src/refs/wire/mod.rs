@@ -1,7 +1,7 @@
-//! What two reference tables say to each other: frames, operations, and the names in them.
+//! The wire format of the reference protocol: frames, operations and ids.
 //!
-//! Law (one form): bytes are accepted only if encoding what they say gives the same bytes again.
-//! Law (cheap refusal): every list has a bound, checked before anything is allocated for it.
+//! Invariants: the encoding is canonical, so input is accepted only if re-encoding gives the same
+//! bytes. Every list has a length limit, which is checked before allocating.
 
 mod body;
 mod frame;
@@ -15,7 +15,7 @@ pub use op::{Hardness, Op, Resolution, Revocation};
 
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 
-/// The largest frame. It rides in one application transaction, with room for what wraps it there.
+/// The largest frame. It fits in one application transaction, with room for the enclosing message.
 pub const FRAME_MAX_BYTES: usize = DATA_MAX_BYTES - 512;
 
 /// The most operations in a frame.
@@ -24,7 +24,7 @@ pub const OPS_PER_FRAME_MAX: usize = 64;
 /// The most references in one body, and the most ids in one DROP.
 pub const REFS_PER_BODY_MAX: usize = 64;
 
-/// The most promises that one RESOLVE resolves together, its ancillary ones included.
+/// The most promises in one RESOLVE, including resolved promises that their outcomes mention.
 pub const RESOLUTIONS_PER_OP_MAX: usize = 64;
 
 /// The most error data that a revocation carries, in bytes.

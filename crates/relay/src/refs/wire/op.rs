@@ -1,5 +1,7 @@
-//! The operations a frame holds. RETIRE, which would tell that a dropped name may be recognised no
-//! longer, is not sent: dropping is letting go of the identity too, and its tag stays reserved.
+//! The operations in a frame.
+//!
+//! There is no separate RETIRE operation for forgetting a dropped id's identity, because DROP does
+//! that too. Its tag is reserved.
 
 use super::body::bounded;
 use super::{
@@ -8,54 +10,56 @@ use super::{
 use overlane_core::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
 
-/// One operation. Source: seed 3, the converged design.
+/// One operation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Op {
-    /// A message to something the receiver owns or decides.
+    /// A message to an object that the receiver owns, or a promise that it decides.
     Deliver {
-        /// Where it goes.
+        /// The target.
         target: WireId,
         /// The promise that its answer resolves; the receiver decides it from now on.
         result: Option<WireId>,
-        /// What it says.
+        /// The message.
         body: Body<WireId>,
     },
-    /// Promises became something. Naming one here retires its id.
+    /// Resolves promises, and retires their ids.
     Resolve(Vec<Resolution>),
-    /// The sender let go of these, and names them no more unless they are introduced again.
+    /// The sender released these references, and will not use their ids unless they are
+    /// reintroduced.
     Drop(Vec<WireId>),
-    /// The sender takes objects of its own back.
+    /// Revokes objects that the sender owns.
     Revoke(Vec<Revocation>),
 }
 
-/// What one promise became.
+/// The resolution of one promise.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Resolution {
     /// The promise.
     pub promise: WireId,
-    /// What it became.
+    /// Its outcome.
     pub outcome: Outcome<WireId>,
 }
 
-/// How much of an object a revocation takes.
+/// The level of a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Hardness {
-    /// Messages are refused; the identity stays, and two references to it are still the same.
+    /// The object refuses messages but keeps its identity, so references to it still compare equal.
     Soft,
-    /// The identity goes too.
+    /// The object also loses its identity.
     Hard,
 }
 
-/// One object taken back.
+/// The revocation of one object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Revocation {
     /// The object.
     pub object: WireId,
-    /// How much is taken.
+    /// The level of the revocation.
     pub hardness: Hardness,
-    /// Why, in short. Kept for as long as the object is known.
+    /// The reason code. It is kept as long as the object is known.
     pub reason: Reason,
-    /// What messages to it are answered with. Kept until every importer has acknowledged.
+    /// The error that answers messages to the object. It is kept until every importer has
+    /// acknowledged.
     pub error: Arc<[u8]>,
 }
 
