@@ -1,8 +1,8 @@
-//! The initiator's side of reconciling a log with a peer that holds it.
+//! Driving: this node reconciles a log with a peer that holds it.
 //!
-//! The node first sends its outbox: its own envelopes that the peer has not numbered yet. Once all
-//! are acknowledged or refused, the exchange opens over the log's current contents. Each round
-//! continues when its pushes are durable and its sends are answered.
+//! First what this node wrote and the peer has not numbered is sent. When all of it is acknowledged
+//! or refused, the exchange opens over what is held by then; a round goes on when its pushes are
+//! durable and its sends answered.
 
 use super::book::Numbering;
 use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, FEW_ITEMS, PLAN_ITEMS_MAX};
@@ -24,34 +24,34 @@ use overlane_recon::{
 };
 use std::collections::BTreeSet;
 
-/// The size of the timestamp before an envelope in an outbox row. Timestamps strictly increase.
+/// What stands before an envelope in the outbox: when it was written, each later than the last.
 const WRITTEN_BYTES: usize = 8;
 
 pub(super) const OUTBOX_ROWS: u8 = b'O';
 
-/// One reconciliation that this node initiated.
+/// One reconciliation that this node drives.
 #[derive(Debug)]
 pub(super) struct Exchange {
     space: Space,
-    /// Outbox envelopes that the peer has not answered yet. `None` until the outbox has been read.
+    /// Envelopes of the outbox that the peer did not answer yet; none before the outbox was read.
     posting: Option<BTreeSet<EnvelopeId>>,
     opened: Option<(Initiator, ItemSet)>,
-    /// If set, only this author's envelopes are sent, because this node may not forward others'.
+    /// Whose envelopes alone are sent, if this node hands on nothing.
     sends_only: Option<Did>,
-    /// For a dry run, the totals so far.
+    /// Of a plan: what would have moved so far.
     plan: Option<Planned>,
-    /// The first of this node's envelopes that the peer gave an invalid number, and the error code.
+    /// The first envelope of this node's own that the peer gave a number which cannot be, and why.
     anew: Option<(EnvelopeId, &'static str)>,
     since_ms: u64,
     pub(super) progress: Progress,
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// Starts reconciling a log with a peer that holds it, unless that is already in progress.
-    /// [`Event::Synced`] reports the result.
+    /// Reconciles a log with a peer that holds it. What comes of it is an [`Event::Synced`]; one that
+    /// runs already goes on.
     ///
     /// # Errors
-    /// Too many reconciliations are running, the log is too large to load, or the store fails.
+    /// Too many run, or the log is too large to be taken into memory; or the store fails.
     pub fn start_sync(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         if self.exchanges.contains_key(&(log, with)) {
             return Ok(());
@@ -82,13 +82,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Starts a dry run, which finds what reconciling a log with a peer would transfer. It runs the
-    /// same rounds, but the peer lists envelopes instead of pushing them. [`Event::Planned`]
-    /// reports the result.
+    /// Finds out what reconciling a log with a peer would move, and moves nothing: the rounds are those of the
+    /// reconciliation, with names in place of envelopes. What comes of it is an [`Event::Planned`].
     ///
     /// # Errors
-    /// As for [`start_sync`](Self::start_sync), or the log is already being reconciled with this
-    /// peer.
+    /// As [`start_sync`](Self::start_sync); or a reconciliation of the two runs already.
     pub fn start_plan(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         if self.exchanges.contains_key(&(log, with)) {
             return Err(LogsError::Peer(Refusal::ExchangesFull));
@@ -106,16 +104,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Restricts a running reconciliation to sending `author`'s envelopes. A holder accepts only a
-    /// member's own envelopes from that member.
+    /// A member's reconciliation sends what that account wrote: a holder takes nothing else from a member.
     pub fn send_only(&mut self, log: LogId, with: Did, author: Did) {
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             exchange.sends_only = Some(author);
         }
     }
 
-    /// The number of this node's envelopes that await a number from the host, including staged
-    /// ones. The store is read only on the first call.
+    /// Envelopes of this node's own that wait for the host's number, with what is staged. The store is read
+    /// once, however many come.
     ///
     /// # Errors
     /// The store fails.
@@ -126,8 +123,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.outbox(log)?.len())
     }
 
-    /// The IDs in a log's outbox, loaded on first use. Call this before staging a change to the
-    /// outbox, because the store does not show staged changes.
+    /// The names of what waits, in memory from here on. Asked for before a change of it is staged: the store does not
+    /// show that yet.
     fn outbox(&mut self, log: &LogId) -> Closing<&mut BTreeSet<EnvelopeId>, S> {
         if !self.outboxes.contains_key(log) {
             let rows = self.store.rows(&outbox_key(log, None));
@@ -138,14 +135,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.outboxes.entry(*log).or_default())
     }
 
-    /// Removes an envelope from the outbox, once it has a number or can never get one.
+    /// An envelope waits no more: it has a number, or none is to be had.
     fn put_away(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<(), S> {
         self.outbox(log)?.remove(id);
         self.stage.row(outbox_key(log, Some(id)), None);
         Ok(())
     }
 
-    /// Which node assigns the numbers of this node's copy of the log.
+    /// Whose numbers a log has here.
     ///
     /// # Errors
     /// The store fails.
@@ -153,7 +150,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.book(log)?.numbering)
     }
 
-    /// The number that the next envelope will get. It is above all stored numbers.
+    /// The number that the next envelope has: above all that are held.
     ///
     /// # Errors
     /// The store fails.
@@ -161,12 +158,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.book(log)?.next_seq)
     }
 
-    /// The number of running reconciliations that this node initiated.
+    /// Reconciliations that this node drives now.
     pub fn syncing(&self) -> usize {
         self.exchanges.len()
     }
 
-    /// Whether the log is being reconciled with the peer.
+    /// Whether a reconciliation of the log runs with the peer.
     pub fn is_syncing(&self, log: &LogId, with: &Did) -> bool {
         self.exchanges.contains_key(&(*log, *with))
     }
@@ -185,8 +182,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.exchanges.values().filter_map(due).min()
     }
 
-    /// Aborts each reconciliation whose idle timeout has expired, or whose clock has moved back by
-    /// as much.
+    /// Time has come to `now_ms`: a reconciliation whose peer is silent for too long is given up, and so is one that
+    /// the clock was set back under by as much.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         let due: Vec<_> = self.exchanges.keys().copied().collect();
         for (log, with) in due {
@@ -205,7 +202,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Adds one of this node's envelopes to the outbox, to await a number from the host.
+    /// An envelope of this node's own waits for the host's number.
     pub(super) fn put_out(
         &mut self,
         log: LogId,
@@ -215,7 +212,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Closing<(), S> {
         self.outbox(&log)?.insert(id);
-        // The outbox is sent in write order, so timestamps must strictly increase.
+        // What waits is sent in the order it was written.
         self.put_out_ms = now_ms.max(self.put_out_ms.saturating_add(1));
         let row = [&self.put_out_ms.to_be_bytes()[..], envelope].concat();
         self.stage.row(outbox_key(&log, Some(&id)), Some(row));
@@ -225,11 +222,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Numbers the outbox locally, in write order, after this node has taken over a log's numbering
-    /// from its former host. Envelopes that the rules no longer accept are refused.
-    ///
-    /// Stages at most one transaction's worth, and returns whether more remain. It reads only
-    /// durable rows, so flush first.
+    /// Numbers here what waits for the number of a host that is asked no more, in the order it was written; of a log that
+    /// this node numbers. What its rules take no more is refused. As much as a transaction takes; says whether there is
+    /// more. Reads what is durable, so a flush comes before.
     ///
     /// # Errors
     /// The store fails.
@@ -270,7 +265,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(false)
     }
 
-    /// Refuses the outbox envelopes that were written before `before_ms`.
+    /// Refuses what was written before an instant and still waits for a number.
     ///
     /// # Errors
     /// The store fails.
@@ -286,7 +281,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// The durable outbox in write order, as (timestamp, ID, envelope).
+    /// What is durable of what waits: when it was written, its name, itself.
     fn waiting_in_order(&mut self, log: &LogId) -> Closing<Vec<(u64, EnvelopeId, Vec<u8>)>, S> {
         let rows = self.store.rows(&outbox_key(log, None));
         let rows = rows.map_err(LogsError::Store)?.into_iter();
@@ -399,7 +394,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 Err(Failure::Refused(refusal)) if is_evicted(refusal.code()) => {
                     self.put_away(&log, &id)?;
                 }
-                // Ignore an invalid number; the envelope stays in the outbox.
+                // A number that cannot be is none: it waits on.
                 Err(Failure::Refused(refusal)) => unnumbered = Some(refusal.code()),
                 Err(failed) => return Err(failed),
             }
@@ -435,7 +430,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         code: &str,
         now_ms: u64,
     ) -> Result<(), S> {
-        // After a transient refusal, the envelope stays in the outbox for the next attempt.
+        // What is refused for a reason that passes waits for the next time.
         if let frame::Refused::Envelope(id) = what
             && !is_passing(code)
             && self.book(&log)?.numbering == Numbering::Of(from)
@@ -470,7 +465,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Processes the peer's answer. Everything received before it must already be durable.
+    /// The peer's answer, after all that came before it is durable.
     pub(super) fn advance(
         &mut self,
         with: Did,
@@ -479,7 +474,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Closing<(), S> {
         if let Some((initiator, set)) = self.opened(log, with) {
-            // An invalid answer ends the exchange and is recorded in its report.
+            // A refusal of the answer is the exchange's end, and stands in its report.
             let _ = initiator.handle_answer(set, payload, now_ms);
         }
         self.say_due(log, with, now_ms)?;
@@ -487,7 +482,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Sends the outbox of each new exchange, and opens those whose outbox is fully answered.
+    /// Sends what is in the outbox, and opens the exchanges whose peer has answered all of it.
     pub(super) fn open_exchanges(&mut self, now_ms: u64) -> Closing<(), S> {
         self.skip_vanished(now_ms)?;
         let unread = |(key, exchange): (&(LogId, Did), &Exchange)| {
@@ -525,8 +520,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Records that an envelope was evicted before its frame was sent, so the peer will not answer
-    /// it.
+    /// An envelope was evicted before its frame left, so the peer will not answer for it.
     pub(super) fn note_vanished(&mut self, log: LogId, with: Did, id: EnvelopeId) {
         let evicts = self.differences.contains_key(&(log, with));
         if let Some(exchange) = self.exchanges.get_mut(&(log, with))
@@ -591,7 +585,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.exchanges.get_mut(&(log, with))?.opened.as_mut()
     }
 
-    /// Processes the list of envelopes that the peer would push, during a dry run.
+    /// Envelopes that the peer of a plan would push.
     pub(super) fn handle_named(
         &mut self,
         from: Did,
@@ -632,8 +626,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Counts an item that a dry run would send. The peer never gets it, so it is marked as refused
-    /// to stop it from keeping a range open.
+    /// An item that a reconciliation would send. The peer does not have it, so it keeps no range open, as one that the
+    /// peer refused.
     fn plan_send(&mut self, log: LogId, with: Did, id: EnvelopeId, now_ms: u64) -> Closing<(), S> {
         let entry = self.entry_of(&log, &id)?;
         let Some(exchange) = self.exchanges.get_mut(&(log, with)) else {
@@ -647,7 +641,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Moves the initiator's pending output to the peer's send queue.
+    /// Owes the peer what the exchange wants said.
     fn say_due(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         let mut sends = Vec::new();
         while let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
@@ -754,13 +748,13 @@ impl Exchange {
     }
 }
 
-/// Copies an index into an in-memory set, which the exchange can modify.
+/// What an index holds, in memory: it changes as the exchange goes on.
 fn set_of<I: Storage>(mut index: I) -> std::result::Result<ItemSet, LogsError<I::Error>> {
     let count = index.position(TOP).map_err(LogsError::Store)?;
     let mut set = ItemSet::new();
     let mut add = |records: &[Record]| {
         for record in records {
-            // No index has an item at the reserved top number.
+            // No index has an item at the top.
             let _ = set.insert(Item::from_record(record));
         }
     };

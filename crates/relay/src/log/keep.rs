@@ -1,4 +1,4 @@
-//! Storing envelopes: assigns numbers, evicts to make room, and updates the log's metadata.
+//! Keeping: an envelope is numbered, room is made for it, and the accounts follow.
 
 use super::book::{Book, HANDED_ON_SLOT, Numbering, check_evicted, is_few};
 use super::bounds::{EVICTED_PER_CALL, NUMBER_MAX, OLDEST_PAGE, OLDEST_PAGES_PER_CALL};
@@ -14,20 +14,19 @@ use overlane_core::Did;
 use overlane_recon::bounds::TOP;
 use std::collections::VecDeque;
 
-/// A placeholder author with no entries and no share. Making room for it evicts the oldest entry of
-/// the largest user.
+/// Who brings nothing, and has no share: for it the oldest of whoever has most makes room.
 const NOBODY: Did = Did([0; 20]);
 
-/// The most cached pages. A few suffice, because evictions alternate between a few authors.
+/// Pages of a log that are kept at a time: evictions alternate between those of few authors.
 const PAGES_KEPT: usize = 8;
 
-/// Pages of one log's entries, each with the number that it was read from. The cache lasts for one
-/// call, during which nothing is committed.
+/// Entries of one log that were read in this call, each page with the number that it was read from. Nothing is committed
+/// meanwhile.
 #[derive(Debug, Default)]
 struct Pages(VecDeque<(u64, Vec<Entry>)>);
 
 impl Pages {
-    /// The cached entries from `from` on, or `None` if no page covers that number.
+    /// The entries from this number on, as far as they were read; none where they were not.
     fn at(&self, from: u64) -> Option<&[Entry]> {
         let covers = |page: &&(u64, Vec<Entry>)| {
             let last = page.1.last();
@@ -46,8 +45,8 @@ impl Pages {
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// Stages an envelope that the log's rules accepted, unless it is already present. Returns its
-    /// number.
+    /// Stages an envelope that its log's rules took, and gives its number: the one it has, or a new
+    /// one.
     pub(super) fn accept(
         &mut self,
         log: LogId,
@@ -162,10 +161,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Moves an envelope to the new number that the host gave it.
+    /// The host numbered an envelope anew.
     pub(super) fn renumber(&mut self, log: &LogId, old: u64, seq: u64) -> Result<u64, S> {
         self.check_free(log, seq)?;
-        // A staged envelope keeps its first number until it is durable.
+        // One that is staged keeps the number it was given first until it is durable.
         let Some(entry) = self.store.entry(log, old).map_err(LogsError::Store)? else {
             return Ok(old);
         };
@@ -229,9 +228,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Evicts a batch of envelopes from a log that exceeds its retention limits, starting with the
-    /// oldest of the largest user. Returns whether more may remain. Logs with fair eviction are
-    /// skipped: they are small, and evict as mail arrives.
+    /// Lets go of what a log has more than is kept of it by now, a few in a call: of the oldest of whoever has most. Says
+    /// whether there is more. A log that makes room fairly is small, and makes it as mail comes.
     ///
     /// # Errors
     /// The store fails.
@@ -255,8 +253,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(true)
     }
 
-    /// Finds the entry to evict for `author`: the oldest of the author that [`Book::makes_room`]
-    /// chooses. `pages` caches store reads for later searches in the same call.
+    /// The oldest entry of whoever makes room for an author ([`Book::makes_room`]). What is read of the store for that stays
+    /// in `pages` for the next in the same call.
     fn oldest_of_share(
         &mut self,
         log: &LogId,
@@ -297,11 +295,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 return Ok(found);
             }
         }
-        // A retry resumes the search from here.
+        // It goes on from there when it is tried again.
         Err(Refusal::Busy.into())
     }
 
-    /// The entry with the lowest number, taking staged changes into account.
+    /// The entry of the lowest number, what is staged with it.
     pub(super) fn oldest(&mut self, log: &LogId) -> Closing<Option<Entry>, S> {
         let mut from = self.book(log)?.first_seq;
         loop {
@@ -384,7 +382,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// A log's metadata, loaded from the store if it is not cached.
+    /// The account of a log, from memory or from its rows.
     pub(super) fn book(&mut self, log: &LogId) -> Closing<&mut Book, S> {
         if !self.books.contains_key(log) {
             let book = self.load_book(log)?;

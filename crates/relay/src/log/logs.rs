@@ -1,8 +1,9 @@
-//! The state machine for a node's logs, both hosted and followed.
+//! The logs of one node: those it holds for others, and those it follows.
 //!
-//! [`Logs::handle_frame`] stages changes. [`Logs::flush`] commits them in one transaction, and only
-//! then releases the resulting frames and [`Event`]s. The driver should pass in all available input
-//! before flushing, so that one disk sync covers everything that arrived during the previous one.
+//! Frames come in by [`Logs::handle_frame`] and are staged; [`Logs::flush`] makes what is staged
+//! durable in one transaction, and only then is anything of it owed to a peer or told as an
+//! [`Event`]. Whoever drives this gathers what is there before it flushes: so one flush of the disk
+//! acknowledges all that came while the one before was written.
 
 use super::book::{AUTHOR_ROWS, Book, HANDED_ON_SLOT, HEAD_ROWS, Numbering, is_few};
 use super::bounds::{BOOKS_CACHED, ENVELOPE_MAX_BYTES, EVICTED_PER_CALL};
@@ -26,20 +27,20 @@ pub struct Logs<S: LogStore, R> {
     pub(super) store: S,
     pub(super) rules: R,
     pub(super) books: BTreeMap<LogId, Book>,
-    /// Bytes that each connection slot has added to logs with fair eviction.
+    /// Bytes that each slot brought into logs that make room fairly.
     pub(super) slots: BTreeMap<u32, u64>,
     pub(super) stage: Stage,
     pub(super) peers: BTreeMap<Did, PeerState>,
-    /// The peer that was served last, for round-robin sending.
+    /// Whose turn it is to be given a frame.
     pub(super) turn: Option<Did>,
     pub(super) exchanges: BTreeMap<(LogId, Did), Exchange>,
     pub(super) overflows: BTreeMap<(LogId, Did), Overflow>,
     pub(super) differences: BTreeMap<(LogId, Did), Difference>,
-    /// The IDs of envelopes that await a host's number, for each log whose outbox is loaded.
+    /// What waits for a host's number, by name; of the logs that were asked about.
     pub(super) outboxes: BTreeMap<LogId, BTreeSet<EnvelopeId>>,
     pub(super) events: VecDeque<Event>,
     pub(super) counters: Counters,
-    /// The timestamp of the newest outbox entry.
+    /// When the envelope that waits last was written.
     pub(super) put_out_ms: u64,
     closed: bool,
     #[cfg(feature = "mutants")]
@@ -48,7 +49,7 @@ pub struct Logs<S: LogStore, R> {
 
 pub(super) const SLOT_ROWS: u8 = b'S';
 
-/// The row kinds whose keys start with a log ID.
+/// The kinds of rows whose keys begin with a log's name.
 const LOG_ROWS: [u8; 6] = [
     HEAD_ROWS,
     AUTHOR_ROWS,
@@ -62,10 +63,10 @@ pub(super) type Result<T, S> = std::result::Result<T, Failure<<S as LogStore>::E
 pub(super) type Closing<T, S> = std::result::Result<T, LogsError<<S as LogStore>::Error>>;
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// Opens the logs in `store`.
+    /// The logs that `store` kept.
     ///
     /// # Errors
-    /// The store fails, or its rows cannot be decoded.
+    /// The store fails, or its rows do not read.
     pub fn open(mut store: S, rules: R) -> Closing<Self, S> {
         let rows = store.rows(&[SLOT_ROWS]).map_err(LogsError::Store)?;
         let slot = |(key, value): &(Vec<u8>, Vec<u8>)| {
@@ -94,13 +95,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         })
     }
 
-    /// Injects a deliberate fault, for mutation testing.
+    /// Breaks one rule.
     #[cfg(feature = "mutants")]
     pub fn break_rule(&mut self, mutant: Mutant) {
         self.broken = Some(mutant);
     }
 
-    /// Whether this fault is injected.
+    /// Whether this rule is broken.
     #[cfg(feature = "mutants")]
     pub(crate) fn is_broken(&self, mutant: Mutant) -> bool {
         self.broken == Some(mutant)
@@ -111,27 +112,27 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         false
     }
 
-    /// The rules, for querying or updating.
+    /// The rules, to ask them or to tell them of a change.
     pub fn rules(&mut self) -> &mut R {
         &mut self.rules
     }
 
-    /// The store, for reading.
+    /// The store, to read from.
     pub fn store(&mut self) -> &mut S {
         &mut self.store
     }
 
-    /// Returns the store, so that it can be reopened.
+    /// The store, to open it again.
     pub fn into_store(self) -> S {
         self.store
     }
 
-    /// The counters since the logs were opened.
+    /// What was done so far.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// A log's envelope count and total bytes, including staged changes.
+    /// Envelopes of a log, and their bytes, with what is staged.
     ///
     /// # Errors
     /// The store fails.
@@ -140,8 +141,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok((whole.entries, whole.bytes))
     }
 
-    /// Makes this node follow a log that `host` numbers. Does nothing if the log has any envelopes
-    /// or has evicted any, because readers have already seen their numbers.
+    /// Makes this node follow a log whose numbers are `host`'s. Only while it holds nothing of it and has
+    /// evicted nothing: readers have seen the numbers of evicted envelopes.
     ///
     /// # Errors
     /// The store fails.
@@ -154,9 +155,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Makes this node assign the log's numbers from now on. Stored envelopes keep theirs. Use it
-    /// when this node becomes a host, or when the host has renumbered the log. The log is then
-    /// reconciled in the shared sequence space.
+    /// Numbers a log at this node from here on: what is held keeps the numbers it has. For one that
+    /// becomes a host, and for a log whose host numbered anew; it is then reconciled in the space all
+    /// holders share.
     ///
     /// # Errors
     /// The store fails.
@@ -166,7 +167,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Deletes the metadata and outbox of a log that has no envelopes left.
+    /// Forgets the account of a log that nothing is held of any more, and what waits in it for a
+    /// number.
     ///
     /// # Errors
     /// The store fails.
@@ -186,15 +188,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Whether the staged batch is full, and should be flushed before more input.
+    /// Whether what waits should be flushed before more is handed in.
     pub fn is_full(&self) -> bool {
         self.stage.is_full()
     }
 
-    /// Processes a peer's frame. Its outputs are released by the next [`flush`](Self::flush).
+    /// A frame of a peer arrived. What comes of it leaves after the next [`flush`](Self::flush).
     ///
     /// # Errors
-    /// The store fails, or the bytes are not a valid frame. Other refusals are sent to the peer.
+    /// The store fails, or the peer's bytes are no frame; what else is refused, the peer is told.
     pub fn handle_frame(&mut self, peer: Peer, bytes: &[u8], now_ms: u64) -> Closing<(), S> {
         if self.closed {
             return Err(LogsError::Closed);
@@ -220,8 +222,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Adds one of this node's own envelopes. In a followed log, it waits in the outbox for the
-    /// host's number.
+    /// Adds an envelope of this node's own. In a log it follows, it waits for the host's number.
     ///
     /// # Errors
     /// It is refused, or the store fails.
@@ -239,7 +240,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Stages an envelope that the caller has already validated.
+    /// Stages an envelope that the caller judged itself.
     pub(crate) fn keep(
         &mut self,
         log: LogId,
@@ -263,7 +264,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         &self.stage.events
     }
 
-    /// The entries that the next transaction evicts, and whether each one expired.
+    /// What the next transaction lets go of, and whether because its time is over.
     pub(crate) fn leaving(&self) -> impl Iterator<Item = (LogId, Entry, bool)> {
         self.stage.events.iter().filter_map(|event| match event {
             Event::LetGo {
@@ -275,7 +276,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         })
     }
 
-    /// Deletes an envelope, and returns whether it was present.
+    /// Lets go of an envelope. Says whether it was held.
     ///
     /// # Errors
     /// The store fails.
@@ -290,7 +291,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// An envelope's metadata, staged or durable.
+    /// What is known of an envelope, staged or durable.
     ///
     /// # Errors
     /// The store fails.
@@ -304,18 +305,19 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Writes or deletes a caller-defined row in the next transaction. `key` must start with a byte
-    /// above 0x7f; lower ones are reserved for the logs.
+    /// Keeps a row of the caller's with the next transaction; `key` begins with a byte above 0x7f,
+    /// those below are the logs' own.
     pub fn put_row(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
         debug_assert!(key.first().is_some_and(|it| *it > 0x7f));
         self.stage.row(key, value);
     }
 
-    /// Commits all staged changes in one transaction, releases the outputs that depend on them,
-    /// then answers pending requests.
+    /// Makes all that is staged durable, in one transaction, then answers what was asked. Nothing that
+    /// came of it left before.
     ///
     /// # Errors
-    /// The store failed. No dependent output was released, and the logs must be reopened.
+    /// The store failed: nothing of it was told, and nothing more is done until the logs are opened
+    /// again.
     pub fn flush(&mut self, now_ms: u64) -> Closing<(), S> {
         if self.closed {
             return Err(LogsError::Closed);
@@ -330,12 +332,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         answered.map_err(|error| self.close(error))
     }
 
-    /// Returns the next event. Call it until it returns `None`.
+    /// What happened, until there is nothing.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
-    /// Evicts a batch of a log's expired envelopes, and returns whether more may remain.
+    /// Lets go of envelopes of a log whose time is over: a few in a call. Says whether there may be
+    /// more.
     ///
     /// # Errors
     /// The store fails.
@@ -399,8 +402,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let judged = match self.rules.judge(&log, envelope, &peer.account, now_ms) {
             Ok(judged) => judged,
-            // Report an envelope that arrived earlier as evicted, so its author does not think it
-            // was too late.
+            // Its author must not be told that an envelope which did arrive came too late.
             Err(_) if self.is_evicted(&log, &self.rules.name(envelope))? => {
                 return Err(Refusal::evicted(&log).into());
             }
@@ -446,7 +448,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             Numbering::Own if self.is_evicted(&log, &judged.id)? => {
                 return Err(Refusal::evicted(&log).into());
             }
-            // Skip the floor check: the envelope is new, whatever date the clock gave it.
+            // No floor applies: it was written just now, whatever the clock says.
             Numbering::Own => {
                 self.insert(log, judged, &envelope, Place::Next, own.slot, now_ms)?;
             }
@@ -491,7 +493,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         error
     }
 
-    /// The subject of a refusal of this frame, or `None` if such frames get no refusal.
+    /// What a refusal of this frame is about; none for one that is not refused.
     fn subject(&self, frame: &Frame<'_>) -> Option<Refused> {
         match frame {
             Frame::Send { envelope, .. } => Some(Refused::Envelope(self.rules.name(envelope))),

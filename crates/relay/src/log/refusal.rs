@@ -1,23 +1,22 @@
-//! The reasons for which a log refuses a request.
+//! Why a log does not do what it was asked.
 
 use super::bounds::{EXCHANGE_ITEMS_MAX, NUMBER_MAX, PEERS_MAX, SHARELESS_MAX};
 use super::id::{EnvelopeId, LogId};
 use overlane_core::wire::cbor::CborError;
 use overlane_core::{Coded, Did, Fault};
 
-/// Why a log refused a request. The peer receives the code, and the session remains usable.
+/// Why a log does not do what it was asked. The peer is told the code; the session lives on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The frame cannot be decoded.
+    /// Not a frame.
     #[error("malformed log frame: {0}")]
     Malformed(#[from] CborError),
-    /// The log does not exist here, or the peer has no access. The two cases are deliberately
-    /// indistinguishable.
+    /// This node does not keep the log, or not for this peer. It does not say which.
     #[error("log {log} does not exist here or is not accessible to {peer}")]
     NotHere {
         /// The log.
         log: LogId,
-        /// The requesting peer.
+        /// Who asked.
         peer: Did,
     },
     /// The log's own rules refuse the envelope.
@@ -25,26 +24,26 @@ pub enum Refusal {
     Rules {
         /// The stable code.
         code: &'static str,
-        /// The human-readable reason.
+        /// The reason in words.
         reason: String,
         /// Whose fault it is.
         fault: Fault,
     },
-    /// A member sent another author's envelope.
+    /// A member brought what another wrote.
     #[error("envelope {id} was written by {author}; members may send only their own")]
     NotItsAuthor {
         /// The envelope.
         id: EnvelopeId,
-        /// Its author.
+        /// Who wrote it.
         author: Did,
     },
-    /// The envelope has expired, or its date is outside the range that the log accepts.
+    /// The envelope is over already, or as old as what was let go of.
     #[error("the envelope is outside the retention period of log {log}")]
     TooOld {
         /// The log.
         log: LogId,
     },
-    /// The log is full, and the author has used its share.
+    /// The log is full, and the author has its share of it.
     #[error("log {log} is full and {author} has used its share")]
     ShareFull {
         /// The log.
@@ -52,15 +51,15 @@ pub enum Refusal {
         /// The author.
         author: Did,
     },
-    /// The storage quota of the connection slot, or of all slots together, is used up.
+    /// The author's or the slot's share of what this node keeps is used up.
     #[error("storage quota of slot {slot} exceeded (limit {bound_bytes} bytes)")]
     SlotFull {
         /// The slot.
         slot: u32,
-        /// The quota, in bytes.
+        /// Its bound.
         bound_bytes: u64,
     },
-    /// The number already belongs to another envelope here.
+    /// A number that another envelope has here.
     #[error(
         "number {seq} of log {log} already belongs to another envelope; the host has renumbered the log"
     )]
@@ -70,7 +69,7 @@ pub enum Refusal {
         /// The number.
         seq: u64,
     },
-    /// The number is higher than an honest host would ever reach.
+    /// A number that no honest host comes to.
     #[error("number {seq} of log {log} is too high (limit {NUMBER_MAX})")]
     NumberTooHigh {
         /// The log.
@@ -78,33 +77,33 @@ pub enum Refusal {
         /// The number.
         seq: u64,
     },
-    /// The log has reached its limit on authors without a share of their own.
+    /// As many authors as may be have no share of their own in the log.
     #[error("log {log} has too many authors who are no longer members (limit {SHARELESS_MAX})")]
     AuthorsFull {
         /// The log.
         log: LogId,
     },
-    /// An unsolicited envelope or answer.
+    /// An envelope that was not asked for.
     #[error("unsolicited envelopes for log {log}")]
     NotAsked {
         /// The log.
         log: LogId,
     },
-    /// The peer exceeded its rate limit.
+    /// The peer's allowance is used up.
     #[error("rate limit for {of} exceeded: retry in {retry_ms} ms")]
     Exhausted {
-        /// The limit that was exceeded.
+        /// Which allowance.
         of: &'static str,
-        /// Milliseconds until the peer may retry.
+        /// When it may ask again.
         retry_ms: u64,
     },
-    /// The peer's previous requests or their replies are still queued.
+    /// The peer did not take yet what it asked for before.
     #[error("the peer must read {owed} queued frames before its next request")]
     Unread {
-        /// The number of queued frames.
+        /// How many.
         owed: usize,
     },
-    /// The current write batch is full.
+    /// More waits for the next transaction than it takes.
     #[error("the log's write batch is full: retry shortly")]
     Busy,
     /// Too many peers at once.
@@ -113,28 +112,28 @@ pub enum Refusal {
     /// Too many reconciliations at once.
     #[error("too many concurrent log syncs")]
     ExchangesFull,
-    /// The log's index is too large to load into memory.
+    /// A log too large to be taken into memory.
     #[error(
         "log {log} is too large to sync from this node: {items} items (limit {EXCHANGE_ITEMS_MAX})"
     )]
     TooLarge {
         /// The log.
         log: LogId,
-        /// Its number of items.
+        /// Its items.
         items: u64,
     },
-    /// The RECON payload is invalid.
+    /// The RECON payload is refused.
     #[error("RECON payload: {reason}")]
     Recon {
-        /// The payload's error code.
+        /// The payload's own code.
         code: &'static str,
-        /// The human-readable reason.
+        /// The reason in words.
         reason: String,
     },
 }
 
 impl Refusal {
-    /// Milliseconds to wait before retrying. Zero means that an unchanged retry will fail too.
+    /// When to try again, in milliseconds; zero where trying again as it is helps nothing.
     pub fn retry_ms(&self) -> u64 {
         match self {
             Self::Exhausted { retry_ms, .. } => *retry_ms,
@@ -146,7 +145,7 @@ impl Refusal {
     }
 }
 
-/// Whether the code is transient, so that an unchanged retry may succeed shortly.
+/// Whether a peer that refused something with this code may take it a little later, as it is.
 pub fn is_passing(code: &str) -> bool {
     matches!(
         code,
@@ -154,8 +153,7 @@ pub fn is_passing(code: &str) -> bool {
     )
 }
 
-/// Whether the code means that the host has renumbered its log, or assigned an implausibly high
-/// number.
+/// Whether something was refused with this code because its host numbers anew what had other numbers, or as nobody does.
 pub fn is_numbered_anew(code: &str) -> bool {
     matches!(code, "log/number_taken" | "log/number_too_high")
 }
@@ -196,9 +194,9 @@ impl Coded for Refusal {
     }
 }
 
-/// Refusals by a log's rules.
+/// What the rules say no with.
 impl Refusal {
-    /// Wraps the error with which the rules rejected an envelope.
+    /// The rules refuse an envelope because of `error`.
     pub fn rules(error: &(impl Coded + std::fmt::Display)) -> Self {
         Self::Rules {
             code: error.code(),

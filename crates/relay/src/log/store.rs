@@ -1,73 +1,69 @@
-//! The storage interface for logs.
+//! What keeps the envelopes.
 //!
-//! A store must guarantee that:
-//!
-//! - A commit is atomic, and durable when it returns.
-//! - Reads see committed data only.
-//! - The index works without reading envelopes, and only a directory of it is kept in memory as the
-//!   log grows.
+//! Laws asked of a store: a commit is durable when it returns, whole or not at all; reads see what was
+//! committed and nothing else; the index answers without reading an envelope, and its memory does not
+//! grow with the log by more than a directory of it.
 
 use super::id::{EnvelopeId, LogId};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use overlane_recon::Storage;
 
-/// An envelope's metadata.
+/// All that is known of an envelope but its bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
-    /// Its number in the log. Never zero or `u64::MAX`.
+    /// Its number in the log: never zero, never the top.
     pub seq: u64,
-    /// Its ID.
+    /// Its name.
     pub id: EnvelopeId,
-    /// Its author.
+    /// Who wrote it.
     pub author: Did,
-    /// The connection slot that it arrived on.
+    /// The connection slot that brought it.
     pub slot: u32,
-    /// Its arrival time, by this node's clock.
+    /// When it came, by this node's clock.
     pub stored_ms: u64,
-    /// The time after which it expires.
+    /// The last instant at which it is kept.
     pub expires_ms: u64,
-    /// Its size in bytes.
+    /// Bytes of the envelope.
     pub bytes: u32,
 }
 
 /// One change of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// Adds an envelope. Its number and ID are both unused in the log.
+    /// An envelope comes in. Neither its number nor its name is taken in the log.
     Append {
         /// The log.
         log: LogId,
-        /// Its metadata.
+        /// What is known of it.
         entry: Entry,
         /// Its bytes.
         envelope: Vec<u8>,
     },
-    /// Deletes an envelope.
+    /// An envelope goes.
     Remove {
         /// The log.
         log: LogId,
         /// Its number.
         seq: u64,
-        /// Its ID.
+        /// Its name.
         id: EnvelopeId,
     },
-    /// Writes or deletes a small metadata row.
+    /// A small row of this node's own accounts takes a value, or goes.
     Row {
-        /// Its key.
+        /// Its name.
         key: Vec<u8>,
-        /// Its new value, or `None` to delete it.
+        /// Its value.
         value: Option<Vec<u8>>,
     },
 }
 
-/// A metadata row's key and value.
+/// A row: its name and its value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// Stores envelopes by log and number, indexes for reconciliation, and metadata rows. Every call
-/// blocks.
+/// Envelopes by log and number, an index for reconciling, and rows. Every call blocks.
 pub trait LogStore {
-    /// The store's error type.
+    /// Why it failed.
     type Error: std::error::Error + 'static;
 
     /// The index of a log in one order.
@@ -75,15 +71,14 @@ pub trait LogStore {
     where
         Self: 's;
 
-    /// The committed index of a log, ordered by number. It is empty if the log has no envelopes.
+    /// The index of a log as it is committed, in the order of its numbers; an empty one of a log that has nothing.
     ///
     /// # Errors
     /// It cannot be read.
     fn index(&mut self, log: &LogId) -> Result<Self::Index<'_>, Self::Error>;
 
-    /// The committed index ordered by ID, with each item at its
-    /// [`shared_place`](super::shared_place). This order is the same at all holders, however they
-    /// number the log.
+    /// The same in the order of the names, each at its [`shared_place`](super::shared_place): the space that all holders
+    /// of a log share, whatever its numbers at each.
     ///
     /// # Errors
     /// It cannot be read.
@@ -95,13 +90,13 @@ pub trait LogStore {
     /// It cannot be read.
     fn seq_of(&mut self, log: &LogId, id: &EnvelopeId) -> Result<Option<u64>, Self::Error>;
 
-    /// The metadata of the envelope with this number.
+    /// What is known of the envelope of this number.
     ///
     /// # Errors
     /// It cannot be read.
     fn entry(&mut self, log: &LogId, seq: u64) -> Result<Option<Entry>, Self::Error>;
 
-    /// The bytes of the envelope with this number.
+    /// The bytes of the envelope of this number.
     ///
     /// # Errors
     /// It cannot be read.
@@ -113,17 +108,17 @@ pub trait LogStore {
     /// They cannot be read.
     fn entries(&mut self, log: &LogId, from: u64, most: usize) -> Result<Vec<Entry>, Self::Error>;
 
-    /// All rows whose key starts with `prefix`, ascending.
+    /// Every row whose name begins so, ascending.
     ///
     /// # Errors
     /// They cannot be read.
     fn rows(&mut self, prefix: &[u8]) -> Result<Vec<Row>, Self::Error>;
 
-    /// Applies the changes in order, atomically and durably.
+    /// Makes all of these changes durable, in this order, or none of them.
     ///
     /// # Errors
-    /// It is unknown whether the changes are durable. The store refuses further use until it is
-    /// reopened.
+    /// It is not known whether they are durable, and the store takes nothing more until it is opened
+    /// again.
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), Self::Error>;
 
     /// Does one step of background work, such as verifying or compacting, and says whether more is
@@ -136,8 +131,7 @@ pub trait LogStore {
     }
 }
 
-/// Encoded as `[id, author, slot, stored_ms, expires_ms, bytes]`. The number is part of the row's
-/// key instead.
+/// All but the number, which is the entry's place: `[id, author, slot, stored_ms, expires_ms, bytes]`.
 impl Encode for Entry {
     fn encode(&self, writer: &mut Writer) {
         writer
