@@ -1,7 +1,7 @@
-//! Serves the pages of `web/` on this machine: `scripts/wasm serve`.
+//! Serves the pages in `web/` on this machine: `scripts/wasm serve`.
 //!
-//! The first argument is the port (0 for any), `PAGES` the folder of what `scripts/wasm build` made.
-//! It prints its address, and serves until it is stopped.
+//! The first argument is the port (0 for any). `PAGES` is the output directory of
+//! `scripts/wasm build`. The server prints its address and runs until it is stopped.
 
 #[cfg(target_family = "wasm")]
 fn main() {}
@@ -19,20 +19,20 @@ mod native {
     use std::time::Duration;
     use std::{env, fs, io, thread};
 
-    /// A request line is not longer than this.
+    /// The most bytes read from a request.
     const LINE_BYTES_MAX: u64 = 4_096;
 
     pub(super) fn main() -> io::Result<()> {
         let port = env::args().nth(1).and_then(|port| port.parse().ok());
         let listener = TcpListener::bind(("127.0.0.1", port.unwrap_or(7_480)))?;
-        // `localhost` is a place where browsers allow locks and storage without a certificate.
+        // Browsers treat `localhost` as a secure context, so locks and storage work without TLS.
         println!("http://localhost:{}/", listener.local_addr()?.port());
         let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("web");
         let pages =
             env::var_os("PAGES").map_or_else(|| PathBuf::from("target/wasm/pages"), PathBuf::from);
         for stream in listener.incoming() {
             let (web, pages) = (web.clone(), pages.clone());
-            // A browser that goes away in the middle of an answer is no reason to stop.
+            // An error on one connection must not stop the server.
             thread::spawn(move || stream.and_then(|stream| answer(stream, &web, &pages)));
         }
         Ok(())
@@ -43,7 +43,7 @@ mod native {
         let mut line = String::new();
         let mut request = BufReader::new(io::Read::take(stream.try_clone()?, LINE_BYTES_MAX));
         request.read_line(&mut line)?;
-        // The rest of the request says nothing that matters here.
+        // Skip the headers.
         let mut header = String::new();
         while request.read_line(&mut header)? > 2 {
             header.clear();
@@ -65,7 +65,7 @@ mod native {
         stream.write_all(&body)
     }
 
-    /// A page's file and what kind of thing it is. Names have no folders but `pages`.
+    /// Maps a request path to its content type and file. `pages` is the only subdirectory allowed.
     fn file(asked: &str, web: &Path, pages: &Path) -> Option<(&'static str, PathBuf)> {
         let (folder, name) = match asked.split_once('/') {
             None => (web, asked),

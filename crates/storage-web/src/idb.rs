@@ -1,7 +1,8 @@
-//! IndexedDB as futures.
+//! An async wrapper around IndexedDB.
 //!
-//! Law (release): a change is reported only on its transaction's `complete`, and only of a transaction
-//! whose own `durability` reads `strict`: an engine that does not know the option ignores it in silence.
+//! Invariant: a write succeeds only on its transaction's `complete` event, and only if the
+//! transaction's `durability` attribute reads `strict`. That check is needed because browsers that
+//! lack the option silently ignore it.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -21,21 +22,21 @@ use crate::rows::{Key, Row};
 /// The one object store of a database.
 const OBJECT_STORE: &str = "records";
 
-/// The largest number that a key holds exactly.
+/// The largest integer that a JavaScript number represents exactly.
 const NUMBER_MAX: f64 = 9_007_199_254_740_991.0;
 
-/// Why nothing of an open store may be believed any more, once there is a reason.
+/// A shared poison flag: once a cause is set, the open store refuses all further use.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Health(Rc<RefCell<Option<String>>>);
 
 impl Health {
-    /// The first reason stays.
+    /// Poisons the store. The first cause is kept.
     pub(crate) fn fail(&self, cause: String) {
         self.0.borrow_mut().get_or_insert(cause);
     }
 
     /// # Errors
-    /// [`StoreError::Poisoned`] once it failed.
+    /// [`StoreError::Poisoned`] if the store has failed.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         match &*self.0.borrow() {
             Some(cause) => Err(StoreError::Poisoned {
@@ -51,13 +52,12 @@ impl Health {
 pub(crate) struct Idb {
     path: String,
     database: Database,
-    // Called by the database, while it is open.
+    // Keeps the database's `close` handler alive while it is open.
     _on_close: Closure<dyn FnMut(Event)>,
 }
 
 impl Idb {
-    /// Opens the database of this name at this version, and fills a new one's object store with
-    /// `rows`.
+    /// Opens a database at this version. A new database is initialised with `rows`.
     pub(crate) async fn open(
         path: &str,
         version: u32,
@@ -134,7 +134,7 @@ impl Idb {
         Ok(rows.collect())
     }
 
-    /// Lets `read` make requests in one read-only transaction.
+    /// Runs `read` in one read-only transaction.
     pub(crate) async fn read<T>(
         &self,
         read: impl AsyncFnOnce(&IdbObjectStore) -> Result<T, JsValue>,
@@ -161,7 +161,7 @@ impl Idb {
         }
     }
 
-    /// Lets `change` put and delete in one strict transaction, and ends when that is complete.
+    /// Runs `change` in one strict transaction, and waits for it to complete.
     pub(crate) async fn change<T>(
         &self,
         change: impl AsyncFnOnce(&IdbObjectStore) -> Result<T, JsValue>,
@@ -177,7 +177,7 @@ impl Idb {
             Ok(_) => Transaction::commit(&transaction),
             Err(_) => transaction.abort(),
         };
-        // A transaction that is over already says why in its event.
+        // If the transaction has already ended, its event reports why.
         drop(ended);
         match (JsFuture::from(done).await, changed) {
             (Ok(_), Ok(changed)) => Ok(changed),
@@ -190,7 +190,7 @@ impl Idb {
         }
     }
 
-    /// Whether the engine takes a strict transaction for what it is.
+    /// Checks that the browser honours strict durability.
     pub(crate) async fn check_strict(&self) -> Result<(), StoreError> {
         self.change(async |_| Ok(())).await
     }
@@ -204,7 +204,7 @@ impl Idb {
             .map_err(failed)?;
         let transaction: Transaction = transaction.unchecked_into();
         if transaction.durability().as_deref() != Some("strict") {
-            // Nothing was put into it.
+            // The transaction is empty, so a failure to abort it is harmless.
             drop(transaction.abort());
             return Err(StoreError::NotStrict {
                 path: self.path.clone(),
@@ -232,13 +232,13 @@ impl Idb {
 impl Drop for Idb {
     fn drop(&mut self) {
         self.database.set_onclose(None);
-        // What is under way is completed first.
+        // The browser completes pending transactions before closing.
         self.database.close();
     }
 }
 
-/// A new database gets its object store and its first rows. A throw in here aborts the upgrade, and
-/// opening fails with it.
+/// Creates a new database's object store and initial rows. An error here aborts the upgrade, so
+/// opening fails.
 fn fill(event: &IdbVersionChangeEvent, rows: &[(JsValue, JsValue)]) -> Result<(), JsValue> {
     let request = event.target().ok_or("an event of no request")?;
     let request: IdbOpenDbRequest = request.unchecked_into();
@@ -252,7 +252,7 @@ fn fill(event: &IdbVersionChangeEvent, rows: &[(JsValue, JsValue)]) -> Result<()
     Ok(())
 }
 
-/// Why a database did not open.
+/// Converts a failed open request to an error.
 fn not_opened(path: &str, request: &IdbOpenDbRequest, event: &JsValue) -> StoreError {
     let path = path.to_owned();
     let kind = event.dyn_ref().map(Event::type_).unwrap_or_default();
@@ -280,7 +280,7 @@ fn not_opened(path: &str, request: &IdbOpenDbRequest, event: &JsValue) -> StoreE
     }
 }
 
-/// Once it is no longer blocked, the request would open the database for nobody.
+/// Abandons a blocked open request. If it succeeds later, closes the unused connection at once.
 fn give_up(request: &IdbOpenDbRequest) {
     let close = Closure::once_into_js(|event: Event| {
         if let Some(request) = event.target() {
@@ -294,7 +294,7 @@ fn give_up(request: &IdbOpenDbRequest) {
     request.set_onupgradeneeded(None);
 }
 
-/// What a request came to.
+/// Waits for a request's result.
 pub(crate) async fn answer(request: &IdbRequest) -> Result<JsValue, JsValue> {
     let answered = Promise::new(&mut |resolve, reject| {
         request.set_onsuccess(Some(&resolve));
@@ -317,13 +317,13 @@ pub(crate) fn frame_key(number: u64) -> JsValue {
     JsValue::from_f64(number as f64)
 }
 
-/// The keys of these frames.
+/// The key range of these frames.
 pub(crate) fn frame_keys(frames: &std::ops::Range<u64>) -> Result<IdbKeyRange, JsValue> {
     let (from, to) = (frame_key(frames.start), frame_key(frames.end));
     IdbKeyRange::bound_with_lower_open_and_upper_open(&from, &to, false, true)
 }
 
-/// These bytes as a value.
+/// Copies bytes into a JavaScript value.
 pub(crate) fn value(bytes: &[u8]) -> JsValue {
     Uint8Array::from(bytes).into()
 }
@@ -356,7 +356,7 @@ fn bytes_of(value: &JsValue) -> Option<Vec<u8>> {
     value.dyn_ref().map(Uint8Array::to_vec)
 }
 
-/// The platform's words for what went wrong.
+/// Formats a JavaScript error as text.
 pub(crate) fn words(error: &JsValue) -> String {
     match error.dyn_ref::<DomException>() {
         Some(error) => format!("{}: {}", error.name(), error.message()),

@@ -1,6 +1,7 @@
-//! `overlane replay list | show | verify | clear`, on a browser's store: the same words.
+//! The equivalents of `overlane replay list | show | verify | clear` for a browser's store, with
+//! the same output.
 //!
-//! Whoever has a store open here is its one owner, so no node runs on it meanwhile. Nothing here
+//! An open store has a single owner, so no node can be running on it meanwhile. Nothing here
 //! destroys a record.
 
 use overlane_core::replay::inspect::{Bound, Figures, RecordLine, Verified, cost, full, indented};
@@ -9,16 +10,16 @@ use overlane_core::store::{RecordName, StoreError};
 
 use crate::store::WebStore;
 
-/// What clearing a record came to, in words.
+/// The human-readable result of clearing a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Clearing {
-    /// The record's line, and what it costs to clear it.
+    /// The record's summary line, and the consequences of clearing it.
     pub cost: String,
-    /// The key under which what was there is kept; `None` where nothing was changed.
+    /// The key of the record's backup copy, or `None` if nothing was changed.
     pub kept: Option<String>,
 }
 
-/// Every record, in one line each.
+/// Lists every record, one line each.
 ///
 /// # Errors
 /// [`StoreError`] when the store cannot be read.
@@ -28,7 +29,7 @@ pub async fn list(store: &mut WebStore) -> Result<Vec<RecordLine>, StoreError> {
     Ok(records.map(line).collect())
 }
 
-/// Everything a record says.
+/// Describes one record in full.
 ///
 /// # Errors
 /// [`StoreError::UnknownRecord`] when there is none of this name.
@@ -38,7 +39,7 @@ pub async fn show(store: &mut WebStore, name: RecordName) -> Result<String, Stor
     Ok(format!("{line}\n{}", indented(&full(name, &record))))
 }
 
-/// What of the whole store restores, and what does not.
+/// Checks which of the store's records can be restored.
 ///
 /// # Errors
 /// [`StoreError`] when the store cannot be read.
@@ -61,7 +62,8 @@ pub async fn verify(store: &mut WebStore) -> Result<Verified, StoreError> {
     Ok(verified)
 }
 
-/// Says what it costs to let a stream start again, and does it if told so.
+/// Describes the consequences of clearing a record, which restarts its stream. Clears it if `yes`
+/// is set.
 ///
 /// # Errors
 /// [`StoreError::UnknownRecord`] when there is no record of this name.

@@ -1,14 +1,18 @@
-//! The replay store of a browser, and what drives the replay engine on it.
+//! A replay store for browsers, and a driver for the replay engine on top of it.
 //!
-//! `WebStore` keeps records in IndexedDB under the laws of [`overlane_core::store`]; its calls are
-//! futures, since a browser answers later. `Replay` is the engine over it: what is staged while one
-//! batch is written gathers in the next. Both exist on wasm32 alone; what the object store holds is
-//! described, and judged, in [`rows`].
+//! `WebStore` keeps records in IndexedDB, with the guarantees of [`overlane_core::store`]. Its
+//! methods are async, like IndexedDB. `Replay` runs the engine on it with group commit: changes
+//! staged during one write go into the next batch. Both exist only on wasm32. [`rows`] defines and
+//! validates the stored format.
 //!
-//! Laws: release (a result only on the transaction's `complete`, of a transaction that says it is
-//! `strict`), atomicity (a batch is one transaction), budget (a row too many is refused, nothing is
-//! evicted), one owner (a Web Lock, for as long as the store is open). Source: seed 1, "Persistence
-//! and bounds"; what each browser's strict commit promises is in `docs/browser-store.md`.
+//! Invariants:
+//!
+//! - A result is released only on the `complete` event of a transaction with `strict` durability.
+//! - A batch is one atomic transaction.
+//! - A full store refuses new records. It never evicts one, since that would allow replays.
+//! - A Web Lock gives an open store a single owner.
+//!
+//! `docs/browser-store.md` describes what a strict commit guarantees in each browser.
 
 pub mod rows;
 
@@ -34,16 +38,16 @@ pub use store::{Cleared, WebConfig, WebStore, WebSummary};
 #[cfg(target_family = "wasm")]
 pub use table::{WebTable, delete};
 
-/// How many records a store takes: what all bounds of replay protection together allow (seed 1), so
-/// that a full node never meets it.
+/// The default record capacity. It covers all replay protection limits together, so a node reaches
+/// those limits first.
 pub const RECORDS_MAX: u64 = 32_768;
 
-/// How many frames are kept before a batch folds them into the rows.
+/// The default number of frames kept before a batch folds them into the rows.
 pub const FRAMES_MAX: u64 = 256;
 
-/// How many bytes of frames are kept before a batch folds them into the rows.
+/// The default total size of frames kept before a batch folds them into the rows.
 pub const FRAME_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// How long an opener waits for the page before it to let go of the store: a page that is loaded
-/// again may ask before the browser has taken its lock back.
+/// How long opening waits for another page to release the store. A reloaded page may ask for the
+/// lock before the browser has released the old page's.
 pub const LOCK_WAIT_MS: u32 = 2_000;

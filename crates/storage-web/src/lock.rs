@@ -1,5 +1,5 @@
-//! Law (one owner): two pages that reserve sequences from one store would fork, so whoever opens it
-//! holds a Web Lock of its name until it closes it, or its page is gone.
+//! Gives a store a single owner. Two pages that reserved sequences from one store would fork its
+//! streams, so a page holds a Web Lock until it closes the store or is itself closed.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,15 +14,15 @@ use web_sys::DomException;
 use crate::idb::{Health, words};
 use crate::platform::{locks, object, signal_after};
 
-/// The lock, held. Dropping it gives it back.
+/// A lock guard. Dropping it releases the lock.
 #[derive(Debug)]
 pub(crate) struct Held {
     release: Function,
 }
 
 impl Held {
-    /// Takes the lock of this name, waiting so long for another page to give it back. A lock that is
-    /// taken away later closes the store.
+    /// Acquires the lock, waiting up to `wait_ms` for another page to release it. If the lock is
+    /// stolen later, the store is poisoned.
     pub(crate) async fn take(
         path: &str,
         wait_ms: u32,
@@ -63,7 +63,7 @@ impl Held {
             .map_err(|error| no_storage(words(&error)))?;
         let health = health.clone();
         spawn_local(async move {
-            // It ends when it is given back, or was not granted in time, or was taken away.
+            // The request settles when the lock is released, times out, or is stolen.
             if let Err(error) = JsFuture::from(ended).await {
                 let name = error.dyn_ref().map(DomException::name).unwrap_or_default();
                 let too_late = ["AbortError", "TimeoutError"].contains(&name.as_str());
@@ -82,13 +82,13 @@ impl Held {
     }
 }
 
-/// Whether the lock was granted; why not, unless it is another's.
+/// The result of a lock request. `Err(None)` means that another page holds the lock.
 type Granted = Result<(), Option<String>>;
 
-/// The first word counts.
+/// Reports the result of the lock request. Only the first call has an effect.
 fn tell(told: &RefCell<Option<oneshot::Sender<Granted>>>, granted: Granted) {
     if let Some(told) = told.borrow_mut().take() {
-        // Nobody waits any more: then nobody holds it either, once this is dropped.
+        // Sending fails only if the caller has stopped waiting for the lock.
         let _ = told.send(granted);
     }
 }

@@ -1,4 +1,4 @@
-//! What of the platform has no binding of its own, or one that hides what has to be asserted.
+//! Bindings for browser APIs that `web-sys` lacks, or binds without the details that we must check.
 
 use js_sys::{Function, Object, Promise};
 use wasm_bindgen::prelude::*;
@@ -25,7 +25,7 @@ extern "C" {
         granted: &Function,
     ) -> Result<Promise, JsValue>;
 
-    /// A database whose transactions can be asked to be strict.
+    /// A database whose transactions accept a durability option.
     #[wasm_bindgen(extends = web_sys::IdbDatabase)]
     #[derive(Debug)]
     pub(crate) type Database;
@@ -38,7 +38,8 @@ extern "C" {
         options: &Object,
     ) -> Result<IdbTransaction, JsValue>;
 
-    /// A transaction that says how durable it is; nothing where the browser knows no such thing.
+    /// A transaction with a `durability` attribute, which is absent if the browser lacks the
+    /// feature.
     #[wasm_bindgen(extends = IdbTransaction)]
     pub(crate) type Transaction;
 
@@ -60,22 +61,22 @@ extern "C" {
     fn timeout(ms: u32) -> JsValue;
 }
 
-/// The page's databases, if it has any.
+/// The page's IndexedDB factory, if available.
 pub(crate) fn indexed_db() -> Option<IdbFactory> {
     INDEXED_DB.with(Clone::clone)
 }
 
-/// The origin's locks, if the page may have any.
+/// The origin's lock manager, if available.
 pub(crate) fn locks() -> Option<LockManager> {
     LOCKS.with(Clone::clone)
 }
 
-/// A signal that fires after a while.
+/// An abort signal that fires after `ms` milliseconds.
 pub(crate) fn signal_after(ms: u32) -> JsValue {
     AbortSignal::timeout(ms)
 }
 
-/// Ends after a while.
+/// Sleeps for `ms` milliseconds.
 pub(crate) async fn pause(ms: u32) {
     let promise = Promise::new(&mut |resolve, _| {
         set_timeout(&resolve, ms);

@@ -1,21 +1,21 @@
-//! What an object store holds, as values: nothing here knows a browser.
+//! The layout of the object store, independent of any browser API.
 //!
 //! | key | value |
 //! |---|---|
 //! | 20 bytes: a record's name | the record in its [envelope](overlane_core::store::envelope) |
-//! | a number, from 1 on | a [`frame`]: one batch that is not in the rows yet |
-//! | `directory/a`, `directory/b` | the [`directory`] twice: every name that has, or should have, a row |
-//! | `seal` | the number and names of the newest frame, written when the store is idle |
-//! | `owner` | the DID of the node that signs from this store, if a node runs on it |
-//! | `bad/NAME` | why the record is bad, where its row does not say so |
-//! | `kept/NUMBER` | a frame that was found damaged |
-//! | `cleared/NAME/NUMBER` | what an operator moved aside |
+//! | a number, from 1 | a [`frame`]: one batch that is not yet folded into the rows |
+//! | `directory/a`, `directory/b` | two copies of the [`directory`]: every name that should have a row |
+//! | `seal` | the newest frame's number and record names, written when the store is idle |
+//! | `owner` | the DID of the node that signs from this store, if any |
+//! | `bad/NAME` | why the record is corrupt, if its row does not show it |
+//! | `kept/NUMBER` | a preserved copy of a damaged frame |
+//! | `cleared/NAME/NUMBER` | a preserved copy of a record that an operator cleared |
 //!
-//! A batch is one frame, which is one request however many records it changes. When frames reach
-//! their bound, the next batch **folds** them: it writes the rows of every record that changed since,
-//! the directory, and removes the frames, in one transaction. So the rows are the records as of the
-//! last fold, and the frames are what came after, in order; no crash shows anything else. [`load()`]
-//! puts the two together.
+//! The frames are a write-ahead log. Each batch is one frame, and so one IndexedDB request, however
+//! many records it changes. When the frames reach their limit, the next batch **folds**
+//! (checkpoints) them. In one transaction, it writes the changed records' rows and the directory,
+//! and deletes the frames. Even after a crash, the rows therefore hold the records as of the last
+//! fold, and the frames hold the later batches in order. [`load()`] combines the two.
 
 pub mod directory;
 pub mod frame;
@@ -32,18 +32,18 @@ pub enum Key {
     Frame(u64),
     /// A record's name.
     Record(RecordName),
-    /// Any text.
+    /// A string key.
     Text(String),
-    /// What the store never uses.
+    /// A key of a kind that the store never uses.
     Other,
 }
 
-/// One row. Its value is bytes, or something that the store never wrote.
+/// One row of the object store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     /// Its key.
     pub key: Key,
-    /// Its value, where it is bytes.
+    /// Its value, or `None` if that is not bytes and so was not written by the store.
     pub bytes: Option<Vec<u8>>,
 }
 
@@ -56,20 +56,20 @@ pub const SEAL: &str = "seal";
 /// The key of the owner's DID.
 pub const OWNER: &str = "owner";
 
-/// What begins the key of a record that was moved aside.
+/// The key prefix for copies of cleared records.
 pub const CLEARED: &str = "cleared/";
 
-/// The key of what is wrong with a record.
+/// The key of the row that says why a record is corrupt.
 pub fn bad_key(name: RecordName) -> String {
     format!("bad/{name}")
 }
 
-/// The key of a frame that was found damaged.
+/// The key under which a damaged frame is preserved.
 pub fn kept_key(number: u64) -> String {
     format!("kept/{number}")
 }
 
-/// The key of a record's `number`-th clearing.
+/// The key under which a cleared record is preserved. `number` makes it unique.
 pub fn cleared_key(name: RecordName, number: u64) -> String {
     format!("{CLEARED}{name}/{number}")
 }

@@ -1,8 +1,8 @@
-//! The replay engine over a store, in a page or a worker.
+//! Runs the replay engine on a store, in a page or a worker.
 //!
-//! Every call is staged at once, in the order of the calls, and answered when the batch it depends on
-//! is durable. One task writes the batches; what is staged while it does gathers in the next. Law
-//! (cancellation): whoever drops a call's future abandons its wait, never its effect.
+//! Calls are staged immediately, in order, and complete when the batch that they depend on is
+//! durable. One task writes the batches, and changes staged during a write go into the next batch.
+//! Dropping a call's future stops the wait but never cancels the effect.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -23,10 +23,10 @@ use wasm_bindgen_futures::spawn_local;
 use crate::platform::{pause, steady_ms};
 use crate::store::WebStore;
 
-/// How long nothing was written before the store is sealed.
+/// The idle time after which the store is sealed.
 pub const SEAL_AFTER_MS: u32 = 20;
 
-/// This instant, by the page's clocks.
+/// The current time on the page's wall and monotonic clocks.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -52,17 +52,17 @@ impl<T> Clone for Replay<T> {
 #[derive(Debug)]
 struct Shared<T> {
     engine: RefCell<Engine<T>>,
-    /// The store, while nobody writes to it.
+    /// The store, unless the writer task has taken it.
     store: RefCell<Option<WebStore>>,
     waiting: RefCell<BTreeMap<Ticket, oneshot::Sender<Outcome<T>>>>,
-    /// Who wants the store once it is idle.
+    /// Hands the store to a pending `close` once the writer is idle.
     closing: RefCell<Option<oneshot::Sender<WebStore>>>,
     closed: Cell<bool>,
     batches: Cell<u64>,
 }
 
 impl<T: Candidate + 'static> Replay<T> {
-    /// The engine over what the store holds.
+    /// Restores the engine from the store.
     ///
     /// # Errors
     /// [`StoreError`] when the store cannot be read.
@@ -88,7 +88,7 @@ impl<T: Candidate + 'static> Replay<T> {
         self.answered(ticket)
     }
 
-    /// Takes a mail for its application.
+    /// Admits a mail from a holder's custody, for delivery to its application.
     pub fn take(&self, mail: Custodial<T>) -> impl Future<Output = Outcome<T>> + use<T> {
         let ticket = self.engine().stage_take(mail, now());
         self.answered(ticket)
@@ -104,7 +104,7 @@ impl<T: Candidate + 'static> Replay<T> {
         self.answered(ticket)
     }
 
-    /// Keeps a signed evidence of a fork.
+    /// Stores signed evidence of a fork.
     pub fn keep(
         &self,
         evidence: &Verified<ForkEvidence>,
@@ -113,7 +113,8 @@ impl<T: Candidate + 'static> Replay<T> {
         self.answered(ticket)
     }
 
-    /// Looks at the engine, or tells it of links and clocks. Whatever is to be written is written.
+    /// Gives access to the engine, to query it or notify it of links and clocks. Any resulting
+    /// changes are written.
     pub fn with<R>(&self, look: impl FnOnce(&mut Engine<T>) -> R) -> R {
         let looked = look(&mut self.0.engine.borrow_mut());
         self.0.answer();
@@ -121,8 +122,8 @@ impl<T: Candidate + 'static> Replay<T> {
         looked
     }
 
-    /// Waits for what is being written, seals the store and lets go of it. What is staged after this is
-    /// refused with [`StoreFailed`](overlane_core::replay::Refusal::StoreFailed).
+    /// Waits for pending writes, then seals and releases the store. Later calls are refused with
+    /// [`StoreFailed`](overlane_core::replay::Refusal::StoreFailed).
     ///
     /// # Errors
     /// [`StoreError`]: the seal did not become durable.
@@ -152,7 +153,7 @@ impl<T: Candidate + 'static> Replay<T> {
         self.0.engine.borrow_mut()
     }
 
-    /// The answer to a call that is staged.
+    /// Returns a future for the outcome of a staged call.
     fn answered(&self, ticket: Ticket) -> impl Future<Output = Outcome<T>> + use<T> {
         let (tell, told) = oneshot::channel();
         self.0.waiting.borrow_mut().insert(ticket, tell);
@@ -161,13 +162,13 @@ impl<T: Candidate + 'static> Replay<T> {
         async move {
             match told.await {
                 Ok(outcome) => outcome,
-                // The engine answers every ticket; without an engine there is no answer.
+                // The engine answers every ticket, so this happens only if the engine was dropped.
                 Err(_) => std::future::pending().await,
             }
         }
     }
 
-    /// Starts the writer, unless it runs or the store is closed.
+    /// Starts the writer task, unless it is running or the store is closed.
     fn write(&self) {
         let store = self.0.store.borrow_mut().take();
         if let Some(store) = store {
@@ -176,7 +177,7 @@ impl<T: Candidate + 'static> Replay<T> {
     }
 }
 
-/// Writes batch after batch, and seals the store once nothing was written for a while.
+/// Writes batches until none is left, and seals the store after an idle period.
 async fn write_all<T: Candidate>(shared: Rc<Shared<T>>, mut store: WebStore) {
     loop {
         while let Some(batch) = shared.take_batch() {
@@ -185,7 +186,7 @@ async fn write_all<T: Candidate>(shared: Rc<Shared<T>>, mut store: WebStore) {
         }
         let closing = shared.closing.borrow_mut().take();
         if let Some(closing) = closing {
-            // Whoever closes waits for it.
+            // Hand the store to the pending `close`.
             drop(closing.send(store));
             return;
         }
@@ -203,7 +204,7 @@ async fn write_all<T: Candidate>(shared: Rc<Shared<T>>, mut store: WebStore) {
             *shared.store.borrow_mut() = Some(store);
             return;
         }
-        // A seal that fails poisons the store, and the next batch says so.
+        // A failed seal poisons the store, so the next batch reports the error.
         drop(store.seal().await);
     }
 }
@@ -214,13 +215,13 @@ impl<T: Candidate> Shared<T> {
     }
 
     fn batch_done(&self, id: BatchId, written: Result<(), StoreError>) {
-        // A batch that is not in flight any more was failed by a scan: there is nobody to tell.
+        // If the batch is no longer in flight, a scan has already failed its calls.
         let _ = self.engine.borrow_mut().batch_done(id, written);
         self.batches.set(self.batches.get().saturating_add(1));
         self.answer();
     }
 
-    /// Gives out every answer there is.
+    /// Delivers all available outcomes to their callers.
     fn answer(&self) {
         loop {
             let answer = self.engine.borrow_mut().poll_outcome();
@@ -229,7 +230,7 @@ impl<T: Candidate> Shared<T> {
             };
             let waiting = self.waiting.borrow_mut().remove(&ticket);
             if let Some(waiting) = waiting {
-                // Whoever went away abandoned its wait, not the effect.
+                // If the caller dropped its future, the effect still stands.
                 drop(waiting.send(outcome));
             }
         }

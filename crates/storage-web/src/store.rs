@@ -1,9 +1,12 @@
 //! The record store on IndexedDB.
 //!
-//! A batch is one strict transaction and, but for a fold, one row in it (see [`rows`](crate::rows)).
-//! Laws: release, atomicity, order, removals-last (all of a transaction is there, or nothing of it),
-//! fail-closed, never-delete, one-scan, budget. A call that is dropped before it ended leaves the store
-//! poisoned: nobody knows then what is durable.
+//! A batch is one strict transaction, which writes a single row unless it folds (see
+//! [`rows`](crate::rows)). Batches, including their removals, are atomic, ordered, and reported
+//! only once durable. The store fails closed, never deletes damaged records, reads its rows once on
+//! opening, and refuses to exceed its capacity.
+//!
+//! Dropping a write before it finishes poisons the store, because it is then unknown what is
+//! durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,21 +31,21 @@ mod node;
 
 pub use admin::{Cleared, WebSummary};
 
-/// The version of the database, and so of what its rows mean.
+/// The database version, which identifies the row format.
 const VERSION: u32 = 1;
 
-/// What an application may set.
+/// The store's configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct WebConfig {
-    /// How many records the store takes.
+    /// The record capacity.
     pub records_max: u64,
-    /// How many frames are kept before a batch folds them; with none, every batch writes rows.
+    /// Frames kept before a batch folds them. With zero, every batch writes rows directly.
     pub frames_max: u64,
     /// How many bytes of frames are kept before a batch folds them.
     pub frame_bytes_max: usize,
-    /// How long to wait for another page to let go of the store; with zero it is refused at once.
+    /// How long to wait for another page to release the store. With zero, opening fails at once.
     pub lock_wait_ms: u32,
-    /// Brings a record's whole value and the deltas after it together.
+    /// Applies a sequence of deltas to a record's full value.
     pub apply: ApplyDeltas,
 }
 
@@ -63,7 +66,7 @@ fn apply_replay_deltas(whole: &[u8], deltas: &[Vec<u8>]) -> Result<Vec<u8>, Stri
     record::apply_all(whole, deltas).map_err(|error| error.to_string())
 }
 
-/// The replay store of one node in this origin. Dropping it lets go of it; [`close`](Self::close)
+/// One node's replay store in this origin. Dropping it releases the lock; [`close`](Self::close)
 /// seals it first.
 #[derive(Debug)]
 pub struct WebStore {
@@ -71,9 +74,9 @@ pub struct WebStore {
     config: WebConfig,
     health: Health,
     idb: Idb,
-    /// Every record, bad ones among them.
+    /// Every record, including corrupt ones.
     held: BTreeMap<RecordName, Held>,
-    /// Records that left since the last fold and have a row still.
+    /// Records deleted since the last fold that still have a row.
     removed: BTreeSet<RecordName>,
     frames: std::ops::Range<u64>,
     frame_bytes: usize,
@@ -82,13 +85,13 @@ pub struct WebStore {
     damaged: Vec<(u64, Vec<u8>)>,
     foreign_rows: usize,
     cleared_kept: usize,
-    /// What opening read, until the first scan takes it.
+    /// The records read on opening, until the first scan takes them.
     opened: Option<Scan>,
-    // Given back last, once the database is closed.
+    // Declared last, so that the lock is released after the database is closed.
     _lock: Lock,
 }
 
-/// What the store knows of one record.
+/// The in-memory state of one record.
 #[derive(Debug)]
 struct Held {
     base: Base,
@@ -97,35 +100,35 @@ struct Held {
 
 #[derive(Debug)]
 enum State {
-    /// Its row says what it is.
+    /// Its row is up to date.
     Folded,
-    /// A frame changed it since; this is what the next fold writes.
+    /// It has changed since the last fold. The next fold writes this value.
     Newest(Arc<dyn Image>),
-    /// It is kept as it is, and never written over. The cause is one that nothing but a frame tells.
+    /// It is corrupt, and is never overwritten. The cause is set if only the frames show it.
     Bad(Option<String>),
 }
 
-/// A batch, checked, and what it leads to.
+/// A validated and encoded batch, with the records' new values.
 struct Staged<'a> {
     changes: Vec<(RecordName, CellChange)>,
     newest: Vec<(RecordName, Option<&'a Arc<dyn Image>>)>,
 }
 
 impl WebStore {
-    /// Opens the store of the node of this name, and makes it if the origin has none.
+    /// Opens the named node's store, creating it if the origin has none.
     ///
     /// # Errors
-    /// [`StoreError`]: another page has it open, the browser keeps nothing for this page or promises no
-    /// strict commit, a page of an older version is in the way, the store is damaged or of another
-    /// kind, or holds more records than it may.
+    /// [`StoreError`] if another page has it open, the browser offers no storage or no strict
+    /// durability, a page with an older version blocks it, or the store is damaged, of another
+    /// kind, or over its capacity.
     pub async fn open(node: &str, config: WebConfig) -> Result<Self, StoreError> {
         Self::open_version(node, config, VERSION).await
     }
 
-    /// As [`open`](Self::open), as a later version of this store would.
+    /// Like [`open`](Self::open), but with another database version, to simulate a later release.
     ///
     /// # Errors
-    /// As there.
+    /// The same as for [`open`](Self::open).
     #[doc(hidden)]
     pub async fn open_version(
         node: &str,
@@ -170,7 +173,7 @@ impl WebStore {
         &self.path
     }
 
-    /// Reads everything once. The first scan is what opening read.
+    /// Reads all records. The first scan reuses the data read on opening.
     ///
     /// # Errors
     /// [`StoreError`] when the store as a whole cannot be read.
@@ -184,11 +187,12 @@ impl WebStore {
         Ok(self.take_in(loaded))
     }
 
-    /// Makes every change of the batch durable, each name at most once in a batch, and ends only then:
-    /// as [`RecordStore::write`](overlane_core::store::RecordStore::write).
+    /// Applies a batch and returns once it is durable, like
+    /// [`RecordStore::write`](overlane_core::store::RecordStore::write). Each name may appear at
+    /// most once in a batch.
     ///
     /// # Errors
-    /// As there.
+    /// The same as for that method.
     pub async fn write(&mut self, batch: &[Change]) -> Result<(), StoreError> {
         self.health.check()?;
         let staged = self.stage(batch)?;
@@ -215,7 +219,7 @@ impl WebStore {
         Ok(())
     }
 
-    /// Marks the newest frame, so that its loss is noticed. For idle moments.
+    /// Records which frame is the newest, so that its loss can be detected. Call it when idle.
     ///
     /// # Errors
     /// [`StoreError`]; the store is then poisoned.
@@ -240,10 +244,10 @@ impl WebStore {
         self.sealed
     }
 
-    /// Seals the store and lets go of it.
+    /// Seals and releases the store.
     ///
     /// # Errors
-    /// [`StoreError`]: the seal did not become durable. It is let go of all the same.
+    /// [`StoreError`] if the seal did not become durable. The store is released anyway.
     pub async fn close(mut self) -> Result<(), StoreError> {
         self.seal().await
     }
@@ -307,7 +311,7 @@ impl WebStore {
         puts
     }
 
-    /// What the directory says after a fold.
+    /// The directory to write in a fold.
     fn directory(&self) -> Directory {
         Directory {
             frames_from: self.frames.end,
@@ -315,7 +319,8 @@ impl WebStore {
         }
     }
 
-    /// One strict transaction. Until it is complete, nothing of the store may be believed.
+    /// Runs one strict transaction. The store is poisoned until it completes, so dropping this
+    /// future leaves it poisoned.
     async fn commit<T>(
         &mut self,
         change: impl AsyncFnOnce(&IdbObjectStore) -> Result<T, JsValue>,
@@ -362,7 +367,7 @@ impl WebStore {
         Ok(staged)
     }
 
-    /// A store that grows, or is opened, must hold no more than it may.
+    /// Checks the record capacity, on opening or when a batch adds records.
     fn check_capacity(&self, held: usize, needed: usize) -> Result<(), StoreError> {
         let needed = u64::try_from(needed).unwrap_or(u64::MAX);
         let grows = needed > u64::try_from(held).unwrap_or(u64::MAX);
@@ -375,7 +380,7 @@ impl WebStore {
         Ok(())
     }
 
-    /// Follows a batch in memory.
+    /// Applies a batch to the in-memory state.
     fn keep(&mut self, staged: &Staged<'_>) {
         for (name, image) in &staged.newest {
             let base = match self.held.get(name) {
@@ -399,7 +404,7 @@ impl WebStore {
         }
     }
 
-    /// What the store is, from what was read of it.
+    /// Replaces the in-memory state with the loaded one, and returns the records.
     fn take_in(&mut self, loaded: Loaded) -> Scan {
         self.held.clear();
         self.removed = loaded.removed.into_iter().collect();
@@ -425,7 +430,7 @@ impl WebStore {
     }
 }
 
-/// The change of one record, as short as it can be said.
+/// Encodes a record's change, as a delta if possible.
 fn cell(
     name: RecordName,
     held: Option<&Held>,

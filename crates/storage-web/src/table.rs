@@ -1,8 +1,8 @@
-//! An ordered key-value store on IndexedDB, for all of a node's data but its replay records.
+//! An ordered key-value store on IndexedDB, for all of a node's data except its replay records.
 //!
-//! It is a database of its own beside the replay store, and shares that store's lock: once either has failed, both
-//! refuse everything. A write is one strict transaction. Reads and writes go in slices, so that no task of the page
-//! is long.
+//! It is a separate database from the replay store, but shares that store's lock. Once either has
+//! failed, both refuse all operations. A write is one strict transaction. Reads and writes are
+//! split into slices, so that no single task blocks the page for long.
 
 use js_sys::{Array, Promise, Uint8Array};
 use overlane_core::store::StoreError;
@@ -16,7 +16,7 @@ use crate::lock::Held as Lock;
 use crate::platform::indexed_db;
 use crate::store::database_name;
 
-/// The version of the database, and so of what its rows mean.
+/// The database version, which identifies the row format.
 const VERSION: u32 = 1;
 
 /// The most rows that one task reads or writes. A row has up to 64 KiB.
@@ -25,7 +25,7 @@ const SLICE_ROWS: u32 = 128;
 /// A slice of a write also ends after about this many bytes.
 const SLICE_BYTES: usize = 1 << 20;
 
-/// The events of a database that is going away, and what each means.
+/// The events that signal the loss of the database, and their causes.
 const LOSSES: [(&str, &str); 2] = [
     ("close", "the browser cleared this site's data"),
     (
@@ -52,7 +52,8 @@ impl WebTable {
         })
     }
 
-    /// Calls `lost` when the browser or another page takes the database away. Drop the table then.
+    /// Calls `lost` when the browser clears the database, or another page deletes or upgrades it.
+    /// Drop the table then.
     pub fn on_loss(&mut self, lost: impl Fn(StoreError) + 'static) {
         self.listen(false);
         let health = self.health.clone();
@@ -72,7 +73,7 @@ impl WebTable {
         };
         let (target, listener) = (self.idb.events(), listener.as_ref().unchecked_ref());
         for (event, _) in LOSSES {
-            // Neither throws for a function.
+            // Neither call throws when the listener is a function.
             let _ = match listens {
                 true => target.add_event_listener_with_callback(event, listener),
                 false => target.remove_event_listener_with_callback(event, listener),
@@ -160,7 +161,7 @@ async fn slice(store: &IdbObjectStore, after: Option<JsValue>) -> Result<(Array,
 pub async fn delete(node: &str, lock_wait_ms: u32) -> Result<(), StoreError> {
     let replay = database_name(node);
     let _lock = Lock::take(&replay, lock_wait_ms, &Health::default()).await?;
-    // The identity goes first: it must never outlive its replay records.
+    // Delete the identity first: it must never outlive its replay records.
     for path in [table_name(node), replay] {
         let deleted = async {
             let factory = indexed_db().ok_or("the page has no IndexedDB")?;

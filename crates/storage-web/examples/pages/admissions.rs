@@ -1,4 +1,4 @@
-//! An application that opens its store and admits.
+//! A sample application that opens its store and admits transactions.
 
 use overlane_core::Coded;
 use overlane_core::replay::{EngineConfig, Introducer, Outcome, Refusal};
@@ -20,7 +20,8 @@ impl Admissions {
         replay.map(Self).map_err(|error| said(&error))
     }
 
-    /// The verdict's name, or the refusal's code and, of a store that failed, the store's.
+    /// Returns the verdict's name or the refusal's code. A store failure includes the store's code
+    /// too.
     pub async fn admit(&self, origin: u32, sequence: u32, tag: u8) -> String {
         let item = Item::new(origin, u64::from(sequence), tag);
         match self.0.admit(item, Introducer::Own).await {

@@ -1,5 +1,4 @@
-//! A store that is written to without end, until its tab is killed in the middle of a batch; and what
-//! another tab finds then.
+//! A crash test: one tab writes batches until it is killed mid-batch, and another checks the store.
 
 use overlane_core::store::testkit::{batch, name, splice};
 use overlane_core::store::{Found, RecordName};
@@ -16,7 +15,7 @@ pub struct Batches(WebStore);
 
 #[wasm_bindgen]
 impl Batches {
-    /// With few frames, so that folds are under way as often as frames.
+    /// Opens the store with a low frame limit, so that crashes hit folds as well as frame writes.
     pub async fn open(node: String) -> Result<Self, JsValue> {
         let config = WebConfig {
             frames_max: 3,
@@ -27,7 +26,7 @@ impl Batches {
         store.map(Self).map_err(|error| said(&error))
     }
 
-    /// Gives every record its value number `version`.
+    /// Sets every record to its value for `version`, in one batch.
     pub async fn write(&mut self, version: u32) -> Result<(), JsValue> {
         let changes = (0..RECORDS).map(|record| (name(record), Some(value(record, version))));
         let changes: Vec<(RecordName, Option<Vec<u8>>)> = changes.collect();
@@ -35,7 +34,8 @@ impl Batches {
         written.map_err(|error| said(&error))
     }
 
-    /// The one version that every record has; an error names the record that is not whole.
+    /// Returns the version that all records share. Fails if a record is corrupt or the versions
+    /// differ.
     pub async fn version(&mut self) -> Result<Option<u32>, JsValue> {
         let scan = self.0.scan().await.map_err(|error| said(&error))?;
         let mut versions = Vec::new();
@@ -66,7 +66,7 @@ impl Batches {
     }
 }
 
-/// A long value that says which it is, and is like no other.
+/// A long value that starts with its version, and is unique to the record and version.
 fn value(record: u64, version: u32) -> Vec<u8> {
     let mut bytes = version.to_be_bytes().to_vec();
     let words = (0..250_u64).flat_map(|it| {

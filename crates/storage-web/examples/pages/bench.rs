@@ -1,4 +1,4 @@
-//! Admissions a second through the engine and its group commit.
+//! Measures admissions per second through the engine and its group commit.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,19 +12,20 @@ use wasm_bindgen_futures::spawn_local;
 use crate::item::Item;
 use crate::said;
 
-/// How many streams the admissions go round.
+/// The number of streams that the admissions cycle through.
 const STREAMS: u32 = 1_024;
 
 #[wasm_bindgen]
 pub struct Bench {
     replay: Replay<Item>,
-    /// How many were offered.
+    /// The number of transactions offered so far.
     offered: Rc<Cell<u32>>,
 }
 
 #[wasm_bindgen]
 impl Bench {
-    /// A store in which every stream has admitted once. The quota lets everything pass.
+    /// Opens a store and admits one transaction on every stream. The quota is effectively
+    /// unlimited.
     pub async fn open(node: String) -> Result<Self, JsValue> {
         let store = WebStore::open(&node, WebConfig::default()).await;
         let store = store.map_err(|error| said(&error))?;
@@ -49,7 +50,7 @@ impl Bench {
         Ok(bench)
     }
 
-    /// Admissions a second with so many in flight.
+    /// Runs for `ms` with `in_flight` concurrent admissions, and returns admissions per second.
     pub async fn run(&self, in_flight: u32, ms: u32) -> f64 {
         let (from, before) = (now().steady_ms, self.offered.get());
         self.admit_until(in_flight, Some(from.saturating_add(u64::from(ms))))
@@ -61,7 +62,7 @@ impl Bench {
 }
 
 impl Bench {
-    /// Until that instant, or once round all streams.
+    /// Admits until `until_ms` or, if that is `None`, once on each stream.
     async fn admit_until(&self, in_flight: u32, until_ms: Option<u64>) {
         let mut ended = Vec::new();
         for _ in 0..in_flight {
@@ -86,12 +87,12 @@ impl Bench {
                         wasm_bindgen::throw_str(&format!("not admitted: {outcome:?}"));
                     }
                 }
-                // Whoever measures waits for all of them.
+                // Signals that this task has finished.
                 drop(end);
             });
         }
         for ends in ended {
-            // It ends by being dropped.
+            // A task signals completion by dropping its sender.
             let _ = ends.await;
         }
     }

@@ -1,4 +1,4 @@
-//! The store as a person looks into it.
+//! The back end of the page for inspecting a store.
 
 use overlane_core::store::RecordName;
 use overlane_storage_web::{WebConfig, WebStore, inspect};
@@ -16,7 +16,7 @@ impl Inspector {
         store.map(Self).map_err(|error| said(&error))
     }
 
-    /// `[name, words, whether it restores]` of each record.
+    /// Returns `[name, description, whether it can be restored]` for each record.
     pub async fn list(&mut self) -> Result<js_sys::Array, JsValue> {
         let lines = inspect::list(&mut self.0)
             .await
@@ -40,7 +40,7 @@ impl Inspector {
         Ok(verified.in_words("“Clear” beside it"))
     }
 
-    /// What clearing costs, or what it did.
+    /// Describes the consequences of clearing a record, and clears it if `yes` is set.
     pub async fn clear(&mut self, name: String, yes: bool) -> Result<String, JsValue> {
         let cleared = inspect::clear(&mut self.0, parse(&name)?, yes).await;
         let cleared = cleared.map_err(|error| said(&error))?;

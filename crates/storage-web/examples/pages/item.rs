@@ -1,4 +1,4 @@
-//! What the pages admit in place of a verified payload.
+//! A stand-in for a verified payload, for the pages to admit.
 
 use overlane_core::replay::Candidate;
 use overlane_core::{Class, Did, NetworkId, StreamKey, TransactionDigest};
@@ -12,7 +12,7 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    /// A transaction of origin number `origin`; `tag` makes the digest.
+    /// A transaction from origin number `origin`. `tag` varies the digest.
     pub(crate) fn new(origin: u32, sequence: u64, tag: u8) -> Self {
         let mut did = [0xaa; 20];
         for (to, from) in did.iter_mut().zip(origin.to_be_bytes()) {

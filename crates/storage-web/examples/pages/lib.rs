@@ -1,5 +1,5 @@
-//! What the pages of `web/` call: a store to look into, an engine to admit with, a store to kill, and a
-//! bench. `scripts/wasm build` compiles them.
+//! The WebAssembly behind the pages in `web/`: a store inspector, an admission demo, a crash test
+//! and a benchmark. `scripts/wasm build` compiles it.
 #![cfg(target_family = "wasm")]
 
 mod admissions;
@@ -12,7 +12,7 @@ use overlane_core::Coded;
 use overlane_core::store::StoreError;
 use wasm_bindgen::JsValue;
 
-/// An error as a page shows it: its code, then its words.
+/// Formats an error for a page: its code, then its message.
 fn said(error: &StoreError) -> JsValue {
     js_sys::Error::new(&format!("{}: {error}", error.code())).into()
 }

@@ -1,7 +1,7 @@
-//! The directory: which records have a row, and where the frames begin.
+//! The directory: lists the records that have a row, and the number of the first frame.
 //!
-//! Law (missing): a record that was made durable and has no row is noticed, since its name is here.
-//! The directory is kept twice, so that losing one row is not losing the store.
+//! It makes the loss of a durable record's row detectable. It is stored twice, so that losing one
+//! row does not lose the store.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +12,17 @@ const FORMAT: u64 = 1;
 const CONTEXT: &str = "overlane web store directory";
 const NAME_BYTES: usize = 20;
 
-/// What the last fold left.
+/// The store's contents as of the last fold.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Directory {
-    /// The number of the first frame after it.
+    /// The number of the first frame after that fold.
     pub frames_from: u64,
-    /// Every name that has a row, or should have.
+    /// Every name that should have a row.
     pub names: BTreeSet<RecordName>,
 }
 
 impl Directory {
-    /// Its row.
+    /// Encodes the directory as a row, with a checksum.
     pub fn seal(&self) -> Vec<u8> {
         let body = to_vec(self);
         let mut row = Writer::new();
@@ -32,7 +32,7 @@ impl Directory {
         row.into_bytes()
     }
 
-    /// The directory that this row is; `None` for anything but what [`seal`](Self::seal) gave.
+    /// Decodes a row. Returns `None` for anything that [`seal`](Self::seal) did not produce.
     pub fn open(row: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(row);
         reader.expect_array(2).ok()?;

@@ -1,12 +1,14 @@
-//! A frame: one batch as one row.
+//! A frame: one batch, stored as one row.
 //!
-//! Law (isolation): each cell has its own check, so damage to one record's bytes is that record's
-//! trouble alone. A frame names the records of the frame before it, and the seal those of the newest:
-//! so a frame that is damaged as a whole, or gone, still tells whose change it held.
+//! Each cell (one record's change) has its own checksum, so damage to it affects only that record.
+//! Each frame also lists the records of the previous frame, and the seal lists those of the newest.
+//! The records in a missing or wholly damaged frame can therefore still be identified.
 //!
-//! `[digest, header, payload, checks]`: the header is `[number, names before, [[name, kind, length] …]]`,
-//! the digest is over the header, the payload is the cells' bytes one after the other, and the checks
-//! are 16 bytes a cell over the frame's number, the cell's name, kind and bytes.
+//! The encoding is `[digest, header, payload, checks]`:
+//!
+//! - The header is `[number, names before, [[name, kind, length] …]]`, and the digest covers it.
+//! - The payload is the cells' bytes, concatenated.
+//! - The checks are 16 bytes per cell, over the frame's number and the cell's name, kind and bytes.
 
 use std::ops::Range;
 
@@ -18,14 +20,14 @@ const CELL_CONTEXT: &str = "overlane web store cell";
 const SEAL_CONTEXT: &str = "overlane web store seal";
 const CHECK_BYTES: usize = 16;
 
-/// What a batch did to one record.
+/// A batch's change to one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The record, whole.
+    /// The record's full value.
     Whole(Vec<u8>),
-    /// What changed since the value before.
+    /// A delta from the previous value.
     Delta(Vec<u8>),
-    /// It left.
+    /// The record was deleted.
     Remove,
 }
 
@@ -34,7 +36,7 @@ pub enum Change {
 pub struct Cell {
     /// The record.
     pub name: RecordName,
-    /// Its change; `None` where the bytes are not what the store wrote.
+    /// Its change, or `None` if the cell is corrupt.
     pub change: Option<Change>,
 }
 
@@ -43,13 +45,13 @@ pub struct Cell {
 pub struct Frame {
     /// Its number, which is its key.
     pub number: u64,
-    /// The records of the frame before it.
+    /// The records that the previous frame changed.
     pub before: Vec<RecordName>,
-    /// What it did.
+    /// Its changes.
     pub cells: Vec<Cell>,
 }
 
-/// The row of a batch.
+/// Encodes a batch as a frame row.
 pub fn seal<'a>(
     number: u64,
     before: &[RecordName],
@@ -78,7 +80,7 @@ pub fn seal<'a>(
     row.into_bytes()
 }
 
-/// The frame that this row is; `None` where it cannot even be told whose changes it held.
+/// Decodes a frame row. Returns `None` if it is too damaged to tell which records it changed.
 pub fn open(row: &[u8]) -> Option<Frame> {
     let parts = Parts::of(row).ok()?;
     if blake3::derive_key(HEADER_CONTEXT, parts.header) != *parts.digest {
@@ -103,7 +105,7 @@ pub fn open(row: &[u8]) -> Option<Frame> {
     })
 }
 
-/// Where in a frame's row a record's bytes and their check are.
+/// The byte ranges of a record's change and of its checksum within a frame row.
 pub fn locate(row: &[u8], name: RecordName) -> Option<(Range<usize>, Range<usize>)> {
     let parts = Parts::of(row).ok()?;
     let (_, _, table) = parts.table().ok()?;
@@ -120,7 +122,7 @@ pub fn locate(row: &[u8], name: RecordName) -> Option<(Range<usize>, Range<usize
     None
 }
 
-/// The row that says which frame is the newest, and whose changes it holds.
+/// Encodes the seal: the newest frame's number, and the records that it changed.
 pub fn seal_row(number: u64, of: &[RecordName]) -> Vec<u8> {
     let mut body = Writer::new();
     body.array(2).uint(number);
@@ -133,7 +135,7 @@ pub fn seal_row(number: u64, of: &[RecordName]) -> Vec<u8> {
     row.into_bytes()
 }
 
-/// What such a row says.
+/// Decodes the seal. Returns `None` if it is damaged.
 pub fn open_seal(row: &[u8]) -> Option<(u64, Vec<RecordName>)> {
     let read = || -> Result<Option<(u64, Vec<RecordName>)>, CborError> {
         let mut reader = Reader::new(row);

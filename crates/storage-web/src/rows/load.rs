@@ -1,8 +1,9 @@
-//! Rows and frames put together: what each record is, judged once.
+//! Recovery: replays the frames over the rows, and classifies each record as valid or corrupt.
 //!
-//! Laws: isolation (what is wrong with a record, a row or a frame refuses the records it concerns, and
-//! no other), missing, own-key, never-delete. Where it cannot be told which records are concerned
-//! (both copies of the directory are gone, or two frames in a row), the store as a whole is damaged.
+//! Damage to a row or frame makes only the affected records unavailable. Missing rows and rows
+//! under the wrong key are detected, and damaged data is never deleted. The whole store counts as
+//! damaged only if the affected records cannot be identified: when both copies of the directory, or
+//! two consecutive frames, are lost.
 
 use std::collections::BTreeMap;
 
@@ -13,58 +14,58 @@ use super::directory::Directory;
 use super::frame::{self, Change, Frame};
 use super::{CLEARED, DIRECTORIES, Key, Row, SEAL, bad_key};
 
-/// Brings a record's whole value and the deltas after it together.
+/// Applies a sequence of deltas to a record's full value.
 pub type ApplyDeltas = fn(&[u8], &[Vec<u8>]) -> Result<Vec<u8>, String>;
 
-/// What lies under a record's name besides the frames.
+/// Whether a record existed at the last fold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Base {
-    /// Its row, or the directory says there should be one.
+    /// It has a row, or the directory says that it should.
     Row,
-    /// Nothing: the record is in the frames alone.
+    /// It exists only in the frames.
     Nothing,
 }
 
-/// One record that the store holds or has witnessed.
+/// A record that is in the store, or is known to belong there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// What was found.
+    /// Its value, or how it is damaged.
     pub found: Found,
     /// Whether there is, or should be, a row.
     pub base: Base,
     /// Whether a frame changed it.
     pub dirty: bool,
-    /// Why it is bad, where nothing but a frame says so: the next fold has to write it down.
+    /// The cause of corruption, if only the frames show it. The next fold must record it.
     pub bad_by_frame: Option<String>,
 }
 
-/// Everything a store holds.
+/// The recovered contents of a store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Loaded {
     /// Every record.
     pub records: BTreeMap<RecordName, Entry>,
-    /// Records with a row that left in a frame: the next fold removes the rows.
+    /// Records that a frame deleted but that still have a row. The next fold removes the rows.
     pub removed: Vec<RecordName>,
     /// The number of the first frame, and the number that the next one gets.
     pub frames: std::ops::Range<u64>,
     /// The sum of the frames' lengths.
     pub frame_bytes: usize,
-    /// Whose changes the newest frame holds.
+    /// The records that the newest frame changed.
     pub newest: Vec<RecordName>,
-    /// Whether a seal says so too.
+    /// Whether the seal covers the newest frame.
     pub sealed: bool,
-    /// Frames that are there and damaged, whole or in part: the next fold keeps them aside.
+    /// Frames that are partly or wholly damaged. The next fold preserves a copy of each.
     pub damaged: Vec<(u64, Vec<u8>)>,
-    /// Rows that are nobody's: left alone, and not counted as records.
+    /// Rows that the store does not recognise. They are left alone, and not counted as records.
     pub foreign_rows: usize,
-    /// Records that were cleared and are kept aside.
+    /// The number of preserved copies of cleared records.
     pub cleared_kept: usize,
 }
 
-/// Puts the rows of `path` together.
+/// Recovers the store at `path` from its rows.
 ///
 /// # Errors
-/// [`StoreError::Damaged`] where it cannot be told which records are concerned.
+/// [`StoreError::Damaged`] if the records affected by damage cannot be identified.
 pub fn load(path: &str, rows: Vec<Row>, apply: ApplyDeltas) -> Result<Loaded, StoreError> {
     let damaged = |cause: String| StoreError::Damaged {
         path: path.to_owned(),
@@ -104,7 +105,7 @@ pub fn load(path: &str, rows: Vec<Row>, apply: ApplyDeltas) -> Result<Loaded, St
     Ok(loaded)
 }
 
-/// Rows by what they are.
+/// The rows, grouped by kind.
 #[derive(Default)]
 struct Sorted {
     directories: Vec<Directory>,
@@ -149,7 +150,7 @@ impl Sorted {
         }
     }
 
-    /// What the last fold left of each record.
+    /// Each record's state as of the last fold.
     fn base(&mut self, directory: &Directory) -> BTreeMap<RecordName, Folding> {
         let mut records = BTreeMap::new();
         for name in &directory.names {
@@ -164,7 +165,7 @@ impl Sorted {
             };
             records.insert(*name, Folding::based(found));
         }
-        // Only something outside the store can have put these there.
+        // Rows that the directory does not list were written by something other than the store.
         for name in std::mem::take(&mut self.rows).into_keys() {
             let found = Found::Unreadable("the store never made this row".into());
             records.insert(name, Folding::based(found));
@@ -173,14 +174,14 @@ impl Sorted {
     }
 }
 
-/// What a `bad/NAME` row says.
+/// Decodes the cause in a `bad/NAME` row.
 fn cause_of(row: Option<&[u8]>) -> String {
     let said = row.and_then(|row| Reader::new(row).text().ok());
     said.unwrap_or("it was already marked as damaged")
         .to_owned()
 }
 
-/// The frames since the last fold, each read or not.
+/// The frames since the last fold. A missing or unreadable one is `None`.
 struct Frames {
     read: Vec<(u64, Option<Frame>)>,
     raw: BTreeMap<u64, Vec<u8>>,
@@ -199,7 +200,7 @@ impl Frames {
         let newest = newest.max(seal.as_ref().map(|(number, _)| *number));
         let mut read = Vec::new();
         let mut expected = from;
-        // Walks what is there, not the numbers: a stray key far away must not cost a walk to it.
+        // Iterate over the existing keys, not all numbers, so that a stray large key costs no time.
         for (number, row) in &current {
             if expected < *number {
                 read.push((expected, None));
@@ -263,7 +264,7 @@ impl Frames {
     }
 }
 
-/// Whose changes a frame held that cannot be read: the next frame says, or the seal.
+/// The records that an unreadable frame changed, according to the next frame or the seal.
 fn whose(
     number: u64,
     next: Option<&(u64, Option<Frame>)>,
@@ -280,7 +281,7 @@ fn whose(
     })
 }
 
-/// Whether anything of the frame is damaged.
+/// Applies a frame to the records, and returns whether any part of it is damaged.
 fn follow_frame(
     number: u64,
     frame: Option<&Frame>,
@@ -310,7 +311,7 @@ fn follow_frame(
     damaged
 }
 
-/// A record on its way through the frames.
+/// A record's state while the frames are replayed.
 struct Folding {
     base: Base,
     dirty: bool,
@@ -338,7 +339,7 @@ impl Folding {
         }
     }
 
-    /// What it is can no longer be told.
+    /// Marks the record's value as unrecoverable.
     fn lose(&mut self, cause: String) {
         self.dirty = true;
         self.lost.get_or_insert(cause);
@@ -362,7 +363,8 @@ impl Folding {
         }
     }
 
-    /// What was found, and why it is bad where only the frames say so; nothing where it left.
+    /// Returns the record's final state, with the cause of corruption if only the frames show it.
+    /// Returns `None` if the record was deleted.
     fn settle(self, apply: ApplyDeltas) -> Option<(Found, Option<String>)> {
         if let Some(cause) = self.lost {
             return Some((Found::Torn(cause.clone()), Some(cause)));

@@ -1,5 +1,5 @@
-//! What a person may ask of a store while no node runs on it: whoever has it open knows that, since it
-//! has one owner. Nothing here destroys a record.
+//! Operator functions. The store has a single owner, so no node is running on it while they are
+//! used. Nothing here destroys a record.
 
 use js_sys::Array;
 use overlane_core::store::{Found, RecordName, StoreError};
@@ -10,34 +10,34 @@ use super::{WebStore, directory_rows};
 use crate::idb::{answer, record_key};
 use crate::rows::{bad_key, cleared_key};
 
-/// Figures of an open store.
+/// Statistics of an open store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WebSummary {
     /// The name of its database.
     pub path: String,
-    /// How many records it holds or has witnessed, bad ones among them.
+    /// The number of records, including missing and corrupt ones.
     pub records: usize,
-    /// How many it takes.
+    /// The record capacity.
     pub records_max: u64,
     /// How many frames wait to be folded into the rows.
     pub frames: u64,
-    /// Rows that are nobody's: left alone, and not counted as records.
+    /// Rows that the store does not recognise. They are left alone, and not counted as records.
     pub foreign_rows: usize,
-    /// Records that were cleared and are kept aside; they count against no bound.
+    /// Preserved copies of cleared records. They count towards no limit.
     pub cleared_kept: usize,
 }
 
-/// What clearing a record did.
+/// The result of clearing a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cleared {
-    /// What was found under the name.
+    /// The record's state before it was cleared.
     pub found: Found,
-    /// The key under which what was there is kept. It is also the tombstone.
+    /// The key of the preserved copy, which also serves as the tombstone.
     pub kept: String,
 }
 
 impl WebStore {
-    /// Figures of the store.
+    /// The store's statistics.
     pub fn summary(&self) -> WebSummary {
         WebSummary {
             path: self.path.clone(),
@@ -61,15 +61,15 @@ impl WebStore {
             .ok_or(StoreError::UnknownRecord { name })
     }
 
-    /// Moves one record aside and forgets that it was ever made durable: its stream starts again. What
-    /// that may replay or lose is the caller's to say before it calls.
+    /// Moves a record aside and forgets that it existed, so its stream restarts. The caller must
+    /// first warn the user that this can replay or lose messages.
     ///
     /// # Errors
     /// [`StoreError::UnknownRecord`] when there is none of this name.
     pub async fn clear(&mut self, name: RecordName) -> Result<Cleared, StoreError> {
         let found = self.show(name).await?;
         self.opened = None;
-        // So that what is moved aside is all that there is of it.
+        // Fold first, so that the row that is moved aside is the record's complete state.
         self.fold().await?;
         let mut directory = self.directory();
         directory.names.remove(&name);
@@ -82,7 +82,7 @@ impl WebStore {
                 &answer(&store.get(&row)?).await?,
                 &answer(&store.get(&bad)?).await?,
             );
-            // A free key: an earlier clearing is never written over.
+            // `add` fails on an existing key, so an earlier copy is never overwritten.
             store.add_with_key(&aside, &kept_key)?;
             store.delete(&row)?;
             store.delete(&bad)?;

@@ -1,4 +1,4 @@
-//! What a whole node needs beside its replay records.
+//! Store functions that a full node needs in addition to its replay records.
 
 use js_sys::Uint8Array;
 use overlane_core::Did;
@@ -12,8 +12,8 @@ use crate::rows::OWNER;
 use crate::table::WebTable;
 
 impl WebStore {
-    /// Opens the other rows of the node that this store was opened for. Drop them before this store, whose lock
-    /// protects them.
+    /// Opens the table for the node's other data. Drop it before this store, whose lock protects
+    /// it.
     ///
     /// # Errors
     /// As [`open`](Self::open).

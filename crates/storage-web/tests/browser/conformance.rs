@@ -1,4 +1,5 @@
-//! The shared suite, one test a law, with records in frames, in rows, and in both.
+//! Runs the shared store suite, one test per invariant, with records in frames, in rows, and in
+//! both.
 
 use overlane_core::store::testkit::conformance as law;
 use wasm_bindgen_test::wasm_bindgen_test;

@@ -1,5 +1,5 @@
-//! Laws atomicity, order and removals-last: a transaction is given up at every request of a batch, and
-//! at its commit, and the store is opened again. (`web/drive.mjs` kills a tab in the middle of one.)
+//! Atomicity and ordering: aborts a batch's transaction at each request and at its commit, then
+//! reopens the store. `web/drive.mjs` also kills a tab in the middle of a transaction.
 
 use overlane_core::store::testkit::{
     Budget, Changes, Model, Subject, after, batch, judge, name, value,
@@ -13,8 +13,8 @@ fn put(record: u64, version: u64) -> (overlane_core::store::RecordName, Option<V
     (name(record), Some(value(record, version)))
 }
 
-/// Writes these batches, the last of them with its N-th request given up, for every N there is; what is
-/// shown then is all of it or nothing of it.
+/// Writes the batches, aborting the last at its N-th request, for every N. After reopening, that
+/// batch must be applied completely or not at all.
 async fn all_or_nothing(subject: &InBrowser, batches: &[Changes]) {
     let (last, before) = batches.split_last().unwrap();
     let mut given_up = 0;
@@ -77,7 +77,7 @@ async fn law_order() {
         let mut store = subject.open(Budget::Ample).await.unwrap().0;
         for version in 0..8 {
             store.write(&batch(&[put(0, version)])).await.unwrap();
-            // Whoever comes after finds this value and no other.
+            // The next opener must find exactly this value.
             drop(store);
             store = subject.open(Budget::Ample).await.unwrap().0;
             let model = after(&Model::new(), &vec![put(0, version)]);
@@ -86,7 +86,7 @@ async fn law_order() {
     }
 }
 
-/// A write whose future is dropped leaves nobody who knows what is durable.
+/// After a write's future is dropped, it is unknown what is durable.
 #[wasm_bindgen_test]
 async fn law_fail_closed_a_write_that_is_given_up_poisons_the_store() {
     use std::future::Future;

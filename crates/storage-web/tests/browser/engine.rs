@@ -11,7 +11,7 @@ use wasm_bindgen_test::wasm_bindgen_test;
 use crate::harm;
 use crate::subject::{InBrowser, in_frames};
 
-/// What a test admits in place of a verified payload.
+/// A stand-in for a verified payload.
 #[derive(Debug, Clone)]
 struct Item {
     stream: StreamKey,
@@ -64,7 +64,7 @@ fn item(origin: u64, sequence: u64, tag: u8) -> Item {
     }
 }
 
-/// As the application opens it: replay's own deltas.
+/// Opens the store as an application would, with the replay records' own delta format.
 async fn store(subject: &InBrowser) -> WebStore {
     let config = WebConfig {
         lock_wait_ms: 500,
@@ -108,7 +108,7 @@ async fn every_verdict_comes_out_and_holds_after_opening_again() {
     assert_eq!(admit(&again, item(1, 103, 1)).await, "replay/replay");
     assert_eq!(admit(&again, item(1, 105, 2)).await, "replay/fork");
     assert_eq!(admit(&again, item(1, 106, 1)).await, "advance");
-    // Without a word to the store, as when the page is gone.
+    // Drop it without closing, as when the page is killed.
     drop(again);
     let last = replay(&subject).await;
     assert_eq!(admit(&last, item(1, 106, 1)).await, "replay/replay");
@@ -132,7 +132,7 @@ async fn a_reservation_is_covered_by_a_durable_lease_after_opening_again() {
     }
 }
 
-/// What is staged while one batch is written gathers in the next.
+/// Changes staged during one write share the next batch.
 #[wasm_bindgen_test]
 async fn law_latency_what_is_in_flight_together_waits_for_two_transactions_at_most() {
     let replay = replay(&in_frames()).await;
@@ -147,7 +147,7 @@ async fn law_latency_what_is_in_flight_together_waits_for_two_transactions_at_mo
     assert!(harm::changes().length() - changes <= 2);
 }
 
-/// Law (cancellation): who goes away abandons its wait, not its effect.
+/// Dropping a call's future stops the wait, but does not cancel the effect.
 #[wasm_bindgen_test]
 async fn law_cancellation_an_admission_nobody_waits_for_is_durable() {
     let subject = in_frames();
@@ -173,7 +173,7 @@ async fn law_fail_closed_a_batch_that_fails_fails_all_that_is_pending() {
     }
     assert!(harm::healed());
     assert_eq!(admit(&replay, item(1, 2, 1)).await, "replay/store_failed");
-    // It lets go of the store, though that cannot be sealed.
+    // Closing releases the store, although sealing fails.
     assert!(replay.close().await.is_err());
     let again = self::replay(&subject).await;
     assert_eq!(admit(&again, item(1, 1, 1)).await, "replay/replay");
@@ -184,7 +184,7 @@ async fn law_fail_closed_a_batch_that_fails_fails_all_that_is_pending() {
     );
 }
 
-/// A bound of rows is no failure: it refuses what would pass it, and the engine goes on.
+/// Reaching the capacity does not poison the store: only new records are refused.
 #[wasm_bindgen_test]
 async fn law_budget_a_full_store_refuses_new_streams_and_serves_the_others() {
     let config = WebConfig {
@@ -206,7 +206,7 @@ async fn law_budget_a_full_store_refuses_new_streams_and_serves_the_others() {
     assert_eq!(admit(&replay, item(2, 2, 1)).await, "advance");
 }
 
-/// A record whose window no engine leaves is bad, and one stream's trouble.
+/// A record with an impossible window is corrupt, and affects only its own stream.
 #[wasm_bindgen_test]
 async fn law_isolation_an_invalid_window_refuses_its_own_stream() {
     let subject = in_frames();
@@ -227,7 +227,7 @@ async fn law_isolation_an_invalid_window_refuses_its_own_stream() {
         panic!("it is whole")
     };
     assert!(Record::decode(&bytes).is_ok());
-    // `[high, occupied, …]`: a window whose highest place is empty.
+    // `[high, occupied, …]`: mark the window's highest position as empty.
     let high = bytes.windows(3).position(|it| it == [0x18, 40, 1]).unwrap();
     bytes[high + 2] = 2;
     assert!(Record::decode(&bytes).is_err(), "no engine leaves this");

@@ -1,4 +1,4 @@
-//! Calls of `harm.js`.
+//! Bindings for the fault injection in `harm.js`.
 
 use js_sys::Array;
 use wasm_bindgen::prelude::*;

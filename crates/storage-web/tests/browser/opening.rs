@@ -1,4 +1,5 @@
-//! Opening: one owner, what the browser will not give, capacity; and story 9, durability and eviction.
+//! Opening the store: exclusive access, unavailable browser features, strict durability, and
+//! capacity without eviction.
 
 use overlane_core::Coded;
 use overlane_core::store::testkit::{
@@ -30,7 +31,7 @@ async fn law_release_every_change_is_strict_and_told_on_complete_s09() {
                 .write(&batch(&changes[..1 + usize::from(version > 0)]))
                 .await
                 .unwrap();
-            // By now, and not before, the transaction has said that it is complete.
+            // The write returns only after its transaction's `complete` event.
             assert_eq!(u64::from(harm::complete() - complete), version + 1);
         }
         store.seal().await.unwrap();
@@ -86,7 +87,7 @@ async fn law_budget_a_full_store_refuses_and_evicts_nothing_s09() {
         needed: RECORDS_MAX + 1,
     };
     assert_eq!(store.write(&batch(&one_more)).await, Err(refused));
-    // What is there can change, and leave to make room.
+    // A full store can still update records, and delete one to make room for another.
     let change = vec![(name(7), Some(vec![7]))];
     store.write(&batch(&change)).await.unwrap();
     let swap = vec![(name(8), None), one_more[0].clone()];
@@ -137,11 +138,11 @@ async fn a_page_that_gets_no_storage_is_told_so() {
         assert!(said.contains(thrown), "{said}");
         assert_eq!(code(opened), named);
     }
-    // The lock was given back.
+    // The failed attempts released the lock.
     assert_eq!(code(subject.open_with(subject.config()).await), "opened");
 }
 
-/// A later version of the store meets a page of this one, and this one a database of a later.
+/// An old page opens a newer database, and a newer page is blocked by an old one.
 #[wasm_bindgen_test]
 async fn another_version_in_the_way_is_named() {
     let subject = in_frames();
@@ -160,7 +161,7 @@ async fn another_version_in_the_way_is_named() {
         .unwrap();
     let opened = WebStore::open_version(subject.node(), subject.config(), 2).await;
     assert_eq!(code(opened), "store/blocked");
-    // Once the page lets go, nobody is left in the way.
+    // Once the old page closes its connection, the upgrade proceeds.
     let close: js_sys::Function = js_sys::Reflect::get(&held, &"close".into())
         .unwrap()
         .unchecked_into();
@@ -194,7 +195,7 @@ async fn foreign_and_wrong(subject: &InBrowser) {
         .into_iter()
         .find(|(key, _)| is_row_of(key, name(0)));
     let (key, _) = zero.unwrap();
-    // A value that no store wrote, a row that nothing vouches for, and a key of nobody's.
+    // Add a value of the wrong type, a row that the directory does not list, and an unknown key.
     harm::put(&database, &key, &JsValue::from_str("not bytes"))
         .await
         .unwrap();
@@ -216,7 +217,7 @@ async fn foreign_and_wrong(subject: &InBrowser) {
     assert_eq!(found(1), Some(&Found::Bytes(vec![2; 9])));
     assert!(matches!(found(5), Some(Found::Unreadable(_))), "{scan:?}");
     assert_eq!(store.summary().foreign_rows, 1);
-    // Clearing keeps even what is not bytes.
+    // Clearing preserves the value even if it is not bytes.
     let kept = store.clear(name(0)).await.unwrap().kept;
     store.close().await.unwrap();
     let rows = subject.rows().await;

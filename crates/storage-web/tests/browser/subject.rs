@@ -1,4 +1,4 @@
-//! The store on IndexedDB as the shared suite sees it.
+//! Adapts the IndexedDB store to the shared store suite.
 
 use js_sys::{Array, Uint8Array};
 use overlane_core::store::testkit::{Budget, OpenStore, Subject, splice};
@@ -9,13 +9,13 @@ use wasm_bindgen::{JsCast, JsValue};
 
 use crate::harm;
 
-/// One database of its own.
+/// A test store with its own database.
 pub(crate) struct InBrowser {
     node: String,
     config: WebConfig,
 }
 
-/// Records in frames, as far as the bounds let them.
+/// Keeps records in frames, up to the default limits.
 pub(crate) fn in_frames() -> InBrowser {
     InBrowser::of(WebConfig::default())
 }
@@ -28,7 +28,7 @@ pub(crate) fn in_rows() -> InBrowser {
     })
 }
 
-/// Records here and there.
+/// Folds often, so that records are in both frames and rows.
 pub(crate) fn in_both() -> InBrowser {
     InBrowser::of(WebConfig {
         frames_max: 2,
@@ -72,7 +72,7 @@ impl InBrowser {
         rows.iter().map(pair).collect()
     }
 
-    /// Lets `harm` at the bytes of every row that holds this record, and at where they are.
+    /// Calls `harm` on the bytes of every row that holds this record, with the record's location.
     async fn harm(&self, name: RecordName, harm: impl Fn(&mut Vec<u8>, Place)) {
         for (key, value) in self.rows().await {
             let Some(value) = value.dyn_ref::<Uint8Array>() else {
@@ -134,11 +134,11 @@ impl Subject for InBrowser {
     }
 
     async fn close(&self, store: Opened) {
-        // A poisoned store says so once more.
+        // Closing a poisoned store only repeats its error.
         drop(store.0.close().await);
     }
 
-    /// As near as a page comes to it; `web/drive.mjs` kills tabs.
+    /// The closest that a page can get to a crash. `web/drive.mjs` kills real tabs.
     async fn crash(&self, store: Opened) {
         drop(store);
     }
@@ -219,5 +219,5 @@ impl OpenStore for Opened {
     }
 }
 
-/// The store, as the suite opens it.
+/// An open store, as the suite uses it.
 pub(crate) struct Opened(pub(crate) WebStore);

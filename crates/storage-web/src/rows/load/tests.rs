@@ -143,7 +143,7 @@ fn a_store_that_cannot_tell_whose_changes_are_lost_is_damaged_as_a_whole() {
             "without {gone:?}: {loaded:?}"
         );
     }
-    // What the newest frame and its seal said can be taken away together, and only together.
+    // Losing the newest frame goes undetected only if its seal is lost too.
     assert_eq!(lost(&[Key::Frame(7), seal]).map(|it| it.frames), Ok(5..7));
 }
 
