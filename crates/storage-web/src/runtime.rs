@@ -88,7 +88,7 @@ impl<T: Candidate + 'static> Replay<T> {
         self.answered(ticket)
     }
 
-    /// Admits a mail from a holder's custody, for delivery to its application.
+    /// Records that the application takes a mail from custody. Dispatch the mail afterwards.
     pub fn take(&self, mail: Custodial<T>) -> impl Future<Output = Outcome<T>> + use<T> {
         let ticket = self.engine().stage_take(mail, now());
         self.answered(ticket)
