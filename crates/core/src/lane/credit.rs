@@ -9,8 +9,8 @@
 //! Of the link's byte window a sender of data uses what the round trip asks for
 //! ([`PIPE_BYTES_PER_MS`]): more would only wait in the transport, with the control lane behind it. Law
 //! (short queues): to a near peer no more data is under way than [`near`] says. It says less while that peer's grants
-//! come early, each [`GRANT_EARLY_BYTES`]. That it makes such grants it shows with a CREDIT that nothing made due, which
-//! no other peer sends. They come while few of its control frames wait for an answer, which the sender knows: once all
+//! come early, each [`GRANT_EARLY_BYTES`]. That it makes such grants it shows with a CREDIT that nothing made due and
+//! that is no early acknowledgement. The ends need not agree on the round trip. Early grants come while few of its control frames wait for an answer, which the sender knows: once all
 //! that was sent is there, what it heard and did not answer is what waits. Law (no wait for what does not come): a
 //! sender holds no frame back for an early grant that will not come.
 //!

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::batch;
-use super::bounds::{ANSWER_DUE_FRAMES, HELLOS_TAKEN_MAX};
+use super::bounds::HELLOS_TAKEN_MAX;
 use super::channel::Fin;
 use super::control::{ControlFrame, Hello, Numbered};
 use super::delegations::Came;
@@ -147,7 +147,8 @@ impl Session {
                 self.counters.credits_received += 1;
                 let grant = self.outgoing.granted(&credit, windows)?;
                 answers |= grant.is_new;
-                if !grant.was_due && answered < ANSWER_DUE_FRAMES {
+                // Up to version 0.2.0, an early acknowledgement promises no early grants.
+                if !grant.was_due && answered < self.config.rules.signal_answers_below {
                     self.outgoing.shows_early();
                 }
             }

@@ -1,11 +1,11 @@
 //! The numbers a session goes by, as data, so that a test can break one and see its law fail.
 
 use super::bounds::{
-    BATCH_MAX_FRAMES, CONTROL_BURST_MAX, CONTROL_RESERVE, DATA_RESERVE, FORGETS_AFTER_MS,
-    GRANT_FRACTION, HELLO_QUICK_MAX, LANE_IN_FLIGHT_MAX, LANE_RESERVE_BYTES,
+    ANSWER_EARLY_FRAMES, BATCH_MAX_FRAMES, CONTROL_BURST_MAX, CONTROL_RESERVE, DATA_RESERVE,
+    FORGETS_AFTER_MS, GRANT_FRACTION, HELLO_QUICK_MAX, LANE_IN_FLIGHT_MAX, LANE_RESERVE_BYTES,
 };
 
-/// What a session goes by. Outside tests there is only [`Rules::PROTOCOL`].
+/// What a session goes by. Outside tests and the simulator there is only [`Rules::PROTOCOL`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rules {
     /// Payload frames of a lane handed out and not yet taken by the send buffer.
@@ -30,6 +30,12 @@ pub(super) struct Rules {
     pub(super) early_if_shown: bool,
     /// Whether a sender relies on early grants only while they find their places.
     pub(super) early_if_heard: bool,
+    /// Whether a side grants early after every plain CREDIT that was not due, including an early
+    /// acknowledgement.
+    pub(super) honours_any_signal: bool,
+    /// A plain CREDIT that is not due signals early grants if it acknowledges fewer control frames
+    /// than this.
+    pub(super) signal_answers_below: u64,
     /// Whether the link's byte window counts what the application took, not what came off the
     /// channels.
     pub(super) link_waits_for_taking: bool,
@@ -69,6 +75,8 @@ impl Rules {
         answers_early: true,
         early_if_shown: true,
         early_if_heard: true,
+        honours_any_signal: true,
+        signal_answers_below: ANSWER_EARLY_FRAMES,
         link_waits_for_taking: false,
         hello_quick: HELLO_QUICK_MAX,
         heeds_credit: true,

@@ -118,7 +118,8 @@ impl Session {
             let says = match self.held.statements(self.now_ms) {
                 Some(statements) => Numbered::Delegations(credit, statements),
                 None => {
-                    self.early_shown |= shows_early && !due;
+                    // Up to version 0.2.0, a peer also takes an early acknowledgement for the signal.
+                    self.early_shown |= !due && (shows_early || rules.honours_any_signal);
                     Numbered::Credit(credit)
                 }
             };

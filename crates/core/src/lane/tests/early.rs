@@ -3,6 +3,7 @@
 use super::laws::{HONEST, broken, caught, fill, for_each_seed};
 use super::pair::{Broken, Net, Pair, Rng};
 use crate::ids::Class;
+use crate::lane::LaneMutant;
 use crate::lane::bounds::{
     ANSWER_DUE_FRAMES, LINK_WINDOW_DEFAULT_BYTES, STATEMENTS_ALONE_MAX, near,
 };
@@ -172,6 +173,46 @@ fn a_sender_that_asks_not_whether_early_grants_find_a_place_waits() {
         ..Rules::PROTOCOL
     };
     let law = caught(|seed| crossed(seed, [broken; 2]).map(drop));
+    assert_eq!(law, Some("no wait"));
+}
+
+/// The rules of versions up to 0.2.0.
+const RELEASED: Rules = LaneMutant::AmbiguousEarlySignal.rules();
+
+/// Both ends send bursts of mixed sizes. End 0 has measured a short round trip, and end 1 a longer one.
+fn unequal_round_trips(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
+    let mut rng = Rng(seed ^ 0x0075_6e65_7175_616c);
+    let net = Net {
+        latency_ms: 1 + rng.below(3),
+        jitter_ms: rng.below(2),
+        ..NEAR
+    };
+    let mut pair = Pair::opened(seed, net, rules)?;
+    pair.ends[0].session.liveness.took(rng.below(2));
+    for _ in 0..40 {
+        for _ in 0..=rng.below(8) {
+            let size = [100, 4_000, 30_000, 40_000, 62_000][rng.below(5) as usize];
+            let (side, class) = (rng.below(2) as usize, DATA[rng.below(3) as usize]);
+            fill(&mut pair, side, class, 1 + rng.below(3) as usize, size);
+        }
+        // All rounds end before the first probe, which would measure the round trip again.
+        pair.run_for(300)?;
+        came(&pair)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn law_ends_that_measure_different_round_trips_agree_on_credit() {
+    let new = Rules::PROTOCOL;
+    for rules in [HONEST, [new, RELEASED], [RELEASED, new], [new, OLDER]] {
+        for_each_seed(|seed| unequal_round_trips(seed, rules));
+    }
+}
+
+#[test]
+fn a_sender_that_takes_an_early_acknowledgement_for_the_signal_waits() {
+    let law = caught(|seed| unequal_round_trips(seed, [RELEASED; 2]));
     assert_eq!(law, Some("no wait"));
 }
 
