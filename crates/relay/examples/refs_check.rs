@@ -1,10 +1,11 @@
-//! Walks every interleaving of small models over the production tables, then breaks one rule after
-//! another and sees that the walk notices. Prints the states seen and the shortest way to each fault.
+//! Model-checks the production tables over every interleaving of small scenarios. Then injects each
+//! mutant and verifies that the checker finds it. Prints the state counts and the shortest trace to
+//! each fault.
 //!
 //! `cargo run --release -p overlane-relay --example refs_check -- 4 4`
 //!
-//! The numbers are how many actions the owner and the other side have. A third argument bounds the
-//! states of each model.
+//! The numbers are the action budgets of the owner and of the other side. A third argument limits
+//! the states of each model.
 
 #![allow(
     clippy::expect_used,

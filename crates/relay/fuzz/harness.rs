@@ -1,4 +1,5 @@
-//! What must hold of any bytes at all. The fuzz targets and the test suite run the same functions.
+//! Properties that must hold for any input. The fuzz targets and the test suite share these
+//! functions.
 
 use std::path::{Component, Path};
 
@@ -16,16 +17,17 @@ use overlane_relay::refs::table::{
 };
 use overlane_relay::refs::wire::{Body, Epoch, FRAME_MAX_BYTES, Frame, Hardness, Outcome, Reason};
 
-/// Bytes are the one form of a frame, or refused.
+/// The input is either a canonical reference frame, or rejected.
 pub(crate) fn refs_frame(bytes: &[u8]) {
     if let Ok(frame) = Frame::from_bytes(bytes) {
         assert_eq!(frame.to_bytes(), bytes);
-        // A structure that miscounts its fields reads its own bytes, but they are not one item.
+        // A type that miscounts its fields can still round-trip, so also check for one valid CBOR
+        // item.
         assert!(from_slice::<Value>(bytes).is_ok());
     }
 }
 
-/// Bytes are the stored form of an envelope, which the image then saves in the same form, or refused.
+/// The input is either a stored envelope row that the image saves identically, or rejected.
 fn log_row(bytes: &[u8]) {
     let (log, seq) = (LogId([0; 32]), 1_u64);
     let key = [&[1][..], &log.0, &seq.to_be_bytes()].concat();
@@ -44,7 +46,7 @@ fn log_row(bytes: &[u8]) {
     }
 }
 
-/// Bytes are the one form of a folder's manifest, whose paths all stay inside it, or refused.
+/// The input is either a canonical manifest whose paths all stay inside the folder, or rejected.
 pub(crate) fn manifest(bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).unwrap_or_default().to_be_bytes();
     let head = [&length, bytes].concat();
@@ -58,7 +60,7 @@ pub(crate) fn manifest(bytes: &[u8]) {
     }
 }
 
-/// Bytes are the one form of a log's frame, or refused.
+/// The input is either a canonical log frame, or rejected.
 pub(crate) fn log_frame(bytes: &[u8]) {
     log_row(bytes);
     if let Ok(frame) = log::Frame::from_bytes(bytes) {
@@ -67,7 +69,7 @@ pub(crate) fn log_frame(bytes: &[u8]) {
     }
 }
 
-/// Bytes are the one form of an inbox's frame, or refused.
+/// The input is either a canonical inbox frame, or rejected.
 pub(crate) fn inbox_frame(bytes: &[u8]) {
     if let Ok(frame) = inbox::Frame::from_bytes(bytes) {
         assert_eq!(frame.to_bytes(), bytes);
@@ -75,8 +77,8 @@ pub(crate) fn inbox_frame(bytes: &[u8]) {
     }
 }
 
-/// Bytes are frames of several peers: a log neither panics nor contradicts itself, whatever they say,
-/// and says nothing that is no frame. A step is who speaks, a length, and the frame.
+/// Treats the input as frames from several peers. The logs must not panic, become inconsistent or
+/// send an invalid frame. Each step is a sender byte, a length byte and a frame.
 pub(crate) fn log_host(mut bytes: &[u8]) {
     let Ok(mut logs) = Logs::open(MemoryLogs::default(), AnyLog) else {
         return;
@@ -92,7 +94,7 @@ pub(crate) fn log_host(mut bytes: &[u8]) {
             let followed = logs.follow(log, Did([9; 20]));
             assert!(followed.is_ok() && logs.start_sync(log, Did([9; 20]), now_ms).is_ok());
         }
-        // Bytes that are no frame are the peer's fault; the store does not fail.
+        // Ignore the error for a malformed frame. The store itself never fails here.
         let _ = logs.handle_frame(Peer { account, slot: 0 }, frame, now_ms);
         assert!(logs.flush(now_ms).is_ok());
         while let Ok(Some(transmit)) = logs.poll_transmit() {
@@ -113,7 +115,8 @@ pub(crate) fn log_host(mut bytes: &[u8]) {
     }
 }
 
-/// Everyone may do everything, and an envelope is by the Did it begins with.
+/// Permissive rules: access depends on the peer's first byte, and an envelope starts with its
+/// author's DID.
 struct AnyLog;
 
 impl Rules for AnyLog {
@@ -167,8 +170,9 @@ const LIMITS: Limits = Limits {
     explicit_seq: true,
 };
 
-/// Bytes are what a peer sends, and what the node does meanwhile: no step panics, the tables never
-/// contradict themselves nor outgrow their limits, and a frame that ends the epoch does nothing else.
+/// Treats the input as a peer's frames, interleaved with local actions. No step may panic, the
+/// tables must stay consistent and within their limits, and a frame that ends the epoch must have
+/// no other effect.
 pub(crate) fn refs_tables(mut bytes: &[u8]) {
     let Some(mut node) = Node::new() else {
         return;
@@ -223,7 +227,7 @@ impl Node {
         })
     }
 
-    /// Operations of the peer in a frame that is in its turn, so that they are looked at.
+    /// Wraps operations in a frame with the next expected number, so that they are processed.
     fn frame(&self, acks: u64, ops: &[u8]) -> Vec<u8> {
         let recv = self.tables.link(HOSTILE).map_or(0, |view| view.recv.0);
         let mut writer = Writer::new();

@@ -1,4 +1,4 @@
-//! The fuzz harnesses on the committed corpus, on mutations of it, and on any bytes.
+//! Runs the fuzz harnesses on the committed corpus, on mutations of it, and on random input.
 
 #![allow(
     clippy::expect_used,
@@ -51,7 +51,7 @@ fn golden_corpus_holds() {
     }
 }
 
-/// A seed that decodes to nothing tests nothing.
+/// Corpus entries must decode, or they would exercise almost no code.
 #[test]
 fn golden_corpus_of_frames_is_frames() {
     for bytes in corpus("refs_frame") {
@@ -79,7 +79,7 @@ proptest! {
     ) {
         let (name, harness) = HARNESSES[which];
         let corpus = corpus(name);
-        // Runs of the tables may follow one another.
+        // Concatenate seeds, since a harness may read its input as a sequence of steps.
         let mut bytes: Vec<u8> = seeds.iter().flat_map(|seed| seed.get(&corpus).clone()).collect();
         for (at, value) in changes {
             let at = at.index(bytes.len());

@@ -1,4 +1,5 @@
-//! The checker at a size that a test run has time for. `examples/refs_check.rs` walks further.
+//! Runs the model checker at a size that fits a test run. `examples/refs_check.rs` explores
+//! further.
 
 #![allow(
     clippy::expect_used,
@@ -14,7 +15,7 @@ mod check;
 
 use check::suite::{BROKEN, Size, honest, hostile};
 
-/// Enough for the test run; the example has no such bound.
+/// The state limit for a test run. The example has none by default.
 const STATES_MAX: usize = 30_000;
 
 #[test]
@@ -25,8 +26,7 @@ fn law_no_interleaving_of_honest_nodes_breaks_an_invariant() {
     }
 }
 
-/// Each broken rule is noticed by a small model, which is what shows that the rules that are not
-/// broken were looked at.
+/// A small model detects each mutant, which shows that the models exercise those rules.
 #[test]
 fn law_every_broken_rule_is_noticed() {
     for broken in BROKEN {
@@ -35,8 +35,8 @@ fn law_every_broken_rule_is_noticed() {
     }
 }
 
-/// I16, I19 and I20 against every sequence of two steps, one of which may be any of the hostile
-/// frames.
+/// In every sequence of two steps with hostile frames, the tables stay within their limits, an
+/// invalid frame only ends its epoch, and other links survive.
 #[test]
 fn law_a_hostile_peer_ends_its_own_epoch_and_nothing_else() {
     let found = hostile(2, 60_000);

@@ -1,4 +1,4 @@
-//! Frames and operations: one form, bounded lists, and no byte that is read otherwise.
+//! The wire format of frames and operations: canonical encoding, bounded lists and strict decoding.
 
 #![allow(
     clippy::expect_used,
@@ -190,7 +190,7 @@ fn resolve(promises: usize) -> Op {
     Op::Resolve(vec![resolution; promises])
 }
 
-/// Each list at its bound is taken, and one more is refused as over its bound.
+/// Each list is accepted at its limit, and rejected with one more element.
 #[test]
 fn every_list_is_taken_at_its_bound_and_refused_beyond() {
     type Filled = fn(usize) -> Vec<Op>;
@@ -237,7 +237,7 @@ fn empty_lists_and_frames_are_refused() {
     }
 }
 
-/// The bytes of one frame of each kind, written out by hand from the protocol's page.
+/// The expected bytes of sample frames, derived from the protocol's specification.
 #[test]
 fn golden_frames() {
     let promise = WireId {

@@ -1,35 +1,36 @@
-//! Walks every state that a model can reach, and finds the shortest way to one that is wrong.
+//! An explicit-state model checker. It visits every reachable state, and finds the shortest trace
+//! to a violation.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt::Debug;
 use std::hash::{Hash, Hasher};
 
-/// States, what can happen in each, and what must hold.
+/// A state machine with invariants.
 pub trait Model {
     type State: Clone + Hash;
     type Action: Copy + Debug;
 
     fn start(&self) -> Self::State;
-    /// What can happen next.
+    /// The actions that are enabled in a state.
     fn actions(&self, state: &Self::State) -> Vec<Self::Action>;
-    /// Makes it happen; the error is a broken invariant.
+    /// Applies an action. An error is a violated invariant.
     fn apply(&self, state: &mut Self::State, action: Self::Action) -> Result<(), String>;
-    /// What must hold in a state by itself.
+    /// Checks the invariants of a single state.
     fn check(&self, state: &Self::State) -> Result<(), String>;
 }
 
-/// What exploring found.
+/// The result of an exploration.
 #[derive(Debug)]
 pub struct Found {
     pub states: usize,
-    /// Whether the bound came before the end.
+    /// Whether the state limit ended the search early.
     pub cut_short: bool,
-    /// The broken invariant, and the shortest way there.
+    /// The violated invariant, and the shortest trace to it.
     pub broken: Option<(String, Vec<String>)>,
 }
 
-/// Two hashes of a state. That two states of a run share both has a chance below one in 10^24.
+/// A state's 128-bit fingerprint. The chance of a collision in a run is below one in 10^24.
 type Print = (u64, u64);
 
 fn print(state: &impl Hash) -> Print {
@@ -41,7 +42,7 @@ fn print(state: &impl Hash) -> Print {
     (first.finish(), second.finish())
 }
 
-/// Walks all states, deepest first, which keeps few of them in memory. At most `bound` are visited.
+/// Searches depth-first, which keeps few states in memory. Stops after about `bound` states.
 pub fn explore<M: Model>(model: &M, bound: usize) -> Found {
     let start = model.start();
     let mut seen = HashSet::from([print(&start)]);
@@ -69,7 +70,7 @@ pub fn explore<M: Model>(model: &M, bound: usize) -> Found {
     }
 }
 
-/// Walks the states in the order of their distance until one is wrong.
+/// Searches breadth-first until a state violates an invariant.
 pub fn shortest<M: Model>(model: &M) -> Found {
     let start = model.start();
     let mut seen = HashMap::from([(print(&start), 0)]);

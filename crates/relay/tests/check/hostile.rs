@@ -1,5 +1,5 @@
-//! A peer that sends anything: every sequence of frames from an alphabet of operations on every id
-//! that means something, and some that mean nothing, mixed with what the node itself does.
+//! A model of a hostile peer. It sends every sequence of frames from an alphabet of operations on
+//! valid and invalid ids, interleaved with the node's own actions.
 
 use super::explore::Model;
 use overlane_relay::refs::Limits;
@@ -14,7 +14,7 @@ use overlane_relay::refs::wire::{
 const HOSTILE: LinkId = LinkId(1);
 const HONEST: LinkId = LinkId(2);
 
-/// What can happen.
+/// An action of the model.
 #[derive(Clone, Copy, Debug)]
 pub enum Act {
     /// The peer sends a frame of the alphabet, with this many frames acknowledged.
@@ -22,12 +22,12 @@ pub enum Act {
         letter: usize,
         acks: u64,
     },
-    /// It sends a frame out of its turn.
+    /// The peer sends a frame ahead of its turn.
     Early,
     Again,
-    /// It acknowledges alone.
+    /// The peer sends a standalone acknowledgement.
     AckOnly(u64),
-    /// It says where it is.
+    /// The peer sends a Resume frame.
     Resume {
         recv: u64,
         acked: u64,
@@ -226,7 +226,7 @@ impl Model for Hostile {
     }
 }
 
-/// What the application does meanwhile. A bound may refuse it.
+/// Performs an application action. A limit may refuse it.
 fn own_act(state: &mut State, act: Act) {
     let State {
         tables,
@@ -246,7 +246,7 @@ fn own_act(state: &mut State, act: Act) {
     };
 }
 
-/// I19 and I20: a frame that ended the epoch did nothing else, and no other epoch ends.
+/// Checks that a frame that ended the epoch had no other effect, and ended no other epoch.
 fn judge(before: &Tables, after: &Tables, step: &Step) -> Result<(), String> {
     let ended: Vec<_> = step
         .events

@@ -1,5 +1,4 @@
-//! A checker of the production tables: every interleaving of small models, and the broken rules that
-//! it must notice.
+//! A model checker for the production tables, with its models and the mutants that it must detect.
 
 pub mod explore;
 pub mod hostile;

@@ -1,4 +1,4 @@
-//! Objects: two nodes and one object, three nodes in a row, and both with faults of the carrier.
+//! Models of one shared object: with two nodes or a chain of three, and with transport faults.
 
 use super::explore::Model;
 use super::world::World;
@@ -7,7 +7,7 @@ use overlane_relay::refs::table::{LinkId, Local, LocalObject, Mutant, ObjectStat
 use overlane_relay::refs::wire::{Body, Hardness, Reason};
 use std::collections::BTreeSet;
 
-/// What can happen.
+/// An action of the model.
 #[derive(Clone, Copy, Debug)]
 pub enum Act {
     /// A message that mentions nothing.
@@ -16,21 +16,21 @@ pub enum Act {
     Mention { at: usize, to: usize, object: Local },
     /// A message to the object.
     Target { at: usize, object: Local },
-    /// The application lets go of it.
+    /// The application releases the object.
     Drop { at: usize, object: Local },
-    /// Its owner takes it back.
+    /// The owner revokes the object.
     Revoke(Hardness),
     /// The next frame arrives.
     Arrive { from: usize, to: usize },
     /// The next frame is lost.
     Lose { from: usize, to: usize },
-    /// The connection breaks and is made again.
+    /// The connection drops and is re-established.
     Reconnect { one: usize, other: usize },
-    /// An acknowledgement goes alone.
+    /// A node sends a standalone acknowledgement.
     Ack { at: usize },
 }
 
-/// Nodes in a row, the first of which owns the object. Each has a budget of actions of its own.
+/// A chain of nodes, of which the first owns the object. Each node has its own action budget.
 pub struct Objects {
     pub budgets: Vec<u8>,
     pub faults: u8,
@@ -157,7 +157,8 @@ impl Model for Objects {
         if state.revoked.is_none() && rest.sent != rest.came + rest.refused {
             return Err(format!("L3 {} sent, {} came", rest.sent, rest.came));
         }
-        // I8 and I3: what others hold, the owner knows as what it is.
+        // Holders agree with the owner on revocation, and the export exists exactly while it is
+        // held.
         let held: BTreeSet<_> = rest.nodes[1].held.iter().copied().collect();
         for &local in &held {
             let live = is_live(&rest, 1, local);

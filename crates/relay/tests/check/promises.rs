@@ -1,4 +1,4 @@
-//! Promises: who decides them, what they become, and in which order messages through them arrive.
+//! Models of one shared promise: who decides it, its outcome, and the order of messages through it.
 
 use super::explore::Model;
 use super::world::World;
@@ -6,7 +6,7 @@ use overlane_relay::refs::Limits;
 use overlane_relay::refs::table::{Answer, Local, LocalPromise, Mutant, PromiseState};
 use overlane_relay::refs::wire::{Body, Outcome};
 
-/// What can happen.
+/// An action of the model.
 #[derive(Clone, Copy, Debug)]
 pub enum Act {
     /// A message that mentions nothing.
@@ -19,15 +19,15 @@ pub enum Act {
     },
     /// A message to the promise.
     Target { at: usize, promise: LocalPromise },
-    /// The application lets go of it.
+    /// The application releases the promise.
     Drop { at: usize, promise: LocalPromise },
-    /// It is passed on as the result of a message.
+    /// The promise is used as a message's result, which makes the receiver its decider.
     Pass {
         at: usize,
         to: usize,
         promise: LocalPromise,
     },
-    /// It becomes something.
+    /// The promise is resolved.
     Resolve {
         at: usize,
         promise: LocalPromise,
@@ -37,18 +37,18 @@ pub enum Act {
     Arrive { from: usize, to: usize },
     /// The next frame is lost.
     Lose { from: usize, to: usize },
-    /// The connection breaks and is made again.
+    /// The connection drops and is re-established.
     Reconnect { one: usize, other: usize },
-    /// An acknowledgement goes alone.
+    /// A node sends a standalone acknowledgement.
     Ack { at: usize },
 }
 
-/// What a promise becomes.
+/// The outcome of a promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Become {
-    /// The door of this node, as seen by the decider.
+    /// This node's bootstrap object, as imported by the decider.
     Door(usize),
-    /// The decider's own door.
+    /// The decider's own bootstrap object.
     Own,
     /// Data.
     Data,
@@ -56,15 +56,15 @@ pub enum Become {
     Itself,
 }
 
-/// Nodes in a row. The last decides a promise that every other one was told of.
+/// A chain of nodes. The last one decides a promise that all the others hold.
 pub struct Promises {
     pub budgets: Vec<u8>,
     pub faults: u8,
     pub acks: bool,
     pub limits: Limits,
-    /// What the promise may become.
+    /// The possible outcomes.
     pub outcomes: Vec<Become>,
-    /// Whether the decision may be passed on.
+    /// Whether the decider may change.
     pub passes: bool,
     /// Whether it may be mentioned again.
     pub mentions: bool,
@@ -152,7 +152,8 @@ impl Model for Promises {
                 world.send_to_door(at, to, Body::of([promise.into()]))
             }
             Act::Target { at, promise } => {
-                // Order is promised for one reference, and a name that came back is another one.
+                // Order is guaranteed per reference, and an id that was reintroduced counts as a
+                // new one.
                 let series = (at as u8) << 5 | promise.0 as u8;
                 world.send_number(at, promise.into(), series)
             }
@@ -190,7 +191,7 @@ impl Model for Promises {
             let (sent, came, refused) = (rest.sent, rest.came, rest.refused);
             return Err(format!("L3 {sent} sent, {came} came, {refused} refused"));
         }
-        // Once everyone lets go, nothing may be left of a resolved promise.
+        // Once every node has released a resolved promise, no state for it may remain.
         if state.resolved {
             for at in 0..rest.nodes.len() {
                 for local in rest.nodes[at].held.clone() {
@@ -271,7 +272,7 @@ fn resolve(world: &mut World, at: usize, promise: LocalPromise, to: Become) -> R
     world.take(at, step)
 }
 
-/// I11: of the nodes of a row at most one may resolve the promise.
+/// Checks that at most one node can resolve the promise.
 fn one_decider(world: &World) -> Result<(), String> {
     let open = world.nodes.iter().map(|node| {
         let open = node.deciding.iter();

@@ -1,4 +1,4 @@
-//! The models that are walked, and the broken rules that one of them must notice.
+//! The models to check, and the mutants that they must detect.
 
 use super::explore::{Found, explore};
 use super::hostile::Hostile;
@@ -7,17 +7,17 @@ use super::promises::{Become, Promises};
 use overlane_relay::refs::Limits;
 use overlane_relay::refs::table::Mutant;
 
-/// How many actions each side has: the owner or decider, and the other.
+/// The action budgets of the owner or decider, and of the other side.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     pub owner: u8,
     pub other: u8,
 }
 
-/// Walks a model with these rules broken, as far as so many states.
+/// Checks a model with these mutants, up to a number of states.
 type Run = Box<dyn Fn(&[Mutant], usize) -> Found>;
 
-/// One model by its name.
+/// A named model.
 pub struct Case {
     pub name: &'static str,
     pub run: Run,
@@ -78,8 +78,8 @@ const PASSED_ON: &str = "promises that are passed on";
 const THREE_NODES: &str = "promises, three nodes";
 const FAULTS: &str = "promises, faults";
 
-/// Limits that a few messages reach: the application is refused, and what is due waits. Nobody may
-/// take an honest peer for one that is not.
+/// Limits that a few messages reach, so sends are refused and pending operations must wait. An
+/// honest peer must still never be treated as a violator.
 const TIGHT: Limits = Limits {
     exports: 2,
     imports: 2,
@@ -164,12 +164,12 @@ pub fn honest(size: Size) -> Vec<Case> {
     ]
 }
 
-/// A peer that sends anything.
+/// Checks the model of a hostile peer.
 pub fn hostile(depth: u8, bound: usize) -> Found {
     explore(&Hostile::new(depth), bound)
 }
 
-/// A rule that is broken, and the model that must notice.
+/// A set of mutants, and the model that must detect it.
 pub struct Broken {
     pub name: &'static str,
     pub mutants: &'static [Mutant],
@@ -177,7 +177,7 @@ pub struct Broken {
 }
 
 impl Broken {
-    /// Walks the model at growing sizes until it notices.
+    /// Checks the model at increasing sizes until it finds a violation.
     pub fn look(&self, bound: usize) -> Option<(String, Vec<String>)> {
         let sizes = [(2, 2), (3, 2), (3, 3)].map(|(owner, other)| Size { owner, other });
         let cases = sizes.into_iter().flat_map(honest);
@@ -198,7 +198,7 @@ const fn broken(
     }
 }
 
-/// The broken rules, alone and together.
+/// The mutants, alone and in combination.
 pub const BROKEN: &[Broken] = &[
     broken(
         "the acknowledgement beside a DROP is stamped late",

@@ -1,6 +1,7 @@
 //! Nodes with the production tables, and the channels between them.
 //!
-//! A channel keeps the order and may lose frames, as the application transactions do that carry them.
+//! A channel preserves order but may lose frames, like the application transactions that carry
+//! them.
 
 use overlane_core::{Coded, Fault};
 use overlane_relay::refs::Limits;
@@ -11,21 +12,21 @@ use overlane_relay::refs::wire::{Body, Epoch, Side, WireId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// When acknowledgements that wait for company go alone.
+/// The delay after which an acknowledgement is sent on its own.
 const ACKS_MS: u64 = 50;
 
-/// When a node asks where its peer is.
+/// The delay after which a node probes its peer.
 const PROBE_MS: u64 = 5_000;
 
-/// One node and what its application does with what it is told: it keeps one handle of each
-/// reference it is given, and writes down the numbers that its objects are sent.
+/// A node and its application. The application keeps one handle to each reference that it receives,
+/// and records the numbered messages that its objects get.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Node {
     pub tables: Tables,
     pub door: LocalObject,
     pub doors: BTreeMap<usize, LocalObject>,
     pub held: BTreeSet<Local>,
-    /// For each object and each series of numbers, the last that came.
+    /// The last number that each object received in each series.
     pub got: BTreeMap<(LocalObject, u8), u8>,
     /// Promises this application is to resolve.
     pub deciding: BTreeSet<overlane_relay::refs::table::LocalPromise>,
@@ -36,18 +37,18 @@ pub struct Node {
 pub struct World {
     pub nodes: Vec<Node>,
     pub channels: BTreeMap<(usize, usize), VecDeque<Arc<[u8]>>>,
-    /// Numbers sent, come, and refused without an answer.
+    /// Numbered messages that were sent, delivered, and refused without an answer.
     pub sent: u8,
     pub came: u8,
     pub refused: u8,
-    /// Faults that may still happen.
+    /// The remaining fault budget.
     pub faults: u8,
-    /// Messages that a bound refused, in a world whose limits are meant to be reached.
+    /// Messages refused by a limit, in a model with tight limits.
     pub full: u8,
     tight: bool,
-    /// The time, which stands still until the world is to come to rest.
+    /// The time. It advances only while the world is being run to quiescence.
     now_ms: u64,
-    /// On the way to rest, where every state was audited when it was reached by single steps.
+    /// Skips audits while running to quiescence, because the search audits those states separately.
     audited: bool,
 }
 
@@ -55,13 +56,14 @@ fn link_to(peer: usize) -> LinkId {
     LinkId(peer as u32)
 }
 
-/// A message of one number of one series.
+/// A message that carries a series and a number.
 pub fn numbered(series: u8, number: u8) -> Body<Local> {
     Body::data(&[series, number])
 }
 
 impl World {
-    /// Nodes with budgets, linked as said, each end holding the other's door.
+    /// Creates nodes with these budgets and links. Each end of a link holds the other's bootstrap
+    /// object.
     pub fn new(
         budgets: &[u8],
         links: &[(usize, usize)],
@@ -110,7 +112,7 @@ impl World {
         }
     }
 
-    /// Sends a body to the door of `peer`.
+    /// Sends a body to the bootstrap object of `peer`.
     pub fn send_to_door(
         &mut self,
         at: usize,
@@ -135,7 +137,7 @@ impl World {
         self.take(at, step)
     }
 
-    /// The next message of a series, counted.
+    /// Sends the next message of a series, and counts it.
     pub fn send_number(&mut self, at: usize, target: Local, series: u8) -> Result<(), String> {
         self.sent += 1;
         let number = self.sent;
@@ -147,7 +149,7 @@ impl World {
         Ok(())
     }
 
-    /// The application of `at` lets go of a reference.
+    /// The application of `at` releases a reference.
     pub fn release(&mut self, at: usize, local: Local) -> Result<(), String> {
         self.nodes[at].held.remove(&local);
         let step = self.nodes[at]
@@ -157,7 +159,7 @@ impl World {
         self.take(at, step)
     }
 
-    /// What a step did: frames go into channels, the application looks at its events.
+    /// Applies a step's outputs: puts its frames on the channels, and handles its events.
     pub fn take(&mut self, at: usize, step: Step) -> Result<(), String> {
         if step.counts.soft_violations > 0 {
             return Err(format!(
@@ -215,7 +217,7 @@ impl World {
         }
     }
 
-    /// I14: the numbers of a series come to an object in the order they were sent.
+    /// Checks that an object receives the numbers of a series in the order in which they were sent.
     fn write_down(
         &mut self,
         at: usize,
@@ -236,7 +238,8 @@ impl World {
         Ok(())
     }
 
-    /// One handle of each reference is kept. Doors have theirs anyway.
+    /// Keeps one handle to each reference, and releases the rest. Bootstrap objects already have
+    /// one.
     fn keep(&mut self, at: usize, locals: Vec<Local>) -> Result<(), String> {
         for local in locals {
             let node = &mut self.nodes[at];
@@ -278,8 +281,8 @@ impl World {
         self.channels.get_mut(&(from, to)).unwrap().pop_front();
     }
 
-    /// The connection breaks, everything under way is lost, and it is made again. So is a node that
-    /// crashed after making a step durable and before sending what came of it.
+    /// Drops the connection with all frames in flight, then re-establishes it. This also models a
+    /// crash between committing a step and sending its frames.
     pub fn reconnect(&mut self, one: usize, other: usize) -> Result<(), String> {
         for (at, peer) in [(one, other), (other, one)] {
             self.channels.get_mut(&(at, peer)).unwrap().clear();
@@ -291,13 +294,13 @@ impl World {
         Ok(())
     }
 
-    /// Acknowledgements that wait for company go alone.
+    /// Fires a node's timers.
     pub fn timer(&mut self, at: usize, now_ms: u64) -> Result<(), String> {
         let step = self.nodes[at].tables.handle_timeout(now_ms);
         self.take(at, step)
     }
 
-    /// Whether a node has an acknowledgement to give.
+    /// Whether a node has a pending acknowledgement.
     pub fn owes_ack(&self, at: usize) -> bool {
         self.nodes[at]
             .tables
@@ -313,8 +316,8 @@ impl World {
         self.channels.values().all(VecDeque::is_empty)
     }
 
-    /// Lets everything under way arrive and every timer fire until nothing more happens; then nothing
-    /// may be left that waits (I3, L1, L2, L4), and the two ends of each link must agree (I5).
+    /// Runs to quiescence, by delivering all frames and firing all timers. Then checks that nothing
+    /// is pending, and that the two ends of each link agree.
     pub fn comes_to_rest(&self) -> Result<Self, String> {
         let mut world = self.clone();
         world.audited = true;
@@ -378,7 +381,7 @@ impl World {
         Ok(())
     }
 
-    /// I1: what a node holds of another's, that one has a name for.
+    /// Checks that every import has a matching export at the other end.
     pub fn no_dangling_import(&self) -> Result<(), String> {
         for &(at, peer) in self.channels.keys() {
             let theirs: BTreeSet<_> = self.nodes[peer]

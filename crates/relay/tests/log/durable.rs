@@ -1,4 +1,4 @@
-//! Nothing is told before it is durable, and an envelope is numbered once.
+//! No output is released before it is durable, and an envelope is numbered only once.
 
 use crate::support::*;
 use overlane_core::Coded;
@@ -18,7 +18,7 @@ fn law_an_acknowledgement_waits_for_its_transaction_and_one_flush_acknowledges_a
     let acks = owed(&mut host);
     assert_eq!(acks.len(), 64);
     assert_eq!(events(&mut host).len(), 64);
-    // Each in the order it came.
+    // Acknowledgements follow arrival order.
     let one: Vec<_> = acks.iter().filter(|it| it.to == did(1)).cloned().collect();
     assert_eq!(words(&one)[..3], ["ack 1", "ack 3", "ack 5"]);
     host.flush(NOW_MS).unwrap();
@@ -42,7 +42,7 @@ fn law_an_envelope_is_numbered_once() {
     assert_eq!(words(&mine), ["ack 1", "ack 1", "ack 1", "ack 1"]);
     assert_eq!(host.counters().kept, 2);
     assert_eq!(host.counters().known, 3);
-    // After a restart, too; and numbers go on behind the highest.
+    // The number survives a restart, and new numbers continue after the highest.
     let store = host.into_store().reopened();
     let mut host = Logs::open(store, Plain::of(&[1, 2], &[])).unwrap();
     send(&mut host, 1, &first);
@@ -69,7 +69,8 @@ fn law_a_failed_transaction_tells_nothing_and_closes() {
         let closed = host.handle_frame(peer(1), &[], NOW_MS).unwrap_err();
         assert!(matches!(closed, LogsError::Closed));
         assert!(matches!(host.flush(NOW_MS), Err(LogsError::Closed)));
-        // The sender, who heard nothing, sends again: the same number whatever the store kept.
+        // The sender got no reply and retries. It gets the same number whether or not the commit
+        // took effect.
         let mut host = Logs::open(host.into_store().reopened(), Plain::of(&[1], &[])).unwrap();
         send(&mut host, 1, &envelope(1, 2));
         host.flush(NOW_MS).unwrap();
@@ -78,7 +79,8 @@ fn law_a_failed_transaction_tells_nothing_and_closes() {
     }
 }
 
-/// Every commit of a run, failing in either way: what was acknowledged is held, under its number.
+/// Fails each commit in turn, with and without applying it. Every acknowledged envelope must be
+/// stored under its number.
 #[test]
 fn crash_what_was_acknowledged_is_held_whichever_transaction_fails() {
     for fails in 1..=8 {
@@ -136,7 +138,7 @@ fn law_a_full_log_lets_go_of_its_oldest_and_no_author_has_more_than_its_share_of
     send(&mut host, 2, &envelope(2, 1));
     host.flush(NOW_MS).unwrap();
     assert_eq!(host.size(&LOG).unwrap().0, 8, "the oldest made room");
-    // The first has more than its half: it comes in for its own oldest alone.
+    // The first author is over its half, so it can displace only its own oldest entry.
     send(&mut host, 1, &envelope(1, 7));
     host.flush(NOW_MS).unwrap();
     for number in 2..8 {
@@ -148,7 +150,8 @@ fn law_a_full_log_lets_go_of_its_oldest_and_no_author_has_more_than_its_share_of
     let of = |author: u8| held.iter().filter(|it| it.author == did(author)).count();
     assert_eq!(held.len(), 8);
     assert!(of(2) >= 4, "{held:?}");
-    // The second has its share, and the oldest of all is not its own: it comes in for its own oldest.
+    // The second author has its share too, so it displaces its own oldest entry, not the oldest
+    // overall.
     assert_eq!(held[0].author, did(1));
     send(&mut host, 2, &envelope(2, 99));
     host.flush(NOW_MS).unwrap();
@@ -162,11 +165,11 @@ fn law_a_full_log_lets_go_of_its_oldest_and_no_author_has_more_than_its_share_of
     assert!(let_go.count() >= 2);
 }
 
-/// One member floods a log in which the others have little; how much each has then.
+/// One member floods a log that the others use lightly. Returns each author's final entry count.
 fn flooded(mutant: Option<Mutant>, bytes: bool) -> [usize; 3] {
     let mut rules = retained(90, Full::Oldest);
     if bytes {
-        // 28 bytes each: the bytes are used up, and not the entries.
+        // Envelopes have 28 bytes, so the byte limit is reached before the entry limit.
         rules.retention.bytes = 90 * 28;
         rules.retention.entries = 1_000;
     }
@@ -187,7 +190,8 @@ fn flooded(mutant: Option<Mutant>, bytes: bool) -> [usize; 3] {
     posts(&mut host, 3, 25);
     posts(&mut host, 1, 300);
     posts(&mut host, 2, 15);
-    // Its first is far behind those of the others, and still found after a restart.
+    // The flooder's oldest entry is far behind the others' entries, and must be found after a
+    // restart.
     let rules = host.rules().clone();
     let mut host = Logs::open(host.into_store().reopened(), rules).unwrap();
     if let Some(mutant) = mutant {
@@ -208,7 +212,7 @@ fn law_group_one_members_flood_takes_no_room_of_others() {
     }
 }
 
-/// What each makes room for is counted, and who has its share lets go of its own.
+/// Evictions are counted, and an author that has used its share evicts its own entries.
 #[test]
 fn law_group_a_member_that_has_its_share_makes_room_for_itself() {
     let mut host = node(retained(8, Full::Oldest));
@@ -224,7 +228,8 @@ fn law_group_a_member_that_has_its_share_makes_room_for_itself() {
     assert_eq!((counters.let_go, counters.refused), (6, 0));
 }
 
-/// One author has four of eight entries, and another brings forty, each by a slot of its own; how many the first has then.
+/// One author has four of eight entries, and another sends forty, each through a different slot.
+/// Returns how many the first author has left.
 fn flooded_by_slots(full: Full) -> usize {
     let mut host = node(retained(8, full));
     let put = |host: &mut Node, author: u8, slot: u32, number: u64| {
@@ -250,8 +255,8 @@ fn flooded_by_slots(full: Full) -> usize {
     held.iter().filter(|it| it.author == did(2)).count()
 }
 
-/// A share of a group's log is an author's. In a log that is shared by slots, as an inbox is, who has many connections has
-/// the room of who has one.
+/// In a group's log, shares are per author, so extra connections gain no space. Under fair
+/// eviction, as in an inbox, shares are per slot.
 #[test]
 fn law_group_a_share_is_an_authors_by_however_many_slots_its_posts_come() {
     assert_eq!(flooded_by_slots(Full::Oldest), 4);
@@ -270,7 +275,7 @@ fn law_what_is_over_its_age_goes() {
     host.flush(NOW_MS).unwrap();
     assert_eq!(host.size(&LOG).unwrap(), (0, 0));
     assert!(host.store().entries(&LOG, 0, 9).unwrap().is_empty());
-    // Numbers are not used again.
+    // Numbers are not reused.
     send(&mut host, 1, &envelope(1, 1));
     host.flush(NOW_MS).unwrap();
     assert_eq!(words(&owed(&mut host))[1..], ["ack 2"]);
@@ -301,7 +306,7 @@ fn law_a_fair_log_is_shared_by_slots_first_and_by_authors_then() {
     for author in 1..=4 {
         assert!(put(&mut host, author, 50, u64::from(author)).starts_with("ack"));
     }
-    // A second slot gets half, from the newest of the first, and then no more.
+    // A second slot displaces the first one's newest entries until it has half of the log.
     assert!(put(&mut host, 20, 51, 10).starts_with("ack"));
     assert!(put(&mut host, 21, 51, 11).starts_with("ack"));
     assert_eq!(put(&mut host, 22, 51, 12), "log/share_full");
@@ -324,7 +329,7 @@ fn law_a_slot_brings_no_more_than_its_bytes() {
     let mut words = words(&owed(&mut host));
     words.sort();
     assert_eq!(words, ["ack 1", "ack 2", "ack 3", "log/slot_full"]);
-    // What goes gives its slot room again, after a restart too.
+    // Removing an envelope frees its slot's quota, also after a restart.
     let rules = host.rules().clone();
     let mut host = Logs::open(host.into_store().reopened(), rules).unwrap();
     assert!(host.remove(&LOG, &id_of(&envelope(1, 0))).unwrap());

@@ -62,7 +62,7 @@ fn law_logs_evictions_are_remembered_in_bounded_state() {
     assert!((TOMBSTONES_KEPT..TOMBSTONES_MAX).contains(&tombstones));
     assert_eq!(answer(&mut host, 2, MANY - 11), "log/evicted");
     assert_eq!(answer(&mut host, 2, 1), "log/below_floor");
-    // As old, and by an author with no evicted post.
+    // An equally old post is accepted from an author that has had none evicted.
     assert!(answer(&mut host, 1, 1).starts_with("ack"));
     host.forget(&LOG).unwrap();
     host.flush(NOW_MS).unwrap();

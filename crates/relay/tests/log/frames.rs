@@ -1,4 +1,4 @@
-//! The bytes of frames.
+//! The encoding of log frames.
 
 use crate::support::{LOG, envelope, id_of};
 use overlane_relay::log::bounds::{CODE_MAX_BYTES, ENVELOPE_MAX_BYTES, FRAME_MAX_BYTES};

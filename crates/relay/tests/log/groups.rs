@@ -1,4 +1,4 @@
-//! Groups: real posts, real rosters, and a member that is taken away.
+//! Group logs with real posts and rosters, including the removal of a member.
 
 use overlane_core::NetworkId;
 use overlane_core::group::{GroupId, GroupKey, Membership, Post, Roster, RosterSubject};
@@ -99,7 +99,7 @@ fn group_posts_are_taken_from_members_and_hosts_and_from_nobody_else() {
     let mut host = Logs::open(MemoryLogs::default(), rules).unwrap();
     assert_eq!(send(&mut host, 2, &post(2, &old, 1, NOW_MS)), "ack 1");
     assert_eq!(send(&mut host, 3, &post(3, &old, 2, NOW_MS)), "ack 2");
-    // A stranger, one who brings another's, one who forges.
+    // A non-member, a member that sends another's post, and a forgery.
     assert_eq!(
         send(&mut host, 4, &post(4, &old, 3, NOW_MS)),
         "log/not_here"
@@ -112,7 +112,7 @@ fn group_posts_are_taken_from_members_and_hosts_and_from_nobody_else() {
     *forged.last_mut().unwrap() ^= 1;
     assert_eq!(send(&mut host, 2, &forged), "statement/bad_signature");
     assert_eq!(send(&mut host, 2, b"x"), "group/malformed");
-    // Dated ahead, and dated back beyond what a member may.
+    // Posts dated in the future, and older than a member may submit.
     assert_eq!(
         send(&mut host, 2, &post(2, &old, 6, NOW_MS + 300_001)),
         "log/too_old"
@@ -123,7 +123,7 @@ fn group_posts_are_taken_from_members_and_hosts_and_from_nobody_else() {
         "log/too_old"
     );
     assert_eq!(send(&mut host, 9, &post(2, &old, 7, long_ago)), "ack 3");
-    // One is taken away: nothing from it any more, but what it wrote before comes from hosts.
+    // A removed member can send nothing more, but hosts may still forward its earlier posts.
     host.rules().set_roster(roster(2, &new, &[1, 2])).unwrap();
     assert_eq!(
         send(&mut host, 3, &post(3, &old, 8, NOW_MS)),
@@ -143,8 +143,8 @@ fn group_posts_are_taken_from_members_and_hosts_and_from_nobody_else() {
     assert_eq!(host.store().entries(&log, 0, 99).unwrap().len(), 4);
 }
 
-/// A host that lies hands on what accounts wrote that it made up, in an epoch that is over. How many of its twenty posts a
-/// member has then, in a log of ninety.
+/// A malicious host floods a log of 90 entries with posts by invented accounts from a past epoch.
+/// Returns how many of a real member's 20 posts survive.
 fn flooded_by_a_host(mutant: Option<Mutant>) -> usize {
     let (old, new) = (GroupKey::new(1, secret(30)), GroupKey::new(2, secret(31)));
     let retention = Retention {

@@ -1,4 +1,4 @@
-//! Peers that ask for everything, never end, lie, or bring what is not theirs.
+//! Peers that request everything, never finish, lie, or send other authors' envelopes.
 
 use crate::support::*;
 use overlane_core::Coded;
@@ -20,7 +20,7 @@ fn ask(host: &mut Node, from: u8, payload: &[u8]) {
         .unwrap();
 }
 
-/// What an empty set says: fifteen bytes that ask for everything.
+/// The opening message of an empty set: 15 bytes that request everything.
 fn everything() -> Vec<u8> {
     let Ok(payload) = overlane_recon::initiate(&mut ItemSet::new(), &Limits::default());
     payload
@@ -60,7 +60,7 @@ fn law_who_does_not_take_what_it_asked_for_is_answered_no_more() {
     let count = |word: &str| words.iter().filter(|it| it.starts_with(word)).count();
     assert_eq!((count("push"), count("recon")), (PUSH_IDS, 1));
     assert_eq!(count("log/unread"), 100);
-    // What waits for one that takes nothing at all has a bound, and it is of names.
+    // The send queue of a peer that reads nothing is bounded, and holds no envelope bytes.
     ask(&mut host, 1, &everything());
     host.flush(NOW_MS).unwrap();
     for _ in 0..2 * OWED_MAX {
@@ -92,7 +92,7 @@ fn law_who_asks_for_everything_again_and_again_is_charged_for_it() {
     let pushed = host.counters().pushed * 28;
     assert!(pushed <= PUSH_BYTES + PUSH_IDS as u64 * 28);
     assert!(answered >= PUSH_BYTES / (PUSH_IDS as u64 * 28));
-    // Another is served meanwhile, and the first again a minute later.
+    // Another peer is still served, and the first is served again a minute later.
     ask(&mut host, 2, &everything());
     host.flush(NOW_MS).unwrap();
     assert_eq!(words(&owed(&mut host)).last().unwrap(), "recon");
@@ -129,7 +129,7 @@ fn law_checking_envelopes_is_charged_before_it_is_done() {
 
 #[test]
 fn law_a_peer_that_never_ends_costs_no_more_than_it_may() {
-    // It answers each answer with its opening, forever; nothing is kept of it between.
+    // The peer repeats its opening message forever. The host keeps no state between rounds.
     let mut host = host_of(500);
     let mut set: ItemSet = (1..=400)
         .map(|seq| overlane_recon::Item {
@@ -158,7 +158,7 @@ fn law_questions_that_wait_for_a_flush_are_few() {
     }
     host.flush(NOW_MS).unwrap();
     assert_eq!(host.counters().answered, ASKED_MAX as u64);
-    // A payload that is none is refused with the payload's own code, and the session lives on.
+    // An invalid payload is refused with its own code, and the session remains usable.
     owed(&mut host);
     ask(&mut host, 1, &[0x82, 0x02, 0x80]);
     ask(&mut host, 1, &[0xff]);
@@ -175,7 +175,7 @@ fn law_a_stranger_learns_nothing_and_leaves_nothing() {
     let mut host = host_of(10);
     ask(&mut host, 5, &everything());
     send(&mut host, 5, &envelope(5, 1));
-    // A log that is not here looks the same to it.
+    // A log that does not exist gives the same refusal.
     let elsewhere = Frame::Recon {
         log: LogId([1; 32]),
         space: Space::Shared,
@@ -184,7 +184,7 @@ fn law_a_stranger_learns_nothing_and_leaves_nothing() {
     };
     host.handle_frame(peer(5), &elsewhere.to_bytes(), NOW_MS)
         .unwrap();
-    // A member brings what another wrote; a holder may.
+    // A member may not send another author's envelope, but a holder may.
     send(&mut host, 1, &envelope(2, 77));
     send(&mut host, 9, &envelope(2, 78));
     host.flush(NOW_MS).unwrap();
@@ -248,7 +248,8 @@ fn law_a_batch_and_the_peers_in_memory_are_bounded() {
     assert_eq!(none.code(), "log/malformed");
 }
 
-/// A host brings what accounts wrote that it made up: they find place up to a bound, and members beyond it.
+/// A host sends posts by invented accounts. They are accepted up to a limit, which does not apply
+/// to members.
 #[test]
 fn law_group_authors_without_a_share_are_bounded() {
     let mut host = node(Plain {
@@ -268,7 +269,8 @@ fn law_group_authors_without_a_share_are_bounded() {
     let (acks, refused) = told.split_at(2 * SHARELESS_MAX);
     assert!(acks.iter().all(|it| it.starts_with("ack")));
     assert_eq!(refused, ["log/authors_full", "log/authors_full"]);
-    // A member that is new is none of them, and who has a place keeps it.
+    // A member's first post is still accepted, as is another by an author that is already in the
+    // log.
     send(&mut host, 1, &envelope(1, 1));
     let mut author = [3; 20];
     author[..4].copy_from_slice(&0_u32.to_be_bytes());

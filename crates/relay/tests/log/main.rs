@@ -1,4 +1,4 @@
-//! Logs: what a host keeps and answers, what a follower gets, and what a hostile peer costs.
+//! Log tests: storage and answers at a host, catch-up at a follower, and the cost of hostile peers.
 
 #![allow(
     clippy::expect_used,

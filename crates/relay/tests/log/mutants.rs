@@ -1,10 +1,10 @@
-//! Each rule broken on purpose is found by the check of its law.
+//! Each injected fault is detected by the check of the invariant that it breaks.
 
 use crate::support::*;
 use overlane_recon::{ItemSet, Limits};
 use overlane_relay::log::{Frame, Mutant, Space, Turn};
 
-/// A run that looks at all five laws: what was found wrong, first of all.
+/// Checks five invariants in one run, and returns the first violation.
 fn run(mutant: Option<Mutant>) -> Result<(), &'static str> {
     let mut host = node(Plain::of(&[1, 2], &[9]));
     if let Some(mutant) = mutant {

@@ -1,4 +1,4 @@
-//! The space that all holders of a log share, whatever its numbers at each.
+//! Reconciliation in the shared sequence space, which is independent of each holder's numbering.
 
 use crate::support::*;
 use overlane_recon::{End, ItemSet, Limits, RECORD_BYTES};
@@ -7,13 +7,13 @@ use overlane_relay::log::{Frame, Mutant, Space, Turn};
 
 const POSTS: u64 = 6_000;
 
-/// Two hosts that numbered apart: each lacks a few posts that the other has.
+/// Two hosts that numbered independently. Each lacks a few of the other's posts.
 fn hosts() -> Mesh {
     let rules = Plain::of(&[1, 2], &[8, 9]);
     let mut mesh = Mesh::of([(8, node(rules.clone())), (9, node(rules))]);
     for number in 0..POSTS {
         for (host, lacks) in [(8, 0), (9, 1)] {
-            // The other heard them in another order.
+            // The second host receives them in reverse order.
             let number = if host == 8 {
                 number
             } else {
@@ -33,7 +33,7 @@ fn hosts() -> Mesh {
     mesh
 }
 
-/// Rounds, and the bytes of the answering host's index that they took, together.
+/// Reconciles the hosts. Returns the rounds, and the index bytes that the responder read in total.
 fn reconcile(mesh: &mut Mesh) -> (u64, u64) {
     let before = mesh.at(9).store().index_bytes(&LOG);
     mesh.at(8).start_sync(LOG, did(9), NOW_MS).unwrap();
@@ -54,11 +54,11 @@ fn law_logs_the_shared_space_is_answered_without_loading_the_log() {
     assert!(rounds >= 3, "{rounds}");
     // Everything is hashed once, and then the parts that differ.
     assert!(bytes < 2 * whole, "{bytes} of {whole} in {rounds} rounds");
-    // The same is asked again when nothing changed: once more to learn the new ranges, and then nothing.
+    // With unchanged logs, one more run caches the new ranges, and the next reads nothing.
     reconcile(&mut mesh);
     let (rounds, bytes) = reconcile(&mut mesh);
     assert_eq!((rounds, bytes), (1, 0));
-    // Broken, each round reads every name.
+    // With the mutant, each round reads the whole index.
     let mut mesh = hosts();
     mesh.at(9).break_rule(Mutant::LoadTheShared);
     let (rounds, bytes) = reconcile(&mut mesh);
@@ -70,7 +70,7 @@ fn law_logs_the_shared_space_is_answered_without_loading_the_log() {
     assert!(reconcile(&mut mesh).1 >= whole);
 }
 
-/// Answering holds no log in memory, so what this host drives itself keeps nobody waiting.
+/// Answering loads no log into memory, so the limit on a host's own reconciliations does not apply.
 #[test]
 fn law_logs_a_host_that_drives_as_many_reconciliations_as_it_may_answers_in_the_shared_space() {
     let others: Vec<u8> = (20..20 + EXCHANGES_MAX as u8).collect();

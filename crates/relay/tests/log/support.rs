@@ -1,4 +1,4 @@
-//! Accounts, a log whose envelopes name their author in the clear, and a network that delivers at once.
+//! Test helpers: accounts, rules for plaintext envelopes, and a network with instant delivery.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -23,7 +23,7 @@ pub(crate) fn peer(seed: u8) -> Peer {
     }
 }
 
-/// An envelope of this author: its Did, then anything.
+/// A test envelope: the author's DID, then a number.
 pub(crate) fn envelope(author: u8, number: u64) -> Vec<u8> {
     let mut bytes = did(author).0.to_vec();
     bytes.extend(number.to_be_bytes());
@@ -34,7 +34,7 @@ pub(crate) fn id_of(envelope: &[u8]) -> EnvelopeId {
     overlane_recon::Id(*blake3::hash(envelope).as_bytes())
 }
 
-/// Members and holders by name; an envelope is by whom it says.
+/// Rules with fixed sets of members and holders. An envelope's stated author is not verified.
 #[derive(Debug, Clone)]
 pub(crate) struct Plain {
     pub(crate) members: BTreeSet<Did>,
@@ -44,7 +44,7 @@ pub(crate) struct Plain {
     pub(crate) slot_bytes: u64,
     pub(crate) allowance: Allowance,
     pub(crate) expires_ms: u64,
-    /// Who has a share of its own, if not everybody.
+    /// The authors that have their own share. `None` means all of them.
     pub(crate) shares: Option<BTreeSet<Did>>,
 }
 
@@ -129,7 +129,7 @@ pub(crate) fn node(rules: Plain) -> Node {
     Logs::open(MemoryLogs::default(), rules).unwrap()
 }
 
-/// All frames a node owes now.
+/// Drains a node's queued frames.
 pub(crate) fn owed(node: &mut Node) -> Vec<Transmit> {
     std::iter::from_fn(|| node.poll_transmit().unwrap()).collect()
 }
@@ -143,7 +143,7 @@ pub(crate) fn send(node: &mut Node, from: u8, envelope: &[u8]) {
     node.handle_frame(peer(from), &frame, NOW_MS).unwrap();
 }
 
-/// The words of frames: enough to tell them apart.
+/// A short description of each frame, for assertions.
 pub(crate) fn words(frames: &[Transmit]) -> Vec<String> {
     let word = |it: &Transmit| match Frame::from_bytes(&it.frame).unwrap() {
         Frame::Send { .. } => "send".to_owned(),
@@ -159,7 +159,7 @@ pub(crate) fn words(frames: &[Transmit]) -> Vec<String> {
 /// Nodes whose frames arrive in order.
 pub(crate) struct Mesh {
     pub(crate) nodes: BTreeMap<u8, Node>,
-    /// Frames so far, and their bytes without envelopes.
+    /// RECON frames so far, and their payload bytes.
     pub(crate) recon_frames: usize,
     pub(crate) recon_bytes: usize,
 }
@@ -177,7 +177,7 @@ impl Mesh {
         self.nodes.get_mut(&node).unwrap()
     }
 
-    /// Runs until nobody has anything to say.
+    /// Runs until no node has a frame to send.
     pub(crate) fn settle(&mut self) {
         let mut queue: VecDeque<(u8, Transmit)> = VecDeque::new();
         for _ in 0..10_000 {
@@ -205,7 +205,7 @@ impl Mesh {
         panic!("they never come to rest");
     }
 
-    /// The envelopes a node holds, by name.
+    /// The IDs of a node's envelopes.
     pub(crate) fn ids(&mut self, node: u8) -> BTreeSet<EnvelopeId> {
         let entries = self.entries(node);
         entries.into_iter().map(|it| it.id).collect()
@@ -217,7 +217,7 @@ impl Mesh {
         store.entries(&LOG, 0, usize::MAX).unwrap()
     }
 
-    /// How the reconciliations of a node ended.
+    /// The reports of a node's finished reconciliations.
     pub(crate) fn reports(&mut self, node: u8) -> Vec<overlane_recon::Report> {
         let synced = |event| match event {
             Event::Synced { report, .. } => Some(report),

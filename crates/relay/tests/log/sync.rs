@@ -1,4 +1,4 @@
-//! Followers and hosts that reconcile.
+//! Reconciliation between followers and hosts.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use overlane_recon::{Bound, End};
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{Event, Frame, Logs, Turn};
 
-/// A host with this many posts of member 2, and a follower, member 1, with those that `holds` says.
+/// A host with this many posts by member 2, and a follower (member 1) with those that `holds`
+/// selects.
 fn behind(posts: u64, holds: impl Fn(u64) -> bool) -> Mesh {
     let rules = Plain::of(&[1, 2], &[9]);
     let mut host = node(rules.clone());
@@ -25,7 +26,8 @@ fn behind(posts: u64, holds: impl Fn(u64) -> bool) -> Mesh {
     mesh.nodes.insert(9, host);
     mesh.nodes.insert(1, follower);
     if (0..posts).any(&holds) {
-        // It had those before: they come by a first reconciliation with a host that has no others.
+        // Give the follower its posts through a first reconciliation, in which it refuses all
+        // others.
         let mut earlier = Mesh::of([
             (9, mesh.nodes.remove(&9).unwrap()),
             (1, mesh.nodes.remove(&1).unwrap()),
@@ -88,7 +90,7 @@ fn group_log_what_a_follower_posts_is_numbered_by_the_host_before_it_asks() {
         mesh.ids(1).is_empty(),
         "not kept before the host gave a number"
     );
-    // The follower's process ends; what it posted is still there.
+    // The outbox survives a restart of the follower.
     let (rules, store) = {
         let mut node = mesh.nodes.remove(&1).unwrap();
         (node.rules().clone(), node.into_store().reopened())
@@ -105,7 +107,7 @@ fn group_log_what_a_follower_posts_is_numbered_by_the_host_before_it_asks() {
     let held = mesh.ids(1);
     assert_eq!(held, mesh.ids(9));
     assert!(ids.iter().all(|id| held.contains(id)));
-    // One that is connected posts at once.
+    // A connected follower sends its post immediately.
     let late = mesh
         .at(1)
         .post(LOG, envelope(1, 77), peer(1), NOW_MS)
@@ -153,7 +155,7 @@ fn group_log_two_hosts_that_numbered_apart_come_to_hold_the_same() {
         if number % 5 != 0 {
             one.post(LOG, post.clone(), author, NOW_MS).unwrap();
         }
-        // The other heard them in another order.
+        // The second host receives them in reverse order.
         if number % 4 != 0 {
             two.post(
                 LOG,
@@ -209,7 +211,7 @@ fn law_pushes_leave_before_the_answer_and_after_they_are_durable() {
     mesh.at(1).flush(NOW_MS).unwrap();
     let ask = owed(mesh.at(1)).pop().unwrap();
     let mut host = mesh.nodes.remove(&9).unwrap();
-    // Three posts that are not durable yet are not in the answer.
+    // The answer waits until the staged post is durable.
     host.post(LOG, envelope(2, 900), peer(2), NOW_MS).unwrap();
     host.handle_frame(peer(1), &ask.frame, NOW_MS).unwrap();
     assert!(owed(&mut host).is_empty());
@@ -263,7 +265,7 @@ fn law_a_host_that_numbered_anew_is_noticed_and_reconciled_in_the_shared_space()
     let mut mesh = behind(3, |_| false);
     mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();
     mesh.settle();
-    // The host lost its store and numbers anew, in another order.
+    // The host lost its store, and renumbers the posts in another order.
     let mut anew = Logs::open(MemoryLogs::default(), Plain::of(&[1, 2], &[9])).unwrap();
     for number in [10, 11, 12, 13, 2, 1, 0] {
         anew.post(LOG, envelope(2, number), peer(2), NOW_MS)
@@ -321,7 +323,8 @@ fn law_an_answer_nobody_asked_for_does_nothing() {
     assert_eq!(mesh.at(1).counters().unexpected, 2);
 }
 
-/// A host that has no time for a post now is given it again; one that never takes it is not.
+/// A post that the host refuses with a transient error is sent again, unlike one refused
+/// permanently.
 #[test]
 fn group_log_what_is_refused_for_a_reason_that_passes_is_sent_again() {
     let mut mesh = behind(1, |_| false);
@@ -344,7 +347,7 @@ fn group_log_what_is_refused_for_a_reason_that_passes_is_sent_again() {
     let told = events(mesh.at(1));
     let refused = |it: &Event| matches!(it, Event::PostRefused { .. });
     assert!(!told.iter().any(refused), "{told:?}");
-    // Its allowance is whole again.
+    // Reset the follower's rate limit at the host.
     mesh.at(9).handle_disconnected(&did(1));
     mesh.at(9).rules().allowance = overlane_relay::log::Allowance::default();
     mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();
@@ -353,7 +356,7 @@ fn group_log_what_is_refused_for_a_reason_that_passes_is_sent_again() {
     assert!(ids.is_subset(&mesh.ids(9)) && ids.is_subset(&mesh.ids(1)));
 }
 
-/// A plan names no more than its bound, and what is named unasked is refused.
+/// A dry run stops at its item limit, and an unsolicited list is refused.
 #[test]
 fn law_group_log_a_plan_names_no_more_than_its_bound() {
     use overlane_relay::log::bounds::PLAN_ITEMS_MAX;

@@ -1,10 +1,10 @@
-//! Less of a log is kept than there is.
+//! Trimming a log after its retention limits are lowered.
 
 use crate::support::*;
 use overlane_relay::log::bounds::EVICTED_PER_CALL;
 use overlane_relay::log::{Entry, LogStore, Mutant};
 
-/// A host's log of three parts of posts, each by the author of its number.
+/// A host with three eviction batches of posts. `author` chooses each post's author.
 fn filled(mutant: Option<Mutant>, author: impl Fn(u64) -> u8) -> Node {
     let mut host = node(Plain::of(&[1, 2], &[9]));
     if let Some(mutant) = mutant {
@@ -22,8 +22,8 @@ fn filled(mutant: Option<Mutant>, author: impl Fn(u64) -> u8) -> Node {
     host
 }
 
-/// A log of two authors, one of whom wrote most, of which ten are kept from now on. What is left, and of whom; or how
-/// the member's post that came then was answered.
+/// Trims a log of two authors, one of whom wrote most of it, to ten entries, then adds a post.
+/// Returns the authors of the remaining entries, or the code with which the post was refused.
 fn trimmed(mutant: Option<Mutant>) -> Result<Vec<u8>, String> {
     let mut host = filled(mutant, |number| if number % 100 == 0 { 1 } else { 2 });
     host.rules().retention.entries = 10;
@@ -63,9 +63,9 @@ fn law_a_log_of_which_less_is_kept_lets_go_of_the_rest_by_itself() {
     assert_eq!(trimmed(Some(Mutant::TrimNothing)).unwrap_err(), "log/busy");
 }
 
-/// The most reads of the store in one call that trims.
+/// The most store reads in one call to `trim`.
 fn reads_to_trim(mutant: Option<Mutant>) -> u64 {
-    // Both have most in turn.
+    // The two authors alternate as the largest user.
     let mut host = filled(mutant, |number| 1 + (number % 2) as u8);
     host.rules().retention.entries = 10;
     let (mut most, mut left) = (0, Vec::new());
@@ -80,7 +80,7 @@ fn reads_to_trim(mutant: Option<Mutant>) -> u64 {
     }
     let entries = host.store().entries(&LOG, 0, 100).unwrap();
     left.extend(entries.iter().map(|it| it.seq));
-    // The newest stay, each author's.
+    // Each author's newest posts remain.
     let newest = 3 * EVICTED_PER_CALL as u64;
     assert!(left.iter().copied().eq(newest - 9..=newest), "{left:?}");
     most

@@ -1,11 +1,11 @@
-//! The carrier loses frames, a node crashes between two of its steps, a store is put back.
+//! Faults: lost frames, crashes between steps, and a store that is rolled back.
 
 use crate::mesh::{Mesh, link, mesh, object, pair, promise};
 use overlane_relay::refs::table::{Event, LinkId, ObjectState, Tables};
 use overlane_relay::refs::wire::{Body, Frame, Op, Outcome, Resume, Seq};
 use overlane_relay::refs::{Limits, LinkError};
 
-/// A node comes back with the tables it made durable; nothing else survives.
+/// Restarts a node from its durable tables. All frames to and from it are lost.
 fn crash(mesh: &mut Mesh, at: usize, durable: Tables) {
     mesh.nodes[at].tables = durable;
     for ((from, to), way) in &mut mesh.under_way {
@@ -27,7 +27,7 @@ pub(crate) fn reconnect(mesh: &mut Mesh, one: usize, other: usize) {
     }
 }
 
-/// Resolutions one way and nothing back: acknowledgements alone keep the rows within the window.
+/// With traffic in one direction only, standalone acknowledgements keep the rows within the window.
 #[test]
 fn law_crossing_26_a_one_way_link_stays_within_its_window() {
     let limits = Limits {
@@ -70,7 +70,7 @@ fn crash_27_a_durable_drop_is_sent_again_as_it_was() {
     let first = mesh.under_way[&(1, 0)][0].clone();
     let durable = mesh.nodes[1].tables.clone();
     crash(&mut mesh, 1, durable);
-    // Meanwhile the owner mentions it again, and node 1 gets that before its drop goes out again.
+    // The owner mentions it again, and node 1 receives that before it retransmits its DROP.
     mesh.mention(0, 1, x);
     mesh.deliver(0, 1);
     assert_eq!(mesh.nodes[1].counts.resurrections, 1);
@@ -105,7 +105,7 @@ fn crash_28_a_frame_received_and_not_made_durable_comes_again() {
     mesh.rest();
 }
 
-/// Whatever is lost between any two steps, the outcome is that of a run without faults.
+/// Crashes between any two steps give the same result as a run without faults.
 #[test]
 fn crash_at_every_point_leads_to_the_same_tables() {
     let script = |mesh: &mut Mesh, step: usize| match step {
@@ -206,7 +206,7 @@ fn crash_30_a_store_that_was_put_back_is_noticed_by_both() {
     }
 }
 
-/// Frames that arrive after one that is missing wait for it to be sent again.
+/// Frames after a gap have no effect until the missing frame is retransmitted.
 #[test]
 fn law_a_gap_is_asked_for_and_nothing_is_done_before_it_is_filled() {
     let mut mesh = pair();
@@ -225,8 +225,8 @@ fn law_a_gap_is_asked_for_and_nothing_is_done_before_it_is_filled() {
     assert_eq!(mesh.got(1, mesh.nodes[1].door), [&b""[..], b"second"]);
 }
 
-/// The hole that a carrier which may lose frames opens: what is acknowledged alone must not be
-/// believed before the frames that were decided earlier have come.
+/// On a lossy transport, a standalone acknowledgement can overtake earlier frames. It must be
+/// ignored until they arrive.
 #[test]
 fn law_an_acknowledgement_alone_does_not_overtake_lost_frames() {
     let mut mesh = pair();
@@ -238,7 +238,7 @@ fn law_an_acknowledgement_alone_does_not_overtake_lost_frames() {
     mesh.deliver(0, 1);
     mesh.send(1, held, Body::data(b"m2"));
     mesh.deliver(1, 0);
-    // The frame that brings m1 back is lost; an acknowledgement of m1 alone arrives.
+    // The frame that forwards m1 back is lost, but a standalone acknowledgement of m1 arrives.
     mesh.under_way.get_mut(&(0, 1)).unwrap().clear();
     mesh.say(1, 0);
     mesh.deliver(1, 0);
@@ -294,7 +294,7 @@ fn law_histories_that_contradict_each_other_are_named() {
     assert_eq!(named(resume(2, 2, 2)), we(2, 1));
 }
 
-/// A node that lost the last frame learns of it when the sender asks.
+/// The sender's probe reveals that its last frame was lost.
 #[test]
 fn law_a_lost_last_frame_is_found_by_asking() {
     let mut mesh = pair();

@@ -1,5 +1,5 @@
-//! Messages that cross, of objects. Node 0 owns, node 1 imports. The numbers are those of the table of
-//! crossings in `papers/references.tex`.
+//! Frames about objects that cross in flight. Node 0 is the owner and node 1 the importer. The test
+//! numbers refer to the table of crossings in `papers/references.tex`.
 
 use crate::mesh::{WHY, link, mesh, object, pair, revoked};
 use overlane_relay::refs::Limits;
@@ -121,7 +121,7 @@ fn law_crossing_15_a_soft_revocation_crosses_a_message() {
     mesh.say(1, 0);
     mesh.deliver(1, 0);
     assert!(!mesh.nodes[0].tables.keeps_error(x), "everyone has seen it");
-    // The identity stays: it goes home as what it was.
+    // The identity is kept: sent back to its owner, it is the same object.
     mesh.nodes[0].events.clear();
     mesh.mention(1, 0, held);
     mesh.deliver(1, 0);
@@ -143,7 +143,8 @@ fn law_crossing_16_a_soft_revocation_crosses_a_drop() {
     assert_eq!(mesh.view(1, 0).imports, 1, "the door");
 }
 
-/// The hole of the seed as it is written: forgotten by the importer, alive again, and unrevoked.
+/// If the tombstone did not record the REVOKE, the crossing mention would restore the object
+/// unrevoked.
 #[test]
 fn law_crossing_17_a_revocation_and_a_mention_cross_a_drop() {
     let mut mesh = pair();
@@ -284,7 +285,7 @@ fn law_crossing_22_a_result_outlives_its_target() {
     assert_eq!(mesh.told(1, answer), [reply]);
 }
 
-/// Node 1 passes on what node 0 owns to node 2.
+/// Node 1 re-exports an object of node 0 to node 2.
 #[test]
 fn law_crossing_25_a_third_party_drops_what_was_passed_on() {
     let mut mesh = mesh(3, &[(0, 1), (1, 2)], Limits::default());
@@ -306,7 +307,7 @@ fn law_crossing_25_a_third_party_drops_what_was_passed_on() {
         matches!(&mesh.next_ops(1, 0)[..], [Op::Drop(_)]),
         "the drop goes on"
     );
-    // A mention crosses it: ignored, and the name comes back.
+    // A mention crosses the DROP, so the DROP is ignored and the id is restored.
     mesh.mention(0, 1, x);
     mesh.deliver(1, 0);
     assert_eq!(mesh.nodes[0].counts.drops_uninformed, 1);
@@ -314,7 +315,7 @@ fn law_crossing_25_a_third_party_drops_what_was_passed_on() {
     assert!(mesh.name(0, 1, x).is_some());
 }
 
-/// What is in a message that the application has not looked at is held.
+/// A message that the application has not read yet keeps its references alive.
 #[test]
 fn law_crossing_32_a_message_not_yet_taken_holds_its_references() {
     let mut mesh = pair();

@@ -1,5 +1,5 @@
-//! Messages that cross, of promises. Node 0 decides, node 1 waits, unless a test says otherwise. The
-//! numbers are those of the table of crossings in `papers/references.tex`.
+//! Frames about promises that cross in flight. By default, node 0 is the decider and node 1 the
+//! subscriber. The test numbers refer to the table of crossings in `papers/references.tex`.
 
 use crate::mesh::{Mesh, link, mesh, object, pair, promise};
 use overlane_relay::refs::table::{Answer, Event, Local, LocalPromise, PromiseState};
@@ -14,7 +14,7 @@ fn no_data() -> Outcome<Local> {
     Outcome::broken(Reason::CANNOT_SEND_TO_DATA)
 }
 
-/// A pair, a promise of node 0, and what node 1 holds of it.
+/// Two linked nodes, a promise of node 0, and node 1's handle to it.
 fn promised() -> (Mesh, LocalPromise, LocalPromise) {
     let mut mesh = pair();
     let p = mesh.promise(0);
@@ -22,7 +22,7 @@ fn promised() -> (Mesh, LocalPromise, LocalPromise) {
     (mesh, p, held)
 }
 
-/// The promise that node 0 chose first, as a frame of node 1 names it.
+/// The first promise that node 0 introduced, as node 1's frames write it.
 const FIRST: WireId = WireId {
     kind: Kind::Promise,
     side: Side::Receiver,
@@ -162,7 +162,7 @@ fn law_crossing_12_two_resolutions_cross_and_one_holds_the_other_promise() {
     for (at, local) in [(0, x), (0, y), (0, x), (1, x_there), (1, y_there)] {
         mesh.release(at, local);
     }
-    // The outcome of `y_there` handed one more of `x_there` to the application.
+    // The outcome of `y_there` gave the application another handle to `x_there`.
     mesh.release(1, x_there);
     assert_eq!(mesh.nodes[0].tables.known().1, 0);
     assert_eq!(mesh.nodes[1].tables.known().1, 0);
@@ -204,7 +204,7 @@ fn law_crossing_13_promises_that_hold_each_other_go_together() {
             }
         }
     }
-    // The second batch brought the first promise once more, under a local name of its own.
+    // The second batch reintroduced the first promise, under a new local id.
     let known: Vec<_> = mesh.nodes[1].events.iter().flat_map(handles).collect();
     for local in known {
         while mesh.nodes[1].tables.handles(local) > 0 {
@@ -241,7 +241,7 @@ fn law_crossing_14_a_promise_is_freed_by_the_last_acknowledgement() {
     }
 }
 
-/// The decision goes to node 1 and comes back.
+/// Node 1 becomes the decider, then hands that role back.
 #[test]
 fn law_crossing_23_the_decision_comes_back() {
     let mut mesh = pair();
@@ -331,7 +331,7 @@ fn law_a_promise_is_not_resolved_to_a_promise() {
     mesh.rest();
 }
 
-/// While messages are held for a promise, another stands in for it where its decision is passed on.
+/// If a promise with held messages is given a new decider, a stand-in promise is sent in its place.
 #[test]
 fn law_a_held_promise_is_passed_on_by_a_stand_in() {
     let mut mesh = mesh(3, &[(0, 1), (0, 2)], Limits::default());
@@ -345,7 +345,7 @@ fn law_a_held_promise_is_passed_on_by_a_stand_in() {
         Event::Deliver { result, .. } => *result,
         _ => None,
     });
-    // Back to node 0, with m1 still on its way there.
+    // Hand the decision back to node 0, while m1 is still in flight.
     let back = mesh.door(1, 0);
     mesh.try_send(
         1,

@@ -1,4 +1,4 @@
-//! Tables that a store follows: what is kept is what there is, and nothing is told before.
+//! Persistence: the stored rows always reproduce the tables, and no output precedes its commit.
 
 use crate::mesh::{WHY, link};
 use overlane_core::{Coded, Fault};
@@ -42,7 +42,7 @@ impl Store for Rows {
     }
 }
 
-/// What opening the tables makes of them: nothing else is different.
+/// The tables as reopening would return them: identical, but with every link disconnected.
 fn disconnected(tables: &Tables) -> Tables {
     let mut tables = tables.clone();
     let links: Vec<_> = tables.links().collect();
@@ -52,7 +52,7 @@ fn disconnected(tables: &Tables) -> Tables {
     tables
 }
 
-/// Two nodes with stores. Each change of either is followed by opening what it kept.
+/// Two nodes with stores. After every change, the node is reopened from its store.
 struct Pair {
     nodes: [DurableTables<Rows>; 2],
     doors: [Local; 2],
@@ -181,8 +181,8 @@ proptest! {
     }
 }
 
-/// The commit fails at each point of a conversation: what was to be sent is not, the tables refuse
-/// everything, and those that are opened again are those of before.
+/// Fails each commit of a conversation in turn. No output is released, the tables refuse further
+/// changes, and reopening restores the previous state.
 #[test]
 fn crash_a_failed_commit_tells_nothing_and_closes_the_store() {
     for fails_at in 0..3 {

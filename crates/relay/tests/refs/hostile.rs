@@ -1,5 +1,5 @@
-//! What a hostile or broken peer may send, row by row, and what it gets for it. Node 0 is under test;
-//! the frames of node 1 are forged.
+//! Each violation that a hostile or buggy peer can commit, and the response to it. Node 0 is under
+//! test; the frames of node 1 are forged.
 
 use crate::mesh::{Mesh, WHY, link, mesh};
 use overlane_core::{Coded, Fault};
@@ -14,12 +14,12 @@ fn id(kind: Kind, side: Side, number: u64) -> WireId {
     WireId { kind, side, number }
 }
 
-/// An object of node 0, as node 1 names it.
+/// An object of node 0, as node 1's frames write it.
 fn ours(number: u64) -> WireId {
     id(Kind::Object, Side::Receiver, number)
 }
 
-/// An object of node 1, as it names it.
+/// An object of node 1, as its own frames write it.
 fn theirs(number: u64) -> WireId {
     id(Kind::Object, Side::Sender, number)
 }
@@ -72,8 +72,8 @@ const LIMITS: Limits = Limits {
     explicit_seq: true,
 };
 
-/// Node 0 with an object that node 1 knows by number 1, a question that node 1 decides (promise 1), a
-/// promise (2), and another link, to node 2, that holds the same object.
+/// Sets up node 0. Node 1 knows its object 1 and promise 2, and decides promise 1, the result of a
+/// call. Node 2 holds the same object through another link.
 fn target() -> (Mesh, LocalObject, LocalPromise) {
     let mut mesh = mesh(3, &[(0, 1), (0, 2)], LIMITS);
     let x = mesh.export(0);
@@ -86,7 +86,8 @@ fn target() -> (Mesh, LocalObject, LocalPromise) {
     (mesh, x, question.unwrap())
 }
 
-/// A frame that also acknowledges ends the epoch with this error, and has no other effect.
+/// Asserts that a frame with these operations and an acknowledgement ends the epoch with `error`,
+/// and has no other effect.
 fn ends(ops: Vec<Op>, error: LinkError) {
     let (mut mesh, ..) = target();
     let mut alone = mesh.nodes[0].tables.clone();
@@ -151,7 +152,7 @@ fn law_an_acknowledgement_of_what_was_not_sent_releases_nothing() {
         };
         assert_eq!(mesh.ended(0), Some(beyond(delta)));
     }
-    // A sum that overflows is as much beyond.
+    // A delta that overflows is also beyond what was sent.
     let (mut mesh, ..) = target();
     mesh.forge(1, 0, 1, vec![deliver(ours(0), None, &[])]);
     mesh.forge(1, 0, u64::MAX, vec![deliver(ours(0), None, &[])]);
@@ -159,7 +160,7 @@ fn law_an_acknowledgement_of_what_was_not_sent_releases_nothing() {
         mesh.ended(0),
         Some(LinkError::AckBeyondSent { .. })
     ));
-    // And so is one that comes alone.
+    // The same check applies to a standalone acknowledgement.
     let (mut mesh, ..) = target();
     let ack = Frame::AckOnly(AckOnly {
         epoch: Epoch(1),
@@ -185,7 +186,7 @@ fn law_bytes_that_are_no_frame_end_the_epoch() {
     }
 }
 
-/// A frame of an old epoch, or for a link that has none, is no reason to do anything.
+/// A frame from an old epoch, or for a link without one, is ignored.
 #[test]
 fn law_a_recorded_session_is_not_replayed_into_another_epoch() {
     let (mut mesh, ..) = target();
@@ -252,7 +253,7 @@ fn law_ids_are_introduced_in_their_turn_and_once() {
         vec![deliver(their_promise(1), None, &[])],
         LinkError::ForgedRef(their_promise(1)),
     );
-    // Introduced, dropped by us, settled, and used again.
+    // The peer introduces an id, we drop it, the peer acknowledges that, and then reuses it.
     let (mut mesh, ..) = target();
     mesh.forge(1, 0, 1, vec![deliver(door, None, &[theirs(1)])]);
     let held = mesh.handed(0)[0];
@@ -318,8 +319,7 @@ fn law_only_the_decider_resolves_and_only_once() {
     );
 }
 
-/// A promise resolved to a promise, or to itself, is broken; a peer that goes on doing it is not
-/// listened to.
+/// A promise that is resolved to a promise, or to itself, is broken. Repeating this ends the epoch.
 #[test]
 fn law_a_resolution_to_a_promise_breaks_it() {
     let (mut mesh, _, question) = target();
@@ -349,7 +349,7 @@ fn law_a_resolution_to_a_promise_breaks_it() {
 fn law_messages_to_what_the_peer_knew_was_revoked_are_answered_and_counted() {
     let (mut mesh, x, _) = target();
     mesh.revoke(0, x, Hardness::Soft);
-    // It acknowledges the REVOKE, and goes on.
+    // The peer acknowledges the REVOKE, but keeps sending to the object.
     mesh.forge(1, 0, 2, vec![deliver(ours(1), Some(their_promise(1)), &[])]);
     assert_eq!(mesh.nodes[0].counts.soft_violations, 1);
     assert_eq!(mesh.ended(0), None);
@@ -367,7 +367,7 @@ fn law_messages_to_what_the_peer_knew_was_revoked_are_answered_and_counted() {
 
 #[test]
 fn law_a_flood_of_mentions_stops_at_its_limits() {
-    // The door is one of three imports.
+    // The bootstrap object is one of the three allowed imports.
     let (mut mesh, ..) = target();
     mesh.forge(
         1,
@@ -394,7 +394,7 @@ fn law_a_flood_of_mentions_stops_at_its_limits() {
         Some(LinkError::LimitExceeded { what, limit })
     );
 
-    // Introduced and resolved at once, they do not fill the table, but the second.
+    // Promises that are resolved at once do not fill the table, but count towards the rate limit.
     let short_lived = |number| {
         let promise = their_promise(number);
         vec![deliver(ours(0), None, &[promise]), to_data(promise)]
@@ -416,7 +416,7 @@ fn law_a_flood_of_mentions_stops_at_its_limits() {
     }
 }
 
-/// A peer that never drops fills what it may hold, and our own sends say so.
+/// Once a peer that never drops reaches the export limit, our sends fail with `TableFull`.
 #[test]
 fn law_a_peer_that_never_drops_holds_no_more_than_it_may() {
     let (mut mesh, x, _) = target();
@@ -426,7 +426,7 @@ fn law_a_peer_that_never_drops_holds_no_more_than_it_may() {
     let refused = mesh.try_send(0, door, Body::of([more[1].into()]), Answer::Unwanted);
     assert_eq!(refused, Err(SendError::TableFull(link(1))));
     mesh.mention(0, 1, x);
-    // What is taken back for good makes room as soon as that is seen.
+    // A hard revocation frees its entry as soon as it is acknowledged.
     mesh.revoke(0, more[0], Hardness::Hard);
     mesh.deliver_all();
     mesh.say(1, 0);
@@ -434,7 +434,7 @@ fn law_a_peer_that_never_drops_holds_no_more_than_it_may() {
     mesh.mention(0, 1, more[1]);
 }
 
-/// A peer that never acknowledges stops our sends, and loses its epoch in the end.
+/// A peer that never acknowledges blocks our sends, and eventually loses its epoch.
 #[test]
 fn law_a_peer_that_never_acknowledges_fills_a_window_and_ends() {
     let (mut mesh, x, _) = target();
@@ -444,7 +444,7 @@ fn law_a_peer_that_never_acknowledges_fills_a_window_and_ends() {
     let door = mesh.door(0, 1);
     let refused = mesh.try_send(0, door, Body::data(b"more"), Answer::Unwanted);
     assert_eq!(refused, Err(SendError::WindowFull(link(1))));
-    // What is due all the same is said as far as twice the window, and the rest waits.
+    // Replies and revocations are still sent, up to twice the window. The rest wait.
     mesh.revoke(0, x, Hardness::Soft);
     for number in 0..40 {
         mesh.forge(
@@ -476,7 +476,7 @@ fn law_a_peer_that_never_acknowledges_fills_a_window_and_ends() {
     );
 }
 
-/// One that stays a frame behind for ever is as bad.
+/// A peer that always stays one frame behind also misses the deadline.
 #[test]
 fn law_a_peer_that_stays_one_behind_ends() {
     let (mut mesh, ..) = target();
@@ -495,7 +495,7 @@ fn law_a_peer_that_stays_one_behind_ends() {
     assert!(matches!(ended, Some(LinkError::AckDeadline { .. })));
 }
 
-/// Away is not silent: nothing ends while the peer cannot be reached.
+/// The acknowledgement deadline does not apply while the peer is offline.
 #[test]
 fn law_a_peer_that_is_away_keeps_its_epoch() {
     let (mut mesh, ..) = target();
@@ -525,7 +525,7 @@ fn law_messages_that_wait_for_a_promise_are_bounded() {
     );
 }
 
-/// A message that is one promise and mentions another whose outcomes lead on and on.
+/// A message mentions a promise whose outcome starts a long chain of resolved promises.
 #[test]
 fn law_a_chain_of_outcomes_longer_than_a_frame_is_refused() {
     let mut mesh = mesh(2, &[(0, 1)], Limits::default());
@@ -552,7 +552,7 @@ fn law_an_end_is_told_to_those_it_concerns() {
     let (mut mesh, x, _) = target();
     mesh.forge(1, 0, 0, vec![deliver(ours(0), None, &[theirs(1)])]);
     let held = mesh.handed(0)[0];
-    // Node 2 holds what node 1 owns, through node 0.
+    // Node 2 holds an object of node 1, through node 0.
     let there = mesh.give(0, 2, held);
     mesh.arrive(1, 0, b"junk");
     mesh.deliver_all();
@@ -565,7 +565,7 @@ fn law_an_end_is_told_to_those_it_concerns() {
     mesh.rest();
 }
 
-/// However short they are, no more of a peer's frames are processed in a second than it may send.
+/// The limit on frames per second applies however small the frames are.
 #[test]
 fn law_a_slow_drip_of_frames_stops_at_its_limit() {
     for (wait_ms, ended) in [(999, true), (1_000, false)] {
@@ -582,8 +582,8 @@ fn law_a_slow_drip_of_frames_stops_at_its_limit() {
     }
 }
 
-/// A peer that says again and again that it misses everything has it sent again once a pause, and a
-/// window in which the first frame is lost is asked for once.
+/// Repeated Resume frames cause at most one retransmission per interval, and the frames after a
+/// single loss cause only one request.
 #[test]
 fn law_what_is_missed_is_sent_again_once_a_pause() {
     let mut mesh = mesh(2, &[(0, 1)], Limits::default());
@@ -604,7 +604,7 @@ fn law_what_is_missed_is_sent_again_once_a_pause() {
         assert_eq!(said(&mut mesh), frames, "at {} ms", mesh.now_ms);
     }
     assert_eq!(mesh.nodes[0].counts.hurried, 3);
-    // A new connection is another matter.
+    // A new connection resets the interval.
     let step = mesh.nodes[0].tables.handle_connected(link(1), mesh.now_ms);
     mesh.take(0, step);
     mesh.arrive(1, 0, &forged.to_bytes());
@@ -616,14 +616,14 @@ fn law_what_is_missed_is_sent_again_once_a_pause() {
     mesh.under_way.get_mut(&(0, 1)).unwrap().pop_front();
     mesh.deliver_all();
     assert_eq!(mesh.nodes[1].counts.gaps, 9);
-    // The one question was answered within the pause of the answer before: asked again later.
+    // That request came too soon after the previous retransmission, so it is repeated later.
     mesh.now_ms += 1_000;
     mesh.say(0, 1);
     mesh.deliver_all();
     assert_eq!(mesh.view(1, 0).recv, mesh.view(0, 1).sent);
 }
 
-/// Counts and timers are kept with the tables, and the next process may find its clock a day earlier.
+/// Rate windows and timers are persisted, and the clock may be a day earlier after a restart.
 #[test]
 fn law_what_was_kept_by_a_clock_that_was_ahead_holds_nothing_up() {
     let (mut mesh, ..) = target();

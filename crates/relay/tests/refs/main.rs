@@ -1,5 +1,5 @@
-//! What the reference tables do, step by step: the ways messages can cross, the carrier's faults, and
-//! what a hostile or broken peer may try.
+//! Step-by-step tests of the reference tables: frames that cross in flight, transport faults, and
+//! hostile or buggy peers.
 
 #![allow(
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! Nodes, and frames between them that a test delivers one by one.
+//! A test network of nodes, whose frames a test delivers one by one.
 
 use overlane_relay::refs::table::{
     Answer, Counts, Event, LinkId, LinkView, Local, LocalObject, LocalPromise, Mutant, Name, Step,
@@ -139,7 +139,7 @@ impl Mesh {
         self.try_send(at, target, body, Answer::Unwanted).unwrap();
     }
 
-    /// Says nothing of interest to a peer, which acknowledges what came from it.
+    /// Sends a filler message, which acknowledges the frames received from the peer.
     pub(crate) fn say(&mut self, at: usize, peer: usize) {
         self.send(at, self.door(at, peer), Body::data(b"hello"));
     }
@@ -158,7 +158,7 @@ impl Mesh {
         self.send(at, self.door(at, peer), Body::of([local.into()]));
     }
 
-    /// Mentions a reference to a peer that then holds it, and forgets how that went.
+    /// Sends a reference to a peer and returns the peer's handle. Clears the peer's events.
     pub(crate) fn give(&mut self, at: usize, peer: usize, local: impl Into<Local>) -> Local {
         self.mention(at, peer, local);
         self.deliver(at, peer);
@@ -167,7 +167,7 @@ impl Mesh {
         given[0]
     }
 
-    /// The references in the messages a node got.
+    /// The references in the messages that a node received.
     pub(crate) fn handed(&self, at: usize) -> Vec<Local> {
         let bodies = self.nodes[at]
             .events
@@ -203,12 +203,12 @@ impl Mesh {
         self.take(at, step);
     }
 
-    /// The next frame on a way, decoded, which stays there.
+    /// Decodes the next frame on a channel, without removing it.
     pub(crate) fn next(&self, from: usize, to: usize) -> Frame {
         Frame::from_bytes(self.under_way[&(from, to)].front().expect("a frame")).unwrap()
     }
 
-    /// The operations of the next frame on a way.
+    /// The operations of the next frame on a channel.
     pub(crate) fn next_ops(&self, from: usize, to: usize) -> Vec<Op> {
         match self.next(from, to) {
             Frame::Numbered(frame) => frame.ops,
@@ -240,7 +240,7 @@ impl Mesh {
         }
     }
 
-    /// Everything arrives and is acknowledged; nothing may wait after that.
+    /// Delivers and acknowledges everything, then asserts that nothing is pending.
     pub(crate) fn rest(&mut self) {
         for _ in 0..4 {
             self.deliver_all();
@@ -259,7 +259,7 @@ impl Mesh {
         }
     }
 
-    /// A frame of operations that the peer's tables would not send, in its turn.
+    /// Delivers a forged frame with the next expected number.
     pub(crate) fn forge(&mut self, from: usize, to: usize, ack_delta: u64, ops: Vec<Op>) {
         let view = self.view(to, from);
         let frame = Frame::Numbered(Numbered {
@@ -278,14 +278,14 @@ impl Mesh {
             .expect("the link has an epoch")
     }
 
-    /// The name a reference has on a link.
+    /// A reference's c-list entry on a link.
     pub(crate) fn name(&self, at: usize, peer: usize, local: impl Into<Local>) -> Option<Name> {
         let local = local.into();
         let mut names = self.nodes[at].tables.names(link(peer));
         names.find(|name| name.local == local)
     }
 
-    /// The bytes of the messages that an object got, in order.
+    /// The bytes of the messages that an object received, in order.
     pub(crate) fn got(&self, at: usize, object: LocalObject) -> Vec<Vec<u8>> {
         let messages = self.nodes[at]
             .events
@@ -299,7 +299,7 @@ impl Mesh {
         messages.collect()
     }
 
-    /// What the application was told that a promise became.
+    /// The outcomes that were reported to the application for a promise.
     pub(crate) fn told(&self, at: usize, promise: LocalPromise) -> Vec<Outcome<Local>> {
         let told = self.nodes[at]
             .events
@@ -323,7 +323,7 @@ impl Mesh {
     }
 }
 
-/// What an answer to something that was taken back is.
+/// The answer to a message that was sent to a revoked object.
 pub(crate) fn revoked() -> Outcome<Local> {
     Outcome::Broken {
         reason: WHY,

@@ -1,15 +1,17 @@
-//! Random conversations of several nodes, beside an oracle that knows who holds what.
+//! Compares random conversations between several nodes with an oracle that knows who holds what.
 //!
-//! The oracle has no frames, no acknowledgements and no tables: it knows each object's owner, and for
-//! each way on which a reference was passed on, how many handles the application at its end has. An
-//! object that came from its owner over two others is another reference than one that came at once,
-//! as nobody but the nodes on the way knows that both are one; passed back the way it came, it is what
-//! it was.
+//! The oracle has no frames, acknowledgements or tables. It knows each object's owner and, for each
+//! path along which a reference was forwarded, how many handles the application at its end has.
+//! References that reach a node by different paths are distinct, because that node cannot know that
+//! they are the same object. A reference that is passed back along its path is the original again.
 //!
-//! Laws: a handle of what is alive is the same each time, and no name ever means something else. A
-//! message reaches the object it was sent to once, in the order of its sender and reference, unless
-//! the object was taken back; then nobody who was told reaches it. At rest each node has a name for
-//! exactly what an application still holds, and after everything was let go of, for nothing.
+//! Invariants:
+//!
+//! - A live reference always has the same local id, and no id is ever used for anything else.
+//! - A message reaches its target exactly once, in order per sender and reference, unless the
+//!   target is revoked. A sender that was notified of the revocation never reaches it.
+//! - At quiescence, each node has entries for exactly what applications still hold. Once everything
+//!   is released, none remains.
 
 use crate::crossing_faults::reconnect;
 use crate::mesh::{Mesh, WHY, broken_mesh, object};
@@ -25,7 +27,7 @@ const NODES: usize = 3;
 const LINKS: [(usize, usize); 3] = [(0, 1), (1, 2), (0, 2)];
 const WAY_MAX: usize = 5;
 
-/// An object by its number, and the nodes over which a reference to it came, its owner first.
+/// An object's number, and the path of nodes that a reference to it took, starting at its owner.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Way {
     object: usize,
@@ -37,7 +39,7 @@ impl Way {
         *self.nodes.last().unwrap()
     }
 
-    /// What the node at the other end of a link gets when this is mentioned to it.
+    /// The resulting path when this reference is sent to `peer`.
     fn passed_to(&self, peer: usize) -> Self {
         let mut nodes = self.nodes.clone();
         let came_from = nodes.len().checked_sub(2).map(|at| nodes[at]);
@@ -54,27 +56,27 @@ impl Way {
 #[derive(Debug, Default)]
 struct Truth {
     owners: Vec<(usize, LocalObject)>,
-    /// Handles of the application at the end of each way.
+    /// The application's handle count at the end of each path.
     handles: BTreeMap<Way, u32>,
-    /// What a node's application knows each way as, for as long as it has a handle.
+    /// The local id of each path, while the application at its end has a handle.
     locals: BTreeMap<Way, LocalObject>,
-    /// What each name of a node has ever meant.
+    /// The path that each local id of each node has ever referred to.
     meanings: BTreeMap<(usize, LocalObject), Way>,
     taken_back: BTreeMap<usize, Hardness>,
-    /// Ways whose ends were told so.
+    /// Paths whose ends were notified of a revocation.
     told: Vec<Way>,
-    /// What is said by number: a mention of this, or a call through this.
+    /// The sent messages, by number. Each mentions a reference or calls it.
     said: Vec<Said>,
-    /// The numbers of the calls that each object got, in order.
+    /// The numbers of the calls that each object received, in order.
     got: BTreeMap<usize, Vec<u32>>,
 }
 
 #[derive(Debug, Clone)]
 struct Said {
     way: Way,
-    /// To whom it is mentioned; nobody: it is called.
+    /// The node that the reference is sent to, or `None` for a call.
     to: Option<usize>,
-    /// A call by who knew that the object was taken back.
+    /// Whether the caller knew that the object was revoked.
     knowing: bool,
 }
 
@@ -107,7 +109,7 @@ fn act() -> impl Strategy<Value = Act> {
 struct Run {
     mesh: Mesh,
     truth: Truth,
-    /// How far each node's events were looked at.
+    /// The number of each node's events that have been processed.
     seen: [usize; NODES],
 }
 
@@ -149,7 +151,7 @@ impl Run {
         let number = u32::try_from(self.truth.said.len()).unwrap();
         let mut body = Body::of(refs);
         body.bytes = number.to_be_bytes()[..].into();
-        // A full window is an answer of its own: nothing was said.
+        // If the window is full, nothing was sent.
         if self
             .mesh
             .try_send(at, target, body, Answer::Unwanted)
@@ -235,7 +237,7 @@ impl Run {
         }
     }
 
-    /// What the applications were told since.
+    /// Processes the applications' new events.
     fn look(&mut self) {
         for at in 0..NODES {
             let events = self.mesh.nodes[at].events.clone();
@@ -294,8 +296,8 @@ impl Run {
         self.truth.locals.insert(way, arrived);
     }
 
-    /// Whatever is under way: the tables count the handles as the oracle does, and what somebody
-    /// holds is known to its owner.
+    /// Checks the invariants that hold even with frames in flight: handle counts match the oracle,
+    /// and the owner still knows every object that is held.
     fn compare(&self) {
         for (way, &handles) in &self.truth.handles {
             let tables = &self.mesh.nodes[way.end()].tables;
@@ -318,7 +320,7 @@ impl Run {
         self.look();
     }
 
-    /// Nothing is under way: each link names exactly what an application behind it holds.
+    /// Checks at quiescence that each link exports exactly what the applications beyond it hold.
     fn judge(&self) {
         let mut named = BTreeMap::<(usize, usize), usize>::new();
         let mut alive: Vec<&[usize]> = Vec::new();
@@ -348,7 +350,7 @@ impl Run {
             for (at, peer) in [(one, other), (other, one)] {
                 let view = self.mesh.view(at, peer);
                 let expected = named.get(&(at, peer)).copied().unwrap_or(0);
-                // The door is named from the beginning.
+                // The bootstrap object is exported from the start.
                 assert_eq!(
                     view.exports,
                     1 + expected,
@@ -407,7 +409,7 @@ impl Run {
             let peers = LINKS
                 .iter()
                 .filter(|(one, other)| *one == at || *other == at);
-            // The own door and that of each peer.
+            // The node's own bootstrap object, and one for each peer.
             let doors = 1 + peers.count();
             let known = self.mesh.nodes[at].tables.known();
             assert_eq!(known, (doors, 0), "node {at} still knows of something");
@@ -441,7 +443,7 @@ fn converse(broken: &[Mutant], acts: Vec<Act>) {
     run.let_go_of_everything();
 }
 
-/// An oracle that agrees with broken tables would prove nothing.
+/// The oracle must detect each mutant, or its agreement would prove nothing.
 #[test]
 fn law_the_oracle_disagrees_with_broken_tables() {
     let broken = [

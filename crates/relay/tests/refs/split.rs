@@ -1,4 +1,4 @@
-//! Answers too large for a frame: only the last part acknowledges, and drops are in no earlier one.
+//! Output that spans several frames: only the last one carries the acknowledgement and the DROPs.
 
 use crate::mesh::{Mesh, broken_mesh};
 use overlane_relay::refs::Limits;
@@ -7,8 +7,8 @@ use overlane_relay::refs::wire::{
     Body, FRAME_MAX_BYTES, Frame, Kind, Numbered, Op, Outcome, Side, Slot, WireId,
 };
 
-/// Node 0 answers one frame of node 1 with more than a frame: each message comes back with an outcome
-/// of 20 KB beside it, and brings a reference that node 0 has no use for.
+/// Makes node 0 answer one frame with several. Each message is forwarded back with a 20 KB outcome,
+/// and one brings a reference that node 0 does not need.
 fn split(broken: &[Mutant]) -> (Mesh, Vec<Numbered>) {
     let mut mesh = broken_mesh(2, &[(0, 1)], Limits::default(), broken);
     let large = mesh.promise(0);
@@ -41,7 +41,7 @@ fn split(broken: &[Mutant]) -> (Mesh, Vec<Numbered>) {
         number: 1,
     };
     let mut ops = vec![message(promise(2), promise(1)); 8];
-    // To a promise that is data: nobody takes it, and what it brings is dropped.
+    // This target resolved to data, so the message is refused and its reference is dropped.
     ops.push(message(promise(1), fresh));
     mesh.under_way.get_mut(&(0, 1)).unwrap().clear();
     mesh.forge(1, 0, 2, ops);
@@ -71,7 +71,7 @@ fn law_only_the_last_part_acknowledges_and_drops() {
         .count();
     assert_eq!(messages, 8, "all of them come back, in order");
     assert_eq!(mesh.nodes[0].counts.dead_letters, 1);
-    // A message and the outcome of what it mentions are in one part.
+    // A message and the resolution of the promise that it mentions share a frame.
     for part in &parts {
         let delivered = part
             .ops

@@ -1,5 +1,5 @@
-//! Names on two links: what stays the same, what is counted, and what passes through a node. After the
-//! list of situations that an implementation of seed 3 was tested with.
+//! Translation between local references and wire ids: stable identity, reference counting, and
+//! forwarding through a node.
 
 use crate::mesh::{mesh, object, pair, promise};
 use overlane_relay::refs::table::{Answer, Event, Local, PromiseState};
@@ -31,7 +31,7 @@ fn law_a_name_is_stable_and_the_same_at_both_ends() {
     assert!(first.ours && !there.ours);
 }
 
-/// A reference that goes home is what it was, and no new name is made for it.
+/// A reference that returns to its owner is the original object, and needs no new id.
 #[test]
 fn law_a_reference_goes_home_as_itself() {
     let mut mesh = pair();
@@ -65,7 +65,7 @@ fn law_frames_without_a_number_are_counted() {
     assert_eq!(mesh.name(0, 1, x), None);
 }
 
-/// The door is an export like any other: counted, and freed by a drop.
+/// The bootstrap object is an ordinary export: it is counted, and freed by a DROP.
 #[test]
 fn law_the_door_is_an_ordinary_reference() {
     let mut mesh = pair();
@@ -80,7 +80,7 @@ fn law_the_door_is_an_ordinary_reference() {
     assert_eq!(gone, Err(SendError::NotHeld));
 }
 
-/// A reference counts for each importer, and is freed by the last.
+/// An object is freed only when its last importer drops it.
 #[test]
 fn law_two_importers_hold_an_object_until_both_let_go() {
     let mut mesh = mesh(3, &[(0, 1), (0, 2)], Limits::default());
@@ -97,7 +97,7 @@ fn law_two_importers_hold_an_object_until_both_let_go() {
     assert_eq!(mesh.nodes[0].tables.object(x), None);
 }
 
-/// Several references let go of in a step are one DROP.
+/// References that are released in one step share a DROP.
 #[test]
 fn law_drops_of_one_step_are_one_operation() {
     let mut mesh = pair();
@@ -106,7 +106,7 @@ fn law_drops_of_one_step_are_one_operation() {
     mesh.send(0, mesh.door(0, 1), Body::of([x.into(), y.into()]));
     mesh.deliver(0, 1);
     let held = mesh.handed(1);
-    // A promise holds both; the handles go first.
+    // A promise's outcome holds both objects, so releasing their handles drops nothing yet.
     mesh.resolve(1, there, Outcome::Data(Body::of(held.clone())));
     let told = mesh.told(1, there).len();
     assert_eq!(told, 1);
@@ -123,7 +123,7 @@ fn law_drops_of_one_step_are_one_operation() {
     mesh.rest();
 }
 
-/// The result of a message that passes through a node is resolved through it as well.
+/// The answer to a forwarded message returns through the same node.
 #[test]
 fn law_an_answer_comes_back_the_way_of_the_question() {
     let mut mesh = mesh(3, &[(0, 1), (1, 2)], Limits::default());
@@ -153,7 +153,7 @@ fn law_an_answer_comes_back_the_way_of_the_question() {
     mesh.rest();
 }
 
-/// Pipelined messages reach what the answer becomes, in order.
+/// Pipelined messages reach the object that the answer resolves to, in order.
 #[test]
 fn law_messages_to_an_answer_wait_for_it() {
     let mut mesh = pair();
@@ -175,7 +175,7 @@ fn law_messages_to_an_answer_wait_for_it() {
     mesh.rest();
 }
 
-/// The four cases of a promise within a promise: each is decided here or there.
+/// A promise nested in another's outcome, for all four combinations of deciders.
 #[test]
 fn law_nested_promises_are_resolved_whoever_decides_them() {
     for outer_here in [true, false] {
@@ -220,8 +220,8 @@ fn law_a_rejection_may_hold_its_own_promise() {
     }
 }
 
-/// A resolved promise used later, as an argument, by either side, towards either side: a fresh name
-/// that goes with its acknowledgement.
+/// When either side mentions a resolved promise later, it gets a fresh id, which is retired on
+/// acknowledgement.
 #[test]
 fn law_a_resolved_promise_is_mentioned_by_a_fresh_name() {
     for decided_here in [true, false] {
