@@ -1,77 +1,76 @@
-//! How much mail is held, for whom, and for how long what is remembered of it.
+//! Limits on held mail, and on the records kept about it.
 
 use crate::log::{Full, Retention};
 use overlane_core::mail::{HELD_MAIL_MAX_BYTES, MAIL_LIFE_MAX_MS};
 use overlane_core::replay::CUSTODY_CAPACITY;
 
-/// Mails in one inbox, unless its holder is told otherwise. Source: protocol decision 8.
+/// The default limit on mails per inbox. It equals the capacity of the recipient's custody.
 pub const INBOX_MAILS: u64 = 64;
 
-/// The most mails that a holder may be told to keep in one inbox.
+/// The highest configurable limit on mails per inbox.
 pub const INBOX_MAILS_MAX: u64 = 1_024;
 
-/// Bytes of one inbox.
+/// The default limit on bytes per inbox.
 pub const INBOX_BYTES: u64 = INBOX_MAILS * HELD_MAIL_MAX_BYTES as u64;
 
-/// Inboxes that one node holds.
+/// The most inboxes that one node holds.
 pub const INBOXES_MAX: usize = 4_096;
 
-/// Bytes of mail that one node holds in all.
+/// The most bytes of mail that one node holds in total.
 pub const ALL_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Bytes of mail that one connection slot may have brought.
+/// The most bytes of held mail from one connection slot.
 pub const SLOT_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Members of the chain that holds an inbox: the owner of the place and its next two successors.
+/// The number of holders in an inbox's chain: the first three nodes after its owner on the ring.
 pub const CHAIN: usize = 3;
 
-/// Removals remembered for one inbox; the one that ends first makes room.
+/// The most removals remembered per inbox. The one that expires first is evicted.
 pub const REMOVALS_KEPT: usize = 64;
 
-/// Outcomes kept for one sender until it has heard them; more are counted and not kept.
+/// The most unacknowledged outcomes kept per sender. Further ones are only counted.
 pub const OUTCOMES_PER_ORIGIN: usize = 256;
 
-/// Outcomes kept in all.
+/// The most unacknowledged outcomes kept in total.
 pub const OUTCOMES_MAX: usize = 16_384;
 
-/// How long an outcome is kept for a sender that does not come, in milliseconds.
+/// How long an unacknowledged outcome is kept, in milliseconds.
 pub const OUTCOME_LIFE_MS: u64 = MAIL_LIFE_MAX_MS;
 
-/// Mails that the owner has fetched and not taken; what more a holder gives is refused.
+/// The most mails that the owner has fetched but not yet taken. Further pushes are refused.
 pub const IN_HAND_MAX: usize = 2_048;
 
-/// Of them, so many at most when a node gives some that the ring does not name a holder: what it makes up
-/// leaves room for what the others hold.
+/// The lower limit that applies to pushes from a node that the ring does not name as a holder. Mail
+/// that such a node invents then leaves room for the real holders' mail.
 pub const IN_HAND_OTHERS_MAX: usize = 512;
 
-/// Mails that can be admitted no more and are remembered, so that they are not fetched again; the one that
-/// was noted first is forgotten.
+/// The most inadmissible mails that are remembered, so that they are not fetched again. The oldest
+/// is forgotten first.
 pub const LOST_KEPT: usize = 256;
 
-/// How long the owner waits for a holder that says nothing more, in milliseconds.
+/// How long the owner waits for a holder that makes no progress, in milliseconds.
 pub const DRAIN_IDLE_MS: u64 = 15_000;
 
-/// Questions that the owner of an inbox puts to one holder, one after the other, before it asks it no further for this
-/// time; a full inbox takes a few.
+/// The most rounds of one fetch from one holder. A full inbox takes only a few.
 pub const DRAIN_ROUNDS_MAX: u32 = 64;
 
-/// Mails that a holder may give meanwhile, what is no mail and what comes again among them.
+/// The most pushes accepted in one fetch from one holder, including invalid and duplicate ones.
 pub const DRAIN_PUSHES_MAX: u64 = 2 * IN_HAND_MAX as u64;
 
-/// Digests that the owner of an inbox remembers as removed and not yet heard by all its holders.
+/// The most digests whose removal the owner tracks until all holders have acknowledged it.
 pub const REMOVING_MAX: usize = 1_024;
 
-/// Digests of taken mail that its owner remembers, so that a holder that comes back with it lets go of it
-/// too; the one that was taken first is forgotten.
+/// The most digests of taken mail that the owner remembers, so that a returning holder can be told
+/// to delete its copy. The oldest is forgotten first.
 pub const TAKEN_KEPT: usize = 4_096;
 
-/// The most bytes of an inbox's own frame.
+/// The largest inbox frame.
 pub const FRAME_MAX_BYTES: usize = 16 * 1024;
 
 /// The most outcomes in one frame.
 pub const OUTCOMES_PER_FRAME: usize = 64;
 
-/// What an inbox of so many mails keeps.
+/// The retention limits of an inbox for `mails` mails.
 pub(super) const fn retention(mails: u64) -> Retention {
     Retention {
         entries: mails,

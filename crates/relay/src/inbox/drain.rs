@@ -1,12 +1,19 @@
-//! The owner's side: what it fetches from its holders, and what it has them let go of.
+//! The owner's side of an inbox: fetches mail from the holders, then has them delete it.
 //!
-//! A mail goes: **fetched** (it verified as of its hold instant) → **in hand** (it is in custody,
-//! durably) → **taken** (its application took it, durably) → removed at every holder. Each step is
-//! told here by who did it; nothing goes on by itself, and no holder's silence is a step. What was taken is
-//! remembered, so that a holder that was away, and comes back with it, is told to let go of it too.
+//! A mail passes through these states:
 //!
-//! Law (a holder ends): whatever a holder says, it is asked [`DRAIN_ROUNDS_MAX`] times and gives [`DRAIN_PUSHES_MAX`]
-//! mails, and one that brings nothing new for [`DRAIN_IDLE_MS`] is left; the others are asked meanwhile.
+//! 1. **Fetched**: verified as of the time that its holder accepted it.
+//! 2. **In hand**: durably in this node's custody.
+//! 3. **Taken**: durably taken by its application.
+//! 4. **Removed** at every holder.
+//!
+//! The caller reports each transition. None happens automatically, or because a holder is silent.
+//! Taken mail is remembered, so that a holder that was offline and returns with a copy is told to
+//! delete it too.
+//!
+//! Invariant: every fetch ends, whatever the holder sends. It is limited to [`DRAIN_ROUNDS_MAX`]
+//! rounds and [`DRAIN_PUSHES_MAX`] pushes, and is aborted after [`DRAIN_IDLE_MS`] without progress.
+//! Fetches from other holders run concurrently.
 
 use super::bounds::{
     DRAIN_IDLE_MS, DRAIN_PUSHES_MAX, DRAIN_ROUNDS_MAX, IN_HAND_MAX, IN_HAND_OTHERS_MAX,
@@ -22,40 +29,40 @@ use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_recon::{Initiator, Item, ItemSet, Limits, Patience, Report, Request};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What a drain tells.
+/// An event from fetching mail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DrainEvent {
-    /// A mail was fetched: it is to be admitted, charged to the inbox.
+    /// A mail was fetched. The caller should admit it, and charge it to the inbox.
     Fetched(Box<Mail>),
-    /// What a holder gave is no mail of this node's.
+    /// A holder pushed something that is not valid mail for this node.
     Refused {
-        /// Who gave it.
+        /// The holder.
         from: Did,
-        /// Why.
+        /// The validation error.
         error: Box<MailError>,
     },
-    /// A holder has been asked to its end.
+    /// A fetch from a holder has ended.
     Drained {
-        /// Who.
+        /// The holder.
         from: Did,
-        /// How it ended, and what it moved.
+        /// The outcome and transfer statistics.
         report: Box<Report>,
     },
 }
 
-/// What one account fetches from the holders of its inbox.
+/// Fetches one account's mail from the holders of its inbox.
 #[derive(Debug)]
 pub struct Drain {
     context: VerifyContext,
     own: Did,
     log: LogId,
-    /// Fetched and not answered, or in custody and not taken.
+    /// Mail that is fetched and awaits admission, or is in custody and not yet taken.
     in_hand: BTreeSet<EnvelopeId>,
-    /// Of no use to anybody, the one noted first at the front.
+    /// Mail that can no longer be admitted, oldest first.
     lost: VecDeque<EnvelopeId>,
-    /// Taken, and by whom of the holders that is not heard yet.
+    /// Taken mail, with the holders that have not yet acknowledged its removal.
     removing: BTreeMap<TransactionDigest, BTreeSet<Did>>,
-    /// Taken, in that order.
+    /// Taken mail. `taken_order` lists it oldest first.
     taken: BTreeSet<TransactionDigest>,
     taken_order: VecDeque<TransactionDigest>,
     holders: BTreeSet<Did>,
@@ -66,7 +73,7 @@ pub struct Drain {
 }
 
 impl Drain {
-    /// Nothing fetched yet. `context` is asked anew with every frame's time.
+    /// Creates an empty drain. The time in `context` is replaced by each frame's arrival time.
     pub fn new(own: Did, context: VerifyContext) -> Self {
         Self {
             context,
@@ -85,8 +92,8 @@ impl Drain {
         }
     }
 
-    /// Who holds the inbox now. What is being removed is removed at newcomers too; who holds no more
-    /// hears of it from those who do.
+    /// Sets the inbox's current holders. Pending removals are sent to new holders too. Former
+    /// holders learn of them from the current ones.
     pub fn set_holders(&mut self, holders: impl IntoIterator<Item = Did>) {
         let holders: BTreeSet<Did> = holders.into_iter().collect();
         let new: Vec<Did> = holders.difference(&self.holders).copied().collect();
@@ -99,12 +106,12 @@ impl Drain {
             .retain(|_, waiting| !waiting.is_empty() || self.holders.is_empty());
     }
 
-    /// Mails in hand, and digests whose removal is not heard by all.
+    /// The number of mails in hand, and of removals that some holder has not acknowledged.
     pub fn waiting(&self) -> (usize, usize) {
         (self.in_hand.len(), self.removing.len())
     }
 
-    /// Asks a holder for what this node has not.
+    /// Starts fetching from a holder, unless that is already in progress.
     pub fn start(&mut self, holder: Did, now_ms: u64) {
         if self.exchanges.contains_key(&holder) {
             return;
@@ -125,7 +132,7 @@ impl Drain {
         self.say_due(holder, now_ms);
     }
 
-    /// A frame of the inbox's log arrived from a holder.
+    /// Processes a holder's frame for the inbox's log.
     pub fn handle_log_frame(&mut self, from: Did, bytes: &[u8], now_ms: u64) {
         use crate::log::Frame as LogFrame;
         let Ok(frame) = LogFrame::from_bytes(bytes) else {
@@ -145,7 +152,7 @@ impl Drain {
                 ..
             } => {
                 if let Some((initiator, set)) = self.exchanges.get_mut(&from) {
-                    // A refusal of the answer is the exchange's end, and stands in its report.
+                    // An invalid answer ends the exchange and is recorded in its report.
                     let _ = initiator.handle_answer(set, payload, now_ms);
                 }
                 self.say_due(from, now_ms);
@@ -160,7 +167,7 @@ impl Drain {
         }
     }
 
-    /// A holder's own frame arrived: what it let go of.
+    /// Processes a holder's inbox frame, which may acknowledge removals.
     pub fn handle_frame(&mut self, from: Did, bytes: &[u8]) {
         if let Ok(Frame::Removed(owner, digests)) = Frame::from_bytes(bytes)
             && owner == self.own
@@ -176,13 +183,13 @@ impl Drain {
         }
     }
 
-    /// A fetched mail is not in custody: it was refused there, and waits at its holders.
+    /// Records that custody refused a fetched mail. It stays with its holders, to be fetched again.
     pub fn handle_not_kept(&mut self, digest: TransactionDigest) {
         self.in_hand.remove(&mail_id(digest));
     }
 
-    /// A fetched mail can be admitted no more: it holds no place here, and is not fetched again while it is
-    /// remembered ([`LOST_KEPT`]).
+    /// Records that a fetched mail can no longer be admitted. It stops counting as in hand, and is
+    /// not fetched again while it is remembered ([`LOST_KEPT`]).
     pub fn handle_lost(&mut self, digest: TransactionDigest) {
         let id = mail_id(digest);
         self.in_hand.remove(&id);
@@ -195,8 +202,9 @@ impl Drain {
         self.lost.push_back(id);
     }
 
-    /// A mail was taken by its application, durably, or had been before: its holders are told to let
-    /// go of it by the next [`sign_removals`](Self::sign_removals). Gives the one that is forgotten for it.
+    /// Records that the application has durably taken a mail, now or earlier. The next
+    /// [`sign_removals`](Self::sign_removals) tells its holders to delete it. Returns the digest
+    /// that was forgotten to make room, if any.
     pub fn handle_taken(&mut self, digest: TransactionDigest) -> Option<TransactionDigest> {
         self.in_hand.remove(&mail_id(digest));
         if self.removing.len() < REMOVING_MAX {
@@ -205,7 +213,8 @@ impl Drain {
         self.remember_taken(digest)
     }
 
-    /// A mail was taken in an earlier life. Gives the one that is forgotten for it.
+    /// Records a mail that was taken before a restart. Returns the digest that was forgotten to
+    /// make room, if any.
     pub fn remember_taken(&mut self, digest: TransactionDigest) -> Option<TransactionDigest> {
         if !self.taken.insert(digest) {
             return None;
@@ -217,12 +226,13 @@ impl Drain {
         Some(forgotten)
     }
 
-    /// Whether this holder is to let go of something.
+    /// Whether this holder has removals left to acknowledge.
     pub fn is_to_let_go(&self, holder: &Did) -> bool {
         self.removing.values().any(|it| it.contains(holder))
     }
 
-    /// Signs what was taken, and sends it to every holder that has not said it let go.
+    /// Signs removals for the taken mail, and queues them for each holder that has not acknowledged
+    /// them.
     pub fn sign_removals(&mut self, signer: &Signer, now_ms: u64) {
         let life = Life {
             issued_ms: now_ms,
@@ -246,7 +256,7 @@ impl Drain {
         }
     }
 
-    /// Time has come to `now_ms`.
+    /// Aborts the fetches whose idle timeout has expired.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         let from: Vec<Did> = self.exchanges.keys().copied().collect();
         for from in from {
@@ -263,7 +273,8 @@ impl Drain {
         due.min()
     }
 
-    /// The link to a holder is gone. That proves nothing of what it holds.
+    /// Ends the fetch from a holder whose link has closed. Nothing is inferred about the mail it
+    /// holds.
     pub fn handle_disconnected(&mut self, holder: &Did) {
         if let Some((initiator, _)) = self.exchanges.get_mut(holder) {
             initiator.handle_closed();
@@ -271,17 +282,17 @@ impl Drain {
         self.end_if_ended(*holder);
     }
 
-    /// What to send next, until there is nothing.
+    /// Returns the next inbox frame to send. Call it until it returns `None`.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         self.due.pop_front()
     }
 
-    /// What of the inbox's log to send next, until there is nothing.
+    /// Returns the next log frame to send. Call it until it returns `None`.
     pub fn poll_log_transmit(&mut self) -> Option<Transmit> {
         self.log_due.pop_front()
     }
 
-    /// What happened, until there is nothing.
+    /// Returns the next event. Call it until it returns `None`.
     pub fn poll_event(&mut self) -> Option<DrainEvent> {
         self.events.pop_front()
     }
@@ -305,7 +316,8 @@ impl Drain {
         match read {
             Ok(mail) => {
                 let id = mail_id(mail.digest());
-                // The seq is not at the top: it is a bit short of it.
+                // This cannot fail: a shared position has 63 bits, so it is never the reserved top
+                // number.
                 let _ = initiator.handle_push(set, item(id), now_ms);
                 let digest = mail.digest();
                 if self.taken.contains(&digest) || self.removing.contains_key(&digest) {
@@ -323,7 +335,7 @@ impl Drain {
         }
     }
 
-    /// A holder has what was taken: it is to let go of it as the others did.
+    /// Schedules a removal for a holder that still has mail that was already taken.
     fn let_go_too(&mut self, holder: Did, digest: TransactionDigest) {
         if self.removing.len() < REMOVING_MAX || self.removing.contains_key(&digest) {
             self.removing.entry(digest).or_default().insert(holder);
@@ -360,7 +372,7 @@ impl Drain {
                     let frame = frame.to_bytes();
                     self.log_due.push_back(Transmit { to, frame });
                 }
-                // What the holder lacks is in custody here, and goes to no holder.
+                // Never send mail back to a holder. Any that it lacks is already here.
                 Request::Send(item) => {
                     initiator.handle_send_refused(set, item.id, "inbox/in_hand".into(), now_ms);
                 }
@@ -432,7 +444,8 @@ mod tests {
         for from in [holder, other] {
             drain.start(from, 1);
         }
-        // What is no mail is looked at where there is room for one, and refused.
+        // A push is validated only if there is room for it, so a `Refused` event shows that there
+        // was.
         let looks = |drain: &mut Drain, from| {
             drain.handle_push(from, b"no mail", 1);
             let refused = |it: &DrainEvent| matches!(it, DrainEvent::Refused { .. });

@@ -1,4 +1,4 @@
-//! What holders, senders and the owner of an inbox say besides the frames of its log.
+//! The inbox frames that holders, senders and owners exchange, in addition to log frames.
 
 use super::bounds::{FRAME_MAX_BYTES, OUTCOMES_PER_FRAME};
 use super::outcome::Outcome;
@@ -8,33 +8,34 @@ use overlane_core::wire::cbor::{
 };
 use overlane_core::{Did, TransactionDigest};
 
-/// One frame.
+/// An inbox frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
-    /// `[0, owner]`: I hold mail for this account, and by my view of the ring so should you.
+    /// `[0, owner]`: the sender holds mail for this account, and considers the receiver a holder
+    /// too.
     Announce(Did),
-    /// `[1, hold proof]`: the receipt, to the sender.
+    /// `[1, hold proof]`: a holder's receipt to the mail's origin.
     Held(Box<HoldProof>),
-    /// `[2, removal]`: the owner took these.
+    /// `[2, removal]`: the owner has taken these mails, so holders should delete them.
     Remove(Box<Removal>),
-    /// `[3, owner, [digest, …]]`: of these nothing is held here any more.
+    /// `[3, owner, [digest, …]]`: the holder no longer has these mails.
     Removed(Did, Vec<TransactionDigest>),
-    /// `[4, [outcome, …]]`: what became of mail, to its sender.
+    /// `[4, [outcome, …]]`: reports outcomes to the mail's origin.
     Outcomes(Vec<Outcome>),
-    /// `[5, [digest, …]]`: the sender heard what became of these.
+    /// `[5, [digest, …]]`: the origin acknowledges the outcomes of these mails.
     Heard(Vec<TransactionDigest>),
 }
 
 impl Frame {
-    /// The frame's one form.
+    /// Encodes the frame.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The frame that `bytes` are the one form of.
+    /// Decodes a frame.
     ///
     /// # Errors
-    /// Over [`FRAME_MAX_BYTES`], or bytes that [`Frame::to_bytes`] would not have written.
+    /// The input exceeds [`FRAME_MAX_BYTES`], or is not what [`Frame::to_bytes`] would write.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         if bytes.len() > FRAME_MAX_BYTES {
             let (bound, found) = (FRAME_MAX_BYTES, bytes.len());

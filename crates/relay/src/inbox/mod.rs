@@ -1,28 +1,28 @@
-//! Inboxes: mail that this node holds for those who are away, and mail that others hold for it.
+//! Inboxes: mail that this node holds for offline accounts, and mail that others hold for it.
 //!
-//! The inbox of an account is a [log](crate::log) that the **chain** holds: the owner of the account's
-//! place and its next two successors. A mail in it is named by its transaction's digest, so holders who
-//! hold one mail under their own hold proofs hold the same, and reconcile in the space they share.
+//! An account's inbox is a [log](crate::log) replicated on its **chain** of holders: the first
+//! three nodes after the account on the ring. A mail's ID is its transaction digest, so it is the
+//! same at every holder, whichever hold proof it has. Holders reconcile in the shared sequence
+//! space.
 //!
 //! - [`Inboxes`]: the holder's side.
-//! - [`Drain`]: the side of the account that comes back.
-//! - [`Frame`]: what they and the sender say besides the frames of the log.
+//! - [`Drain`]: the owner's side, which fetches the mail.
+//! - [`Frame`]: the messages that they and the sender exchange, in addition to log frames.
 //!
-//! Laws, each checked by tests that name it:
+//! Tests check these invariants:
 //!
-//! - **Held when told.** A receipt leaves after the mail is durable here.
-//! - **Fresh.** A holder takes mail from its sender only while the sender's proof lives by the holder's
-//!   own clock; what another holder hands on is judged as of the instant it was held.
-//! - **Only its owner removes.** Mail leaves by its owner's signed removal, by its own end, or by making
-//!   room for those who have less; the sender is told which. A removal outlives the mail it removes,
-//!   so a holder that had not heard brings nothing back.
-//! - **Copy, acknowledge, delete.** A holder that leaves the chain lets go of what every member of the
-//!   chain has acknowledged, and of nothing that came meanwhile.
-//! - **Who writes.** Into an inbox come sealed mail for its owner from whoever signed it, and copies
-//!   from members of the chain; a stranger neither fills nor shadows one.
-//! - **Nothing proves nothing.** A holder that is empty or silent changes nothing at the owner.
-//!
-//! Source: protocol decision 8, seed 1 (relay inbox), stories 12 and 25 to 27.
+//! - **Durable receipts.** A receipt is sent only after the mail is durable.
+//! - **Freshness.** A holder accepts a deposit only while the sender's proof is valid by the
+//!   holder's clock. A copy from another holder is validated as of the time that it was first held.
+//! - **Only the owner removes.** Mail is deleted by its owner's signed removal, by expiry, or by
+//!   eviction in favour of lighter users, and the sender is told which. A removal outlives the
+//!   mail, so a holder that missed it cannot bring the mail back.
+//! - **Copy, acknowledge, delete.** A holder that leaves the chain deletes only the mail that every
+//!   current holder has acknowledged, and never mail that arrived during the hand-off.
+//! - **Restricted writes.** An inbox accepts only signed deposits of sealed mail for its owner, and
+//!   copies from members of the chain. Another node can neither add copies to it nor pose as its
+//!   holder.
+//! - **Silence proves nothing.** An empty or unresponsive holder changes no state at the owner.
 
 pub mod bounds;
 mod drain;

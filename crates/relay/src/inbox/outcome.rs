@@ -1,4 +1,4 @@
-//! What became of a mail that a sender was given a receipt for.
+//! The final outcome of a mail for which the sender got a receipt.
 
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use overlane_core::{Did, TransactionDigest};
@@ -6,16 +6,16 @@ use overlane_core::{Did, TransactionDigest};
 /// How a mail left its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum OutcomeKind {
-    /// Its destination took it, and signed for that.
+    /// Its destination took it and signed a removal.
     Taken,
-    /// It was held to its end.
+    /// Its lifetime ended.
     Expired,
-    /// It made room for those who had less.
+    /// It was evicted to make room for lighter users.
     Evicted,
 }
 
 impl OutcomeKind {
-    /// Its one name, in events and on the command line.
+    /// Its name in events and on the command line.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Taken => "taken",
@@ -25,16 +25,16 @@ impl OutcomeKind {
     }
 }
 
-/// `[digest, destination, kind, at_ms]`.
+/// A holder's report on one mail, encoded as `[digest, destination, kind, at_ms]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Outcome {
     /// The mail's transaction.
     pub digest: TransactionDigest,
-    /// Whose mail it was.
+    /// The mail's recipient.
     pub destination: Did,
-    /// How it left.
+    /// How it left the holder.
     pub kind: OutcomeKind,
-    /// When, by the holder's clock.
+    /// When it left, by the holder's clock.
     pub at_ms: u64,
 }
 

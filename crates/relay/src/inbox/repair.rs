@@ -5,7 +5,7 @@ use overlane_core::mail::HeldMail;
 use super::holder::OWNER_ROWS;
 use crate::log::{Change, Full, LogId, LogStore, recount};
 
-/// Restores the owner and the totals of each inbox from its mail. `logs` names those that have any.
+/// Restores each inbox's owner and totals from its mail. `logs` lists the inboxes that have mail.
 ///
 /// # Errors
 /// The store fails.

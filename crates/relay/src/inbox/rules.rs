@@ -1,4 +1,4 @@
-//! The rules of inboxes: who holds which, what mail is, and what was removed.
+//! The log rules for inboxes: holder sets, mail validation and removals.
 
 use super::bounds::{
     ALL_BYTES, CHAIN, INBOX_MAILS, INBOX_MAILS_MAX, INBOXES_MAX, REMOVALS_KEPT, SLOT_BYTES,
@@ -11,7 +11,7 @@ use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Why a holder does not do what it was asked.
+/// Why a holder refused a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InboxRefusal {
     /// This node is not in the chain of that inbox, by its view of the ring.
@@ -20,15 +20,15 @@ pub enum InboxRefusal {
         /// The inbox's owner.
         owner: Did,
     },
-    /// The sender's proof does not live by this node's clock.
+    /// The sender's proof has expired by this node's clock.
     #[error("the sender's signature expired at {last_ms}; the holder's time is {now_ms}")]
     NotFresh {
-        /// The proof's last instant.
+        /// The proof's expiry time.
         last_ms: u64,
         /// This node's time.
         now_ms: u64,
     },
-    /// The mail was taken and removed before.
+    /// The mail was already taken and removed.
     #[error("mail {digest} was already collected by its destination")]
     Removed {
         /// The transaction.
@@ -37,10 +37,10 @@ pub enum InboxRefusal {
     /// Too many inboxes.
     #[error("this node holds too many inboxes (limit {INBOXES_MAX})")]
     InboxesFull,
-    /// What mail is not.
+    /// The mail is invalid.
     #[error(transparent)]
     Mail(#[from] MailError),
-    /// What the log of the inbox refuses.
+    /// The inbox's log refused the request.
     #[error(transparent)]
     Log(#[from] Refusal),
 }
@@ -66,22 +66,23 @@ impl Coded for InboxRefusal {
     }
 }
 
-/// One inbox this node knows of.
+/// An inbox known to this node.
 #[derive(Debug, Clone)]
 pub(super) struct Inbox {
     pub(super) owner: Did,
-    /// Who holds it, by this node's view of the ring.
+    /// Its holders, by this node's view of the ring.
     pub(super) chain: BTreeSet<Did>,
-    /// Who held it until not long ago, and hands on.
+    /// Its recent former holders, which may still hand off mail.
     pub(super) former: BTreeSet<Did>,
-    /// Removals by their owner, by the instant they end.
+    /// The owner's removals, ordered by expiry time.
     pub(super) removals: BTreeMap<(u64, [u8; 32]), Verified<Removal>>,
 }
 
-/// Says whether mail that another holder hands on is held here: whose it is, who brings it, and its bytes.
+/// A policy that decides whether to store mail from another holder. Its arguments are the
+/// recipient, that holder, and the mail's size in bytes.
 pub type MayHold = Box<dyn FnMut(Did, Did, usize) -> Result<(), Refusal> + Send>;
 
-/// The inboxes this node holds, or held and has not handed on.
+/// The inboxes that this node holds, or has not finished handing off.
 pub struct InboxRules {
     pub(super) network: NetworkId,
     pub(super) own: Did,
@@ -111,7 +112,7 @@ impl InboxRules {
         }
     }
 
-    /// Keeps at most so many mails in an inbox from now on.
+    /// Sets the most mails per inbox.
     pub(super) fn set_mails(&mut self, mails: u64) {
         self.retention = retention(mails.clamp(1, INBOX_MAILS_MAX));
     }
@@ -156,7 +157,7 @@ impl InboxRules {
         inbox.is_some_and(|it| it.chain.contains(&self.own))
     }
 
-    /// The removal that took this mail.
+    /// The removal that covers this mail, if any.
     pub(super) fn removal_of(&self, log: &LogId, id: &EnvelopeId) -> Option<&Verified<Removal>> {
         let inbox = self.inboxes.get(log)?;
         let digest = TransactionDigest(id.0);
@@ -164,7 +165,7 @@ impl InboxRules {
         inbox.removals.values().find(names)
     }
 
-    /// Remembers a removal. Gives those that it made room by forgetting.
+    /// Remembers a removal. Returns the addresses of those that were evicted to make room.
     pub(super) fn remember(
         &mut self,
         log: &LogId,
@@ -184,7 +185,7 @@ impl InboxRules {
         forgotten
     }
 
-    /// Forgets the removals that have ended, and gives their addresses.
+    /// Forgets expired removals, and returns their addresses.
     pub(super) fn end_removals(&mut self, log: &LogId, now_ms: u64) -> Vec<[u8; 32]> {
         let Some(inbox) = self.inboxes.get_mut(log) else {
             return Vec::new();
@@ -194,7 +195,7 @@ impl InboxRules {
         ended.into_keys().map(|(_, address)| address).collect()
     }
 
-    /// Forgets an inbox, unless removals of it are remembered. Whether it did.
+    /// Forgets an inbox unless it still has removals. Returns whether it did.
     pub(super) fn forget(&mut self, log: &LogId) -> bool {
         let over = self
             .inboxes
@@ -203,7 +204,7 @@ impl InboxRules {
         over && self.inboxes.remove(log).is_some()
     }
 
-    /// Checks mail that another holder hands on, as of its hold instant.
+    /// Validates mail from another holder, as of the time that it was first held.
     pub(super) fn read(
         &self,
         log: &LogId,
@@ -215,7 +216,7 @@ impl InboxRules {
         let mail = HeldMail::from_bytes(bytes).map_err(MailError::from)?;
         let found = mail.destination();
         let owner = inbox.map_or(found, |it| it.owner);
-        // One that has left the chain hands on, and takes nothing back.
+        // A node that has left the chain only hands off mail, and accepts none.
         if !self.holds(log) {
             return Err(InboxRefusal::NotAHolder { owner });
         }
@@ -275,7 +276,7 @@ impl Rules for InboxRules {
     }
 }
 
-/// The name that mail claims, before anything of it was checked.
+/// The ID that a mail claims, before any validation.
 pub(super) fn claimed_name(envelope: &[u8]) -> EnvelopeId {
     match HeldMail::from_bytes(envelope) {
         Ok(mail) => crate::log::mail_id(mail.hold().digest()),
@@ -283,7 +284,7 @@ pub(super) fn claimed_name(envelope: &[u8]) -> EnvelopeId {
     }
 }
 
-/// A mail as its log knows it.
+/// A mail's log metadata.
 pub(super) fn judged(mail: &Mail) -> Judged {
     Judged {
         id: crate::log::mail_id(mail.digest()),

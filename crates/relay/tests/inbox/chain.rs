@@ -1,4 +1,5 @@
-//! Three holders, the owner that comes back, and what happens when holders come, go, lie or fall silent.
+//! A chain of three holders and a returning owner, with holders that join, leave, lie or stop
+//! responding.
 
 use crate::support::*;
 use overlane_core::TransactionDigest;
@@ -23,11 +24,11 @@ fn mail_is_copied_along_the_chain_drained_once_and_removed_everywhere() {
     for holder in [1, 2, 3] {
         assert_eq!(world.held(holder).len(), 40, "holder {holder}");
     }
-    // A day later, long after the senders' proofs are over.
+    // A day later, long after the senders' proofs have expired.
     world.now_ms = T0_MS + MAIL_LIFE_DEFAULT_MS - 1;
     let fetched = world.drain_from(&[1, 2, 3]);
     assert_eq!(fetched.len(), 40, "each once, from three holders");
-    // Nothing was taken: it comes again after a restart of the owner, and holders keep it.
+    // Nothing was taken yet, so the holders keep the mail in case the owner restarts.
     for holder in [1, 2, 3] {
         assert_eq!(world.held(holder).len(), 40);
     }
@@ -50,7 +51,7 @@ fn mail_a_holder_that_had_not_heard_brings_nothing_back() {
     assert_eq!((world.held(1).len(), world.held(2).len()), (0, 0));
     assert_eq!(world.held(3).len(), 1);
     assert_eq!(world.drain.waiting(), (0, 1), "one holder has not heard");
-    // It comes back and reconciles: it is told, and lets go.
+    // The holder returns and reconciles. It receives the removal and deletes its copy.
     world.cut.clear();
     world.reconcile(&[1, 2, 3]);
     for holder in [1, 2, 3] {
@@ -73,10 +74,10 @@ fn mail_a_holder_that_leaves_hands_on_and_a_racing_write_survives_s25() {
     let now_ms = world.now_ms;
     world.at(1).reconcile(did(OWNER), did(2), now_ms).unwrap();
     world.settle();
-    // It heard from one: it lets go of nothing.
+    // Only one holder has acknowledged, so it deletes nothing.
     assert_eq!(world.held(1).len(), 20);
-    // A sender that has not heard of the change still brings one to it: by its own view of the ring
-    // it holds no more, but what raced the copies must not go with them.
+    // A deposit races with the hand-off, from a sender that has not seen the change. That mail must
+    // not be deleted along with the copies that were acknowledged.
     let racing = mail(20, 99, T0_MS);
     world
         .at(1)
@@ -100,8 +101,8 @@ fn mail_a_holder_that_leaves_hands_on_and_a_racing_write_survives_s25() {
     }
 }
 
-/// A holder leaves while a reconciliation runs that began before a mail came: what it lets go of, and which of its chain
-/// lacks some of that.
+/// A holder leaves during a reconciliation that started before the last mail arrived. Returns how
+/// many mails it still has, and the current holders that lack mail that it deleted.
 fn left_in_the_middle(mutant: Option<Mutant>) -> (usize, Vec<u8>) {
     let mut world = World::of(&[1, 2, 3]);
     for number in 0..5 {
@@ -130,7 +131,7 @@ fn left_in_the_middle(mutant: Option<Mutant>) -> (usize, Vec<u8>) {
         .into_iter()
         .filter(|&it| lacks(&mut world, it))
         .collect();
-    // Asked anew, it hands on all.
+    // A new round of reconciliations hands off everything.
     world.reconcile(&[2, 3, 4]);
     assert!(world.held(1).is_empty());
     (left.len(), lack)
@@ -152,7 +153,7 @@ fn mail_survives_while_one_holder_of_the_chain_lives_s26() {
         world.deposit(1, mail(20, number, T0_MS), 20);
     }
     world.reconcile(&[1, 2, 3]);
-    // Two are gone for good, two others come in their place; then the last of the first goes.
+    // Two holders are lost and replaced. Then the last original holder is lost too.
     world.holders.remove(&1);
     world.holders.remove(&2);
     world.add(4);
@@ -171,7 +172,7 @@ fn mail_survives_while_one_holder_of_the_chain_lives_s26() {
 fn mail_a_stranger_neither_fills_nor_shadows_an_inbox_s27() {
     let mut world = World::of(&[1, 2, 3]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
-    // A node that is in no chain claims to hold the inbox, and hands on.
+    // A node outside the chain claims to be a holder, and offers its mail.
     world.add(8);
     let chain = [1, 2, 3, 8].map(did);
     world
@@ -188,7 +189,7 @@ fn mail_a_stranger_neither_fills_nor_shadows_an_inbox_s27() {
     assert_eq!(world.held(8).len(), 10, "and nothing was told");
     let announced = |event: &Event| matches!(event, Event::Announced { by, .. } if *by == did(8));
     assert!(world.events[&1].iter().any(announced), "the ring is asked");
-    // The owner asks whom the ring names.
+    // The owner fetches only from the holders that the ring names.
     assert!(world.drain_from(&[1, 2, 3]).len() == 1);
 }
 
@@ -196,7 +197,7 @@ fn mail_a_stranger_neither_fills_nor_shadows_an_inbox_s27() {
 fn mail_of_a_holder_that_lies_is_refused_and_nothing_else() {
     let mut world = World::of(&[1, 2]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
-    // It signs a hold instant at which the sender's proof was over, and one that is yet to come.
+    // The holder signs one hold time after the sender's proof expired, and one in the future.
     use overlane_core::mail::Mail;
     let late = Mail::hold(mail(20, 7, T0_MS), &signer(2), T0_MS + 700_000, 1_000_000).unwrap();
     let early = Mail::hold(mail(20, 8, T0_MS), &signer(2), T0_MS + 3_600_000, 1_000_000).unwrap();
@@ -224,7 +225,7 @@ fn mail_an_empty_or_silent_holder_proves_nothing_s12() {
     world.reconcile(&[1, 2, 3]);
     let fetched = world.drain_from(&[1]);
     assert_eq!(fetched.len(), 1);
-    // A holder that a change of membership just named is empty, another never answers.
+    // A newly appointed holder is empty, and another never answers.
     world.add(4);
     world.set_chain(&[4, 2, 3]);
     world.cut.insert(2);
@@ -232,7 +233,7 @@ fn mail_an_empty_or_silent_holder_proves_nothing_s12() {
     world.drain.handle_timeout(world.now_ms + 10_000_000);
     world.drain.handle_disconnected(&did(2));
     assert_eq!(world.drain.waiting(), (1, 0), "it stays in hand");
-    // Refused by custody it waits where it is, and is fetched again.
+    // Mail that custody refuses stays with its holders, and is fetched again.
     world.cut.clear();
     world.drain.handle_not_kept(fetched[0]);
     assert_eq!(world.drain_from(&[3]), fetched);
@@ -251,7 +252,7 @@ fn mail_that_was_taken_is_not_fetched_again_from_a_holder_that_comes_back_with_i
     world.cut.insert(3);
     let fetched = world.drain_from(&[1, 2]);
     world.take(&fetched);
-    // Those that know of it are gone, and the owner began anew.
+    // The holders that know of the removal are gone, and the owner has restarted.
     world.cut.clear();
     world.set_chain(&[3]);
     world.drain = Drain::new(did(OWNER), at(world.now_ms));
@@ -275,7 +276,7 @@ fn mail_a_holder_that_brings_what_was_taken_is_given_the_removal_at_once() {
     let fetched = world.drain_from(&[1]);
     world.take(&fetched);
     world.cut.clear();
-    // It begins; the other only answers.
+    // The stale holder initiates; the other only responds.
     let now_ms = world.now_ms;
     world.at(2).reconcile(did(OWNER), did(1), now_ms).unwrap();
     world.settle();
@@ -307,6 +308,6 @@ fn mail_that_can_be_admitted_no_more_takes_no_place_and_is_not_fetched_again() {
     world.drain.handle_lost(fetched[0]);
     assert_eq!(world.drain.waiting(), (0, 0));
     assert!(world.drain_from(&[1, 2, 3]).is_empty());
-    // The holders keep it to its end: nobody signed that it was taken.
+    // The holders keep it until it expires, because no removal was signed.
     assert_eq!(world.held(1).len(), 1);
 }

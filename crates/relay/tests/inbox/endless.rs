@@ -1,4 +1,4 @@
-//! A holder that never ends is left, and the owner gets what the others hold.
+//! A fetch from a holder that never finishes is aborted, and the owner still gets the others' mail.
 
 use crate::support::*;
 use overlane_core::wire::cbor::Writer;
@@ -11,7 +11,7 @@ use overlane_relay::log::{Frame, LogId, Peer, Space, Turn};
 const LIAR: u8 = 9;
 const MAILS: u64 = 12;
 
-/// What the liar says to a question, or unasked, for the so-manieth time.
+/// The malicious holder's next frames, given the number that it has sent so far.
 type Says<'a> = &'a mut dyn FnMut(u64) -> Vec<Vec<u8>>;
 
 fn log() -> LogId {
@@ -38,7 +38,7 @@ fn push(envelope: &[u8]) -> Vec<u8> {
     frame.to_bytes()
 }
 
-/// A cover that agrees with nobody, another one each time.
+/// A RECON message whose fingerprints match no set, and differ for each number.
 fn cover(number: u64) -> Vec<u8> {
     let mut cover = Writer::new();
     cover.array(2).uint(1).array(2);
@@ -50,7 +50,7 @@ fn cover(number: u64) -> Vec<u8> {
     cover.into_bytes()
 }
 
-/// A cover that names a mail, which is then not given.
+/// A RECON message that lists a mail that is never pushed.
 fn names(number: u64) -> Vec<u8> {
     let mut cover = Writer::new();
     cover.array(2).uint(1).array(1);
@@ -59,8 +59,9 @@ fn names(number: u64) -> Vec<u8> {
     cover.into_bytes()
 }
 
-/// The owner asks two honest holders and the liar at once. What came of the liar, and how often it spoke; the owner
-/// has all that the others hold when it is left.
+/// The owner fetches from two honest holders and the malicious one at once. Returns the malicious
+/// holder's report and frame count. By the time that fetch ends, the owner must have all the other
+/// mail.
 fn drained_beside(says: Says<'_>, most: u64) -> (Report, u64) {
     let mut world = World::of(&[1, 2]);
     for number in 0..MAILS {
@@ -98,7 +99,7 @@ fn drained_beside(says: Says<'_>, most: u64) -> (Report, u64) {
     }
 }
 
-/// Whether a timeout is due of a holder that is asked.
+/// Whether any fetch is still running.
 fn is_asked(drain: &mut Drain, now_ms: u64) -> bool {
     drain.handle_timeout(now_ms);
     drain.poll_timeout().is_some()
@@ -107,18 +108,18 @@ fn is_asked(drain: &mut Drain, now_ms: u64) -> bool {
 #[test]
 fn mail_a_holder_that_never_ends_is_left_and_the_others_are_drained() {
     let rounds = u64::from(DRAIN_ROUNDS_MAX);
-    // It answers each question with another.
+    // It answers every request with new differing fingerprints.
     let (report, spoke) = drained_beside(&mut |it| vec![answer(&cover(it))], 2 * rounds);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Rounds)));
     assert_eq!((u64::from(report.rounds), spoke), (rounds, rounds));
-    // It always says that there is more, and gives nothing: something else each time, or the same.
+    // It keeps listing mail but pushes none, with a new id each time or the same one.
     let (report, spoke) = drained_beside(&mut |it| vec![answer(&names(it))], 2 * rounds);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Stalled)));
     assert_eq!((report.missing.len() as u64, spoke < rounds), (spoke, true));
     let (report, again) = drained_beside(&mut |_| vec![answer(&names(0))], 2 * rounds);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Stalled)));
     assert_eq!((report.missing.len(), again), (1, spoke));
-    // It gives what is no mail, a hundred at a time, and never answers.
+    // It pushes invalid mail, a hundred at a time, and never answers.
     let nothing = |_| vec![push(b"no mail"); 100];
     let (report, spoke) = drained_beside(&mut { nothing }, 2 * DRAIN_PUSHES_MAX);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Pushes)));
@@ -126,7 +127,7 @@ fn mail_a_holder_that_never_ends_is_left_and_the_others_are_drained() {
     assert!(spoke < DRAIN_PUSHES_MAX + 101);
 }
 
-/// Mail that came before, once a second, keeps nothing open.
+/// Pushing the same mail once a second does not reset the idle timeout.
 #[test]
 fn mail_a_holder_that_gives_the_same_for_ever_is_left_as_one_that_is_silent() {
     let mut world = World::of(&[1]);
@@ -159,7 +160,8 @@ fn mail_a_holder_that_gives_the_same_for_ever_is_left_as_one_that_is_silent() {
     assert_eq!((report.received, now_ms), (1, T0_MS + DRAIN_IDLE_MS));
 }
 
-/// Nobody takes a question that is dated ahead, and a holder that is being asked is not asked again.
+/// A request dated in the future is dropped, and a running fetch blocks a new one. The fetch must
+/// therefore end when the clock is corrected.
 #[test]
 fn mail_a_holder_that_was_asked_while_the_clock_was_ahead_is_asked_again_once_it_is_right() {
     let mut world = World::of(&[1]);
@@ -196,7 +198,7 @@ fn mail_strangers_keep_no_owner_from_its_holder_and_are_forgotten() {
     }
 }
 
-/// Whether the first holder gives the owner a mail when it is asked.
+/// Whether a fetch from the first holder returns a mail.
 fn fetches(world: &mut World) -> bool {
     world.drain.start(did(1), world.now_ms);
     world.settle();

@@ -1,4 +1,4 @@
-//! One holder: what it takes, for how long, and what it tells.
+//! A single holder: which mail it accepts, how long it keeps it, and what it reports.
 
 use crate::support::*;
 use overlane_core::identity::Verified;
@@ -29,7 +29,7 @@ fn mail_a_receipt_leaves_when_the_mail_is_durable_and_is_the_same_again() {
     assert_eq!((proof.digest(), proof.signer()), (digest, did(1)));
     assert_eq!(proof.held_ms(), T0_MS + 5);
     assert_eq!(proof.until_ms(), T0_MS + 5 + MAIL_LIFE_DEFAULT_MS);
-    // Sent again, after a restart, it is held once and the word is the first one.
+    // A repeated deposit after a restart is stored once, and gets the original receipt.
     world.restart(1, &[1]);
     let holder = world.at(1);
     holder
@@ -78,20 +78,20 @@ fn mail_floods_take_from_themselves_and_what_made_room_is_told() {
         assert_eq!(world.deposit(1, mail(origin, sequence, T0_MS), 9), "held");
     }
     assert_eq!(world.deposit(1, mail(30, 99, T0_MS), 9), "log/share_full");
-    // Another slot has room, at the cost of the flood; and so on, up to its half.
+    // Another slot displaces the flood, until it has half of the inbox.
     for sequence in 0..INBOX_MAILS / 2 {
         assert_eq!(world.deposit(1, mail(20, sequence, T0_MS), 3), "held");
     }
     assert_eq!(world.deposit(1, mail(20, 99, T0_MS), 3), "log/share_full");
     assert_eq!(world.held(1).len() as u64, INBOX_MAILS);
-    // Whoever was put out is told at once, should it be there,
+    // The senders of evicted mail are notified at once, in case they are online,
     let told = |it: &Transmit| match Frame::from_bytes(&it.frame) {
         Ok(Frame::Outcomes(outcomes)) => outcomes.len() as u64,
         _ => 0,
     };
     let at_once = std::iter::from_fn(|| world.at(1).poll_transmit());
     assert_eq!(at_once.map(|it| told(&it)).sum::<u64>(), INBOX_MAILS / 2);
-    // and when it is met, until it says that it heard.
+    // and again whenever they connect, until they acknowledge.
     let mut heard = 0;
     for origin in 30..38 {
         for _ in 0..2 {
@@ -150,7 +150,7 @@ fn mail_is_removed_by_its_owner_alone_and_does_not_come_back() {
     let letter = mail(20, 1, T0_MS);
     world.deposit(1, letter.clone(), 20);
     let digest = letter.digest();
-    // A stranger's removal names the stranger's inbox.
+    // A removal signed by another account applies only to that account's inbox.
     let subject = || overlane_core::mail::RemovalSubject::of([digest]).unwrap();
     let life = overlane_core::identity::Life {
         issued_ms: T0_MS,
@@ -167,7 +167,7 @@ fn mail_is_removed_by_its_owner_alone_and_does_not_come_back() {
     assert!(world.at(1).handle_frame(stranger, &by(66), T0_MS).is_err());
     world.settle();
     assert_eq!(world.held(1).len(), 1);
-    // The owner's counts, whoever hands it on; also a second time.
+    // The owner's removal is accepted from any peer, and may be repeated.
     for _ in 0..2 {
         world
             .at(1)
@@ -176,7 +176,7 @@ fn mail_is_removed_by_its_owner_alone_and_does_not_come_back() {
         world.settle();
     }
     assert!(world.held(1).is_empty());
-    // What was removed is not taken again, by a restart neither.
+    // Removed mail is not accepted again, even after a restart.
     assert_eq!(world.deposit(1, letter.clone(), 20), "inbox/removed");
     world.restart(1, &[1]);
     assert_eq!(world.deposit(1, letter, 20), "inbox/removed");

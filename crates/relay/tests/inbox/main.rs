@@ -1,4 +1,4 @@
-//! Inboxes: a chain of holders, a sender, and an account that comes back.
+//! Inbox tests, with a chain of holders, senders, and an owner that returns.
 
 #![allow(
     clippy::expect_used,

@@ -1,4 +1,5 @@
-//! Real accounts, real mail, holders over a store in memory, and a network that delivers at once.
+//! Test helpers: real accounts and mail, holders with in-memory stores, and a network with instant
+//! delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,15 +98,15 @@ pub(crate) fn mail(origin: u8, sequence: u64, issued_ms: u64) -> Verified<Payloa
     payload.verify(&at(issued_ms)).unwrap()
 }
 
-/// Holders by name, an owner that drains, and what each was told.
+/// The holders, the inbox's owner, and each holder's events.
 pub(crate) struct World {
     pub(crate) holders: BTreeMap<u8, Holder>,
     pub(crate) drain: Drain,
     pub(crate) now_ms: u64,
     pub(crate) events: BTreeMap<u8, Vec<Event>>,
-    /// What holders sent to accounts that are no holders.
+    /// Frames that holders sent to accounts outside the test network.
     pub(crate) outside: Vec<Transmit>,
-    /// Links that are cut.
+    /// Nodes that are disconnected.
     pub(crate) cut: BTreeSet<u8>,
     chain: Vec<u8>,
 }
@@ -133,7 +134,7 @@ impl World {
         self.holders.insert(name, holder.unwrap());
     }
 
-    /// The process of a holder ends and begins anew from what was durable.
+    /// Restarts a holder from its durable state.
     pub(crate) fn restart(&mut self, name: u8, chain: &[u8]) {
         let store = self.holders.remove(&name).unwrap().into_store().reopened();
         let mut holder = Inboxes::open(store, NETWORK, did(name), self.now_ms).unwrap();
@@ -161,7 +162,7 @@ impl World {
         self.holders.get_mut(&holder).unwrap()
     }
 
-    /// Puts mail in at a holder; its code if it is refused.
+    /// Deposits mail at a holder. Returns `held`, or the refusal's code.
     pub(crate) fn deposit(
         &mut self,
         holder: u8,
@@ -199,7 +200,7 @@ impl World {
         }
     }
 
-    /// Delivers until nobody has anything to say.
+    /// Delivers frames until no node has any to send.
     pub(crate) fn settle(&mut self) {
         for _ in 0..1_000 {
             let now_ms = self.now_ms;
@@ -266,12 +267,12 @@ impl World {
             true => holder
                 .handle_log_frame(by, &transmit.frame, now_ms)
                 .unwrap(),
-            // What does not count is refused, and nothing else is concerned.
+            // A refused frame has no other effect.
             false => drop(holder.handle_frame(by, &transmit.frame, now_ms)),
         }
     }
 
-    /// The owner asks these holders. Gives what it fetched.
+    /// Fetches from these holders, and returns the digests of the fetched mail.
     pub(crate) fn drain_from(&mut self, holders: &[u8]) -> Vec<TransactionDigest> {
         for holder in holders {
             self.drain.start(did(*holder), self.now_ms);
@@ -286,7 +287,7 @@ impl World {
         fetched
     }
 
-    /// The application took these.
+    /// Marks these mails as taken, and delivers their removals.
     pub(crate) fn take(&mut self, digests: &[TransactionDigest]) {
         for digest in digests {
             self.drain.handle_taken(*digest);
@@ -295,7 +296,7 @@ impl World {
         self.settle();
     }
 
-    /// Digests held, by holder.
+    /// The digests of a holder's mail.
     pub(crate) fn held(&mut self, holder: u8) -> BTreeSet<TransactionDigest> {
         let log = LogId::inbox(&did(OWNER));
         let entries = self
