@@ -174,6 +174,11 @@ impl Folder {
             })
     }
 
+    /// The free space of its volume, if that is known.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        self.vfs.free_bytes(&self.path)
+    }
+
     pub(crate) fn flush(&self) -> Result<(), StoreError> {
         if broken!(NoFolderFlush) {
             return Ok(());

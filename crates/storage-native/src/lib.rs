@@ -52,7 +52,19 @@ pub fn open(
     kind: StoreKind,
     budget_bytes: u64,
 ) -> Result<Box<dyn StoreAdmin>, StoreError> {
-    let vfs = Arc::new(vfs::RealVfs);
+    open_on(Arc::new(vfs::RealVfs), path, kind, budget_bytes)
+}
+
+/// Like [`open`], on any file system.
+///
+/// # Errors
+/// As [`open`].
+pub fn open_on(
+    vfs: Arc<dyn vfs::Vfs>,
+    path: &Path,
+    kind: StoreKind,
+    budget_bytes: u64,
+) -> Result<Box<dyn StoreAdmin>, StoreError> {
     Ok(match kind {
         StoreKind::Files => Box::new(FilesStore::open(vfs, path, budget_bytes)?),
         StoreKind::Journal => {

@@ -55,13 +55,23 @@ impl MarkerFile {
     pub fn guard(self, mut store: Box<dyn StoreAdmin>) -> Result<MarkedStore, StoreError> {
         let folder = store.summary().folder;
         let scan = store.scan()?;
-        let checked = self.read(&folder)?.unwrap_or_default().check(&scan);
+        let stored = self.read(&folder)?;
+        let was_marked = stored.is_some();
+        let checked = stored.unwrap_or_default().check(&scan);
         let mut marker = checked.map_err(|Behind { missing, older, .. }| {
             let cause = format!("records missing: {missing}, out of date: {older}");
             rolled_back(&folder, cause)
         })?;
+        let log = match self.rewrite(&mut marker) {
+            // The older marker is safe, and a node must start on a full disk to be drained.
+            Err(error @ StoreError::Full { .. }) if was_marked => {
+                tracing::warn!(%error, "cannot update the replay marker; will retry");
+                None
+            }
+            log => Some(log?),
+        };
         Ok(MarkedStore {
-            log: Some(self.rewrite(&mut marker)?),
+            log,
             file: self,
             marker,
             scanned: Some(scan),

@@ -1,6 +1,9 @@
 //! The store of the outbox and the receive queue: one table in an embedded database.
 //!
 //! Each value ends in a checksum, which is verified whenever the row is read.
+//!
+//! Reading and deleting messages writes too. The store therefore keeps a reserve file, draws on it
+//! when the volume is full, and reports no room for messages before that point.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +13,7 @@ use overlane_core::store::queue::{Changes, QueueStore, Row};
 use redb::{TableDefinition, WriteTransaction};
 
 use crate::database::{Bytes, Database, Form, ReadOnlyBytes};
-use crate::vfs::{RealVfs, Vfs};
+use crate::vfs::{RealVfs, ReserveVfs, Vfs};
 
 const ROWS: Bytes = TableDefinition::new("queues");
 
@@ -27,12 +30,28 @@ pub const QUEUES_CACHE_BYTES: usize = 16 * 1024 * 1024;
 
 const CHECKSUM_BYTES: usize = 8;
 
+/// The reserve grows with the database, in which one commit may then rewrite more pages.
+const RESERVE_MIN_BYTES: u64 = 2 << 20;
+const RESERVE_MAX_BYTES: u64 = 64 << 20;
+const RESERVE_FRACTION: u64 = 32;
+
+/// Free space that messages leave to the other stores.
+const HEADROOM_BYTES: u64 = 512 << 10;
+
+/// What partly filled pages may add to one commit, beyond a tenth of its size.
+const PADDING_BYTES: u64 = 2 << 20;
+
+/// With less room, background work goes on, so that the node notices when the free space changes.
+const WATCHED_ROOM_BYTES: u64 = 64 << 20;
+
 /// The native [`QueueStore`]. It locks its folder until it is dropped.
 #[derive(Debug)]
 pub struct QueuesStore {
     /// The table as of the last commit, kept open between reads. Dropped before the database.
     snapshot: Option<ReadOnlyBytes>,
     database: Database,
+    /// `None` while the store is only verified.
+    reserve: Option<ReserveVfs>,
 }
 
 impl QueuesStore {
@@ -49,12 +68,24 @@ impl QueuesStore {
     /// # Errors
     /// As [`QueuesStore::open`].
     pub fn open_on(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Self, StoreError> {
-        Database::open(vfs, path, FORM).map(Self::of)
+        let reserve = ReserveVfs::new(vfs, path);
+        let mut store = Self::of(Database::open(Arc::new(reserve.clone()), path, FORM)?);
+        store.reserve = Some(reserve);
+        Ok(store)
     }
 
     pub(crate) fn of(database: Database) -> Self {
-        let snapshot = None;
-        Self { snapshot, database }
+        Self {
+            snapshot: None,
+            database,
+            reserve: None,
+        }
+    }
+
+    fn wanted_reserve_bytes(&self) -> u64 {
+        let file_bytes = self.database.file_bytes().unwrap_or_default();
+        let extra = file_bytes / RESERVE_FRACTION / (1 << 19) * (1 << 19);
+        RESERVE_MAX_BYTES.min(RESERVE_MIN_BYTES + extra)
     }
 
     /// Reads every row.
@@ -107,19 +138,27 @@ impl QueueStore for QueuesStore {
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
-        self.writable().write(|transaction| {
-            let mut table = transaction.open_table(ROWS)?;
+        let deleted_bytes = self.writable().write(|transaction| {
+            let (mut table, mut deleted_bytes) = (transaction.open_table(ROWS)?, 0);
             for (key, value) in changes {
-                match value {
-                    Some(value) => {
-                        let checked = [&value[..], &checksum(key, value)].concat();
-                        table.insert(&key[..], &checked[..])?
-                    }
-                    None => table.remove(&key[..])?,
-                };
+                if let Some(value) = value {
+                    let checked = [&value[..], &checksum(key, value)].concat();
+                    table.insert(&key[..], &checked[..])?;
+                } else if let Some(old) = table.remove(&key[..])? {
+                    deleted_bytes += (key.len() + old.value().len()) as u64;
+                }
             }
-            Ok(())
-        })
+            Ok(deleted_bytes)
+        })?;
+        self.database.account_deleted(deleted_bytes);
+        Ok(())
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        let free_bytes = self.database.free_bytes()?;
+        let usable = free_bytes.saturating_sub(self.wanted_reserve_bytes() + HEADROOM_BYTES);
+        // Small rows can take three times their size.
+        Some((usable / 3).max(usable.saturating_sub(PADDING_BYTES) / 10 * 9))
     }
 
     fn compact(&mut self) -> Result<(), StoreError> {
@@ -127,6 +166,13 @@ impl QueueStore for QueuesStore {
     }
 
     fn maintain(&mut self) -> Result<bool, StoreError> {
-        self.writable().maintain()
+        let more = self.writable().maintain()?;
+        let (Some(reserve), Some(_)) = (&self.reserve, self.database.free_bytes()) else {
+            return Ok(more);
+        };
+        if let Err(error) = reserve.refill(self.wanted_reserve_bytes()) {
+            tracing::debug!(%error, "cannot refill the disk reserve");
+        }
+        Ok(more || self.room().is_some_and(|room| room < WATCHED_ROOM_BYTES))
     }
 }

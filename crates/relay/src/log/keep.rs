@@ -212,13 +212,19 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    pub(super) fn check_slot(&self, slot: u32, bytes: usize) -> std::result::Result<(), Refusal> {
+    pub(super) fn check_slot(
+        &mut self,
+        slot: u32,
+        bytes: usize,
+    ) -> std::result::Result<(), Refusal> {
         let bound_bytes = self.rules.slot_bytes();
         let brought = self.slots.get(&slot).copied().unwrap_or(0);
         if slot != HANDED_ON_SLOT && brought.saturating_add(bytes as u64) > bound_bytes {
             return Err(Refusal::SlotFull { slot, bound_bytes });
         }
-        let (held, all_bytes) = (self.slots.values().sum::<u64>(), self.rules.all_bytes());
+        let held = self.slots.values().sum::<u64>();
+        let room = self.store.room().unwrap_or(u64::MAX);
+        let all_bytes = self.rules.all_bytes().min(room);
         if held.saturating_add(bytes as u64) > all_bytes {
             return Err(Refusal::SlotFull {
                 slot,

@@ -121,6 +121,12 @@ pub trait LogStore {
     /// again.
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), Self::Error>;
 
+    /// The free space that envelopes may take, or `None` if it cannot tell. Held mail takes no more
+    /// than it leaves of this.
+    fn room(&mut self) -> Option<u64> {
+        None
+    }
+
     /// Does one step of background work, such as verifying or compacting, and says whether more is
     /// left. A node calls it about once a second after each use, until it returns `false`.
     ///

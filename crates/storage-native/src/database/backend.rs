@@ -1,6 +1,7 @@
 //! The database's file, behind the one door to the disk.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -112,6 +113,29 @@ impl Backend {
         let read = self.read(offset, &mut step);
         read.map_err(|error| self.named(&error))?;
         Ok((left > bytes as u64).then_some(offset + bytes as u64))
+    }
+
+    /// The parts of the file that are not holes.
+    pub(super) fn extents(&self) -> Result<Vec<Range<u64>>, StoreError> {
+        let (file_bytes, mut extents, mut at) = (self.length()?, Vec::new(), 0);
+        while at < file_bytes
+            && let Some(extent) = self.state().file.next_extent(at)
+        {
+            at = extent.end.min(file_bytes);
+            extents.push(extent.start..at);
+        }
+        Ok(extents)
+    }
+
+    /// Releases unused blocks, and says whether it could. A failure harms no data.
+    pub(super) fn punch_hole(&self, range: Range<u64>) -> bool {
+        let mut state = self.state();
+        state.sums.forget(&range);
+        state.failure.is_none() && state.file.punch_hole(range).is_ok()
+    }
+
+    pub(super) fn flush(&self) -> Result<(), StoreError> {
+        self.sync_data().map_err(|error| self.named(&error))
     }
 
     fn header(&self) -> Result<Vec<u8>, StoreError> {

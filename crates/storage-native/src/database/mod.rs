@@ -32,6 +32,7 @@
 mod backend;
 mod open;
 pub(crate) mod pages;
+mod reclaim;
 mod sums;
 mod upkeep;
 
@@ -99,8 +100,9 @@ fn settings(rows: u32) -> String {
 
 /// A database that this process holds. Dropping it closes the file in order and gives up its lock.
 pub(crate) struct Database {
-    /// `None` only while it is dropped.
+    /// `None` only while it is dropped or its free pages are released.
     redb: Option<redb::Database>,
+    form: Form,
     file: Backend,
     poisoned: Option<String>,
     upkeep: Upkeep,
@@ -171,6 +173,16 @@ impl Database {
             sums: self.file.take_sums()?,
         };
         self.folder.replace(CLEAN_FILE, &clean.encode())
+    }
+
+    /// The free space of its volume, if that is known.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        self.folder.free_bytes()
+    }
+
+    /// The length of its file, holes included.
+    pub(crate) fn file_bytes(&self) -> Result<u64, StoreError> {
+        self.file.length()
     }
 
     /// Refuses what is asked of a poisoned database.

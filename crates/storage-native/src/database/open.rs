@@ -10,6 +10,7 @@ use std::sync::Arc;
 use overlane_core::store::StoreError;
 
 use super::backend::Backend;
+use super::reclaim::{is_short, release_free_pages};
 use super::sums::Clean;
 use super::upkeep::Upkeep;
 use super::{
@@ -73,6 +74,7 @@ impl Database {
         }
         Ok(Self {
             redb: Some(redb),
+            form,
             file,
             poisoned: None,
             upkeep,
@@ -161,6 +163,10 @@ fn open_file(
     if scans {
         file.scan(freed_bytes.is_none())?;
     }
+    // A commit that ran out of space leaves the pages that it had written.
+    if freed_bytes.is_none() && !marked_damaged && is_short(folder) {
+        release_free_pages(&file, form)?;
+    }
     let opened = builder(form, scans).create_with_backend(file.clone());
     let opened = opened.map_err(redb::Error::from).and_then(|redb| {
         let upkeep = Upkeep::new(&redb, file_bytes, freed_bytes, scans)?;
@@ -174,7 +180,7 @@ fn open_file(
     Ok((redb, file, upkeep))
 }
 
-fn builder(form: Form, checks: bool) -> redb::Builder {
+pub(super) fn builder(form: Form, checks: bool) -> redb::Builder {
     let mut builder = redb::Builder::new();
     builder.set_cache_size(form.cache_bytes);
     builder.set_check_integrity_on_open(checks);

@@ -56,6 +56,13 @@ impl Sums {
         Some(offset + (index * BLOCK_BYTES) as u64)
     }
 
+    /// Stops checking these blocks.
+    pub(super) fn forget(&mut self, bytes: &std::ops::Range<u64>) {
+        let blocks = self.0.iter_mut().take(block_at(bytes.end));
+        let blocks = blocks.skip(block_at(bytes.start));
+        blocks.for_each(|sum| *sum = UNKNOWN);
+    }
+
     pub(super) fn truncate(&mut self, file_bytes: u64) {
         self.0.truncate(block_at(file_bytes));
     }

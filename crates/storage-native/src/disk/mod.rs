@@ -7,9 +7,11 @@ mod effects;
 mod faults;
 mod image;
 mod seeded;
+mod space;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,6 +24,7 @@ use crate::vfs::{Entry, EntryKind, OpenMode, Vfs, VfsFile};
 use effects::{Effect, Inode, Logged};
 use faults::{CallKind, Faults, Injected};
 use image::{Key, Node, key, parent};
+use space::Space;
 
 /// How many calls of each kind a disk has taken.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -55,6 +58,8 @@ struct State {
     /// How often each file is open.
     open: BTreeMap<Inode, usize>,
     cut_off: bool,
+    /// `None` without a capacity.
+    space: Option<Space>,
 }
 
 impl Disk {
@@ -259,6 +264,12 @@ impl State {
         }
     }
 
+    fn release(&mut self, inode: Inode, bytes: Range<u64>) {
+        if let Some(space) = &mut self.space {
+            space.release(inode, bytes);
+        }
+    }
+
     fn write(&mut self, inode: Inode, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let end = offset.saturating_add(bytes.len());
@@ -334,6 +345,7 @@ impl Vfs for Disk {
         let inode = match state.inode_of(&path) {
             Ok(inode) if mode == OpenMode::Create => {
                 state.contents.insert(inode, Arc::default());
+                state.release(inode, 0..u64::MAX);
                 state.record(Effect::Resize(inode, 0));
                 inode
             }
@@ -403,6 +415,10 @@ impl Vfs for Disk {
         drop(state);
         Ok(self.opened(inode, Some(path)))
     }
+
+    fn free_bytes(&self, _: &Path) -> Option<u64> {
+        self.state().space.as_ref().map(Space::free_bytes)
+    }
 }
 
 impl State {
@@ -419,6 +435,7 @@ impl State {
         let named = self.names.values().any(|&of| of == inode);
         if !named && !self.open.contains_key(&inode) {
             self.contents.remove(&inode);
+            self.release(inode, 0..u64::MAX);
         }
     }
 
@@ -480,6 +497,9 @@ impl VfsFile for OpenFile {
         let mut state = self.disk.state();
         state.alive()?;
         state.calls.changes = state.calls.changes.saturating_add(1);
+        if let Some(space) = &mut state.space {
+            space.allocate(self.inode, offset..offset + from.len() as u64)?;
+        }
         match state.faults.next(CallKind::Write) {
             Ok(injected) => {
                 let taken = injected.shortened(from.len());
@@ -511,6 +531,7 @@ impl VfsFile for OpenFile {
         state.change()?;
         let content = state.contents.entry(self.inode).or_default();
         Arc::make_mut(content).resize(bytes, 0);
+        state.release(self.inode, bytes as u64..u64::MAX);
         state.record(Effect::Resize(self.inode, bytes));
         Ok(())
     }
@@ -526,5 +547,22 @@ impl VfsFile for OpenFile {
             _ => false,
         });
         injected.map(drop)
+    }
+
+    fn next_extent(&mut self, offset: u64) -> Option<Range<u64>> {
+        match &self.disk.state().space {
+            Some(space) => space.next_extent(self.inode, offset),
+            None => Some(offset..u64::MAX),
+        }
+    }
+
+    fn punch_hole(&mut self, range: Range<u64>) -> io::Result<()> {
+        let end = range.end.min(self.length()?);
+        let zeros = vec![0; end.saturating_sub(range.start) as usize];
+        let mut state = self.disk.state();
+        state.change()?;
+        state.write(self.inode, range.start.min(end), &zeros)?;
+        state.release(self.inode, range);
+        Ok(())
     }
 }

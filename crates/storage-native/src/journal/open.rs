@@ -22,6 +22,12 @@ use crate::folder::{Folder, KIND_FILE, LOCK_FILE, StoreKind, TEMP_SUFFIX, is_cle
 use crate::mutant::broken;
 use crate::vfs::{self, EntryKind, OpenMode, Vfs, failed};
 
+/// With less free space, reserve included, the other stores could not even delete rows.
+const EXHAUSTED_BYTES: u64 = 256 << 10;
+
+/// What the journal then gives up of its preallocated space.
+const RELEASED_BYTES: u64 = 1 << 20;
+
 pub(super) fn open(
     vfs: Arc<dyn Vfs>,
     path: &Path,
@@ -234,6 +240,10 @@ impl Opening {
         };
         let last = last.filter(|_| !broken!(TrustLastFrame));
         store.begin_epoch(last, bad_cells)?;
+        let free_bytes = store.folder.free_bytes();
+        if free_bytes.is_some_and(|free| free < EXHAUSTED_BYTES) {
+            store.segments.release_tail(RELEASED_BYTES);
+        }
         Ok(store)
     }
 

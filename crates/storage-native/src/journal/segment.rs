@@ -161,6 +161,18 @@ impl Segments {
         true
     }
 
+    /// Returns up to half of a segment that was just begun to the volume. Writes allocate it again.
+    pub(super) fn release_tail(&mut self, bytes: u64) {
+        let end = self.blocks.saturating_mul(BLOCK_BYTES) as u64;
+        let start = end - bytes.min(end / 2);
+        if let Some(segment) = self.list.get_mut(self.active)
+            && (self.at_block * BLOCK_BYTES) as u64 <= start
+            && let Err(error) = segment.file.punch_hole(start..end)
+        {
+            tracing::debug!(%error, "cannot release the end of a journal segment");
+        }
+    }
+
     /// Appends a frame and makes it durable.
     pub(super) fn append(&mut self, frame: &[u8], number: u64) -> Result<(), StoreError> {
         let offset = self.at_block.saturating_mul(BLOCK_BYTES) as u64;

@@ -285,6 +285,9 @@ impl LogsStore {
     }
 }
 
+/// Free space that is left for commits which delete envelopes.
+const HEADROOM_BYTES: u64 = 2 << 20;
+
 impl LogStore for LogsStore {
     type Error = StoreError;
     type Index<'s> = LogIndex<'s>;
@@ -352,6 +355,10 @@ impl LogStore for LogsStore {
 
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), StoreError> {
         self.write(changes)
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        Some(self.database.free_bytes()?.saturating_sub(HEADROOM_BYTES))
     }
 
     fn maintain(&mut self) -> Result<bool, StoreError> {

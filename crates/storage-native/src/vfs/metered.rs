@@ -68,6 +68,10 @@ impl Vfs for MeteredVfs {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>> {
         self.inner.lock(path)
     }
+
+    fn free_bytes(&self, path: &Path) -> Option<u64> {
+        self.inner.free_bytes(path)
+    }
 }
 
 #[derive(Debug)]
@@ -100,5 +104,9 @@ impl VfsFile for MeteredFile {
 
     fn next_extent(&mut self, offset: u64) -> Option<Range<u64>> {
         self.0.next_extent(offset)
+    }
+
+    fn punch_hole(&mut self, range: Range<u64>) -> io::Result<()> {
+        self.0.punch_hole(range)
     }
 }

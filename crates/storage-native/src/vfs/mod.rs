@@ -7,6 +7,7 @@
 
 mod metered;
 mod real;
+mod reserve;
 
 use std::fmt;
 use std::io;
@@ -17,6 +18,7 @@ use overlane_core::store::StoreError;
 
 pub use metered::MeteredVfs;
 pub use real::RealVfs;
+pub use reserve::{RESERVE_FILE, ReserveVfs};
 
 /// How often a read or write that a signal interrupted is tried again before it counts as
 /// failed. A flush is never tried again: what a failed flush leaves behind is unknown.
@@ -107,6 +109,11 @@ pub trait Vfs: fmt::Debug + Send + Sync {
     /// # Errors
     /// `WouldBlock` when another holds it; else as the platform says.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>>;
+
+    /// The free space of the volume that holds `path`; `None` if it is unknown or unlimited.
+    fn free_bytes(&self, _path: &Path) -> Option<u64> {
+        None
+    }
 }
 
 /// An open file.
@@ -148,6 +155,15 @@ pub trait VfsFile: fmt::Debug + Send {
     /// A file system that cannot tell reports everything as data.
     fn next_extent(&mut self, offset: u64) -> Option<Range<u64>> {
         Some(offset..u64::MAX)
+    }
+
+    /// Returns the space of a range to the volume. The range then reads as zeros, and the file keeps
+    /// its length. Durable only after [`flush`](Self::flush).
+    ///
+    /// # Errors
+    /// As the platform says; `Unsupported` where files have no holes.
+    fn punch_hole(&mut self, _range: Range<u64>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 
@@ -216,14 +232,21 @@ pub fn read_whole(vfs: &dyn Vfs, path: &Path, bytes_max: usize) -> io::Result<Ve
 /// Names what failed and where.
 pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
     let path = path.display().to_string();
-    move |error| match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => StoreError::Full { path },
-        _ => StoreError::Io {
+    move |error| match is_full(&error) {
+        true => StoreError::Full { path },
+        false => StoreError::Io {
             action,
             path,
             cause: error.to_string(),
         },
     }
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 fn try_again(error: io::Error, interrupted: &mut u32) -> io::Result<()> {

@@ -74,6 +74,13 @@ impl Vfs for RealVfs {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>> {
         platform::lock(path).map(|file| Box::new(RealFile(file)) as Box<dyn VfsFile>)
     }
+
+    #[cfg(unix)]
+    fn free_bytes(&self, path: &Path) -> Option<u64> {
+        // A volume without a limit, such as ramfs, reports no blocks.
+        let volume = rustix::fs::statvfs(path).ok()?;
+        (volume.f_blocks > 0).then(|| volume.f_bavail.saturating_mul(volume.f_frsize))
+    }
 }
 
 #[derive(Debug)]
@@ -110,6 +117,14 @@ impl VfsFile for RealFile {
         let end = seek(&self.0, SeekFrom::Hole(start)).ok();
         Some(start..end.filter(|end| *end > start).unwrap_or(u64::MAX))
     }
+
+    #[cfg(target_os = "linux")]
+    fn punch_hole(&mut self, range: std::ops::Range<u64>) -> io::Result<()> {
+        use rustix::fs::{FallocateFlags, fallocate};
+        let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let bytes = range.end.saturating_sub(range.start);
+        Ok(fallocate(&self.0, mode, range.start, bytes)?)
+    }
 }
 
 /// A file whose aligned writes go past the page cache.
@@ -142,6 +157,10 @@ impl VfsFile for DirectFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
+    }
+
+    fn punch_hole(&mut self, range: std::ops::Range<u64>) -> io::Result<()> {
+        self.0.punch_hole(range)
     }
 }
 

@@ -11,3 +11,4 @@ mod files;
 mod kill;
 mod node;
 mod script;
+mod space;
