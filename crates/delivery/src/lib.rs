@@ -34,6 +34,7 @@ pub use message::{
 };
 pub use overlane_core::store::queue::{Changes, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};
+pub use queue::Allowance;
 pub use repair::{QueueLosses, repair};
 pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Until};
 pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats};

@@ -233,6 +233,21 @@ impl Queues {
         self.cx.reads_parts = true;
     }
 
+    /// From now on, the transport admits only the single transactions that fit the
+    /// [`allowance`](Self::allowance). Otherwise a full sender is held back by not releasing its
+    /// arrivals, which stops everything on its link.
+    pub fn use_allowance(&mut self) {
+        self.queue.singles.allowance.get_or_insert_default();
+    }
+
+    /// What the receive queue can take as of the last [`flush`](Self::flush).
+    pub fn allowance(&self) -> crate::Allowance {
+        let allowance = self.queue.singles.allowance.clone();
+        allowance
+            .filter(|_| self.failure.is_none())
+            .unwrap_or_default()
+    }
+
     /// One part of a large received message. `index` counts from zero, and must be within the body.
     /// `None` if the message was acknowledged.
     ///
@@ -298,7 +313,7 @@ impl Queues {
             // Nobody retransmits it, so it is never released: its sender is held back.
             return Ok(());
         } else {
-            return self.queue.store_single(cx, &arrival);
+            return self.queue.handle_single(cx, arrival);
         };
         self.retransmittable.push(arrival.ticket);
         match frame {

@@ -68,7 +68,14 @@ impl Peer {
 
     /// The engine refused a message: one that chunks gave may come again, unless it is refused for ever.
     pub(super) fn whole_refused(&mut self, refusal: &replay::Refusal, payload: &Verified<Payload>) {
-        if payload.transaction().data().is_large() && !refusal.is_final() {
+        if !refusal.is_final() {
+            self.whole_not_admitted(payload);
+        }
+    }
+
+    /// A message that chunks gave may come again.
+    pub(super) fn whole_not_admitted(&mut self, payload: &Verified<Payload>) {
+        if payload.transaction().data().is_large() {
             self.chunks.reopen(&chunks_of(payload));
         }
     }

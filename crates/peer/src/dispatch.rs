@@ -102,6 +102,26 @@ impl Dispatch {
         self.of(class).shares.give_back_bytes(peer, bytes);
     }
 
+    /// Whether the lane waits for its turn.
+    pub(super) fn is_waiting(&self, class: Class, peer: Did) -> bool {
+        let mut waiting = self.get(class).waiting.iter();
+        waiting.any(|(waits, _)| *waits == peer)
+    }
+
+    /// Whether the lane holds a place.
+    pub(super) fn holds(&self, class: Class, peer: Did) -> bool {
+        self.get(class).shares.holds(peer)
+    }
+
+    /// The places and bytes that are held in the classes of the receive queue.
+    pub(super) fn held(&self) -> (usize, u64) {
+        let classes = [Class::Storage, Class::Application].map(|class| &self.get(class).shares);
+        classes.iter().fold((0, 0), |(places, bytes), shares| {
+            let [_, held, _] = shares.bytes();
+            (places + shares.places(), bytes + held)
+        })
+    }
+
     /// Places held now, and the most ever held, over all classes in order.
     pub(super) fn occupancy(&self) -> [(usize, usize); Class::ALL.len()] {
         [0, 1, 2, 3].map(|index| {
@@ -109,6 +129,16 @@ impl Dispatch {
                 (places.shares.places(), places.shares.high_water())
             })
         })
+    }
+
+    fn get(&self, class: Class) -> &Places {
+        let [control, storage, e2e, application] = &self.classes;
+        match class {
+            Class::Control => control,
+            Class::Storage => storage,
+            Class::E2e => e2e,
+            Class::Application => application,
+        }
     }
 
     fn of(&mut self, class: Class) -> &mut Places {

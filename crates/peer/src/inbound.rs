@@ -13,6 +13,7 @@ use super::chunks;
 use super::counters::count;
 use super::lanes::InboundLane;
 use super::links::Link;
+use super::queues::Fit;
 use super::story::{Step, named};
 use super::subsystem::{Inbound, Stage};
 use super::{Delivery, Effect, Event, Now, Peer, PlaceId, Refusal, Released, Staged, VerifyTicket};
@@ -188,6 +189,9 @@ impl Peer {
     pub(super) fn free_place(&mut self, (peer, class): InboundLane, bytes: u64, now: Now) {
         self.dispatch.free_place(class, peer, bytes);
         self.serve_waiting(class, now);
+        if self.queue_port.undecided.remove(&(peer, class)) {
+            self.pump_lane((peer, class), now);
+        }
     }
 
     /// Moves the lane's known frames on: refused ones out, good ones to the engine while the
@@ -202,6 +206,17 @@ impl Peer {
                     continue;
                 }
                 Ok(payload) => {
+                    match self.head_fits(lane, payload) {
+                        Fit::Yes => {}
+                        Fit::Undecided => {
+                            self.queue_port.undecided.insert(lane);
+                            return;
+                        }
+                        Fit::No => {
+                            self.refuse_full(lane, now);
+                            continue;
+                        }
+                    }
                     let bytes = place_bytes(payload);
                     if self
                         .quota

@@ -109,6 +109,9 @@ pub enum Refusal {
         /// The store's error.
         cause: String,
     },
+    /// The receive queue has no room for this sender's single transaction, so it was not admitted.
+    #[error("the receive queue or its disk is full for this sender")]
+    QueueFull,
 }
 
 impl Refusal {
@@ -156,6 +159,7 @@ impl Refusal {
             | Self::NoSessionKey { .. }
             | Self::Orphaned
             | Self::QueueFailed { .. }
+            | Self::QueueFull
             | Self::VerifierStopped => false,
         }
     }
@@ -185,6 +189,7 @@ impl Coded for Refusal {
             Self::Orphaned => "payload/orphaned",
             Self::VerifierStopped => "payload/verifier_stopped",
             Self::QueueFailed { .. } => "delivery/store_failed",
+            Self::QueueFull => "delivery/receiver_full",
         }
     }
 
@@ -210,6 +215,7 @@ impl Coded for Refusal {
             Self::NotSealed
             | Self::NoSessionKey { .. }
             | Self::Orphaned
+            | Self::QueueFull
             | Self::VerifierStopped => Fault::RefusedByBound,
         }
     }

@@ -68,6 +68,11 @@ impl Shares {
         self.change(of, 0, bytes);
     }
 
+    /// Whether `of` holds a place.
+    pub fn holds(&self, of: Did) -> bool {
+        self.held.get(&of).is_some_and(|held| held.places > 0)
+    }
+
     /// Places held now.
     pub fn places(&self) -> usize {
         self.all.places

@@ -4,9 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::ops::Range;
 
 use super::ReceiveQueue;
-use super::pages::{Mark, Page, is_large};
+use super::cursor::{Cursor, Cursors};
+use super::pages::{Mark, Page, Totals, is_large};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Record, split_label};
@@ -17,9 +19,6 @@ use crate::{
 
 /// Pages that one request searches in a round, so that a rare filter does not stall the others.
 const SCAN_PAGES_MAX: usize = 1_024;
-
-/// Filters whose place in the queue is remembered, besides those of waiting requests.
-const CURSORS_MAX: usize = 64;
 
 /// A request for messages.
 pub(crate) struct Demand {
@@ -42,8 +41,7 @@ pub(super) struct Lease {
 pub(super) struct Consumers {
     pub(super) leases: BTreeMap<MessageId, Lease>,
     demands: Vec<Demand>,
-    /// No message below its cursor is available to a filter.
-    cursors: BTreeMap<Filter, u64>,
+    cursors: Cursors,
     /// No lease ends before this.
     expiry_ms: Option<u64>,
     /// A search goes on in the next round.
@@ -56,11 +54,11 @@ impl Consumers {
     }
 }
 
-/// The unacknowledged messages of a page, from number `from` on, that a filter selects.
+/// The unacknowledged messages of a page, among these numbers, that a filter selects.
 fn select<'p>(
     page: &'p Page,
     filter: &'p Filter,
-    from: u64,
+    numbers: Range<u64>,
     restored_to: u64,
 ) -> impl Iterator<Item = (u64, &'p (Record, Mark))> {
     let source = &page.source;
@@ -72,17 +70,27 @@ fn select<'p>(
         && (!filter.mail || source.mail.is_some())
         && !(filter.at_most_once && page.first < restored_to);
     let from = if selected {
-        from.max(page.first)
+        numbers.start.max(page.first)
     } else {
         page.end()
     };
     let entries = page.entries.iter().skip((from - page.first) as usize);
-    (from..).zip(entries).filter(move |(_, (record, mark))| {
-        let is_in = |name: &String| split_label(&record.namespace).0 == name.as_bytes();
-        let named = filter.namespace.as_ref().is_none_or(is_in)
-            && !filter.except_namespaces.iter().any(is_in);
-        named && !mark.acked && !(filter.at_most_once && mark.shown)
-    })
+    (from..numbers.end)
+        .zip(entries)
+        .filter(move |(_, (record, mark))| {
+            let is_in = |name: &String| split_label(&record.namespace).0 == name.as_bytes();
+            let named = filter.namespace.as_ref().is_none_or(is_in)
+                && !filter.except_namespaces.iter().any(is_in);
+            named && !mark.acked && !(filter.at_most_once && mark.shown)
+        })
+}
+
+fn cursor_of<'c>(cursors: &'c mut Cursors, filter: &Filter, totals: &Totals) -> &'c mut Cursor {
+    let cursor = cursors.of(filter);
+    if filter.mail && totals.mails == 0 {
+        cursor.advance(totals.next);
+    }
+    cursor
 }
 
 impl ReceiveQueue {
@@ -124,9 +132,7 @@ impl ReceiveQueue {
             ..
         } = &mut self.consumers;
         *searching = false;
-        if cursors.len() > CURSORS_MAX + demands.len() {
-            cursors.retain(|filter, _| demands.iter().any(|it| it.filter == *filter));
-        }
+        cursors.evict(demands.len());
         for demand in take(demands) {
             let (messages, searched) = self.lease(cx, &demand)?;
             if messages.is_empty() && (demand.wait || !searched) {
@@ -139,18 +145,6 @@ impl ReceiveQueue {
         Ok(())
     }
 
-    fn cursor(&self, filter: &Filter) -> u64 {
-        match filter.mail && self.pages.totals.mails == 0 {
-            true => self.pages.totals.next,
-            false => self
-                .consumers
-                .cursors
-                .get(filter)
-                .copied()
-                .unwrap_or_default(),
-        }
-    }
-
     /// The leased messages, and whether the search is complete.
     fn lease(&mut self, cx: &mut Context, demand: &Demand) -> Stored<(Vec<QueuedMessage>, bool)> {
         let (filter, restored_to, end) = (
@@ -158,7 +152,8 @@ impl ReceiveQueue {
             self.pages.totals.restored_to,
             self.pages.totals.next,
         );
-        let (mut cursor, leases) = (self.cursor(filter), &mut self.consumers.leases);
+        let cursor = cursor_of(&mut self.consumers.cursors, filter, &self.pages.totals);
+        let leases = &mut self.consumers.leases;
         let limit = demand
             .limit
             .clamp(1, BATCH_MAX)
@@ -166,15 +161,18 @@ impl ReceiveQueue {
         let until_ms = demand.lease_ms.map(|lease_ms| cx.after(lease_ms));
         let (mut messages, mut bytes, mut scanned) = (Vec::new(), 0, 0);
         while messages.len() < limit && bytes < BATCH_MAX_BYTES && scanned < SCAN_PAGES_MAX {
-            let Some(page) = self.pages.load(cx, cursor)? else {
-                cursor = end;
+            let from = cursor.first(0);
+            let Some(page) = self.pages.load(cx, from)? else {
+                cursor.advance(end);
                 break;
             };
             let free = |(_, (record, mark)): &(u64, &(Record, Mark))| {
                 !mark.parked && !leases.contains_key(&page.id(record))
             };
-            let Some((number, entry)) = select(page, filter, cursor, restored_to).find(free) else {
-                (cursor, scanned) = (page.end(), scanned + 1);
+            let found = select(page, filter, from..end, restored_to).find(free);
+            let Some((number, entry)) = found else {
+                cursor.advance(page.end());
+                scanned += 1;
                 continue;
             };
             let body = match cx.reads_parts && is_large(&entry.0) {
@@ -203,10 +201,10 @@ impl ReceiveQueue {
                 .into_iter()
                 .flatten()
                 .min();
-            (cursor, bytes) = (number + 1, bytes + message.bytes as usize);
+            cursor.advance(number + 1);
+            bytes += message.bytes as usize;
             messages.push(message);
         }
-        self.consumers.cursors.insert(filter.clone(), cursor);
         Ok((messages, scanned < SCAN_PAGES_MAX))
     }
 
@@ -275,15 +273,19 @@ impl ReceiveQueue {
         } else if parked {
             tracing::warn!(%id, "a message is parked after repeated failures");
         } else {
-            self.rewind(number);
+            self.offer_again(cx, number)?;
         }
         Ok(true)
     }
 
-    fn rewind(&mut self, number: u64) {
-        for cursor in self.consumers.cursors.values_mut() {
-            *cursor = number.min(*cursor);
+    fn offer_again(&mut self, cx: &mut Context, number: u64) -> Stored {
+        let restored_to = self.pages.totals.restored_to;
+        if let Some(page) = self.pages.load(cx, number)? {
+            self.consumers.cursors.revisit(number, |filter| {
+                select(page, filter, number..number + 1, restored_to).count() > 0
+            });
         }
+        Ok(())
     }
 
     pub(crate) fn close(&mut self, cx: &mut Context, consumer: ConsumerId) -> Stored {
@@ -313,7 +315,7 @@ impl ReceiveQueue {
                 self.settle(cx, id, number, Disposition::Fail)?;
             } else {
                 self.consumers.leases.remove(&id);
-                self.rewind(number);
+                self.offer_again(cx, number)?;
             }
         }
         Ok(())
@@ -333,20 +335,24 @@ impl ReceiveQueue {
         let limit = limit
             .min(BATCH_MAX)
             .min(if filter.mail { mails as usize } else { limit });
-        let (mut listed, mut from) = (Vec::new(), if parked { 0 } else { self.cursor(filter) });
+        let cursor = cursor_of(&mut self.consumers.cursors, filter, &self.pages.totals);
+        let (mut listed, mut from) = (Vec::new(), 0);
         while listed.len() < limit {
             if parked {
                 from = cx
                     .rows
                     .seek::<bool>(Table::Parked, &[], from)?
                     .map_or(u64::MAX, |(last, _)| last);
-            } else if listed.is_empty() {
-                self.consumers.cursors.insert(filter.clone(), from);
+            } else {
+                from = cursor.first(from);
+                if listed.is_empty() {
+                    cursor.advance(from);
+                }
             }
             let Some(page) = self.pages.load(cx, from)? else {
                 break;
             };
-            let entries = select(page, filter, 0, restored_to).map(|(_, entry)| {
+            let entries = select(page, filter, 0..u64::MAX, restored_to).map(|(_, entry)| {
                 let body = bodies.then(|| entry.0.body.clone());
                 page.message(entry, body.unwrap_or_default())
             });

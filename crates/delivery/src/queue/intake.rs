@@ -173,7 +173,7 @@ fn without_body(record: &Record) -> Record {
 impl ReceiveQueue {
     /// Stores a transaction that did not come from an outbox. It is admitted and will not come
     /// again, so it is stored even beyond the budget; its sender is then held back.
-    pub(crate) fn store_single(&mut self, cx: &mut Context, arrival: &Arrival) -> Stored {
+    pub(super) fn store_single(&mut self, cx: &mut Context, arrival: &Arrival) -> Stored {
         let (source, digest) = (&arrival.source, arrival.source.carrier.digest);
         let (id, mail_key) = (
             MessageId::of_transaction(digest),
@@ -208,15 +208,14 @@ impl ReceiveQueue {
         }
         cx.counters.duplicates += u64::from(!new);
         self.confirm(cx, arrival, new && source.mail.is_some());
-        if self.pages.room(cx, source.from)?.take(1) {
-            cx.act(Action::Release(arrival.ticket));
-        } else {
-            self.intake
-                .held
-                .entry(source.from)
-                .or_default()
-                .push(arrival.ticket);
+        if !self.pages.room(cx, source.from)?.take(1) {
+            let held = self.intake.held.entry(source.from).or_default();
+            if self.singles.allowance.is_none() {
+                held.push(arrival.ticket);
+                return Ok(());
+            }
         }
+        cx.act(Action::Release(arrival.ticket));
         Ok(())
     }
 

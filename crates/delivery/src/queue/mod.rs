@@ -2,9 +2,11 @@
 //! consumer acknowledges it.
 
 mod consume;
+mod cursor;
 mod intake;
 mod pages;
 mod repair;
+mod singles;
 
 use overlane_core::Did;
 
@@ -16,6 +18,8 @@ pub(crate) use consume::Demand;
 use intake::Intake;
 use pages::Pages;
 pub(crate) use repair::repair;
+pub use singles::Allowance;
+use singles::Singles;
 
 /// Other programs can free disk space, so senders that wait for room are looked at this often.
 const RECHECK_MS: u64 = 1_000;
@@ -24,6 +28,7 @@ pub(crate) struct ReceiveQueue {
     pages: Pages,
     intake: Intake,
     consumers: Consumers,
+    pub(crate) singles: Singles,
     high_water_bytes: u64,
     /// When the senders that wait for room are looked at again.
     recheck_ms: Option<u64>,
@@ -35,6 +40,7 @@ impl ReceiveQueue {
             pages: Pages::open(cx, restored)?,
             intake: Intake::open(cx)?,
             consumers: Consumers::default(),
+            singles: Singles::default(),
             high_water_bytes: 0,
             recheck_ms: None,
         })
@@ -56,13 +62,15 @@ impl ReceiveQueue {
     /// Ends a round: serves consumers, writes, and answers senders.
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
         self.high_water_bytes = self.high_water_bytes.max(self.bytes());
+        self.store_waiting(cx)?;
         self.serve(cx)?;
         self.pages.write(cx)?;
         let recheck = self.recheck_ms.take_if(|at_ms| *at_ms <= cx.now.steady_ms);
         if std::mem::take(&mut self.pages.freed) || recheck.is_some() {
             self.unblock(cx)?;
         }
-        if self.intake.holds_back() {
+        self.update_allowance(cx);
+        if self.intake.holds_back() || self.singles.is_waiting() {
             self.recheck_ms.get_or_insert(cx.after(RECHECK_MS));
         }
         self.acknowledge(cx)

@@ -22,6 +22,9 @@ const CACHED_MAX: usize = 128;
 /// What a page costs beyond its messages and proofs.
 const PAGE_OVERHEAD_BYTES: usize = 192;
 
+/// A sender that holds this much, or a sixteenth of the budget, is tracked in memory.
+const LARGE_SENDER_BYTES: u64 = 64 << 10;
+
 record! {
     #[derive(Default)]
     pub(super) struct Totals {
@@ -170,6 +173,8 @@ pub(super) struct Pages {
     cache: BTreeMap<u64, Page>,
     /// Whether space was freed since senders that wait for it were looked at.
     pub(super) freed: bool,
+    /// The bytes charged to each sender that holds many.
+    pub(super) large_senders: BTreeMap<Did, u64>,
 }
 
 impl Pages {
@@ -179,21 +184,37 @@ impl Pages {
             totals.restored_to = totals.next;
             cx.rows.put(Table::Totals.key(&[]), &totals);
         }
-        Ok(Self {
+        let mut pages = Self {
             totals,
             ..Self::default()
-        })
+        };
+        for key in cx.rows.keys(Table::Usage)? {
+            if let (Some(from), Some(bytes)) = (key.last_chunk(), cx.rows.get(&key)?) {
+                pages.track(cx, Did(*from), bytes);
+            }
+        }
+        Ok(pages)
+    }
+
+    fn track(&mut self, cx: &Context, from: Did, bytes: u64) {
+        match bytes > LARGE_SENDER_BYTES.min(cx.limits.queue_bytes / 16) {
+            true => self.large_senders.insert(from, bytes),
+            false => self.large_senders.remove(&from),
+        };
+    }
+
+    /// What both the budget and the disk have left.
+    pub(super) fn free(&self, cx: &mut Context) -> u64 {
+        let free = cx.limits.queue_bytes.saturating_sub(self.totals.bytes);
+        free.min(cx.rows.room())
     }
 
     /// How many more bytes a sender may store now. It may hold as much as it leaves free, and one
     /// that holds nothing may store one message of any size that fits.
     pub(super) fn room(&self, cx: &mut Context, from: Did) -> Stored<Room> {
         let own = cx.rows.get(&Table::Usage.key(&from.0))?.unwrap_or_default();
-        let free = cx.limits.queue_bytes.saturating_sub(self.totals.bytes);
-        Ok(Room {
-            own,
-            free: free.min(cx.rows.room()),
-        })
+        let free = self.free(cx);
+        Ok(Room { own, free })
     }
 
     pub(super) fn charge(
@@ -204,7 +225,9 @@ impl Pages {
         removed: u64,
     ) -> Stored {
         let key = Table::Usage.key(&from.0);
-        match (cx.rows.get::<u64>(&key)?.unwrap_or_default() + added).saturating_sub(removed) {
+        let bytes = (cx.rows.get::<u64>(&key)?.unwrap_or_default() + added).saturating_sub(removed);
+        self.track(cx, from, bytes);
+        match bytes {
             0 => cx.rows.delete(key),
             bytes => cx.rows.put(key, &bytes),
         }

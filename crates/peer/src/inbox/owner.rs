@@ -305,8 +305,13 @@ impl Peer {
         self.admit_fetched(now);
     }
 
-    /// Admits what was fetched, in order, as far as custody has room.
-    fn admit_fetched(&mut self, now: Now) {
+    /// How many mails the replay engine is admitting.
+    pub(crate) fn mails_admitting(&self) -> usize {
+        self.mail.owner.admitting.len()
+    }
+
+    /// Admits what was fetched, in order, as far as custody and the receive queue have room.
+    pub(crate) fn admit_fetched(&mut self, now: Now) {
         if self.mail.owner.gather_until_ms.is_some() {
             return;
         }
@@ -320,8 +325,10 @@ impl Peer {
             });
             // Those that are with the engine are counted there.
             let room = self.engine.custody() < CUSTODY_CAPACITY;
+            let fetched = self.mail.owner.fetched.get(&key);
+            let fits = || fetched.is_none_or(|it| self.mail_fits(it.payload()));
             // What is behind one that waits would overtake it.
-            if !known && (!room || blocked.contains(&stream)) {
+            if !known && (!room || blocked.contains(&stream) || !fits()) {
                 blocked.insert(stream);
                 continue;
             }

@@ -34,7 +34,7 @@ enum Holds {
     Custody(Box<Custodial<Verified<Payload>>>),
 }
 
-fn is_link_local(payload: &Verified<Payload>) -> bool {
+pub(super) fn is_link_local(payload: &Verified<Payload>) -> bool {
     payload.is_sealed() && payload.transaction().tx_id().0.starts_with(&LINK_LOCAL_TAG)
 }
 
@@ -190,6 +190,7 @@ impl Peer {
     fn enqueue(&mut self, input: AsInput, arrival: Arrival, ticket: Ticket) {
         let port = &mut self.queue_port;
         port.next_ticket += 1;
+        port.mails += usize::from(matches!(ticket.holds, Holds::Custody(_)));
         port.tickets.insert(arrival.ticket, ticket);
         port.report(input(Box::new(arrival)));
     }
@@ -218,7 +219,10 @@ impl Peer {
     pub(super) fn release_arrival(&mut self, ticket: u64, now: Now) {
         match self.queue_port.tickets.remove(&ticket).map(|it| it.holds) {
             Some(Holds::Slot(lane, bytes)) => self.free_place(lane, bytes, now),
-            Some(Holds::Custody(mail)) => self.end_custody(*mail, now),
+            Some(Holds::Custody(mail)) => {
+                self.queue_port.mails -= 1;
+                self.end_custody(*mail, now);
+            }
             None => {}
         }
     }

@@ -3,23 +3,26 @@
 //! With queues attached, admitted messages and fetched mail go to the receive queue instead of to
 //! the application, and the node confirms a transaction only once its body is stored there.
 
+mod allowance;
 mod arrivals;
 mod sends;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Message;
 use overlane_core::{Class, Did, TransactionDigest};
-use overlane_delivery::{Action, Input};
+use overlane_delivery::{Action, Allowance, Input};
 use overlane_relay::inbox::OutcomeKind;
 use zeroize::Zeroizing;
 
 use crate::inbox::MailEvent;
+use crate::lanes::InboundLane;
 use crate::story::Step;
 use crate::subsystem::{Inbound, SendResult, Subsystem, namespace_of};
 use crate::{AskId, Event, Now, Peer, SendId};
+pub(crate) use allowance::Fit;
 use arrivals::Ticket;
 use sends::Tracked;
 
@@ -34,6 +37,12 @@ pub(crate) struct QueuePort {
     inputs: VecDeque<Input>,
     tickets: BTreeMap<u64, Ticket>,
     next_ticket: u64,
+    /// How many of the tickets are for mail.
+    mails: usize,
+    /// `None` if the driver passes none on.
+    allowance: Option<Allowance>,
+    /// Lanes whose first message waits until those ahead of it are stored.
+    pub(crate) undecided: BTreeSet<InboundLane>,
     sends: BTreeMap<SendId, Tracked>,
     /// Transactions that were signed in order to be mailed.
     to_mail: Vec<(Tracked, bytes::Bytes)>,

@@ -185,6 +185,11 @@ impl Peer {
         self.send_control(origin, (reply_via, None), &message, now);
     }
 
+    /// The same for a transaction that this node holds.
+    pub(crate) fn report_payload(&mut self, of: &Verified<Payload>, why: WhyUnreachable, now: Now) {
+        self.report(&Undelivered::of(of), why, now);
+    }
+
     /// A report came from `reporter`.
     pub(super) fn take_report(
         &mut self,

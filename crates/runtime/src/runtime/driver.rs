@@ -350,6 +350,9 @@ impl Driver {
                 if let Some(error) = output.failure {
                     self.queues_failed(error.to_string());
                 }
+                if let Some(allowance) = output.allowance {
+                    self.peer.handle_queue_allowance(allowance, now);
+                }
                 for action in output.actions {
                     self.peer.handle_queue_action(action, now);
                 }

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use overlane_core::store::StoreError;
 use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::{
-    self as delivery, Action, Changes, DeliveryError, Input, QueueLimits, QueueStore, Queues,
-    Request, RequestId, Response, Row,
+    self as delivery, Action, Allowance, Changes, DeliveryError, Input, QueueLimits, QueueStore,
+    Queues, Request, RequestId, Response, Row,
 };
 use overlane_peer::Now;
 
@@ -27,6 +27,8 @@ pub(crate) enum QueueInput {
 #[derive(Debug)]
 pub(crate) struct QueueOutput {
     pub(crate) actions: Vec<Action>,
+    /// Set if it has changed.
+    pub(crate) allowance: Option<Allowance>,
     /// Unacknowledged messages: all, and those that waited as mail.
     pub(crate) unread: (u64, u64),
     pub(crate) failure: Option<DeliveryError>,
@@ -93,7 +95,8 @@ impl QueueSetup {
         Box::new(self.machine(queues))
     }
 
-    fn machine(&self, queues: Queues) -> QueueMachine {
+    fn machine(&self, mut queues: Queues) -> QueueMachine {
+        queues.use_allowance();
         QueueMachine {
             queues,
             backlog: self.backlog.clone(),
@@ -101,6 +104,7 @@ impl QueueSetup {
             replies: BTreeMap::new(),
             answers: Vec::new(),
             reported: None,
+            allowance: None,
         }
     }
 }
@@ -130,6 +134,8 @@ struct QueueMachine {
     answers: Vec<(Reply, Result<Response, DeliveryError>)>,
     /// The unread counts that the driver knows, and whether it knows of a failure.
     reported: Option<((u64, u64), bool)>,
+    /// The allowance that the driver knows.
+    allowance: Option<Allowance>,
 }
 
 impl Machine for QueueMachine {
@@ -186,9 +192,16 @@ impl Machine for QueueMachine {
         let unread = self.queues.unread();
         let failure = self.queues.failure().cloned().map(DeliveryError::from);
         let state = (unread, failure.is_some());
-        if self.reported.replace(state) != Some(state) || !actions.is_empty() {
+        let allowance = Some(self.queues.allowance());
+        let allowance = (self.allowance != allowance).then(|| {
+            self.allowance = allowance;
+            self.queues.allowance()
+        });
+        if self.reported.replace(state) != Some(state) || !actions.is_empty() || allowance.is_some()
+        {
             return Some(Output::Queues(QueueOutput {
                 actions,
+                allowance,
                 unread,
                 failure,
             }));

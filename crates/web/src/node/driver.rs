@@ -225,6 +225,7 @@ impl Driver {
                 self.answers += 1;
                 self.respond(id, response);
             }
+            Output::Allowance(allowance) => self.peer.handle_queue_allowance(allowance, now),
             Output::Mail(told) => self.peer.handle_kept(told, now),
             Output::Groups(effect) => self.do_group_effect(effect, now),
             Output::References(id) => self.peer.handle_committed(id, Ok(()), now),

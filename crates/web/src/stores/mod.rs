@@ -73,6 +73,7 @@ pub(crate) enum Input {
 #[derive(Debug)]
 pub(crate) enum Output {
     Queues(delivery::Output),
+    Allowance(delivery::Allowance),
     Mail(Vec<Told>),
     Groups(groups::Effect),
     References(CommitId),
@@ -120,6 +121,7 @@ impl Stores {
         });
         let mut queues = Queues::open(store, did, setup.limits, setup.queue_seed, now)?;
         queues.lease_without_large_bodies();
+        queues.use_allowance();
         let receiptable = queues.receiptable()?;
         let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
@@ -187,6 +189,8 @@ impl Stores {
         if self.is_closing {
             self.queues.close();
         }
+        let allowance = self.queues.allowance();
+        self.outputs.push_back(Output::Allowance(allowance));
         let outputs = std::iter::from_fn(|| self.queues.poll_output());
         self.outputs.extend(outputs.map(Output::Queues));
         self.groups.flush(now);

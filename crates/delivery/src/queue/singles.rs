@@ -1,0 +1,98 @@
+//! Bounds the single transactions in the receive queue.
+//!
+//! Their sender cannot be told to wait, and one that was admitted does not come again. So the
+//! transport checks an [`Allowance`] before admission, and the queue stores whatever passed it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use overlane_core::Did;
+
+use super::ReceiveQueue;
+use crate::Arrival;
+use crate::machine::Context;
+use crate::rows::Stored;
+
+/// A sender of single transactions may hold this many times what it leaves free. That is more than
+/// its share, so it is reported as blocked well before its messages are refused.
+const SHARE_FACTOR: u64 = 3;
+
+/// What a single transaction costs beyond its data, at most in practice: its page and its proofs.
+const OVERHEAD_BYTES: u64 = 1_024;
+
+/// How far admitted transactions may exceed the disk's room, which another program can take at any
+/// time. Further ones wait in memory, so that the store's reserve is left to consumers.
+const OVERDRAFT_MAX_BYTES: u64 = 512 << 10;
+
+/// How much the receive queue can take in single transactions. The default takes none.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Allowance {
+    free_bytes: u64,
+    /// The senders that hold enough to matter.
+    held_bytes: BTreeMap<Did, u64>,
+}
+
+impl Allowance {
+    /// Whether a transaction with this much data fits after those on their way to the queue, which
+    /// are given as their number and the bytes of their data.
+    pub fn fits(&self, from: Did, bytes: u64, (pending, pending_bytes): (usize, u64)) -> bool {
+        let held = self.held_bytes.get(&from).copied().unwrap_or_default();
+        let added = bytes
+            .saturating_add(pending_bytes)
+            .saturating_add(OVERHEAD_BYTES.saturating_mul(pending as u64 + 1));
+        self.free_bytes.checked_sub(added).is_some_and(|left| {
+            held == 0 && pending == 0 || held + added <= left.saturating_mul(SHARE_FACTOR)
+        })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Singles {
+    /// `None` unless the transport checks it. A full sender's arrivals are then not released.
+    pub(crate) allowance: Option<Allowance>,
+    /// Admitted transactions that the disk has no room for. Each holds its dispatch slot.
+    waiting: VecDeque<Arrival>,
+    overdraft_bytes: u64,
+}
+
+impl Singles {
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+}
+
+impl ReceiveQueue {
+    pub(crate) fn handle_single(&mut self, cx: &mut Context, arrival: Arrival) -> Stored {
+        self.singles.waiting.push_back(arrival);
+        self.store_waiting(cx)
+    }
+
+    pub(super) fn store_waiting(&mut self, cx: &mut Context) -> Stored {
+        while let Some(arrival) = self.singles.waiting.pop_front() {
+            let bytes = arrival.body.len() as u64 + OVERHEAD_BYTES;
+            let overdraft_bytes = match bytes.saturating_sub(cx.rows.room()) {
+                0 => 0,
+                excess => self.singles.overdraft_bytes + excess,
+            };
+            if overdraft_bytes > OVERDRAFT_MAX_BYTES {
+                self.singles.waiting.push_front(arrival);
+                break;
+            }
+            self.singles.overdraft_bytes = overdraft_bytes;
+            self.store_single(cx, &arrival)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn update_allowance(&mut self, cx: &mut Context) {
+        let is_waiting = self.singles.is_waiting();
+        if let Some(allowance) = &mut self.singles.allowance {
+            let free_bytes = if is_waiting { 0 } else { self.pages.free(cx) };
+            let senders = self.pages.large_senders.iter();
+            let senders = senders.filter(|(_, held)| **held >= free_bytes / 16);
+            *allowance = Allowance {
+                free_bytes,
+                held_bytes: senders.map(|(from, held)| (*from, *held)).collect(),
+            };
+        }
+    }
+}

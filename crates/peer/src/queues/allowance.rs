@@ -1,0 +1,119 @@
+//! Keeps single transactions within the receive queue's allowance, before they are admitted.
+//!
+//! Invariant: no lane waits for a consumer. A single transaction that does not fit is refused, and
+//! mail that does not fit stays with its holders, so whatever shares their link goes on.
+
+use overlane_core::identity::Verified;
+use overlane_core::mail::MAIL_DATA_MAX_BYTES;
+use overlane_core::ring::WhyUnreachable;
+use overlane_core::transaction::Payload;
+use overlane_core::{Class, Coded};
+use overlane_delivery::Allowance;
+use overlane_delivery::wire::Position;
+
+use super::arrivals::is_link_local;
+use crate::inbound::place_bytes;
+use crate::lanes::InboundLane;
+use crate::story::{Step, named};
+use crate::{Effect, Now, Peer, Refusal, is_reserved};
+
+/// Whether a transaction may be admitted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fit {
+    Yes,
+    /// That is known once the transactions ahead of it are stored.
+    Undecided,
+    No,
+}
+
+impl Peer {
+    /// Takes the receive queue's [`allowance`](overlane_delivery::Queues::allowance). Call it before
+    /// passing on the actions of the same round.
+    pub fn handle_queue_allowance(&mut self, allowance: Allowance, now: Now) {
+        if self.queue_port.allowance.as_ref() == Some(&allowance) {
+            return;
+        }
+        self.queue_port.allowance = Some(allowance);
+        for lane in std::mem::take(&mut self.queue_port.undecided) {
+            self.pump_lane(lane, now);
+        }
+        self.admit_fetched(now);
+        self.settle(now);
+    }
+
+    /// Whether the first message of a lane may be admitted.
+    pub(crate) fn head_fits(&self, lane: InboundLane, payload: &Verified<Payload>) -> Fit {
+        let (peer, class) = lane;
+        // A lane that waits for a dispatch slot has passed this check, and must keep its head.
+        match self.dispatch.is_waiting(class, peer) {
+            true => Fit::Yes,
+            false => self.fits(payload, self.dispatch.holds(class, peer)),
+        }
+    }
+
+    /// Whether a fetched mail may be admitted.
+    pub(crate) fn mail_fits(&self, payload: &Verified<Payload>) -> bool {
+        payload.origin() == self.did || self.fits(payload, self.pending_mails() > 0) == Fit::Yes
+    }
+
+    fn pending_mails(&self) -> usize {
+        self.mails_admitting() + self.queue_port.mails
+    }
+
+    /// Close to the limit, each lane admits one transaction at a time.
+    fn fits(&self, payload: &Verified<Payload>, has_pending: bool) -> Fit {
+        let Some(allowance) = &self.queue_port.allowance else {
+            return Fit::Yes;
+        };
+        let fits = |pending| allowance.fits(payload.origin(), place_bytes(payload), pending);
+        let ((slots, bytes), mails) = (self.dispatch.held(), self.pending_mails());
+        let pending = (slots + mails, bytes + (mails * MAIL_DATA_MAX_BYTES) as u64);
+        if fits(pending) || !self.is_single(payload) {
+            return Fit::Yes;
+        }
+        match (fits((0, 0)), has_pending) {
+            (true, false) => Fit::Yes,
+            (true, true) => Fit::Undecided,
+            (false, _) => Fit::No,
+        }
+    }
+
+    /// Whether it would enter the receive queue without an outbox behind it.
+    fn is_single(&self, payload: &Verified<Payload>) -> bool {
+        let (transaction, class) = (payload.transaction(), payload.class());
+        // Sessions bypass the queue.
+        if matches!(class, Class::Control | Class::E2e) || is_reserved(&payload.message()) {
+            return false;
+        }
+        if !payload.is_sealed() {
+            return true;
+        }
+        if is_link_local(payload) || Position::of(transaction.tx_id()).is_some() {
+            return false;
+        }
+        // A sealed bundle or acknowledgement fits a frame, and looks like any other message.
+        let is_own = || {
+            self.open_now(payload)
+                .is_some_and(|it| is_reserved(&it.message()))
+        };
+        transaction.data().is_large() || !is_own()
+    }
+
+    /// Refuses the first message of a lane, and returns its credit. It may be sent again.
+    pub(crate) fn refuse_full(&mut self, lane: InboundLane, now: Now) {
+        let Some((link, Ok(payload))) = self.arrivals.pop(lane) else {
+            return;
+        };
+        let (refusal, class) = (Refusal::QueueFull, lane.1);
+        let code = refusal.code();
+        self.note_step(named(&payload), Step::Refused { code }, now);
+        self.whole_not_admitted(&payload);
+        // An origin accepts reports only of transactions that it had forwarded.
+        if payload.origin() != lane.0 {
+            self.report_payload(&payload, WhyUnreachable::Congested, now);
+        }
+        self.refuse(link, lane, refusal);
+        self.effects.push_back(Effect::Taken { link, class });
+        self.retire_link(link);
+    }
+}
