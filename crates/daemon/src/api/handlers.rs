@@ -26,7 +26,7 @@ use super::types::{
     PingReport, RouteReport, SendReceipt, SendRequest, StreamsReport, UploadRequest,
 };
 use super::{inbox, report};
-use crate::home::peer_url;
+use crate::home::{StoreName, peer_url};
 
 /// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json",
@@ -47,6 +47,11 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
             "the private overlay refuses this node: {} ({})",
             cause.message, cause.error
         );
+    }
+    // An idle store does not notice that its files were deleted.
+    let check = |store: &StoreName| daemon.home.check_present(*store).err();
+    if let Some(error) = StoreName::ALL.iter().find_map(check) {
+        (health.healthy, health.why) = (false, error.to_string());
     }
     let mode = daemon.database().map(|_| ModeName::Active);
     Ok(Json(FullHealthReport { health, mode }))

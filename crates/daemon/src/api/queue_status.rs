@@ -48,6 +48,9 @@ pub struct DeliveryReport {
     pub parked: u64,
     /// Senders that wait because their share of the receive queue is full.
     pub blocked_senders: Vec<String>,
+    /// Whether a lack of disk space holds senders back or would refuse a send.
+    #[serde(default)]
+    pub disk_full: bool,
     /// Event counts since the node started.
     pub counters: BTreeMap<String, u64>,
 }
@@ -122,6 +125,7 @@ impl From<QueueStats> for DeliveryReport {
             leased: stats.leased,
             parked: stats.parked,
             blocked_senders: stats.blocked_senders.iter().map(Did::to_string).collect(),
+            disk_full: stats.disk_full,
             counters: counters
                 .map(|(name, count)| (name.to_owned(), count))
                 .into(),

@@ -156,6 +156,11 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
     if let Some(cause) = full.delivery.as_ref().and_then(|it| it.failed.as_ref()) {
         return not(cause.message.clone());
     }
+    if full.delivery.as_ref().is_some_and(|it| it.disk_full) {
+        let why = "the disk is full or nearly full, so new messages wait: free some space, or \
+                   consume or cancel messages";
+        return not(why.to_owned());
+    }
     match (&status.references_failed, &status.groups_failed) {
         (Some(cause), _) => not(format!("the reference store failed: {cause}")),
         (None, Some(cause)) => not(cause.clone()),

@@ -81,6 +81,9 @@ pub(super) fn summary(report: &DeliveryReport) -> Text {
             report.leased, report.parked
         ));
     }
+    if report.disk_full {
+        text.line("  the disk is full or nearly full, so new messages wait");
+    }
     let blocked = report.blocked_senders.iter();
     text.append(indented(first_few(
         blocked.map(|it| format!("full for sender {it}")),

@@ -55,7 +55,7 @@ pub(super) fn store(home: &Home, asked: &Store, output: &Output) -> Result<Done,
     let mut reports = Vec::new();
     for store in StoreName::ALL.iter().copied().filter(wanted) {
         let mut report = match store {
-            StoreName::Replay => replay(home, output),
+            StoreName::Replay => replay(home, output)?,
             _ if url.is_some() => in_postgres(home, store)?,
             _ => database(home, store, repairs, output)?,
         };
@@ -95,10 +95,7 @@ fn database(
     let failure = match verify(&databases, store) {
         Ok(true) => return Ok(Report::new(home, store, State::Intact)),
         Ok(false) => return Ok(Report::new(home, store, State::Absent)),
-        // These say nothing about the store's contents.
-        Err(failure) if matches!(failure.code(), "store/full" | "store/locked") => {
-            return Err(failure);
-        }
+        Err(failure) if prevents_check(&failure) => return Err(failure),
         Err(failure) => failure,
     };
     let mut report = Report::new(home, store, State::Damaged);
@@ -115,6 +112,11 @@ fn database(
         }
     }
     Ok(report)
+}
+
+/// Whether a failure says nothing about the store's contents.
+fn prevents_check(failure: &Failure) -> bool {
+    matches!(failure.code(), "store/full" | "store/locked")
 }
 
 /// Verifies one database, with progress on standard error. `false` if there is none.
@@ -145,10 +147,11 @@ fn with_progress<T>(
 }
 
 /// The replay store is only checked: repairing it changes what the node refuses.
-fn replay(home: &Home, output: &Output) -> Report {
+fn replay(home: &Home, output: &Output) -> Result<Report, Failure> {
     let mut report = Report::new(home, StoreName::Replay, State::Damaged);
     match Opened::of(home).and_then(|mut opened| Ok(opened.store.scan()?)) {
         Err(failure) if failure.code() == "replay/no_store" => report.state = State::Absent,
+        Err(failure) if prevents_check(&failure) => return Err(failure),
         Err(failure) => {
             report.cause = Some(failure.message().to_owned());
             report.next = to_do(failure.code(), &output.overlane);
@@ -167,7 +170,7 @@ fn replay(home: &Home, output: &Output) -> Report {
             }
         }
     }
-    report
+    Ok(report)
 }
 
 impl Report {

@@ -1,5 +1,7 @@
 //! Damaged databases under real daemons: isolation, `store verify` and `store repair`.
 
+mod deleted;
+
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;

@@ -1,5 +1,7 @@
 //! A holder whose whole home lies on a disk that is full.
 
+mod drain;
+mod full_sender;
 mod queues;
 mod resume;
 
@@ -37,11 +39,15 @@ struct Disk {
 impl Disk {
     /// None where nobody may make one.
     fn small() -> Option<Self> {
+        Self::of(DISK)
+    }
+
+    fn of(size: &str) -> Option<Self> {
         let at = tempfile::tempdir().expect("a folder");
         let mut unshare = Command::new("unshare");
         let script = "mount -t tmpfs -o mode=700,size=\"$1\" tmpfs \"$0\" && echo up && exec cat";
         unshare.args(["-Urm", "sh", "-c", script]).arg(at.path());
-        unshare.arg(DISK).stdin(Stdio::piped());
+        unshare.arg(size).stdin(Stdio::piped());
         unshare.stdout(Stdio::piped()).stderr(Stdio::piped());
         let Ok(mut keeper) = unshare.spawn() else {
             println!("skipped: there is no unshare, and so no small disk");
@@ -78,7 +84,8 @@ impl Disk {
     /// Takes all room that is left; the file that has it.
     fn fill(&self) -> PathBuf {
         let path = self.root.join("ballast");
-        let mut file = File::create(&path).expect("a file");
+        let file = File::options().create(true).append(true).open(&path);
+        let mut file = file.expect("a file");
         for bytes in [1 << 20, 1 << 12, 1] {
             let error = loop {
                 if let Err(error) = file.write_all(&vec![7; bytes]) {
@@ -176,23 +183,12 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
     assert!(!letter(&sender, &to, "and again", &holder), "nor later");
 
     // It says so itself, in words, in numbers and with a code.
-    let doctor = run(&holder, &["doctor", "mail"]);
-    assert_eq!(doctor.code, 1, "{doctor:?}");
-    for words in [
-        "cannot store or collect mail",
-        "no space left",
-        "resumes by itself",
-    ] {
-        assert!(doctor.out.contains(words), "{words}: {doctor:?}");
-    }
-    assert!(number(&holder, "turned_away") >= 2, "each that it refused");
-    let metrics = run(&holder, &["metrics"]);
+    let doctor = run(&holder, &["doctor"]);
     assert!(
-        metrics.out.contains("overlane_mail_durable 0"),
-        "{metrics:?}"
+        doctor.code == 1 && doctor.out.contains("the disk is full"),
+        "{doctor:?}"
     );
-    let own = run(&holder, &["send", &to, "its own", SINGLE, "--json"]);
-    own.is_refused(4, "inbox/store_failed");
+    assert!(number(&holder, "turned_away") >= 2, "each that it refused");
 
     // There is room again. It is started anew, alone, and has all that it said it holds.
     sender.stop();

@@ -10,7 +10,10 @@ use crate::support::{Pair, Place};
 /// More than a store can have preallocated.
 const BODY_BYTES: usize = 5_000_000;
 
-fn node_on(disk: &Disk) -> Place {
+/// Room for such a body beside the stores and the reserve.
+const DISK: &str = "48m";
+
+pub(super) fn node_on(disk: &Disk) -> Place {
     let dir = TempDir::new_in(&disk.root).expect("a folder on it");
     let place = Place { dir };
     assert_eq!(place.overlane(["init", "--listen", "127.0.0.1:0"]).code, 0);
@@ -29,7 +32,7 @@ fn assert_received_once(pair: &Pair, body: &str) {
 
 #[test]
 fn a_sender_with_a_full_disk_fails_and_a_keyed_retry_arrives_once() {
-    let Some(disk) = Disk::small() else { return };
+    let Some(disk) = Disk::of(DISK) else { return };
     let mut pair = Pair::of(node_on(&disk), Place::with_node());
     let (to, body) = (pair.receiver.did().to_owned(), "x".repeat(BODY_BYTES));
     let send = ["send", &to, "--id", "large", "--json"];
@@ -37,7 +40,7 @@ fn a_sender_with_a_full_disk_fails_and_a_keyed_retry_arrives_once() {
     let ballast = disk.fill();
     let refused = pair.here.overlane_reading(send, body.as_bytes());
     assert!(
-        refused.code == 4 && refused.out.contains("space"),
+        refused.json()["error"] == "delivery/outbox_full" && refused.out.contains("disk space"),
         "{refused:?}"
     );
 
@@ -50,7 +53,7 @@ fn a_sender_with_a_full_disk_fails_and_a_keyed_retry_arrives_once() {
 
 #[test]
 fn a_receiver_with_a_full_disk_confirms_nothing_and_loses_nothing() {
-    let Some(disk) = Disk::small() else { return };
+    let Some(disk) = Disk::of(DISK) else { return };
     let mut pair = Pair::of(Place::with_node(), node_on(&disk));
     let body = "x".repeat(BODY_BYTES);
     pair.send(&["before"]);

@@ -17,7 +17,7 @@ fn place_on(disk: &Disk) -> Place {
 
 #[test]
 fn cli_queues_mail_groups_and_references_resume_without_a_restart() {
-    let Some(disk) = Disk::small() else { return };
+    let Some(disk) = Disk::of("48m") else { return };
     let (here, there, away) = (
         init(place_on(&disk)),
         init(Place::new()),
@@ -37,12 +37,23 @@ fn cli_queues_mail_groups_and_references_resume_without_a_restart() {
 
     let ballast = disk.fill();
     let (post, large) = ("p".repeat(20_000), "m".repeat(2_000_000));
-    let refused = |args: &[&str]| here.overlane(args).code == 4;
+    let refused = |args: &[&str]| {
+        // The queue store releases parts of its reserve, which would last for hundreds of calls.
+        disk.fill();
+        here.overlane(args).code == 4
+    };
     until(|| refused(&["group", "post", "team", &post]));
     until(|| refused(&["share", file.to_str().expect("text")]));
-    until(|| refused(&["send", &away, &post, SINGLE, "--wait", "0"]));
+    // The send during which the mail store fails waits for every holder's timeout.
+    let mut sends = Vec::new();
+    until(|| {
+        disk.fill();
+        sends.push(here.start(["send", &away, &post, SINGLE, "--wait", "0"]));
+        run(&here, &["status"])["mail_failed"].is_string()
+    });
+    assert!(refused(&["send", &away, &post, SINGLE, "--wait", "0"]));
     there.overlane_reading(["send", daemon.did()], large.as_bytes());
-    until(|| run(&here, &["status"])["delivery"]["failed"].is_object());
+    until(|| run(&here, &["status"])["delivery"]["disk_full"] == true);
     there.overlane(["send", daemon.did(), "meanwhile"]);
     assert_eq!(here.overlane(["health"]).code, 1);
 
@@ -84,6 +95,9 @@ fn cli_the_replay_store_resumes_and_still_refuses_replays() {
 
     let ballast = disk.fill();
     until(|| {
+        // The replay store would draw on it.
+        let _ = fs::remove_file(here.home().join("queues/reserve"));
+        disk.fill();
         there.overlane(["peer", "ping", daemon.did()]);
         there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
         here.overlane([

@@ -18,7 +18,7 @@ use overlane_delivery::{Changes, QueueStore};
 use overlane_relay::log::{Change as LogChange, Entry, EnvelopeId, LogId, LogStore};
 use overlane_relay::refs::store::{Row, Store};
 use overlane_relay::refs::table::Change as RowChange;
-use overlane_storage_native::vfs::RealVfs;
+use overlane_storage_native::vfs::{RESERVE_FILE, RealVfs};
 use overlane_storage_native::{StoreAdmin, kind_of};
 use serde::{Deserialize, Serialize};
 
@@ -154,6 +154,10 @@ impl<S: LogStore> LogStore for Kept<S> {
         self.store.rows(prefix)
     }
 
+    fn room(&mut self) -> Option<u64> {
+        self.store.room()
+    }
+
     fn commit(&mut self, changes: Vec<LogChange>) -> Result<(), S::Error> {
         let _held = self.still.hold();
         self.store.commit(changes)
@@ -173,6 +177,10 @@ impl<S: QueueStore> QueueStore for Kept<S> {
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
         let _held = self.still.hold();
         self.store.commit(changes)
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        self.store.room()
     }
 
     fn compact(&mut self) -> Result<(), StoreError> {
@@ -311,6 +319,9 @@ impl Backup {
 /// [`BackupError`]. An incomplete backup is left in place, and cannot be restored.
 pub fn backup(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupError> {
     home.require_embedded("a backup")?;
+    for store in StoreName::ALL {
+        home.check_present(*store)?;
+    }
     if files::exists(to).map_err(no_place(to))? {
         return Err(BackupError::There(to.to_owned()));
     }
@@ -495,7 +506,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), HomeError> {
     if about.is_dir() {
         files::private_dir(to)?;
         for entry in entries(from)? {
-            if let Some(name) = entry.file_name() {
+            if let Some(name) = entry.file_name().filter(|name| *name != RESERVE_FILE) {
                 copy(&entry, &to.join(name))?;
             }
         }

@@ -60,6 +60,13 @@ pub(super) fn exists(path: &Path) -> Result<bool, HomeError> {
     }
 }
 
+/// Creates an empty file that only its owner can read.
+pub(super) fn create_empty(path: &Path) -> std::io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.append(true).create(true).mode(PRIVATE);
+    options.open(path).map(drop)
+}
+
 /// The folder that a file is in; the current one for a bare name.
 fn folder_of(path: &Path) -> &Path {
     match path.parent() {

@@ -2,7 +2,8 @@
 //! holds it, however that ends; the file's content only says who.
 
 use std::fs::File;
-use std::io::{Read, Seek, Write};
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -43,10 +44,14 @@ impl HomeLock {
     }
 }
 
+/// Writes in place, and only if the disk has room: a node must start on a full one.
 fn name_holder(file: &mut File) -> std::io::Result<()> {
-    file.set_len(0)?;
-    file.rewind()?;
-    writeln!(file, "{}", std::process::id())
+    let line = format!("{}\n", std::process::id());
+    let written = file.write_all(line.as_bytes());
+    match written.and_then(|()| file.set_len(line.len() as u64)) {
+        Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => Ok(()),
+        written => written,
+    }
 }
 
 fn holder(file: &mut File) -> Option<u32> {

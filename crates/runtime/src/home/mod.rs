@@ -18,6 +18,7 @@
 //!   references/              stored references, in an embedded database
 //!   replay/                  the authoritative replay store; never deleted by the node
 //!   replay.marker            detects a replay store that was lost or rolled back
+//!   *.marker                 the others are empty, and detect a deleted database
 //! ```
 //!
 //! A home with `postgres.url` has none of these stores, and its small files are copies.
@@ -37,6 +38,7 @@ mod neighbours;
 mod open;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+mod presence;
 mod queue_stats;
 mod recovery;
 mod repair;

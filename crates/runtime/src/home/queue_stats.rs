@@ -4,7 +4,7 @@ use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{Changes, QueueLimits, QueueStats, QueueStore, Queues, Row};
 
-use super::{Home, files};
+use super::{Home, StoreName, files};
 use crate::NodeError;
 use crate::runtime::Clock;
 
@@ -18,6 +18,10 @@ impl<S: QueueStore> QueueStore for DryRun<S> {
 
     fn commit(&mut self, _: &Changes) -> Result<(), StoreError> {
         Ok(())
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        self.0.room()
     }
 }
 
@@ -34,6 +38,7 @@ impl Home {
         }
         let own = self.account_key()?.0.did();
         let _lock = self.lock()?;
+        self.check_present(StoreName::Queues)?;
         // Opening a database may rewrite its header, which would invalidate a backup's checksums.
         if super::backup::is_backup(self)? || !files::exists(&self.queues_path())? {
             return Ok(None);

@@ -20,7 +20,7 @@ use overlane_storage_native::{Cleared, StoreAdmin, kind_of};
 use serde::Serialize;
 
 use super::backup::is_backup;
-use super::{BackupError, Home, HomeError, files, store};
+use super::{BackupError, Home, HomeError, StoreName, files, store};
 use crate::runtime::Clock;
 
 /// Records that are rewritten in one batch.
@@ -119,7 +119,9 @@ pub(super) fn recover_locked(
     };
     let require = |fence: &Fence| home.marker().replace(Marker::requiring(fence));
     let (fence, cleared) = fence_store(store.as_mut(), scan, now_ms, require)?;
-    if loss == Loss::WholeHome && files::exists(&home.queues_path())? {
+    // Opening an emptied directory would hide the loss.
+    let has_queues = home.check_present(StoreName::Queues).is_ok();
+    if loss == Loss::WholeHome && has_queues && files::exists(&home.queues_path())? {
         mark_restored(&mut home.open_queues()?)?;
     }
     store.write(&[fence.to_change()])?;

@@ -70,7 +70,7 @@ impl Home {
             _lock: self.lock()?,
             home: self.clone(),
             own,
-            vfs: Arc::new(MeteredVfs::new(Arc::new(RealVfs))),
+            vfs: Arc::new(MeteredVfs::new(self.reserve_vfs())),
         })
     }
 }
@@ -94,6 +94,7 @@ impl Databases {
     /// It is damaged or cannot be read, or `store` is the replay store.
     pub fn verify(&self, store: StoreName) -> Result<bool, NodeError> {
         let (path, kind) = (store.path(&self.home), kind_of(store)?);
+        self.home.check_present(store)?;
         if !files::exists(&path)? {
             return Ok(false);
         }
@@ -142,6 +143,7 @@ impl Databases {
         };
         repair::verify(self.vfs(), scratch, kind_of(store)?)?;
         self.load(store, scratch)?;
+        files::private_dir(&path)?;
         let kept = self.keep_damaged(store, &path)?;
         repair::install(&RealVfs, scratch, &path)?;
         // Clears the mark of damage, and spares the next start its recovery scan.

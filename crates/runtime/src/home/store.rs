@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use overlane_core::store::StoreError;
-use overlane_storage_native::vfs::RealVfs;
+use overlane_storage_native::vfs::{RealVfs, ReserveVfs, Vfs};
 use overlane_storage_native::{
     FILES_BUDGET_BYTES, JOURNAL_BUDGET_BYTES, MarkerFile, StoreAdmin, StoreKind, kind_of,
 };
@@ -30,6 +30,11 @@ impl Home {
         Ok(kind)
     }
 
+    /// The file system, with access to the queue store's reserve.
+    pub(super) fn reserve_vfs(&self) -> Arc<dyn Vfs> {
+        Arc::new(ReserveVfs::new(Arc::new(RealVfs), &self.queues_path()))
+    }
+
     pub(super) fn marker(&self) -> MarkerFile {
         MarkerFile::at(Arc::new(RealVfs), self.marker_path())
     }
@@ -41,15 +46,31 @@ pub(super) fn open_checked(
     kind: StoreKind,
 ) -> Result<Box<dyn StoreAdmin>, StoreError> {
     home.store_kind()?;
-    let store = open(&home.store_path(), kind)?;
+    let open = || open_on(home.reserve_vfs(), &home.store_path(), kind);
+    let store = match open() {
+        // A home without a reserve. The recovery of a database returns its free pages.
+        Err(StoreError::Full { .. }) if home.queues_path().join("database").exists() => {
+            drop(home.open_queues());
+            open()?
+        }
+        store => store?,
+    };
     Ok(Box::new(home.marker().guard(store)?))
 }
 
 /// Opens or creates the store in `path`, without a marker. It is locked until dropped.
 pub(super) fn open(path: &Path, kind: StoreKind) -> Result<Box<dyn StoreAdmin>, StoreError> {
+    open_on(Arc::new(RealVfs), path, kind)
+}
+
+fn open_on(
+    vfs: Arc<dyn Vfs>,
+    path: &Path,
+    kind: StoreKind,
+) -> Result<Box<dyn StoreAdmin>, StoreError> {
     let budget_bytes = match kind {
         StoreKind::Files => FILES_BUDGET_BYTES,
         StoreKind::Journal => JOURNAL_BUDGET_BYTES,
     };
-    overlane_storage_native::open(path, kind, budget_bytes)
+    overlane_storage_native::open_on(vfs, path, kind, budget_bytes)
 }

@@ -111,11 +111,13 @@ impl Home {
         still: &Stillness,
         mut open: impl FnMut(&Self, &Stillness) -> Result<S, StoreError> + Send + 'static,
     ) -> Option<Opener<S>> {
-        let (home, still) = (self.clone(), still.clone());
-        Some(Opener::new(store.path(self), move || {
+        let (home, checked, still) = (self.clone(), self.clone(), still.clone());
+        let opener = Opener::new(store.path(self), move || {
             // Recovery writes, so it must not overlap a backup.
             let _held = still.hold();
-            open(&home, &still)
-        }))
+            home.check_present(store)?;
+            open(&home, &still).inspect(|_| home.mark_present(store))
+        });
+        Some(opener.checking(move || checked.check_present(store)))
     }
 }

@@ -17,6 +17,7 @@ use overlane_peer::Now;
 use overlane_peer::groups::OpenError;
 use overlane_peer::inbox::Told;
 use overlane_peer::refs::References;
+use overlane_storage_native::vfs::{RealVfs, Vfs as _};
 
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use super::{AnyStore, InboxStore, OpenGroups};
@@ -37,8 +38,9 @@ const SLOW_WAIT_MAX_MS: u64 = 600_000;
 /// A store that has worked this long starts its backoff again.
 const STABLE_MS: u64 = 60_000;
 
-/// A store is not reopened with less free space than this.
-const ROOM_NEEDED_BYTES: u64 = 4 << 20;
+/// A store without access to the reserve is not reopened with less free space than this. Queues that
+/// have filled the disk leave more.
+const ROOM_NEEDED_BYTES: u64 = 256 << 10;
 
 /// Between checks for free space, and between steps of a store's background work.
 const TICK_MS: u64 = 1_000;
@@ -51,6 +53,8 @@ pub(crate) struct Opener<S> {
     /// `None` for a store on a server.
     path: Option<PathBuf>,
     open: Box<dyn FnMut() -> Result<S, StoreError> + Send>,
+    /// Fails if the open store's files were deleted, which its own writes would not show.
+    check: Box<dyn Fn() -> Result<(), StoreError> + Send>,
 }
 
 impl<S> Opener<S> {
@@ -67,7 +71,19 @@ impl<S> Opener<S> {
 
     pub(crate) fn remote(open: impl FnMut() -> Result<S, StoreError> + Send + 'static) -> Self {
         let open = Box::new(open);
-        Self { path: None, open }
+        Self {
+            path: None,
+            open,
+            check: Box::new(|| Ok(())),
+        }
+    }
+
+    pub(crate) fn checking(
+        self,
+        check: impl Fn() -> Result<(), StoreError> + Send + 'static,
+    ) -> Self {
+        let check = Box::new(check);
+        Self { check, ..self }
     }
 }
 
@@ -294,7 +310,8 @@ impl<S, I: 'static> Recovering<S, I> {
             }
             State::Reported { check_at_ms, .. } => *check_at_ms = now_ms + SEEN_CHECK_MS,
             State::Waiting { reopen_at_ms } if *reopen_at_ms <= now_ms => {
-                if self.opener.path.as_deref().is_none_or(has_room) {
+                let has_reserve = matches!(self.store, StoreName::Replay | StoreName::Queues);
+                if has_reserve || self.opener.path.as_deref().is_none_or(has_room) {
                     return Some(self.reopen(now));
                 }
                 *reopen_at_ms = now_ms + TICK_MS;
@@ -326,6 +343,9 @@ impl<S, I: 'static> Recovering<S, I> {
         };
         if at_ms > now_ms || self.machine.failure().is_some() {
             return;
+        }
+        if let Err(error) = (self.opener.check)() {
+            return self.failure = Some(Failure::Store(error));
         }
         let more = match self.call(|machine| machine.maintain()) {
             Some(Err(failure)) => return self.failure = Some(failure),
@@ -405,10 +425,8 @@ fn is_permanent(error: &NodeError) -> bool {
 
 /// If the free space is unknown, the attempt decides.
 fn has_room(path: &Path) -> bool {
-    let disk = rustix::fs::statvfs(path).ok();
-    disk.is_none_or(|it| {
-        it.f_blocks == 0 || it.f_bavail.saturating_mul(it.f_frsize) >= ROOM_NEEDED_BYTES
-    })
+    let free_bytes = RealVfs.free_bytes(path);
+    free_bytes.is_none_or(|free| free >= ROOM_NEEDED_BYTES)
 }
 
 /// A machine without a store, which answers each input with `refuse`.

@@ -69,6 +69,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     let mut steps = vec![outbox(&report.outbox, overlane)];
     steps.extend(problems(&report.destinations, overlane));
     steps.push(queue(report, overlane));
+    steps.extend(disk_full(report, overlane));
     steps.extend(blocked(report, overlane));
     steps.extend(parked(report, overlane));
     steps.extend(restore_gaps(report, overlane));
@@ -133,7 +134,23 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
     by_code.into_iter().map(step).collect()
 }
 
-fn make_room(overlane: &str) -> String {
+fn disk_full(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    report.disk_full.then(|| {
+        let found = "the disk is full or nearly full";
+        let meaning =
+            "senders wait and sends are refused; queued messages can be read and cancelled";
+        let step = Step::good("room", "measure the queues' room on the disk", found);
+        step.but(Finding::Bad, meaning, make_room(report, overlane))
+    })
+}
+
+fn make_room(report: &DeliveryReport, overlane: &str) -> String {
+    if report.disk_full {
+        return format!(
+            "free some space, or drain the queues with `{overlane} recv` and `{overlane} outbox \
+             cancel`; delivery resumes by itself"
+        );
+    }
     format!(
         "consume messages with `{overlane} recv`, or raise `queue.max_bytes` and restart the node"
     )
@@ -144,7 +161,7 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
     let step = Step::good("queue", "measure the receive queue", depth(queue));
     if reaches(queue, QUEUE_WARNING_PERCENT) {
         let meaning = "the receive queue is filling up; one sender may use at most half of it";
-        step.but(Finding::Warning, meaning, make_room(overlane))
+        step.but(Finding::Warning, meaning, make_room(report, overlane))
     } else if queue.oldest_age_ms >= UNREAD_WARNING_MS && queue.messages > report.parked {
         let meaning = "a message has waited for over an hour; check that a consumer runs";
         step.but(Finding::Warning, meaning, format!("{overlane} queue list"))
@@ -157,11 +174,11 @@ fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     (!report.blocked_senders.is_empty()).then(|| {
         let senders = list(report.blocked_senders.iter().cloned(), ", ");
         let found = format!("the receive queue is full for {senders}");
-        let meaning = "their messages wait in their outboxes";
+        let meaning = "their messages wait in their outboxes; single transactions may be refused";
         Step::good("senders", "look for blocked senders", found).but(
             Finding::Bad,
             meaning,
-            make_room(overlane),
+            make_room(report, overlane),
         )
     })
 }

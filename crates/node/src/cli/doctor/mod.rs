@@ -199,7 +199,9 @@ pub(super) fn steps_as_json(home: &Home, output: &Output) -> serde_json::Value {
 
 fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let mut steps = stopped::of_files(home, output);
-    if steps.iter().any(|step| step.finding == Finding::Bad) {
+    // A node runs on a full disk.
+    let blocks_start = |step: &Step| step.finding == Finding::Bad && step.step != "disk";
+    if steps.iter().any(blocks_start) {
         // What a daemon would stumble over first; the rest would only say it again.
         return Ok(steps);
     }
@@ -223,6 +225,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             leaf::adapt(&mut steps, home, output);
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);
+            steps.extend(storage::deleted(home, output));
         }
         None => {
             let meaning = "nothing is sent or received; the checks below show whether it can start";

@@ -22,8 +22,8 @@ const ENDS_SOON_MS: u64 = 3 * DAY_MS;
 /// Less than this free is warned of: a snapshot is written beside the one before it.
 const FREE_WANTED_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Less than this free is too little: a first start makes its stores.
-const FREE_NEEDED_BYTES: u64 = 4 * 1024 * 1024;
+/// With less than this free, the queues accept no message.
+const FREE_NEEDED_BYTES: u64 = 512 * 1024;
 
 /// A clock behind the newest file of the home by more than this was set back.
 const SET_BACK: Duration = Duration::from_secs(60);
@@ -234,11 +234,11 @@ fn room(tried: String, free: u64) -> Step {
     let next = "free some space on the home's disk".to_owned();
     match free {
         ..FREE_NEEDED_BYTES => {
-            let meaning = "the node cannot start, send or receive";
+            let meaning = "the disk is full: new messages wait, and queued ones can still be read";
             step.but(Finding::Bad, meaning, next)
         }
         FREE_NEEDED_BYTES..FREE_WANTED_BYTES => {
-            let meaning = "sending and receiving stop when the disk is full; no data is lost";
+            let meaning = "new messages wait when the disk is full; no data is lost";
             step.but(Finding::Warning, meaning, next)
         }
         _ => step,
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_without_room_for_a_start_is_bad_and_one_with_little_is_warned_of() {
+    fn a_disk_without_room_for_a_message_is_bad_and_one_with_little_is_warned_of() {
         let finding = |free| room(String::new(), free).finding;
         assert_eq!(finding(0), Finding::Bad);
         assert_eq!(finding(FREE_NEEDED_BYTES - 1), Finding::Bad);

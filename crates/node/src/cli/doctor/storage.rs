@@ -3,7 +3,7 @@
 use overlane_node::home::{Home, StoreName};
 
 use super::{Finding, Step};
-use crate::cli::output::Output;
+use crate::cli::output::{Failure, Output};
 use crate::cli::store::verify;
 
 /// Warns of a home that lives in memory.
@@ -34,6 +34,16 @@ pub(super) fn volatile(home: &Home) -> Option<Step> {
 #[cfg(not(target_os = "linux"))]
 pub(super) fn volatile(_: &Home) -> Option<Step> {
     None
+}
+
+/// One step for each store of a running node whose directory was deleted.
+pub(super) fn deleted(home: &Home, output: &Output) -> Vec<Step> {
+    let check = |store: &StoreName| {
+        let failure = Failure::from(home.check_present(*store).err()?);
+        let (tried, meaning) = ("check that the store exists", "its data is lost");
+        Some(Step::failed(store.name(), tried, &failure, meaning, output))
+    };
+    StoreName::ALL.iter().filter_map(check).collect()
 }
 
 /// One step for each database that fails a full check.

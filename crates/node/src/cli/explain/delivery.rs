@@ -57,9 +57,9 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "delivery/outbox_full",
-        "The outbox, or this destination's share of it, is full. Nothing was sent, so a retry is \
-         safe.",
-        "wait for deliveries, cancel messages (`{overlane} outbox list`), or raise \
+        "The outbox, this destination's share of it, or its disk is full. Nothing was sent, so a \
+         retry is safe.",
+        "wait for deliveries, cancel messages (`{overlane} outbox list`), free disk space, or raise \
          `outbox.max_bytes` and restart the node",
     ),
     entry(
@@ -77,10 +77,10 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "delivery/receiver_full",
-        "This sender's share of the destination's receive queue is full. The message stays in the \
-         outbox.",
-        "do not resend; delivery resumes when the destination consumes messages (`overlane recv`) \
-         or raises `queue.max_bytes`",
+        "This sender's share of the destination's receive queue is full, or the destination's disk \
+         is. The message stays in the outbox; a single transaction is refused before admission.",
+        "do not resend; delivery resumes when the destination consumes messages (`overlane recv`), \
+         frees disk space or raises `queue.max_bytes`",
     ),
     entry(
         "delivery/retransmitting",

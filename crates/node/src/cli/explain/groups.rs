@@ -226,7 +226,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "log/slot_full",
-        "The data stored for one connection has reached its quota.",
+        "The data stored for one connection has reached its quota, or the holder is short of disk \
+         space.",
         "wait until recipients collect their mail or it expires",
     ),
     entry(

@@ -210,7 +210,9 @@ impl<'a> Migration<'a> {
             .set_state(State::Importing, &self.new_ticket()?)?;
         let source = |store| match store {
             StoreName::Replay => Ok(Box::new(Records(home.open_store(kind)?)) as _),
-            _ => self.embedded(store),
+            _ => home
+                .check_present(store)
+                .and_then(|()| self.embedded(store)),
         };
         let stores = copy(source, |store| self.remote(store), progress)?;
         let documents = self.lease.documents();
