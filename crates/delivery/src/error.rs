@@ -108,6 +108,16 @@ pub enum DeliveryError {
         /// Its final state.
         state: SendState,
     },
+    /// The outbox has no body to send again.
+    #[error(
+        "message {id} cannot be retried: it is {state}, and the outbox keeps only the bodies of expired and unconfirmed messages, for 7 days and while it has room"
+    )]
+    NotRetryable {
+        /// The message.
+        id: MessageId,
+        /// Its state.
+        state: SendState,
+    },
     /// Messages in this namespace go to SQL, and no other consumer may take them.
     #[error(
         "messages in the namespace {namespace:?} go to SQL: receive them with overlane.receive() in the database"
@@ -146,6 +156,7 @@ impl Coded for DeliveryError {
             Self::BadId { .. } => "delivery/bad_id",
             Self::Unknown(_) => "delivery/unknown_message",
             Self::NotPending { .. } => "delivery/not_pending",
+            Self::NotRetryable { .. } => "delivery/not_retryable",
             Self::RoutedToSql { .. } => "delivery/routed_to_sql",
             Self::Closed => "node/closed",
         }

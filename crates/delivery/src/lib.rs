@@ -9,6 +9,7 @@
 //! *offsets*. The destination commits bodies together with the next offset that it expects, so a
 //! message enters its queue once and in order, however many transactions carried it.
 
+mod clock;
 mod codec;
 mod error;
 mod id;
@@ -36,5 +37,5 @@ pub use overlane_core::store::queue::{Changes, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};
 pub use queue::Allowance;
 pub use repair::{QueueLosses, repair};
-pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Until};
+pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Tally, Until};
 pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats};

@@ -16,7 +16,7 @@ pub const TTL_DEFAULT_MS: u64 = 7 * DAY_MS;
 pub const TTL_MAX_MS: u64 = 30 * DAY_MS;
 
 /// How long idempotency keys and final states are remembered, at least. A key is also kept while
-/// its message is pending.
+/// its message is pending. An expired body is kept this long if there is room.
 pub const REMEMBERED_MS: u64 = 7 * DAY_MS;
 
 /// The longest idempotency key.
@@ -65,7 +65,7 @@ const _: () = assert!(PART_BYTES + ENVELOPE_BYTES <= MAIL_BUNDLE_BYTES);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueLimits {
-    /// Budget of the outbox. One destination may use fifteen sixteenths of it.
+    /// Budget of the outbox. Its last sixteenth is a reserve that offline destinations cannot use up.
     pub outbox_bytes: u64,
     /// Budget of the receive queue. A sender may hold as much as it leaves free for the others.
     pub queue_bytes: u64,

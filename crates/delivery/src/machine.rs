@@ -8,8 +8,9 @@ use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
 use overlane_core::store::StoreError;
 use overlane_core::{Did, TransactionDigest};
 
+use crate::clock::Clock;
 use crate::codec::Field;
-use crate::outbox::Outbox;
+use crate::outbox::{Operation, Outbox};
 use crate::queue::ReceiveQueue;
 use crate::rows::{Rows, Stored, Table};
 use crate::wire::{Ack, Bundle, Flow, Frame, Position, Probe};
@@ -18,8 +19,8 @@ use crate::{
     QueueStore, Request, RequestId, Response, Route,
 };
 
-/// The version of the rows, whichever store holds them.
-const ROWS_VERSION: u64 = 1;
+/// The version of the rows, whichever store holds them. Version 2 only adds to version 1.
+const ROWS_VERSION: u64 = 2;
 
 /// Input that shares one commit, at most.
 const ROUND_MAX_BYTES: usize = 4 << 20;
@@ -30,7 +31,7 @@ const INPUT_BYTES: usize = 512;
 /// Timers that fire in one round, at most.
 const ROUND_TIMERS_MAX: usize = 64;
 
-/// Timers follow the wall clock, which can jump, so it is read at least this often.
+/// The monotonic clock stands still during a suspend, so timers are looked at at least this often.
 const TIMER_CHECK_MS: u64 = 60_000;
 
 /// The store is compacted after this long without a commit, once it has shrunk to half of its peak
@@ -59,10 +60,15 @@ pub(crate) struct Context {
     pub(crate) rows: Rows,
     pub(crate) own: Did,
     pub(crate) now: Now,
+    pub(crate) clock: Clock,
+    /// The nodes that have a link to this one.
+    pub(crate) linked: BTreeSet<Did>,
     pub(crate) limits: QueueLimits,
     pub(crate) counters: QueueCounters,
     /// Bytes charged to the outbox's budget.
     pub(crate) outbox_bytes: u64,
+    /// Bytes of expired messages that are kept for a retry.
+    pub(crate) expired_bytes: u64,
     /// Whether consumers read large bodies with [`Queues::read_part`].
     pub(crate) reads_parts: bool,
     random: blake3::OutputReader,
@@ -88,6 +94,10 @@ impl Context {
 
     pub(crate) fn respond(&mut self, id: RequestId, response: Response) {
         self.staged.push(Output::Response(id, Ok(response)));
+    }
+
+    pub(crate) fn refuse(&mut self, id: RequestId, error: DeliveryError) {
+        self.staged.push(Output::Response(id, Err(error)));
     }
 
     pub(crate) fn random(&mut self) -> u64 {
@@ -171,7 +181,7 @@ impl Queues {
     ) -> Result<Self, StoreError> {
         let mut rows = Rows::new(store);
         match rows.get(&Table::Version.key(&[]))? {
-            None => rows.lazily(|rows| rows.put(Table::Version.key(&[]), &ROWS_VERSION)),
+            None | Some(1) => rows.lazily(|rows| rows.put(Table::Version.key(&[]), &ROWS_VERSION)),
             Some(ROWS_VERSION) => {}
             Some(version) => {
                 let cause =
@@ -186,10 +196,14 @@ impl Queues {
         if restored {
             rows.delete(Table::Restored.key(&[]));
         }
+        let heads = rows.all(Table::Outgoing)?;
         let mut cx = Context {
+            clock: crate::outbox::open_clock(&mut rows, &heads, now)?,
+            expired_bytes: rows.get(&Table::ExpiredBytes.key(&[]))?.unwrap_or_default(),
             rows,
             own,
             now,
+            linked: BTreeSet::new(),
             limits,
             counters: QueueCounters::default(),
             outbox_bytes: 0,
@@ -200,11 +214,12 @@ impl Queues {
         };
         // Tokens are also probe nonces, which must differ from those of an earlier process.
         cx.last_token = cx.random() >> 32;
-        let outbox = Outbox::open(&mut cx, restored)?;
+        let outbox = Outbox::open(&mut cx, heads, restored)?;
         let queue = ReceiveQueue::open(&mut cx, restored)?;
+        cx.clock.save_with_commit(&mut cx.rows);
         cx.rows.commit()?;
         Ok(Self {
-            peak_bytes: cx.outbox_bytes + queue.bytes(),
+            peak_bytes: cx.outbox_bytes + cx.expired_bytes + queue.bytes(),
             cx,
             outbox,
             queue,
@@ -277,10 +292,51 @@ impl Queues {
         self.round_bytes >= ROUND_MAX_BYTES
     }
 
+    /// Counts time during which the machine was suspended and its monotonic clock stood still.
+    /// Otherwise that time looks like a step of the wall clock, which expires nothing.
+    pub fn count_suspend(&mut self, ms: u64) {
+        self.cx.clock.pass(ms);
+    }
+
+    fn set_time(&mut self, now: Now) {
+        self.cx.now = now;
+        if let Some(step) = self.cx.clock.tick(now) {
+            self.outbox.handle_step(step);
+            self.save_clock();
+        }
+    }
+
+    /// A link or a live transaction shows that another node's clock agrees with this one.
+    fn confirm_clock(&mut self) {
+        if self.cx.clock.confirm() {
+            self.outbox.wake();
+            self.save_clock();
+        } else if self.cx.clock.is_stale() {
+            self.save_clock();
+        }
+    }
+
+    fn save_clock(&mut self) {
+        if self.failure.is_none() && self.cx.rows.room() > 0 {
+            self.cx.clock.save(&mut self.cx.rows);
+        }
+    }
+
     /// Takes a report from the transport.
     pub fn handle(&mut self, input: Input, now: Now) {
-        self.cx.now = now;
+        self.set_time(now);
         self.round_bytes += INPUT_BYTES;
+        match &input {
+            // A link that is reported again after a step proves nothing about the new time.
+            Input::Linked(peer) if !self.cx.linked.contains(peer) => {
+                self.confirm_clock();
+                self.queue.mailed_acks.hurry();
+            }
+            Input::Arrival(it) if it.source.mail.is_none() && self.cx.clock.is_unsettled() => {
+                self.confirm_clock();
+            }
+            _ => {}
+        }
         let handled = match input {
             Input::Arrival(arrival) => self.handle_arrival(*arrival),
             Input::Refused(arrival) => {
@@ -293,8 +349,9 @@ impl Queues {
                 Ok(())
             }
             _ if self.failure.is_some() => Ok(()),
-            Input::Result(_, token, outcome) if self.queue.awaits(token) => {
-                self.queue.handle_result(&self.cx, token, &outcome);
+            Input::Result(_, token, outcome) if self.queue.mailed_acks.awaits(token) => {
+                let acks = &mut self.queue.mailed_acks;
+                acks.handle_result(&mut self.cx, token, &outcome);
                 Ok(())
             }
             input => self.outbox.handle(&mut self.cx, &input),
@@ -351,7 +408,7 @@ impl Queues {
 
     /// Takes a request. `id` must differ from those of all unanswered requests.
     pub fn request(&mut self, id: RequestId, request: Request, now: Now) {
-        self.cx.now = now;
+        self.set_time(now);
         self.round_bytes += INPUT_BYTES;
         if let Some(failure) = self.failure.clone() {
             let response = match request {
@@ -393,6 +450,19 @@ impl Queues {
             }
             Request::Status(message, until) => outbox.status(cx, id, message, until)?.map(one),
             Request::Cancel(message) => Some(one(outbox.cancel(cx, message)?)),
+            Request::CancelAll(to) => {
+                outbox.begin_bulk(id, to, Operation::Cancel);
+                None
+            }
+            Request::Retry(message) => Some(one(outbox.retry(cx, message)?)),
+            Request::RetryAll { to, unconfirmed } => {
+                outbox.begin_bulk(id, to, Operation::Retry(unconfirmed));
+                None
+            }
+            Request::MailAcks => {
+                queue.mailed_acks.finish(id);
+                None
+            }
             Request::ListOutbox {
                 to,
                 failed,
@@ -458,6 +528,7 @@ impl Queues {
         stats.queue.oldest_age_ms = oldest_age_ms;
         let (room, queue) = (self.cx.rows.room(), stats.queue);
         stats.disk_full = room < crate::BUNDLE_BYTES as u64
+            || self.outbox.lacks_disk(&mut self.cx)
             || !stats.blocked_senders.is_empty()
                 && room < queue.budget_bytes.saturating_sub(queue.bytes);
         Ok(stats)
@@ -476,7 +547,7 @@ impl Queues {
 
     /// Runs due timers, commits pending writes, then releases the outputs that depend on them.
     pub fn flush(&mut self, now: Now) {
-        self.cx.now = now;
+        self.set_time(now);
         self.round_bytes = 0;
         if self.failure.is_none()
             && let Err(error) = self.commit()
@@ -495,6 +566,10 @@ impl Queues {
 
     /// Commits what the last [`flush`](Self::flush) left for later. Call it before a shutdown.
     pub fn close(&mut self) {
+        if self.cx.clock.is_stale() {
+            self.save_clock();
+        }
+        self.cx.clock.save_with_commit(&mut self.cx.rows);
         if self.failure.is_none()
             && let Err(error) = self.cx.rows.commit()
         {
@@ -503,8 +578,13 @@ impl Queues {
     }
 
     fn commit(&mut self) -> Stored {
+        // Otherwise a crash would turn a long idle run into downtime.
+        if self.cx.clock.is_stale() && self.cx.rows.next_timer_in_ms(&self.cx.clock).is_some() {
+            self.save_clock();
+            self.commit_at_ms = Some(0);
+        }
         for _ in 0..ROUND_TIMERS_MAX {
-            let Some(keys) = self.cx.rows.pop_timer(self.cx.now.wall_ms)? else {
+            let Some(keys) = self.cx.rows.pop_timer(&self.cx.clock)? else {
                 break;
             };
             self.outbox.expire(&mut self.cx, keys)?;
@@ -528,6 +608,7 @@ impl Queues {
             return Ok(());
         }
         self.commit_at_ms = None;
+        self.cx.clock.save_with_commit(&mut self.cx.rows);
         if self.cx.rows.commit()? {
             self.committed_ms = now_ms;
         } else if self.compact_at_ms().is_some_and(|at_ms| at_ms <= now_ms) {
@@ -538,7 +619,7 @@ impl Queues {
     }
 
     fn bytes(&self) -> u64 {
-        self.cx.outbox_bytes + self.queue.bytes()
+        self.cx.outbox_bytes + self.cx.expired_bytes + self.queue.bytes()
     }
 
     fn compact_at_ms(&self) -> Option<u64> {
@@ -585,13 +666,11 @@ impl Queues {
     /// When [`flush`](Self::flush) is next due, on the monotonic clock.
     pub fn poll_timeout(&self) -> Option<u64> {
         let cx = &self.cx;
-        let timer = cx
-            .rows
-            .next_timer_ms
-            .map(|at_ms| cx.after(at_ms.saturating_sub(cx.now.wall_ms).min(TIMER_CHECK_MS)));
+        let timer = cx.rows.next_timer_in_ms(&cx.clock);
+        let timer = timer.map(|in_ms| cx.after(in_ms.min(TIMER_CHECK_MS)));
         let due = [
             timer,
-            self.outbox.due_ms(),
+            self.outbox.due_ms(cx),
             self.queue.due_ms(),
             self.commit_at_ms.or(self.compact_at_ms()),
         ];

@@ -27,7 +27,8 @@ pub struct NewMessage {
     pub namespace: String,
     /// The name to save the body under: one path component of at most 255 bytes.
     pub file_name: Option<String>,
-    /// The idempotency key. Keys are scoped to the destination.
+    /// The idempotency key. Keys are scoped to the destination. A repeat returns the first message,
+    /// unless that [never arrives](SendState::never_arrives): then it is sent.
     pub key: Option<String>,
     /// How long the message is retransmitted.
     pub ttl_ms: u64,
@@ -72,6 +73,8 @@ numbered! {
         /// The stored form of a refusal, which is reported as `Rejected`.
         #[doc(hidden)]
         Refused = 8,
+        /// It may or may not have arrived: a restore or a repair has lost what would tell.
+        Unconfirmed = 9,
     }
 }
 
@@ -79,6 +82,14 @@ impl SendState {
     /// Whether the outbox is done with the message.
     pub const fn is_final(self) -> bool {
         !matches!(self, Self::Queued | Self::Held)
+    }
+
+    /// Whether the message has not arrived and never will.
+    pub const fn never_arrives(self) -> bool {
+        matches!(
+            self,
+            Self::Cancelled | Self::Expired | Self::Rejected | Self::Refused
+        )
     }
 
     /// The state's name in JSON and on the command line.
@@ -92,6 +103,7 @@ impl SendState {
             Self::Rejected | Self::Refused => "rejected",
             Self::CancelledUnconfirmed => "cancelled_unconfirmed",
             Self::ExpiredUnconfirmed => "expired_unconfirmed",
+            Self::Unconfirmed => "unconfirmed",
         }
     }
 }
@@ -144,6 +156,8 @@ pub struct SendStatus {
     pub carrier: Option<Carrier>,
     /// Details of a pending message, in answers to queries.
     pub info: Option<MessageInfo>,
+    /// The new message that this one was sent again as, in answers to queries.
+    pub retried_as: Option<MessageId>,
 }
 
 /// Details of a pending message.

@@ -36,7 +36,7 @@ impl QueueLosses {
         )];
         if self.outgoing != Some(0) {
             notes.push(
-                "A lost outgoing message is reported as expired or unknown, never as delivered."
+                "A lost outgoing message is reported as unconfirmed or unknown, never as delivered."
                     .to_owned(),
             );
         }

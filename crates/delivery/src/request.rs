@@ -47,6 +47,18 @@ pub enum Request {
     Status(MessageId, Until),
     /// Stop retransmitting a message. Answered with `Statuses`.
     Cancel(MessageId),
+    /// Cancel every pending message to a destination. Answered with `Tally`.
+    CancelAll(Did),
+    /// Send the body of an expired or unconfirmed message as a new message. Answered with
+    /// `Statuses`, which has the new one.
+    Retry(MessageId),
+    /// Retry a destination's expired messages, in their order. Answered with `Tally`.
+    RetryAll {
+        /// The destination.
+        to: Did,
+        /// Also retry messages that may have arrived, and so may arrive twice.
+        unconfirmed: bool,
+    },
     /// List sent messages by id. Answered with `Statuses`.
     ListOutbox {
         /// Only those to this destination.
@@ -91,6 +103,19 @@ pub enum Request {
     Abandon(RequestId),
     /// Answered with `Stats`.
     Stats,
+    /// Mail the acknowledgements that are owed to offline senders, before a shutdown. Answered with
+    /// `Done` once holders have them or have refused them.
+    MailAcks,
+}
+
+/// The messages that a request for a whole destination found.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tally {
+    /// Messages that it cancelled or retried.
+    pub messages: u64,
+    /// Messages that may have arrived. A retry leaves them out unless it is asked not to.
+    pub unconfirmed: u64,
 }
 
 /// The answer to a [`Request`].
@@ -105,6 +130,8 @@ pub enum Response {
     Ids(Vec<MessageId>),
     /// Depths and counters.
     Stats(Box<QueueStats>),
+    /// Counts of messages.
+    Tally(Tally),
     /// No data.
     Done,
 }

@@ -1,8 +1,11 @@
 //! Typed access to the store, with the changes of the next commit laid over it.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use overlane_core::store::StoreError;
 
+use crate::clock::{Clock, era_of, start_of};
 use crate::codec::Field;
 use crate::id::ConversationId;
 use crate::{Changes, QueueStore, Row};
@@ -32,6 +35,13 @@ pub(crate) enum Table {
     Key = 16,
     Receiptable = 17,
     Mail = 18,
+    Clock = 19,
+    Expired = 20,
+    ExpiredBytes = 21,
+    Retried = 22,
+    Stranger = 23,
+    Owed = 24,
+    Refused = 25,
 }
 
 impl Table {
@@ -76,8 +86,10 @@ pub(crate) struct Rows {
     changed_bytes: u64,
     /// The store's room, once this round has asked for it.
     room: Option<u64>,
-    /// No timer is due before this Unix time.
-    pub(crate) next_timer_ms: Option<u64>,
+    /// Room that incomplete incoming messages still need.
+    promised: BTreeMap<ConversationId, u64>,
+    /// For each era with timers, a stamp before which none is due.
+    timers: BTreeMap<u64, u64>,
 }
 
 impl Rows {
@@ -88,7 +100,8 @@ impl Rows {
             urgent: false,
             changed_bytes: 0,
             room: None,
-            next_timer_ms: Some(0),
+            promised: BTreeMap::new(),
+            timers: BTreeMap::new(),
         }
     }
 
@@ -144,6 +157,12 @@ impl Rows {
         Ok(values)
     }
 
+    /// The least key of a table.
+    pub(crate) fn first_key(&mut self, table: Table) -> Stored<Option<Vec<u8>>> {
+        let row = self.first_row(&table.key(&[]), &table.key(&[u8::MAX; 32]))?;
+        Ok(row.map(|(key, _)| key))
+    }
+
     /// Every key of a table.
     pub(crate) fn keys(&mut self, table: Table) -> Stored<Vec<Vec<u8>>> {
         let (mut from, end) = (table.key(&[]), table.key(&[u8::MAX; 32]));
@@ -162,8 +181,22 @@ impl Rows {
         self.changes.insert(key, Some(value));
     }
 
-    /// How many more bytes the disk has room for.
+    /// How many more bytes of new messages the disk has room for.
     pub(crate) fn room(&mut self) -> u64 {
+        let promised = self.promised.values().sum();
+        self.room_with_promised().saturating_sub(promised)
+    }
+
+    /// Sets room aside for the rest of a conversation's incomplete message.
+    pub(crate) fn promise(&mut self, id: ConversationId, bytes: u64) {
+        match bytes {
+            0 => self.promised.remove(&id),
+            bytes => self.promised.insert(id, bytes),
+        };
+    }
+
+    /// Like [`room`](Self::room), with what is set aside.
+    pub(crate) fn room_with_promised(&mut self) -> u64 {
         let store = &mut self.store;
         let room = self
             .room
@@ -183,44 +216,64 @@ impl Rows {
         self.urgent = urgent;
     }
 
-    /// Schedules the expiry of these rows. The first key names the timer.
-    pub(crate) fn expire_at(&mut self, wall_ms: u64, keys: Vec<Bytes>) {
+    /// Schedules the expiry of these rows at a stamp. The first key names the timer.
+    pub(crate) fn expire_at(&mut self, stamp: u64, keys: Vec<Bytes>) {
         if let Some(first) = keys.first() {
-            self.put(timer_key(wall_ms, first), &keys);
-            self.next_timer_ms = Some(self.next_timer_ms.map_or(wall_ms, |it| it.min(wall_ms)));
+            self.put(timer_key(stamp, first), &keys);
+            let next = self.timers.entry(era_of(stamp)).or_insert(stamp);
+            *next = stamp.min(*next);
         }
     }
 
-    pub(crate) fn put_until(&mut self, key: Vec<u8>, value: &impl Field, wall_ms: u64) {
-        self.expire_at(wall_ms, vec![key.clone().into()]);
+    pub(crate) fn put_until(&mut self, key: Vec<u8>, value: &impl Field, stamp: u64) {
+        self.expire_at(stamp, vec![key.clone().into()]);
         self.put(key, value);
     }
 
     /// Deletes a row of [`put_until`](Self::put_until) with its timer.
-    pub(crate) fn delete_early(&mut self, key: Vec<u8>, wall_ms: u64) {
-        self.delete(timer_key(wall_ms, &key));
+    pub(crate) fn delete_early(&mut self, key: Vec<u8>, stamp: u64) {
+        self.delete(timer_key(stamp, &key));
         self.delete(key);
     }
 
-    /// Removes the earliest timer if it is due, and returns the keys of its rows.
-    pub(crate) fn pop_timer(&mut self, wall_ms: u64) -> Stored<Option<Vec<Bytes>>> {
-        let Some(from_ms) = self.next_timer_ms.filter(|&due_ms| due_ms <= wall_ms) else {
-            return Ok(None);
-        };
-        let row = self.first(
-            &Table::Timer.number(from_ms),
-            &Table::Timer.number(u64::MAX),
-        )?;
-        let due = row
-            .as_ref()
-            .and_then(|(key, _)| key.get(1..)?.first_chunk().copied());
-        self.next_timer_ms = due.map(u64::from_be_bytes);
-        Ok(row
-            .filter(|_| self.next_timer_ms <= Some(wall_ms))
-            .map(|(key, keys)| {
+    /// The first timer at or after a stamp: its own stamp, and its row.
+    fn first_timer(&mut self, from: u64) -> Stored<Option<(u64, Row)>> {
+        let row = self.first_row(&Table::Timer.number(from), &Table::Timer.number(u64::MAX))?;
+        Ok(row.and_then(|row| Some((u64::from_be_bytes(*row.0.get(1..)?.first_chunk()?), row))))
+    }
+
+    /// Reads the first timer of each era, and returns their stamps by era.
+    pub(crate) fn find_timers(&mut self) -> Stored<BTreeMap<u64, u64>> {
+        let mut from = 0;
+        while from < u64::MAX
+            && let Some((stamp, _)) = self.first_timer(from)?
+        {
+            self.timers.insert(era_of(stamp), stamp);
+            from = start_of(era_of(stamp) + 1);
+        }
+        Ok(self.timers.clone())
+    }
+
+    /// No timer is due within this time.
+    pub(crate) fn next_timer_in_ms(&self, clock: &Clock) -> Option<u64> {
+        self.timers.values().map(|it| clock.until_ms(*it)).min()
+    }
+
+    /// Removes a timer that is due, and returns the keys of its rows.
+    pub(crate) fn pop_timer(&mut self, clock: &Clock) -> Stored<Option<Vec<Bytes>>> {
+        while let Some(&from) = self.timers.values().find(|it| clock.until_ms(**it) == 0) {
+            let timer = self.first_timer(from)?;
+            let Some((stamp, (key, keys))) = timer.filter(|it| era_of(it.0) == era_of(from)) else {
+                self.timers.remove(&era_of(from));
+                continue;
+            };
+            self.timers.insert(era_of(stamp), stamp);
+            if clock.until_ms(stamp) == 0 {
                 self.delete(key);
-                keys
-            }))
+                return Field::from_bytes(&keys.into()).map(Some).map_err(corrupt);
+            }
+        }
+        Ok(None)
     }
 
     /// Whether [`commit`](Self::commit) would write.
@@ -248,6 +301,6 @@ impl Rows {
     }
 }
 
-fn timer_key(wall_ms: u64, first: &[u8]) -> Vec<u8> {
-    [&Table::Timer.number(wall_ms), first].concat()
+fn timer_key(stamp: u64, first: &[u8]) -> Vec<u8> {
+    [&Table::Timer.number(stamp), first].concat()
 }

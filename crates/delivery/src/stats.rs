@@ -65,6 +65,9 @@ pub struct QueueCounters {
 pub struct QueueStats {
     /// The outbox.
     pub outbox: Depth,
+    /// Bytes of expired and unconfirmed messages that can be retried. They are evicted when pending
+    /// messages need the room.
+    pub expired_bytes: u64,
     /// Destinations with pending messages, oldest first.
     pub destinations: Vec<DestinationStats>,
     /// The receive queue, leased and parked messages included.

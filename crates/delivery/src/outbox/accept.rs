@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use overlane_core::Did;
 
-use super::Outbox;
+use super::{Outbox, expired};
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::Table;
@@ -13,9 +13,6 @@ use crate::{
     BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES, MessageId, NewMessage, REMEMBERED_MS, SendState,
     SendStatus, TTL_MAX_MS,
 };
-
-/// One destination leaves this fraction of the budget to the others.
-const RESERVED_FRACTION: u64 = 16;
 
 record! {
     /// What an idempotency key stands for.
@@ -28,6 +25,8 @@ record! {
 enum Plan {
     /// A new message, with the row and the hash of its key.
     New(Option<(Vec<u8>, [u8; 32])>),
+    /// It repeats this message, which never arrives.
+    Replace(MessageId),
     /// It repeats an earlier request.
     Repeat(Box<SendStatus>),
     /// It repeats the message at this index of the same request.
@@ -78,37 +77,24 @@ impl Outbox {
             return Err(DeliveryError::ToItself);
         }
         let plans = self.plan(cx, to, &messages)?;
-        let new = messages
-            .iter()
-            .zip(&plans)
-            .filter(|(_, plan)| matches!(plan, Plan::New(_)));
-        let needed_bytes: u64 = new
-            .map(|(it, _)| message_cost(label(it).len(), it.body.len()))
-            .sum();
-        let own: u64 = self.to(to).map(|it| it.progress().bytes).sum();
-        let (used_bytes, budget_bytes) = (cx.outbox_bytes, cx.limits.outbox_bytes);
-        let over_share =
-            own > 0 && own + needed_bytes > budget_bytes - budget_bytes / RESERVED_FRACTION;
-        if needed_bytes > 0 && (over_share || used_bytes + needed_bytes > budget_bytes) {
-            return Err(DeliveryError::OutboxFull {
-                used_bytes,
-                needed_bytes,
-                budget_bytes,
-            });
-        }
-        let room_bytes = cx.rows.room().saturating_sub(own / RESERVED_FRACTION);
-        if needed_bytes > room_bytes {
-            return Err(DeliveryError::DiskFull {
-                room_bytes,
-                needed_bytes,
-            });
-        }
+        let planned = messages.iter().zip(&plans);
+        let new = planned.filter(|(_, plan)| matches!(plan, Plan::New(_) | Plan::Replace(_)));
+        let costs = new.map(|(it, _)| message_cost(label(it).len(), it.body.len()));
+        self.check_room(cx, to, costs.clone().count(), costs.sum())?;
         let conversation = self.current(cx, to, capable)?;
         let (mut statuses, mut keys) = (Vec::<SendStatus>::with_capacity(plans.len()), Vec::new());
+        let mut replaced = Vec::new();
         for (message, plan) in messages.into_iter().zip(plans) {
             let earlier = match plan {
                 Plan::Repeat(status) => Some(*status),
                 Plan::Twin(index) => statuses.get(index).cloned(),
+                Plan::Replace(old) => {
+                    let offset = conversation.append(cx, message);
+                    let status = conversation.status(offset, SendState::Queued);
+                    replaced.push((old, status.id));
+                    statuses.push(status);
+                    None
+                }
                 Plan::New(key) => {
                     let offset = conversation.append(cx, message);
                     let status = conversation.status(offset, SendState::Queued);
@@ -131,10 +117,23 @@ impl Outbox {
                 ..status
             }));
         }
-        cx.rows
-            .expire_at(cx.now.wall_ms.saturating_add(REMEMBERED_MS), keys);
+        cx.rows.expire_at(cx.clock.after(REMEMBERED_MS), keys);
+        expired::note_retries(cx, replaced.into_iter());
         conversation.tx.hurry();
         Ok(statuses)
+    }
+
+    /// The status of a message that a request repeats.
+    pub(super) fn repeated(
+        &mut self,
+        cx: &mut Context,
+        id: MessageId,
+    ) -> Result<SendStatus, DeliveryError> {
+        let (conversation, state) = self.find(cx, id)?;
+        Ok(SendStatus {
+            duplicate: true,
+            ..conversation.with_carrier(cx, id.offset, state)?
+        })
     }
 
     fn plan(
@@ -159,11 +158,15 @@ impl Outbox {
                 return Err(DeliveryError::KeyReused { key: key.clone() });
             }
             Ok(match stored {
+                _ if first < index => Plan::Twin(first),
                 Some(Keyed { id, .. }) => {
-                    let (conversation, state) = self.find(cx, id)?;
-                    Plan::Repeat(Box::new(conversation.with_carrier(cx, id.offset, state)?))
+                    let latest = expired::latest(cx, id)?;
+                    let status = self.repeated(cx, latest)?;
+                    match status.state.never_arrives() {
+                        true => Plan::Replace(status.id),
+                        false => Plan::Repeat(Box::new(status)),
+                    }
                 }
-                None if first < index => Plan::Twin(first),
                 None => Plan::New(Some((row, hash))),
             })
         };

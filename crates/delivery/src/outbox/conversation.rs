@@ -8,7 +8,9 @@ use std::ops::Range;
 
 use overlane_core::{Did, TransactionDigest};
 
-use super::transmit::Transmitter;
+use super::expired;
+use super::singles::Stranger;
+use super::transmit::{NO_ANSWER, OFFLINE, Transmitter};
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::Context;
@@ -30,6 +32,11 @@ record! {
 }
 
 impl Deposit {
+    pub(super) fn covers(&self, offset: u64) -> bool {
+        (self.first..self.end).contains(&offset)
+    }
+
+    /// When the last holder drops it, in Unix milliseconds.
     pub(super) fn until_ms(&self) -> u64 {
         self.holds
             .iter()
@@ -41,7 +48,7 @@ impl Deposit {
 
 record! {
     /// The durable state of a conversation.
-    pub(super) struct Head {
+    pub(crate) struct Head {
         pub(super) to: Did,
         pub(super) epoch: u64,
         /// Orders the conversations to one destination.
@@ -67,8 +74,8 @@ record! {
         pub(super) ended_to: u64,
         pub(super) messages: u64,
         pub(super) bytes: u64,
-        /// When the oldest pending message was accepted, or else when the last one ended.
-        pub(super) since_ms: u64,
+        /// The stamp of the oldest pending message, or else of the end of the last one.
+        pub(super) since: u64,
         /// Whether the destination has shown, signed, that it deduplicates by offset.
         pub(super) capable: bool,
         /// Whether the destination acknowledged offsets that were never sent.
@@ -78,10 +85,10 @@ record! {
 }
 
 record! {
-    /// Consecutive records that were accepted together.
+    /// Consecutive records that were accepted together. Its times are stamps.
     pub(super) struct Page {
-        pub(super) accepted_ms: u64,
-        pub(super) expires_ms: u64,
+        pub(super) accepted: u64,
+        pub(super) expires: u64,
         pub(super) alone: bool,
         pub(super) records: Vec<Record>,
     }
@@ -101,6 +108,11 @@ pub(super) struct Conversation {
     /// Whether `head` must be written.
     pub(super) changed: bool,
     pub(super) tx: Transmitter,
+    pub(super) stranger: Stranger,
+    /// Whether the destination has a link to this node.
+    pub(super) linked: bool,
+    /// Whether its oldest message has expired if the wall clock is right.
+    pub(super) in_doubt: bool,
     /// The page that this round is filling, and its size.
     tail: Option<(Page, usize)>,
     /// Queries that wait, by their message's offset.
@@ -116,6 +128,9 @@ impl Conversation {
             tx: Transmitter::resuming(&head.progress),
             head,
             changed: false,
+            stranger: Stranger::default(),
+            linked: false,
+            in_doubt: false,
             tail: None,
             waiters: BTreeMap::new(),
             answered: Vec::new(),
@@ -148,12 +163,12 @@ impl Conversation {
 
     /// Appends a message and returns its offset. It is readable after [`seal`](Self::seal).
     pub(super) fn append(&mut self, cx: &mut Context, message: NewMessage) -> u64 {
-        let (accepted_ms, alone) = (cx.now.wall_ms, message.alone);
-        let expires_ms = accepted_ms.saturating_add(message.ttl_ms);
+        let (accepted, alone) = (cx.clock.now(), message.alone);
+        let expires = cx.clock.after(message.ttl_ms);
         if self.progress().messages == 0 {
             // It may have emptied in this round, and an empty conversation receives no results.
-            self.tx = Transmitter::resuming(self.progress());
-            self.head.progress.since_ms = accepted_ms;
+            self.tx.reset(&self.head.progress);
+            self.head.progress.since = accepted;
         }
         let progress = self.progress_mut();
         progress.messages += 1;
@@ -161,7 +176,7 @@ impl Conversation {
         for record in Record::split(offset, label(&message), message.body) {
             let joins = self.tail.as_ref().is_some_and(|(page, bytes)| {
                 let shares = record.part > 0 || !(alone || page.alone);
-                shares && page.expires_ms == expires_ms && bytes + record.cost() <= BUNDLE_BYTES
+                shares && page.expires == expires && bytes + record.cost() <= BUNDLE_BYTES
             });
             if !joins {
                 self.seal(cx);
@@ -170,8 +185,8 @@ impl Conversation {
             self.head.progress.bytes += record.cost() as u64;
             cx.outbox_bytes += record.cost() as u64;
             let empty = Page {
-                accepted_ms,
-                expires_ms,
+                accepted,
+                expires,
                 alone,
                 records: Vec::new(),
             };
@@ -194,7 +209,7 @@ impl Conversation {
             cx.rows.put_until(
                 Table::OutboxPage.at(&self.id, last.offset),
                 page,
-                page.expires_ms,
+                page.expires,
             );
         }
     }
@@ -236,7 +251,7 @@ impl Conversation {
             let stays = later.first().map(|record| record.offset);
             if !ended.is_empty() {
                 cx.rows
-                    .delete_early(Table::OutboxPage.at(&self.id, last), page.expires_ms);
+                    .delete_early(Table::OutboxPage.at(&self.id, last), page.expires);
                 self.write_page(cx, &page);
                 self.write_page(
                     cx,
@@ -246,25 +261,30 @@ impl Conversation {
                     },
                 );
                 self.record_end(cx, &ended, page.alone, state, oldest)?;
+                let ended = Page {
+                    records: ended,
+                    ..page
+                };
+                expired::keep(cx, self.id, state, ended);
             }
             if let Some(offset) = stays {
                 if oldest {
-                    self.raise_low(offset, page.accepted_ms);
+                    self.raise_low(offset, page.accepted);
                 }
                 return Ok(());
             }
             at = last + 1;
         }
         if oldest {
-            self.raise_low(self.progress().next, cx.now.wall_ms);
+            self.raise_low(self.progress().next, cx.clock.now());
         }
         Ok(())
     }
 
-    fn raise_low(&mut self, low: u64, since_ms: u64) {
+    fn raise_low(&mut self, low: u64, since: u64) {
         if low > self.progress().low {
             let progress = self.progress_mut();
-            (progress.low, progress.since_ms) = (low, since_ms);
+            (progress.low, progress.since) = (low, since);
             progress.deposits.retain(|deposit| deposit.end > low);
         }
     }
@@ -317,11 +337,11 @@ impl Conversation {
             self.head.progress.ended_to = self.progress().ended_to.max(last + 1);
             // All earlier states are forgotten with this row, so it outlasts the pending ones.
             let pending_ms = if oldest { 0 } else { TTL_MAX_MS };
-            let until_ms = cx.now.wall_ms.saturating_add(pending_ms + REMEMBERED_MS);
+            let until = cx.clock.after(pending_ms + REMEMBERED_MS);
             cx.rows.put_until(
                 Table::Ended.at(&self.id, last),
                 &Ended { state, offsets },
-                until_ms,
+                until,
             );
         }
         Ok(())
@@ -336,7 +356,7 @@ impl Conversation {
     /// Answers the queries whose message is now held, or waits for a known reason.
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
         let stalled = self.tx.is_stalled() || self.progress().diverged;
-        if !stalled && self.progress().deposits.is_empty() {
+        if !stalled && self.progress().deposits.is_empty() && self.stranger.bundle.is_none() {
             return Ok(());
         }
         let waiting = self
@@ -373,10 +393,12 @@ impl Conversation {
     }
 
     pub(super) fn problem(&self) -> Option<&'static str> {
-        self.progress()
-            .diverged
-            .then_some("delivery/diverged")
-            .or(self.tx.problem)
+        match self.tx.problem {
+            _ if self.progress().diverged => Some("delivery/diverged"),
+            _ if self.in_doubt => Some("delivery/clock_unconfirmed"),
+            Some(OFFLINE) if self.linked => Some(NO_ANSWER),
+            problem => problem,
+        }
     }
 
     pub(super) fn status(&self, offset: u64, state: SendState) -> SendStatus {
@@ -393,6 +415,7 @@ impl Conversation {
             held_by: Vec::new(),
             carrier: None,
             info: None,
+            retried_as: None,
         }
     }
 
@@ -403,8 +426,13 @@ impl Conversation {
         state: SendState,
     ) -> Stored<SendStatus> {
         let carrier = cx.rows.get(&Table::Carrier.at(&self.id, offset))?;
+        let retried_as = match state {
+            SendState::Queued | SendState::Delivered => None,
+            _ => expired::retried_as(cx, MessageId::new(self.id, offset))?,
+        };
         Ok(SendStatus {
             carrier,
+            retried_as,
             ..self.status(offset, state)
         })
     }
@@ -451,14 +479,15 @@ impl Conversation {
                 .clamp(record.offset, record.end() - 1)
                 .saturating_sub(record.offset)
                 * PART_BYTES as u64,
-            accepted_ms: page.accepted_ms,
-            expires_ms: page.expires_ms,
+            accepted_ms: cx.clock.to_wall_ms(page.accepted),
+            expires_ms: cx.clock.to_wall_ms(page.expires),
         });
         Ok(status)
     }
 
-    pub(super) fn deposit_of(&self, offset: u64) -> Option<&Deposit> {
-        let mut deposits = self.progress().deposits.iter();
-        deposits.find(|deposit| (deposit.first..deposit.end).contains(&offset))
+    fn deposit_of(&self, offset: u64) -> Option<&Deposit> {
+        let deposits = self.progress().deposits.iter();
+        let mut deposits = deposits.chain(&self.stranger.bundle);
+        deposits.find(|deposit| deposit.covers(offset))
     }
 }

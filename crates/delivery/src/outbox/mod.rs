@@ -2,30 +2,38 @@
 //! expired.
 
 mod accept;
+mod budget;
+mod bulk;
 mod conversation;
+mod expired;
+mod pace;
 mod repair;
+mod restored;
 mod singles;
 mod transmit;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::replay::Now;
 
+use crate::clock::{Clock, Step};
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::Context;
-use crate::rows::{Stored, Table, position};
-use crate::wire::{Ack, POSITION_END};
+use crate::rows::{Rows, Stored, Table, position};
+use crate::wire::{Ack, Flow, POSITION_END};
 use crate::{
     BATCH_MAX, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, DeliveryError, Depth, DestinationStats,
     Input, MessageId, QueueStats, REMEMBERED_MS, RequestId, SendState, SendStatus, Source, Until,
 };
 use accept::Keyed;
+use bulk::Bulk;
+pub(crate) use bulk::Operation;
 use conversation::{Conversation, Ended, Head, Page, Progress};
 pub(crate) use repair::repair;
 pub(crate) use transmit::REDEPOSIT;
-use transmit::Transmitter;
 
 #[derive(Default)]
 struct Destination {
@@ -42,14 +50,23 @@ pub(crate) struct Outbox {
     /// Destinations that this round has touched.
     touched: BTreeSet<Did>,
     waiting: BTreeMap<RequestId, MessageId>,
-    linked: BTreeSet<Did>,
+    bulk: VecDeque<Bulk>,
+    /// Until when the destinations that have answered count as online.
+    answered: BTreeMap<Did, u64>,
+    /// The disk's room when it last caused a refusal.
+    refused_room_bytes: Option<u64>,
     high_water_bytes: u64,
 }
 
+/// Opens the clock of a store with these conversations.
+pub(crate) fn open_clock(rows: &mut Rows, heads: &[Head], now: Now) -> Stored<Clock> {
+    let stamps: Vec<_> = heads.iter().map(|head| head.progress.since).collect();
+    Clock::open(rows, &stamps, now)
+}
+
 impl Outbox {
-    pub(crate) fn open(cx: &mut Context, restored: bool) -> Stored<Self> {
+    pub(crate) fn open(cx: &mut Context, mut heads: Vec<Head>, restored: bool) -> Stored<Self> {
         let mut outbox = Self::default();
-        let mut heads: Vec<Head> = cx.rows.all(Table::Outgoing)?;
         heads.sort_by_key(|head| head.generation);
         for mut head in heads {
             if restored {
@@ -61,7 +78,9 @@ impl Outbox {
                 );
             }
             cx.outbox_bytes += head.progress.bytes;
-            outbox.insert(Conversation::new(cx.own, head));
+            let mut conversation = Conversation::new(cx.own, head);
+            conversation.load_stranger(cx, restored)?;
+            outbox.insert(conversation);
         }
         Ok(outbox)
     }
@@ -132,9 +151,9 @@ impl Outbox {
     }
 
     fn evict_idle(&mut self, cx: &mut Context) -> Result<(), DeliveryError> {
-        let before_ms = cx.now.wall_ms.saturating_sub(CONVERSATION_IDLE_MS);
         self.conversations.retain(|id, it| {
-            let stays = it.progress().messages > 0 || it.progress().since_ms >= before_ms;
+            let idle_ms = cx.clock.since_ms(it.progress().since);
+            let stays = it.progress().messages > 0 || idle_ms <= CONVERSATION_IDLE_MS;
             if !stays {
                 cx.rows.delete(Table::Outgoing.key(id));
             }
@@ -244,10 +263,11 @@ impl Outbox {
                     && let Some((last, Ended { state, offsets })) =
                         cx.rows.seek(Table::Ended, id, from)?
                 {
-                    let offsets = offsets
-                        .into_iter()
-                        .filter(|&it| it >= from && state != SendState::Delivered);
-                    listed.extend(offsets.map(|offset| conversation.status(offset, state)));
+                    for offset in offsets {
+                        if offset >= from && state != SendState::Delivered && listed.len() < limit {
+                            listed.push(conversation.with_carrier(cx, offset, state)?);
+                        }
+                    }
                     from = last + 1;
                 } else {
                     break;
@@ -259,29 +279,54 @@ impl Outbox {
     }
 
     pub(crate) fn handle_ack(&mut self, cx: &mut Context, source: &Source, ack: Ack) -> Stored {
-        match self.touch(conversation_id(cx.own, source.from, ack.epoch)) {
-            Some(conversation) => conversation.handle_ack(cx, ack, source.mail.is_some())?,
-            None => cx.counters.invalid_frames += 1,
+        let Some(conversation) = self.touch(conversation_id(cx.own, source.from, ack.epoch)) else {
+            cx.counters.invalid_frames += 1;
+            return Ok(());
+        };
+        conversation.handle_ack(cx, ack, source.mail.is_some())?;
+        if source.mail.is_none() && ack.flow == Flow::Open {
+            self.note_answer(cx, source.from);
         }
         Ok(())
+    }
+
+    /// Looks at every destination with pending messages again, without backoff.
+    pub(crate) fn wake(&mut self) {
+        for conversation in self.conversations.values_mut() {
+            if conversation.progress().messages > 0 {
+                conversation.tx.wake();
+                self.touched.insert(conversation.head.to);
+            }
+        }
+    }
+
+    /// What was signed by the wrong clock is refused, so it is sent and deposited again.
+    pub(crate) fn handle_step(&mut self, step: Step) {
+        if step == Step::Backward {
+            let conversations = self.conversations.values_mut();
+            conversations.for_each(Conversation::forget_deposits);
+        }
+        self.wake();
     }
 
     pub(crate) fn handle(&mut self, cx: &mut Context, input: &Input) -> Stored {
         let to = match *input {
             Input::Linked(to) => {
-                if self.linked.insert(to) && self.linked.len() == 1 {
+                if cx.linked.insert(to) && cx.linked.len() == 1 {
                     // The first link may lead to every destination.
-                    self.conversations.values_mut().for_each(|it| it.tx.hurry());
-                    self.touched.extend(self.timers.iter().map(|(_, to)| to));
+                    self.wake();
                 }
                 to
             }
             Input::Unlinked(to) => {
-                self.linked.remove(&to);
+                cx.linked.remove(&to);
                 to
             }
-            Input::Online(to)
-            | Input::Unreachable(to)
+            Input::Online(to) => {
+                self.note_answer(cx, to);
+                to
+            }
+            Input::Unreachable(to)
             | Input::Result(to, ..)
             | Input::Confirmed(to, _)
             | Input::MailEnded { to, .. } => to,
@@ -301,19 +346,27 @@ impl Outbox {
                 kept.push(key);
             }
         }
-        cx.rows
-            .expire_at(cx.now.wall_ms.saturating_add(REMEMBERED_MS), kept);
+        cx.rows.expire_at(cx.clock.after(REMEMBERED_MS), kept);
         Ok(())
     }
 
     /// Whether the row can be deleted now.
     fn expire_row(&mut self, cx: &mut Context, key: &[u8]) -> Stored<bool> {
         if Table::Key.owns(key) {
-            let id = cx.rows.get::<Keyed>(key)?.map(|keyed| keyed.id);
-            let pending = |id: MessageId| {
-                Some(self.conversations.get(&id.conversation)?.progress().low <= id.offset)
+            let Some(mut keyed) = cx.rows.get::<Keyed>(key)? else {
+                return Ok(true);
             };
-            return Ok(id.and_then(pending) != Some(true));
+            let id = expired::latest(cx, keyed.id)?;
+            if std::mem::replace(&mut keyed.id, id) != id {
+                // The key now stands for the retry, and is remembered as long.
+                cx.rows.put(key.to_vec(), &keyed);
+                return Ok(false);
+            }
+            let conversation = self.conversations.get(&id.conversation);
+            return Ok(conversation.is_none_or(|it| it.progress().low > id.offset));
+        }
+        if Table::Expired.owns(key) {
+            return expired::evict(cx, key).map(|()| true);
         }
         let Some((conversation, last)) =
             position(key).and_then(|(id, last)| Some((self.touch(id)?, last)))
@@ -342,14 +395,23 @@ impl Outbox {
 
     /// Transmits for the destinations that were touched or are due, and writes their state.
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
+        if !self.bulk.is_empty() {
+            // A cancel must find what this round has accepted.
+            let conversations = self.conversations.values_mut();
+            conversations.for_each(|it| it.seal(cx));
+            self.advance_bulk(cx)?;
+        }
+        expired::trim(cx)?;
         self.high_water_bytes = self.high_water_bytes.max(cx.outbox_bytes);
         let due = self
             .timers
             .iter()
             .take_while(|(at_ms, _)| *at_ms <= cx.now.steady_ms);
         self.touched.extend(due.map(|(_, to)| to));
+        let waiting = self.timers.len();
         for to in take(&mut self.touched) {
-            let active = self.active(to);
+            self.release_stuck(cx, to)?;
+            let active = self.active(to).filter(|_| !self.is_cancelling(to));
             let Some(destination) = self.destinations.get_mut(&to) else {
                 continue;
             };
@@ -361,12 +423,20 @@ impl Outbox {
                     continue;
                 };
                 conversation.seal(cx);
+                conversation.linked = cx.linked.contains(&to);
                 if active == Some(*id) {
+                    conversation.tx.waiting_destinations = waiting;
                     conversation.transmit(cx)?;
+                    if conversation.progress().messages == 0 {
+                        // The next conversation takes over.
+                        self.touched.insert(to);
+                    }
                     destination.due_ms = conversation.tx.next_due_ms();
                 } else if conversation.progress().messages == 0 {
-                    conversation.tx = Transmitter::resuming(conversation.progress());
+                    conversation.tx.reset(&conversation.head.progress);
+                    conversation.in_doubt = false;
                 }
+                conversation.save_stranger(cx);
                 conversation.answer_settled(cx)?;
                 for request in conversation.answered.drain(..) {
                     self.waiting.remove(&request);
@@ -381,7 +451,24 @@ impl Outbox {
         Ok(())
     }
 
-    pub(crate) fn due_ms(&self) -> Option<u64> {
+    /// Ends messages that only wait for an older node's receipt, if they hold back a newer conversation.
+    fn release_stuck(&mut self, cx: &mut Context, to: Did) -> Stored {
+        let mut pending = self.to(to).filter(|it| it.progress().messages > 0);
+        let blocking = pending
+            .next()
+            .map(|it| it.id)
+            .filter(|_| pending.next().is_some());
+        drop(pending);
+        match blocking.and_then(|id| self.conversations.get_mut(&id)) {
+            Some(conversation) => conversation.give_up_receipts(cx),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn due_ms(&self, cx: &Context) -> Option<u64> {
+        if !self.bulk.is_empty() || !self.touched.is_empty() {
+            return Some(cx.now.steady_ms);
+        }
         self.timers.first().map(|(at_ms, _)| *at_ms)
     }
 
@@ -391,7 +478,7 @@ impl Outbox {
             Some(DestinationStats {
                 to,
                 messages: self.to(to).map(|it| it.progress().messages).sum(),
-                oldest_age_ms: cx.now.wall_ms.saturating_sub(oldest.progress().since_ms),
+                oldest_age_ms: cx.clock.since_ms(oldest.progress().since),
                 problem: oldest.problem(),
             })
         });
@@ -399,6 +486,7 @@ impl Outbox {
         stats
             .destinations
             .sort_by_key(|it| std::cmp::Reverse(it.oldest_age_ms));
+        stats.expired_bytes = cx.expired_bytes;
         stats.outbox = Depth {
             messages: stats.destinations.iter().map(|it| it.messages).sum(),
             bytes: cx.outbox_bytes,

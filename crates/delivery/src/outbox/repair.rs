@@ -6,9 +6,12 @@ use overlane_core::Did;
 use overlane_core::replay::Now;
 
 use super::conversation::{Ended, Head, Page};
+use super::expired::ExpiredPage;
+use crate::clock::Clock;
 use crate::id::{ConversationId, conversation_id};
 use crate::repair::{MayHaveLost, lost_in};
 use crate::rows::{Rows, Stored, Table, position};
+use crate::wire::Record;
 use crate::{REMEMBERED_MS, SendState, TTL_MAX_MS};
 
 /// Returns how many pending messages are lost, if that is known.
@@ -19,28 +22,46 @@ pub(crate) fn repair(
     now: Now,
 ) -> Stored<Option<u64>> {
     let (mut known, mut messages) = (BTreeSet::new(), 0);
-    for mut head in rows.all::<Head>(Table::Outgoing)? {
+    let heads = rows.all::<Head>(Table::Outgoing)?;
+    let mut clock = super::open_clock(rows, &heads, now)?;
+    clock.save(rows);
+    for mut head in heads {
         let id = conversation_id(own, head.to, head.epoch);
         let before = head.progress.messages;
         if lost_in(Table::Ended, &id, lost) {
             // Without its row, a message that failed would count as delivered.
             head.progress.known_from = head.progress.known_from.max(head.progress.low);
         }
-        repair_conversation(rows, id, &mut head, now)?;
+        repair_conversation(rows, id, &mut head, &clock)?;
+        rows.delete(Table::Stranger.key(&id));
         messages += before.saturating_sub(head.progress.messages);
         rows.put(Table::Outgoing.key(&id), &head);
         known.insert(id);
     }
     // Only the head names the destination.
-    for table in [Table::OutboxPage, Table::Signed] {
+    for table in [Table::OutboxPage, Table::Signed, Table::Expired] {
         let keys = rows.keys(table)?.into_iter();
         let orphans = keys.filter(|key| position(key).is_none_or(|it| !known.contains(&it.0)));
         orphans.for_each(|key| rows.delete(key));
     }
+    let mut expired_bytes = 0;
+    for key in rows.keys(Table::Expired)? {
+        if let Some(ExpiredPage { page, .. }) = rows.get(&key)? {
+            expired_bytes += page.records.iter().map(Record::cost).sum::<usize>() as u64;
+            // Its timer may be lost.
+            rows.expire_at(clock.after(REMEMBERED_MS), vec![key.into()]);
+        }
+    }
+    rows.put(Table::ExpiredBytes.key(&[]), &expired_bytes);
     Ok((!lost_in(Table::Outgoing, &[], lost)).then_some(messages))
 }
 
-fn repair_conversation(rows: &mut Rows, id: ConversationId, head: &mut Head, now: Now) -> Stored {
+fn repair_conversation(
+    rows: &mut Rows,
+    id: ConversationId,
+    head: &mut Head,
+    clock: &Clock,
+) -> Stored {
     // The surviving records of each message, and the offset after it.
     let mut survivors = BTreeMap::<u64, (u64, u64)>::new();
     let mut from = 0;
@@ -76,16 +97,12 @@ fn repair_conversation(rows: &mut Rows, id: ConversationId, head: &mut Head, now
         }
         if page.records.len() == records {
             // Its timer may be lost.
-            rows.expire_at(page.expires_ms, vec![key.into()]);
+            rows.expire_at(page.expires, vec![key.into()]);
             continue;
         }
-        rows.delete_early(key, page.expires_ms);
+        rows.delete_early(key, page.expires);
         if let Some(last) = page.records.last() {
-            rows.put_until(
-                Table::OutboxPage.at(&id, last.offset),
-                &page,
-                page.expires_ms,
-            );
+            rows.put_until(Table::OutboxPage.at(&id, last.offset), &page, page.expires);
         }
     }
     from = 0;
@@ -101,12 +118,12 @@ fn repair_conversation(rows: &mut Rows, id: ConversationId, head: &mut Head, now
     for run in unaccounted.chunk_by(|one, next| one + 1 == *next) {
         let last = run.last().copied().unwrap_or_default();
         let ended = Ended {
-            state: SendState::ExpiredUnconfirmed,
+            state: SendState::Unconfirmed,
             offsets: run.to_vec(),
         };
         progress.ended_to = progress.ended_to.max(last + 1);
-        let until_ms = now.wall_ms.saturating_add(TTL_MAX_MS + REMEMBERED_MS);
-        rows.put_until(Table::Ended.at(&id, last), &ended, until_ms);
+        let until = clock.after(TTL_MAX_MS + REMEMBERED_MS);
+        rows.put_until(Table::Ended.at(&id, last), &ended, until);
         run.iter()
             .for_each(|offset| rows.delete(Table::Signed.at(&id, *offset)));
     }

@@ -4,7 +4,11 @@
 //! signed once, as an ordinary transaction, and stored before it leaves; a retry offers the same
 //! bytes. One message is in flight at a time, which keeps the order. The first acknowledgement
 //! switches the conversation to bundles.
+//!
+//! Some messages cannot wait as a single transaction: a large one, a file, or one whose signature
+//! and mail have expired. For those one bundle is mailed, which any newer node acknowledges.
 
+use std::mem::take;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -12,8 +16,8 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
-use super::conversation::Conversation;
-use super::transmit::{ANSWER_MS, DEPOSITS_MAX, Mode, OFFLINE, PROBE, Span, problem_of};
+use super::conversation::{Conversation, Deposit};
+use super::transmit::{ANSWER_MS, DEPOSITS_MAX, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table, corrupt};
@@ -22,6 +26,14 @@ use crate::{Action, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, SendState};
 
 /// A node that answers a ping but not a probe within this time gets single transactions.
 const GRACE_MS: u64 = 1_500;
+
+/// Rounds in which a destination that is online fails to confirm a message, before later ones pass it.
+const TRIES_MAX: u32 = 3;
+
+/// Fetched transactions that are remembered. Further ones count as lost once their mail expires.
+const FETCHED_MAX: usize = 1_024;
+
+const UNCONFIRMED: &str = "delivery/unconfirmed";
 
 /// The largest body that fits in one sealed transaction, whatever its namespace.
 const SINGLE_MAX_BYTES: usize =
@@ -46,15 +58,102 @@ impl Signed {
 
 #[derive(Default)]
 pub(super) struct Singles {
+    /// The one signing or offer in progress, and its token.
+    pub(super) busy: Option<(u64, Span)>,
     /// The destination answered since the last failure.
     online: bool,
     /// A signature could be wasted, so nothing is signed until the destination answers.
     cautious: bool,
+    /// Pings in a row that the destination has answered.
+    answers: u32,
+    /// A message that the destination did not confirm although it answers, and how often.
+    unconfirmed: (u64, u32),
+    /// Whether a message waits that only a bundle can bring to an offline destination.
+    needs_bundle: bool,
+}
+
+/// What is known of the mail to a destination that has never acknowledged anything.
+#[derive(Default)]
+pub(super) struct Stranger {
+    /// Messages whose transaction the destination has fetched, if holders are to be believed.
+    fetched: Vec<u64>,
+    /// The one bundle that holders keep.
+    pub(super) bundle: Option<Deposit>,
+    /// Whether the row must be written.
+    pub(super) changed: bool,
 }
 
 impl Conversation {
+    pub(super) fn load_stranger(&mut self, cx: &mut Context, restored: bool) -> Stored {
+        if !self.progress().capable
+            && let Some((fetched, bundle)) =
+                (cx.rows).get::<(Vec<u64>, Option<Deposit>)>(&Table::Stranger.key(&self.id))?
+        {
+            self.stranger = Stranger {
+                fetched,
+                bundle: bundle.filter(|_| !restored),
+                changed: restored,
+            };
+        }
+        Ok(())
+    }
+
+    pub(super) fn save_stranger(&mut self, cx: &mut Context) {
+        let (low, stranger) = (self.head.progress.low, &mut self.stranger);
+        let fetched = stranger.fetched.len();
+        stranger.fetched.retain(|offset| *offset >= low);
+        let ended = stranger.bundle.take_if(|it| it.end <= low).is_some();
+        if take(&mut stranger.changed) || ended || stranger.fetched.len() < fetched {
+            let (key, row) = (Table::Stranger.key(&self.id), take(stranger));
+            let row = (row.fetched, row.bundle);
+            match row.0.is_empty() && row.1.is_none() {
+                true => cx.rows.delete(key),
+                false => cx.rows.put(key, &row),
+            }
+            (stranger.fetched, stranger.bundle) = row;
+        }
+    }
+
+    fn note_fetched(&mut self, offset: u64) {
+        let stranger = &mut self.stranger;
+        if stranger.fetched.len() < FETCHED_MAX && !stranger.fetched.contains(&offset) {
+            stranger.fetched.push(offset);
+            stranger.changed = true;
+        }
+    }
+
+    /// The destination has acknowledged, so it deduplicates by offset.
+    pub(super) fn become_capable(&mut self) {
+        let stranger = take(&mut self.stranger);
+        self.stranger.changed =
+            stranger.changed || stranger.bundle.is_some() || !stranger.fetched.is_empty();
+        if stranger.bundle.is_some() {
+            // Mail that came before that bundle was out of order, and discarded.
+            self.progress_mut().deposits.clear();
+        }
+        self.progress_mut().capable = true;
+        (self.tx.singles, self.tx.mailing, self.tx.due_ms) = (Singles::default(), None, None);
+    }
+
+    /// Ends the messages that cannot be sent again and for which no receipt comes.
+    pub(super) fn give_up_receipts(&mut self, cx: &mut Context) -> Stored {
+        let singles = &self.tx.singles;
+        if self.progress().capable || singles.busy.is_some() {
+            return Ok(());
+        }
+        let tried = if singles.answers > TRIES_MAX {
+            self.tx.cursor
+        } else {
+            0
+        };
+        let fetched = self.stranger.fetched.clone();
+        self.finish(cx, 0, SendState::Unconfirmed, |record| {
+            record.end() <= tried || fetched.contains(&record.start())
+        })
+    }
+
     pub(super) fn transmit_singles(&mut self, cx: &mut Context, due: bool) -> Stored {
-        if self.tx.busy.is_some() {
+        if self.tx.singles.busy.is_some() {
             return Ok(());
         }
         match self.tx.mode {
@@ -63,92 +162,111 @@ impl Conversation {
             _ if due => {
                 // Start over: a mail may have been lost, and the destination may be back.
                 (self.tx.mode, self.tx.cursor, self.tx.singles.online) = (Mode::Open, 0, false);
-                self.tx.probed_ms = cx.now.steady_ms;
+                (self.tx.probed_ms, self.tx.singles.needs_bundle) = (cx.now.steady_ms, false);
                 cx.act(Action::Ping(self.head.to));
             }
             _ => {}
         }
-        while self.tx.mode == Mode::Open && self.tx.busy.is_none() {
-            let Some(record) = self.record(cx, self.tx.cursor)? else {
-                let retries = &mut self.tx.retries;
-                self.tx
-                    .due_ms
-                    .get_or_insert_with(|| cx.after(PROBE.next_ms(retries)));
+        while self.tx.mode == Mode::Open && self.tx.singles.busy.is_none() {
+            let page = self.page(cx, self.tx.cursor)?;
+            // The timer of an expired page may not have fired yet.
+            let page = page.filter(|(_, page)| !cx.clock.seems_past(page.expires));
+            let Some((_, page)) = page else {
+                if self.tx.due_ms.is_none() {
+                    self.tx.back_off(cx);
+                }
                 break;
             };
-            self.transmit_single(cx, &record)?;
+            let cursor = self.tx.cursor;
+            let record = page.records.iter().find(|it| it.offset >= cursor);
+            self.transmit_single(cx, record.ok_or_else(|| corrupt("a page is misnamed"))?)?;
+        }
+        let singles = &self.tx.singles;
+        let offline = singles.answers == 0 && !self.linked && self.tx.mode != Mode::Probing;
+        if singles.needs_bundle
+            && offline
+            && !cx.linked.is_empty()
+            && self.stranger.bundle.is_none()
+            && !self.is_older(cx)?
+        {
+            self.mail_bundle(cx, 0)?;
         }
         Ok(())
     }
 
+    /// Whether the destination has taken a message without acknowledging it.
+    fn is_older(&self, cx: &mut Context) -> Stored<bool> {
+        Ok(self.state(cx, 0)? == Some(SendState::Delivered))
+    }
+
     fn transmit_single(&mut self, cx: &mut Context, record: &Record) -> Stored {
         let (to, first, end) = (self.head.to, record.offset, record.end());
-        if self.deposit_of(first).is_some() || self.tx.fetched.contains(&first) {
+        let mut deposits = self.progress().deposits.iter();
+        if deposits.any(|it| it.covers(first)) || self.stranger.fetched.contains(&first) {
             self.tx.cursor = end;
-            return Ok(());
+            return self.ask_again(cx, first);
         }
         let (token, bytes) = (cx.token(), record.total_bytes as usize);
-        let Singles { online, cautious } = self.tx.singles;
+        let (online, cautious) = (self.tx.singles.online, self.tx.singles.cautious);
         let (namespace, file_name) = split_label(&record.namespace);
-        // Only a bundle carries a file name, so a file waits for the destination's answer, unless
-        // that has already taken a message without acknowledging it.
-        let keeps_name = file_name.is_some() && self.state(cx, 0)? != Some(SendState::Delivered);
-        let holdable = !keeps_name
-            && bytes <= MAIL_BUNDLE_BYTES
-            && self.progress().deposits.len() < DEPOSITS_MAX;
-        let action = if first < self.progress().sent {
-            match cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))? {
-                Some(signed) if signed.is_valid_at(cx.now.wall_ms) => {
-                    if cautious {
-                        cx.act(Action::AskReceipt(to, signed.carrier));
-                    }
-                    Action::Offer {
-                        to,
-                        token,
-                        signed: signed.frame,
-                    }
+        // Only a bundle carries a file name, and an older node takes none.
+        let fits = bytes <= MAIL_BUNDLE_BYTES && (file_name.is_none() || self.is_older(cx)?);
+        let misdated = cx.linked.is_empty() && cx.clock.is_behind();
+        let holdable = fits && !misdated && self.progress().deposits.len() < DEPOSITS_MAX;
+        self.tx.singles.needs_bundle |= !fits;
+        // After a restore, a message without a transaction may have had one since the backup. It is
+        // signed all the same: nothing could tell, and a duplicate does less harm than a loss.
+        let action = match cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))? {
+            Some(signed) if signed.is_valid_at(cx.now.wall_ms) => {
+                if cautious {
+                    cx.act(Action::AskReceipt(to, signed.carrier));
                 }
-                // It cannot be sent again unless the destination turns out to deduplicate.
-                signed => {
-                    self.tx.singles.cautious = true;
-                    self.tx.problem.get_or_insert("delivery/unconfirmed");
-                    self.tx.cursor = signed.map_or(self.progress().sent, |_| end);
-                    return Ok(());
+                Action::Offer {
+                    to,
+                    token,
+                    signed: signed.frame,
                 }
             }
-        } else if !online && (cautious || !holdable) {
-            cx.act(Action::Ping(to));
-            (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(ANSWER_MS)));
-            return Ok(());
-        } else if bytes > SINGLE_MAX_BYTES {
-            return self.finish_one(cx, first, SendState::Rejected);
-        } else {
-            let position = Position {
-                epoch: self.head.epoch,
-                offset: first,
-                oldest: first == self.progress().low,
-            };
-            let (namespace, body) = (
-                record.namespace.slice_ref(namespace),
-                self.body(cx, first..end)?,
-            );
-            Action::Sign {
+            // It can be sent again only in a bundle. Later messages do not wait for that.
+            Some(_) => {
+                self.tx.problem.get_or_insert(UNCONFIRMED);
+                (self.tx.cursor, self.tx.singles.needs_bundle) = (end, true);
+                return self.ask_again(cx, first);
+            }
+            None if !online && (cautious || !holdable) => {
+                cx.act(Action::Ping(to));
+                (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(ANSWER_MS)));
+                return Ok(());
+            }
+            None if bytes > SINGLE_MAX_BYTES => {
+                return self.finish_one(cx, first, SendState::Rejected);
+            }
+            None => Action::Sign {
                 to,
                 token,
-                position,
-                namespace,
-                body,
-            }
-        };
-        self.tx.busy = Some((
-            token,
-            Span {
-                first,
-                end,
-                alone: Some(first),
+                position: Position {
+                    epoch: self.head.epoch,
+                    offset: first,
+                    oldest: first == self.progress().low,
+                },
+                namespace: record.namespace.slice_ref(namespace),
+                body: self.body(cx, first..end)?,
             },
-        ));
+        };
+        let alone = Some(first);
+        self.tx.singles.busy = Some((token, Span { first, end, alone }));
         cx.act(action);
+        Ok(())
+    }
+
+    /// Asks a destination that is online for the receipt of the oldest message.
+    fn ask_again(&self, cx: &mut Context, offset: u64) -> Stored {
+        if self.tx.singles.answers > 0
+            && offset == self.progress().low
+            && let Some(signed) = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, offset))?
+        {
+            cx.act(Action::AskReceipt(self.head.to, signed.carrier));
+        }
         Ok(())
     }
 
@@ -168,6 +286,12 @@ impl Conversation {
     }
 
     pub(super) fn handle_single(&mut self, cx: &mut Context, input: &Input) -> Stored {
+        let answers = &mut self.tx.singles.answers;
+        match input {
+            Input::Online(_) => *answers = answers.saturating_add(1),
+            Input::Unreachable(_) | Input::Unlinked(_) => *answers = 0,
+            _ => {}
+        }
         match *input {
             Input::Linked(_) | Input::Online(_)
                 if self.tx.mode != Mode::Open && !self.tx.singles.online =>
@@ -185,7 +309,8 @@ impl Conversation {
                 digest,
                 taken: true,
             } => {
-                if let Some((_, carrier)) = self.find_signed(cx, |it| it.digest == digest)? {
+                if let Some((offset, carrier)) = self.find_signed(cx, |it| it.digest == digest)? {
+                    self.note_fetched(offset);
                     cx.act(Action::AskReceipt(to, carrier));
                 }
             }
@@ -196,7 +321,7 @@ impl Conversation {
                 }
             }
             Input::Result(_, token, ref outcome) => {
-                if let Some((_, span)) = self.tx.busy.take_if(|busy| busy.0 == token) {
+                if let Some((_, span)) = self.tx.singles.busy.take_if(|busy| busy.0 == token) {
                     self.handle_single_result(cx, span, outcome)?;
                 }
             }
@@ -219,25 +344,26 @@ impl Conversation {
                 };
                 cx.rows.put(Table::Signed.at(&self.id, span.first), &signed);
                 self.note_carrier(cx, span.first, carrier);
-                self.progress_mut().sent = span.end;
+                self.progress_mut().sent = self.progress().sent.max(span.end);
             }
             Outcome::Delivered => {
                 (self.tx.singles.cautious, self.tx.problem, self.tx.retries) = (false, None, 0);
                 self.finish_one(cx, span.first, SendState::Delivered)?;
             }
             Outcome::Held(carrier, holds) => {
-                (self.tx.singles, self.tx.problem) = (Singles::default(), Some(OFFLINE));
-                self.tx.delayed_to = self.progress().next;
-                self.note_deposit(span, *carrier, holds);
+                let singles = &mut self.tx.singles;
+                (singles.online, singles.cautious, singles.answers) = (false, false, 0);
+                (self.tx.problem, self.tx.delayed_to) = (Some(OFFLINE), self.progress().next);
+                let deposit = self.deposit_for(span, *carrier, holds);
+                self.progress_mut().deposits.extend(deposit);
             }
             &Outcome::Failed(crate::REFUSED) => {
                 self.finish_one(cx, span.first, SendState::Refused)?;
             }
             // Only a receipt can confirm it now. Later messages do not wait for that.
             Outcome::Failed("inbox/removed") => {
-                self.tx.fetched = self.tx.fetched.split_off(&self.head.progress.low);
-                self.tx.fetched.insert(span.first);
-                self.tx.problem = Some("delivery/unconfirmed");
+                self.note_fetched(span.first);
+                (self.tx.cursor, self.tx.problem) = (span.end, Some(UNCONFIRMED));
                 if let Some(signed) = cx
                     .rows
                     .get::<Signed>(&Table::Signed.at(&self.id, span.first))?
@@ -246,8 +372,22 @@ impl Conversation {
                 }
             }
             Outcome::Failed(code) => {
-                self.tx.singles.cautious |= span.first < self.progress().sent;
-                self.single_failed(cx, problem_of(code));
+                let signed = (cx.rows)
+                    .get::<Signed>(&Table::Signed.at(&self.id, span.first))?
+                    .is_some();
+                let singles = &mut self.tx.singles;
+                let (offset, tries) = singles.unconfirmed;
+                let tries = if offset == span.first { tries + 1 } else { 1 };
+                if signed && singles.answers > 0 {
+                    singles.unconfirmed = (span.first, tries.min(TRIES_MAX));
+                }
+                singles.cautious |= signed;
+                if singles.unconfirmed == (span.first, TRIES_MAX) && singles.answers > 0 {
+                    // Its sequence may have left the destination's replay window for good.
+                    (self.tx.cursor, self.tx.problem) = (span.end, Some(UNCONFIRMED));
+                } else {
+                    self.single_failed(cx, problem_of(code));
+                }
             }
             Outcome::Sent(_) => {}
         }

@@ -1,31 +1,41 @@
 //! Sends a conversation's pending records as bundles: live within a window, or as mail.
 //!
 //! Nothing is resent blindly. After a gap or a silence the sender probes; the probe queues behind
-//! the bundles, so its answer says exactly where to resume. A destination that does not answer is
-//! offline: the sender probes with backoff and meanwhile deposits bundles with mail holders.
+//! the bundles, so its answer says exactly where to resume. A destination that does not answer in the
+//! time that the slowest line would need is offline, unless it has a link to this node. The sender
+//! then probes with backoff and meanwhile deposits bundles with mail holders.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 
 use overlane_core::Backoff;
 
 use super::conversation::{Conversation, Deposit, Progress};
+use super::pace::Window;
+use super::restored::Asked;
 use super::singles::Singles;
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
 use crate::{
-    BUNDLE_BYTES, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, REMEMBERED_MS, Route, SendState,
+    BUNDLE_BYTES, Carrier, Hold, Input, MAIL_BUNDLE_BYTES, Outcome, REMEMBERED_MS, Route, SendState,
 };
 
-/// Unacknowledged bundles at most: the size of a replay window, so that none goes stale on a new
-/// route. The window halves on loss and grows by one with each acknowledgement.
-const WINDOW_MAX: usize = 32;
-
 /// Silence before a probe, and between probes.
-pub(super) const PROBE: Backoff = Backoff::new(1_000, 30_000);
+const PROBE: Backoff = Backoff::new(1_000, 30_000);
 
-/// A destination that leaves a probe unanswered this long is offline.
+/// The first [`BRISK_PROBES`] are at most this far apart, so that a short outage ends soon.
+const BRISK_MS: u64 = 4_000;
+const BRISK_PROBES: u32 = 150;
+
+/// The time between brisk probes is at least this for each destination that waits, which bounds
+/// their total rate.
+const BRISK_MS_EACH: u64 = 100;
+
+/// A destination has this long to answer a probe, plus the time that a bundle ahead of it may take.
 pub(super) const ANSWER_MS: u64 = 3_000;
+
+/// The time between probes while that lasts.
+const REPROBE_MS: u64 = 5_000;
 
 /// The least time between probes that new messages or links trigger.
 const PROBE_SPACING_MS: u64 = 100;
@@ -36,7 +46,14 @@ pub(crate) const REDEPOSIT: Backoff = Backoff::new(5_000, 900_000);
 /// Mails of one conversation with holders at once.
 pub(super) const DEPOSITS_MAX: usize = 256;
 
+/// For a linked destination that is silent, no more than this is mailed. The line may only be slow,
+/// and the mail would share it.
+const LINKED_MAIL_MAX_BYTES: u64 = 4_096;
+
 pub(super) const OFFLINE: &str = "delivery/offline";
+
+/// Stands for [`OFFLINE`] while the destination has a link to this node.
+pub(super) const NO_ANSWER: &str = "delivery/no_answer";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -69,31 +86,31 @@ pub(super) struct Transmitter {
     pub(super) cursor: u64,
     /// The offset that the destination last asked for.
     pub(super) expected: u64,
-    /// The end offsets of unacknowledged bundles.
-    in_flight: VecDeque<u64>,
-    window: usize,
+    window: Window,
     pub(super) due_ms: Option<u64>,
+    /// When a destination that is being probed counts as offline.
+    deadline_ms: u64,
     pub(super) retries: u32,
+    /// How many destinations have pending messages.
+    pub(super) waiting_destinations: usize,
     /// The nonce of the first probe since the last bundle.
     first_nonce: Option<u64>,
     pub(super) probed_ms: u64,
     /// Records below this waited for an offline destination.
     pub(super) delayed_to: u64,
-    /// Messages that travel alone, by the token of their live bundle.
-    alone: BTreeMap<u64, u64>,
-    /// The one deposit, signing or offer in progress, and its token.
-    pub(super) busy: Option<(u64, Span)>,
-    deposit_at_ms: Option<u64>,
+    /// Live bundles whose transaction matters, by token.
+    receiptable: BTreeMap<u64, Span>,
+    pub(super) asked: Vec<Asked>,
+    /// The one bundle that is being deposited, and its token.
+    pub(super) mailing: Option<(u64, Span)>,
+    pub(super) deposit_at_ms: Option<u64>,
     deposit_retries: u32,
     pub(super) singles: Singles,
-    /// Single transactions that holders refuse because the destination has fetched them.
-    pub(super) fetched: BTreeSet<u64>,
 }
 
 impl Transmitter {
     pub(super) fn resuming(progress: &Progress) -> Self {
         let mut tx = Self {
-            window: WINDOW_MAX,
             delayed_to: progress.next,
             ..Self::default()
         };
@@ -104,10 +121,19 @@ impl Transmitter {
         tx
     }
 
+    /// Starts afresh once nothing is pending.
+    pub(super) fn reset(&mut self, progress: &Progress) {
+        *self = Self {
+            window: self.window.renewed(),
+            ..Self::resuming(progress)
+        };
+    }
+
     /// Whether nothing more happens until the destination or the network changes.
     pub(super) fn is_stalled(&self) -> bool {
         self.problem.is_some()
-            && self.busy.is_none()
+            && self.mailing.is_none()
+            && self.singles.busy.is_none()
             && matches!(self.mode, Mode::Blocked | Mode::Offline)
     }
 
@@ -118,6 +144,20 @@ impl Transmitter {
             .min()
     }
 
+    fn probe_delay_ms(&self) -> u64 {
+        let brisk_ms = BRISK_MS.max(self.waiting_destinations as u64 * BRISK_MS_EACH);
+        match self.retries < BRISK_PROBES {
+            true => PROBE.delay_ms(self.retries).min(brisk_ms),
+            false => PROBE.delay_ms(self.retries),
+        }
+    }
+
+    /// Schedules the next probe, and counts it.
+    pub(super) fn back_off(&mut self, cx: &Context) {
+        self.due_ms = Some(cx.after(self.probe_delay_ms()));
+        self.retries = self.retries.saturating_add(1);
+    }
+
     /// Brings the next probe of an offline destination forward.
     pub(super) fn hurry(&mut self) {
         if self.mode == Mode::Offline {
@@ -126,15 +166,44 @@ impl Transmitter {
         }
     }
 
+    /// Like [`hurry`](Self::hurry), for deposits too.
+    pub(super) fn wake(&mut self) {
+        self.hurry();
+        (self.deposit_at_ms, self.deposit_retries) = (None, 0);
+    }
+
     pub(super) fn go_offline(&mut self, cx: &Context, problem: &'static str) {
+        self.problem = Some(problem);
         if self.mode != Mode::Offline {
-            self.problem = Some(problem);
             self.mode = Mode::Offline;
-            self.due_ms = Some(cx.after(PROBE.next_ms(&mut self.retries)));
+            self.back_off(cx);
         }
     }
 
-    fn defer_deposit(&mut self, cx: &Context) {
+    /// Starts the wait for the answer to a probe, or starts it again.
+    fn await_answer(&mut self, cx: &Context) {
+        self.mode = Mode::Probing;
+        self.deadline_ms = cx.after(ANSWER_MS + self.window.transfer_ms());
+        self.due_ms = Some(self.deadline_ms.min(cx.after(REPROBE_MS)));
+    }
+
+    /// The destination has confirmed the bundles up to offset `end`.
+    pub(super) fn note_progress(&mut self, cx: &Context, end: u64, live: bool) {
+        self.window.acknowledge(end, cx.now.steady_ms);
+        (self.retries, self.deposit_retries, self.deposit_at_ms) = (0, 0, None);
+        match self.mode {
+            Mode::Open => (self.due_ms, self.problem) = (None, None),
+            Mode::Probing => self.await_answer(cx),
+            // It is receiving, and the probes are still queued behind the bundles.
+            Mode::Offline if live && !self.window.is_empty() => {
+                self.problem = None;
+                self.await_answer(cx);
+            }
+            Mode::Blocked | Mode::Offline => {}
+        }
+    }
+
+    pub(super) fn defer_deposit(&mut self, cx: &Context) {
         self.deposit_at_ms = Some(cx.after(REDEPOSIT.next_ms(&mut self.deposit_retries)));
     }
 }
@@ -152,18 +221,24 @@ impl Conversation {
             .deposit_at_ms
             .take_if(|at_ms| *at_ms <= now.steady_ms);
         while self.drop_deposit(|deposit| deposit.until_ms() <= now.wall_ms) {}
+        self.in_doubt = cx.clock.is_unsettled()
+            && (self.page(cx, 0)?).is_some_and(|(_, page)| cx.clock.seems_past(page.expires));
         if !self.progress().capable {
             return self.transmit_singles(cx, due);
         }
         match self.tx.mode {
             Mode::Open | Mode::Blocked if due => {
                 self.probe(cx);
-                (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(ANSWER_MS)));
+                self.tx.await_answer(cx);
+            }
+            Mode::Probing if due && now.steady_ms < self.tx.deadline_ms => {
+                self.probe(cx);
+                self.tx.due_ms = Some(self.tx.deadline_ms.min(cx.after(REPROBE_MS)));
             }
             Mode::Probing if due => self.tx.go_offline(cx, OFFLINE),
             Mode::Offline if due => {
                 self.probe(cx);
-                self.tx.due_ms = Some(cx.after(PROBE.next_ms(&mut self.tx.retries)));
+                self.tx.back_off(cx);
             }
             _ => {}
         }
@@ -187,45 +262,49 @@ impl Conversation {
     }
 
     fn fill_window(&mut self, cx: &mut Context) -> Stored {
-        while self.tx.in_flight.len() < self.tx.window
-            && let Some((frame, span)) = self.bundle(cx, self.tx.cursor, BUNDLE_BYTES)?
+        while self.tx.window.has_room()
+            && let Some((bundle, span)) = self.bundle(cx, self.tx.cursor, BUNDLE_BYTES)?
         {
-            let token = cx.token();
-            self.tx
-                .alone
-                .extend(span.alone.map(|offset| (token, offset)));
-            cx.send(
-                self.head.to,
-                token,
-                &frame,
-                span.alone.map_or(Route::Live, |_| Route::Receiptable),
-            );
+            let (token, mut route) = (cx.token(), Route::Live);
+            if span.alone.is_some() || self.is_restored() {
+                self.tx.receiptable.insert(token, span);
+                route = Route::Receiptable;
+            }
+            let bytes = bundle.records.iter().map(Record::cost).sum();
+            cx.send(self.head.to, token, &Frame::Bundle(bundle), route);
             self.tx.cursor = span.end;
-            self.tx.in_flight.push_back(span.end);
+            self.tx.window.push(span.end, bytes, cx.now.steady_ms);
         }
-        self.tx
-            .due_ms
-            .get_or_insert(cx.after(PROBE.delay_ms(self.tx.retries)));
+        let delay_ms = self.tx.probe_delay_ms();
+        self.tx.due_ms.get_or_insert(cx.after(delay_ms));
         Ok(())
     }
 
     fn deposit(&mut self, cx: &mut Context) -> Stored {
-        self.tx.delayed_to = self.progress().next;
-        let deposits = &self.progress().deposits;
-        if self.tx.busy.is_some()
-            || self.tx.deposit_at_ms.is_some()
-            || deposits.len() >= DEPOSITS_MAX
-        {
+        if self.linked && self.progress().bytes > LINKED_MAIL_MAX_BYTES {
             return Ok(());
         }
-        let from = deposits
-            .last()
-            .map_or(0, |last| last.end)
-            .max(self.tx.expected);
-        if let Some((frame, span)) = self.bundle(cx, from, MAIL_BUNDLE_BYTES)? {
+        self.tx.delayed_to = self.progress().next;
+        let deposits = &self.progress().deposits;
+        if deposits.len() >= DEPOSITS_MAX {
+            return Ok(());
+        }
+        let from = deposits.last().map_or(0, |last| last.end);
+        self.mail_bundle(cx, from.max(self.tx.expected))
+    }
+
+    /// Deposits the pending records from offset `from` on, as many as one mail holds.
+    pub(super) fn mail_bundle(&mut self, cx: &mut Context, from: u64) -> Stored {
+        // A node without links holds its own mail, which a wrong clock would misdate.
+        let misdated = cx.linked.is_empty() && cx.clock.is_behind();
+        if self.tx.mailing.is_none()
+            && self.tx.deposit_at_ms.is_none()
+            && !misdated
+            && let Some((bundle, span)) = self.bundle(cx, from, MAIL_BUNDLE_BYTES)?
+        {
             let token = cx.token();
-            self.tx.busy = Some((token, span));
-            cx.send(self.head.to, token, &frame, Route::Mail);
+            self.tx.mailing = Some((token, span));
+            cx.send(self.head.to, token, &Frame::Bundle(bundle), Route::Mail);
         }
         Ok(())
     }
@@ -234,12 +313,26 @@ impl Conversation {
     fn bundle(
         &mut self,
         cx: &mut Context,
-        from: u64,
+        mut from: u64,
         mut room: usize,
-    ) -> Stored<Option<(Frame, Span)>> {
+    ) -> Stored<Option<(Bundle, Span)>> {
+        let mut limit = u64::MAX;
+        if self.is_restored() {
+            from = self.skip_acknowledged_parts(cx, from)?;
+            // A receipt covers all of a bundle, so records that may have been skipped go apart.
+            let first = self.record(cx, from)?;
+            if first.is_some_and(|it| it.offset < self.tx.expected) {
+                limit = self.tx.expected;
+            }
+        }
         let (mut records, mut end, mut alone) = (Vec::<Record>::new(), from, None);
         while let Some((last, mut page)) = self.page(cx, end)? {
-            page.records.retain(|record| record.offset >= end);
+            // Its timer may not have fired yet.
+            if cx.clock.seems_past(page.expires) {
+                break;
+            }
+            page.records
+                .retain(|record| (end..limit).contains(&record.offset));
             // A page that is acknowledged whole need not be rewritten.
             let whole = page.records.iter().map(Record::cost).sum::<usize>() <= room;
             if !records.is_empty() && (page.alone || !whole) {
@@ -271,23 +364,31 @@ impl Conversation {
             delayed: first < self.tx.delayed_to,
             records,
         };
-        Ok(Some((Frame::Bundle(bundle), Span { first, end, alone })))
+        Ok(Some((bundle, Span { first, end, alone })))
     }
 
     /// Forgets the first deposit that is `lost`. Bundles are accepted only in order, so the later
     /// ones must be deposited again too.
     fn drop_deposit(&mut self, lost: impl Fn(&Deposit) -> bool) -> bool {
+        if self.stranger.bundle.take_if(|it| lost(it)).is_some() {
+            self.stranger.changed = true;
+            return true;
+        }
         let Some(index) = self.progress().deposits.iter().position(lost) else {
             return false;
         };
         let progress = self.progress_mut();
         if progress.capable {
             progress.deposits.truncate(index);
-            self.tx.busy = None;
+            self.tx.mailing = None;
         } else {
             progress.deposits.remove(index);
         }
         true
+    }
+
+    pub(super) fn forget_deposits(&mut self) {
+        while self.drop_deposit(|_| true) {}
     }
 
     pub(super) fn handle_ack(&mut self, cx: &mut Context, ack: Ack, by_mail: bool) -> Stored {
@@ -303,8 +404,7 @@ impl Conversation {
                 .first_nonce
                 .is_some_and(|first| ack.echo >= Some(first)),
             false => {
-                self.progress_mut().capable = true;
-                (self.tx.busy, self.tx.due_ms) = (None, None);
+                self.become_capable();
                 true
             }
         };
@@ -314,37 +414,35 @@ impl Conversation {
         if let Some(offset) = rejected.filter(|_| !refused) {
             self.finish_one(cx, offset, SendState::Rejected)?;
         }
-        if ack.next > self.progress().low {
-            self.finish(cx, 0, SendState::Delivered, |record| {
-                record.end() <= ack.next
-            })?;
+        let covered = match self.is_restored() {
+            false => Some(SendState::Delivered),
+            // No receipt can be had from a destination that is offline.
+            true => (by_mail && self.tx.mode == Mode::Offline).then_some(SendState::Unconfirmed),
+        };
+        if let Some(state) = covered.filter(|_| ack.next > self.progress().low) {
+            self.finish(cx, 0, state, |record| record.end() <= ack.next)?;
         }
         // A mailed refusal can be old. If a live copy is in flight, the answer to that decides.
-        let outdated = by_mail && self.tx.mode != Mode::Offline && !self.tx.in_flight.is_empty();
+        let outdated = by_mail && self.tx.mode != Mode::Offline && !self.tx.window.is_empty();
         if let Some(last) = rejected.filter(|_| refused && !outdated) {
             let end = self.progress().sent.min(last.saturating_add(1));
+            // Only after a restore is anything pending that the acknowledgement covers.
+            self.finish(cx, 0, SendState::Unconfirmed, |it| it.end() <= ack.next)?;
             self.finish(cx, 0, SendState::Refused, |record| record.start() < end)?;
             let low = self.progress().low;
-            self.tx.in_flight.retain(|&end| end > low);
+            self.tx.window.acknowledge(low, cx.now.steady_ms);
+            self.drop_deposit(|deposit| deposit.first < end);
         }
         let deposits = &mut self.head.progress.deposits;
         deposits.retain(|deposit| deposit.end > ack.next);
         if by_mail && ack.flow != Flow::Open && !refused {
             self.drop_deposit(|_| true);
         }
-        let tx = &mut self.tx;
         if advanced || resumes || by_mail {
-            tx.expected = ack.next;
+            self.tx.expected = ack.next;
         }
-        if advanced || self.head.progress.messages < messages {
-            tx.in_flight.retain(|&end| end > ack.next);
-            tx.window = WINDOW_MAX.min(tx.window + 1);
-            (tx.retries, tx.deposit_retries, tx.deposit_at_ms) = (0, 0, None);
-            match tx.mode {
-                Mode::Open => (tx.due_ms, tx.problem) = (None, None),
-                Mode::Probing => tx.due_ms = Some(cx.after(ANSWER_MS)),
-                Mode::Blocked | Mode::Offline => {}
-            }
+        if advanced || self.progress().messages < messages {
+            self.tx.note_progress(cx, ack.next, !by_mail);
         }
         let refusal = match ack.flow {
             Flow::Open | Flow::Gap | Flow::Refused => None,
@@ -354,23 +452,25 @@ impl Conversation {
             Flow::TooManyConversations => Some("delivery/receiver_conversations"),
             Flow::Failed => Some("delivery/receiver_failed"),
         };
-        if refusal.is_some() {
+        let cursor = match resumes && self.is_restored() {
+            true => self.judge(cx, ack.next, ack.echo.unwrap_or_default())?,
+            false => ack.next,
+        };
+        let tx = &mut self.tx;
+        // After a restore, what the destination has already needs no room.
+        if refusal.is_some() && cursor >= ack.next {
             if by_mail {
                 tx.defer_deposit(cx);
             }
             if tx.mode != Mode::Blocked {
-                tx.due_ms = Some(cx.after(PROBE.next_ms(&mut tx.retries)));
+                tx.back_off(cx);
             }
             (tx.mode, tx.problem) = (Mode::Blocked, refusal);
         } else if resumes {
-            let lost = !tx.in_flight.is_empty();
-            if lost {
-                tx.window = tx.window.div_ceil(2);
-                tx.retries = tx.retries.saturating_add(1);
-            }
-            tx.in_flight.clear();
+            let lost = tx.window.restart(ack.next);
+            tx.retries = tx.retries.saturating_add(lost.into());
             tx.problem = lost.then_some("delivery/retransmitting");
-            (tx.mode, tx.cursor, tx.first_nonce, tx.due_ms) = (Mode::Open, ack.next, None, None);
+            (tx.mode, tx.cursor, tx.first_nonce, tx.due_ms) = (Mode::Open, cursor, None, None);
         } else if tx.mode == Mode::Blocked || (tx.mode == Mode::Open && ack.flow == Flow::Gap) {
             tx.due_ms = Some(tx.probed_ms + PROBE_SPACING_MS);
         } else {
@@ -389,67 +489,85 @@ impl Conversation {
         {
             self.tx.defer_deposit(cx);
         }
+        if let Input::Result(_, token, outcome) = input
+            && let Some((_, span)) = self.tx.mailing.take_if(|it| it.0 == *token)
+        {
+            match outcome {
+                Outcome::Held(carrier, holds) => self.note_mailed(cx, span, *carrier, holds),
+                _ => self.tx.defer_deposit(cx),
+            }
+            return Ok(());
+        }
         if !self.progress().capable {
             return self.handle_single(cx, input);
         }
-        match input {
+        match *input {
             Input::Linked(_) | Input::Unlinked(_) => {
                 // What was in flight on another route may be lost.
-                if self.tx.mode == Mode::Probing {
+                self.tx.asked.clear();
+                self.tx.retries = 0;
+                let linked = matches!(input, Input::Linked(_));
+                if linked || self.tx.mode != Mode::Offline {
+                    self.tx.problem.take_if(|it| *it == OFFLINE);
+                    self.tx.window = self.tx.window.renewed();
                     self.probe(cx);
-                } else {
-                    (self.tx.due_ms, self.tx.retries) = (Some(0), 0);
+                    self.tx.await_answer(cx);
                 }
             }
             Input::Unreachable(_) => self.tx.go_offline(cx, OFFLINE),
-            Input::Result(_, token, outcome) => self.handle_result(cx, *token, outcome),
+            Input::Confirmed(_, carrier) => self.handle_receipt(cx, carrier)?,
+            Input::Result(_, token, ref outcome) => self.handle_result(cx, token, outcome),
             _ => {}
         }
         Ok(())
     }
 
     fn handle_result(&mut self, cx: &mut Context, token: u64, outcome: &Outcome) {
-        let deposit = self.tx.busy.take_if(|busy| busy.0 == token);
-        match (deposit, self.tx.alone.remove(&token), outcome) {
-            (Some((_, span)), _, Outcome::Held(carrier, holds)) => {
-                self.note_deposit(span, *carrier, holds);
+        match (self.tx.receiptable.remove(&token), outcome) {
+            (Some(span), &Outcome::Sent(carrier)) => {
                 if let Some(offset) = span.alone {
-                    self.note_carrier(cx, offset, *carrier);
+                    self.note_carrier(cx, offset, carrier);
+                }
+                if self.is_restored() {
+                    self.ask_receipt(cx, carrier, span);
                 }
             }
-            (Some(_), ..) => self.tx.defer_deposit(cx),
-            (None, Some(offset), Outcome::Sent(carrier)) => self.note_carrier(cx, offset, *carrier),
-            (None, _, Outcome::Failed(code)) if !is_about_mail(code) => {
+            (_, Outcome::Failed(code)) if !is_about_mail(code) => {
                 self.tx.go_offline(cx, problem_of(code))
             }
             _ => {}
         }
     }
 
-    pub(super) fn note_deposit(
-        &mut self,
-        Span { first, end, .. }: Span,
-        carrier: Carrier,
-        holds: &[crate::Hold],
-    ) {
-        if end > self.progress().low {
-            let deposit = Deposit {
-                first,
-                end,
-                digest: carrier.digest,
-                holds: holds.to_vec(),
-            };
-            self.progress_mut().deposits.push(deposit);
+    fn note_mailed(&mut self, cx: &mut Context, span: Span, carrier: Carrier, holds: &[Hold]) {
+        if let Some(offset) = span.alone.filter(|_| self.progress().capable) {
+            self.note_carrier(cx, offset, carrier);
+        }
+        match self.deposit_for(span, carrier, holds) {
+            Some(deposit) if self.progress().capable => self.progress_mut().deposits.push(deposit),
+            deposit => (self.stranger.bundle, self.stranger.changed) = (deposit, true),
         }
     }
 
+    /// `None` if all of its messages have ended meanwhile.
+    pub(super) fn deposit_for(
+        &self,
+        Span { first, end, .. }: Span,
+        carrier: Carrier,
+        holds: &[Hold],
+    ) -> Option<Deposit> {
+        (end > self.progress().low).then(|| Deposit {
+            first,
+            end,
+            digest: carrier.digest,
+            holds: holds.to_vec(),
+        })
+    }
+
     pub(super) fn note_carrier(&self, cx: &mut Context, offset: u64, carrier: Carrier) {
-        let (key, until_ms) = (
-            Table::Carrier.at(&self.id, offset),
-            cx.now.wall_ms.saturating_add(REMEMBERED_MS),
-        );
-        cx.rows
-            .lazily(|rows| rows.put_until(key, &carrier, until_ms));
+        let key = Table::Carrier.at(&self.id, offset);
+        let until = cx.clock.after(REMEMBERED_MS);
+        cx.rows.lazily(|rows| rows.put_until(key, &carrier, until));
     }
 }
 

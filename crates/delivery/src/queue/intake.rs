@@ -9,22 +9,16 @@ use overlane_core::replay::{MAIL_LIFE_MAX_MS, RIPE_MS};
 
 use super::ReceiveQueue;
 use super::pages::{Pages, delete_parts, is_large};
+use super::refusals::Refusals;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::{Context, UNTRACKED};
-use crate::outbox::REDEPOSIT;
 use crate::rows::{Stored, Table};
 use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
 use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, MailInfo, MessageId,
-    Outcome, RECEIPTABLE_MAX, Route,
+    PART_BYTES, RECEIPTABLE_MAX, Route,
 };
-
-/// Mails that are fetched together share one acknowledgement by mail.
-const MAIL_ACK_DELAY_MS: u64 = 200;
-
-/// Attempts to mail an acknowledgement. After that the sender deposits again and so asks for another.
-const MAIL_ACK_TRIES: u32 = 8;
 
 /// When space is short, a large message that has stalled this long must start again.
 const PARTIAL_IDLE_MS: u64 = 3_600_000;
@@ -46,13 +40,21 @@ record! {
         rejected: Option<u64>,
         /// The first record, without its body, of a large message that is incomplete.
         partial: Option<Record>,
-        active_ms: u64,
+        /// The stamp of its latest bundle.
+        active: u64,
     }
 }
 
 impl Incoming {
     fn id(&self, cx: &Context) -> ConversationId {
         conversation_id(self.from, cx.own, self.epoch)
+    }
+
+    /// Sets disk space aside for the parts that are still to come.
+    fn promise_room(&self, cx: &mut Context) {
+        let parts = self.partial.as_ref().map_or(0, Record::end);
+        let bytes = parts.saturating_sub(self.next) * PART_BYTES as u64;
+        cx.rows.promise(self.id(cx), bytes);
     }
 
     /// Expects an incomplete message again from its start. The caller deletes its parts.
@@ -66,6 +68,7 @@ impl Incoming {
         };
         delete_parts(cx, self.id(cx), first.offset..self.next);
         self.next = first.offset;
+        self.promise_room(cx);
         pages.charge(cx, self.from, 0, first.message_cost())
     }
 }
@@ -84,10 +87,7 @@ pub(super) struct Intake {
     gaps: BTreeSet<Key>,
     /// This round's acknowledgements, each with its introducer and the nonce to echo.
     owed: BTreeMap<Key, (Did, Option<u64>)>,
-    /// Acknowledgements to mail: when, and after how many retries.
-    owed_by_mail: BTreeMap<Key, (u64, u32)>,
-    /// Mailed acknowledgements without a result, by token.
-    mailing: BTreeMap<u64, (Key, u32)>,
+    refusals: Refusals,
     /// Single transactions that were stored beyond their sender's share and hold it back.
     held: BTreeMap<Did, Vec<u64>>,
     sweep_at_ms: u64,
@@ -95,8 +95,12 @@ pub(super) struct Intake {
 
 impl Intake {
     pub(super) fn open(cx: &mut Context) -> Stored<Self> {
-        let mut intake = Self::default();
-        for incoming in cx.rows.all(Table::Incoming)? {
+        let mut intake = Self {
+            refusals: Refusals::open(cx)?,
+            ..Self::default()
+        };
+        for incoming in cx.rows.all::<Incoming>(Table::Incoming)? {
+            incoming.promise_room(cx);
             intake.insert(incoming);
         }
         Ok(intake)
@@ -130,10 +134,6 @@ impl Intake {
             .chain(self.held.keys())
             .copied()
             .collect()
-    }
-
-    pub(super) fn due_ms(&self) -> Option<u64> {
-        self.owed_by_mail.values().map(|(at_ms, _)| *at_ms).min()
     }
 
     /// An introducer may hold as many conversations as it leaves free.
@@ -184,11 +184,8 @@ impl ReceiveQueue {
         let new = !fetched && self.pages.find(cx, id)?.is_none();
         if new {
             if source.mail.is_some() {
-                cx.rows.put_until(
-                    mail_key,
-                    &true,
-                    cx.now.wall_ms.saturating_add(MAIL_LIFE_MAX_MS + RIPE_MS),
-                );
+                cx.rows
+                    .put_until(mail_key, &true, cx.clock.after(MAIL_LIFE_MAX_MS + RIPE_MS));
             }
             for mut record in Record::split(0, arrival.namespace.clone(), arrival.body.clone()) {
                 if is_large(&record) {
@@ -257,13 +254,17 @@ impl ReceiveQueue {
         arrival: &Arrival,
         bundle: Bundle,
     ) -> Stored {
-        let (from, via, epoch, active_ms) = (
-            arrival.source.from,
-            arrival.via,
-            bundle.epoch,
-            cx.now.wall_ms,
-        );
+        let (from, via, epoch) = (arrival.source.from, arrival.via, bundle.epoch);
         let (key, intake) = ((from, epoch), &mut self.intake);
+        if let Some(last) = intake.refusals.last(key) {
+            // Its sender may have reported these messages as rejected.
+            let next = intake.conversations.get(&key).map_or(0, |it| it.next);
+            let refused = |it: &Record| it.offset >= next && it.start() <= last;
+            if bundle.records.iter().any(refused) {
+                self.send_refusal(cx, arrival, key, last);
+                return Ok(());
+            }
+        }
         intake.owed.entry(key).or_insert((via, None));
         if !intake.conversations.contains_key(&key) && intake.may_begin(from, via) {
             intake.insert(Incoming {
@@ -274,16 +275,14 @@ impl ReceiveQueue {
                 skipped_to: 0,
                 rejected: None,
                 partial: None,
-                active_ms,
+                active: cx.clock.now(),
             });
         }
         let Some(incoming) = intake.conversations.get_mut(&key) else {
             return Ok(());
         };
         if arrival.source.mail.is_some() {
-            intake
-                .owed_by_mail
-                .insert(key, (cx.after(MAIL_ACK_DELAY_MS), 0));
+            self.mailed_acks.owe(cx, key);
         }
         if bundle.from > incoming.next {
             intake.gaps.insert(key);
@@ -303,14 +302,15 @@ impl ReceiveQueue {
         intake
             .blocked
             .extend(taken.needed_bytes.map(|bytes| (key, bytes)));
-        incoming.active_ms = active_ms;
+        incoming.active = cx.clock.now();
+        incoming.promise_room(cx);
         let id = incoming.id(cx);
         cx.rows.put(Table::Incoming.key(&id), incoming);
         let mut source = arrival.source.clone();
         if bundle.delayed {
             source.mail.get_or_insert(MailInfo {
                 holder: from,
-                held_ms: active_ms,
+                held_ms: cx.now.wall_ms,
             });
         }
         if taken.all {
@@ -323,41 +323,40 @@ impl ReceiveQueue {
         self.pages.append(cx, id, source, taken.messages)
     }
 
-    /// Answers a bundle without storing anything. `next` still confirms what was stored earlier.
+    /// Answers a bundle without storing it.
     pub(crate) fn refuse_bundle(&mut self, cx: &mut Context, arrival: &Arrival, bundle: &Bundle) {
-        let from = arrival.source.from;
+        let last = bundle.records.last().map_or(0, |record| record.offset);
+        let mailed = bundle.delayed || arrival.source.mail.is_some();
+        let key = (arrival.source.from, bundle.epoch);
+        self.intake.refusals.note(cx, key, last, mailed);
+        self.send_refusal(cx, arrival, key, last);
+    }
+
+    /// Refuses the offsets up to `last`. The acknowledgement still confirms what was stored earlier.
+    fn send_refusal(&self, cx: &mut Context, arrival: &Arrival, key: Key, last: u64) {
         let refusal = Frame::Ack(Ack {
             flow: Flow::Refused,
-            rejected: bundle.records.last().map(|record| record.offset),
-            ..self.intake.ack((from, bundle.epoch), arrival.via, None)
+            rejected: Some(last),
+            ..self.intake.ack(key, arrival.via, None)
         });
         // A lost refusal is not retried: the sender retransmits, and is refused again.
         let route = arrival
             .source
             .mail
             .map_or(Route::Control, |_| Route::LiveOrMail);
-        cx.send(from, UNTRACKED, &refusal, route);
-    }
-
-    pub(crate) fn awaits(&self, token: u64) -> bool {
-        self.intake.mailing.contains_key(&token)
-    }
-
-    pub(crate) fn handle_result(&mut self, cx: &Context, token: u64, outcome: &Outcome) {
-        if let (Some((key, retries)), Outcome::Failed(_)) =
-            (self.intake.mailing.remove(&token), outcome)
-            && retries < MAIL_ACK_TRIES
-        {
-            let again = (cx.after(REDEPOSIT.delay_ms(retries)), retries + 1);
-            self.intake.owed_by_mail.entry(key).or_insert(again);
-        }
+        cx.send(key.0, UNTRACKED, &refusal, route);
     }
 
     /// Resumes the senders that have room again.
     pub(super) fn unblock(&mut self, cx: &mut Context) -> Stored {
         let intake = &mut self.intake;
         for (key, bytes) in take(&mut intake.blocked) {
-            if self.pages.room(cx, key.0)?.take(bytes) {
+            // Zero stands for a part of a message that is charged already.
+            let fits = match bytes {
+                0 => cx.rows.room_with_promised() >= PART_BYTES as u64,
+                bytes => self.pages.room(cx, key.0)?.take(bytes),
+            };
+            if fits {
                 // What was refused is missing, so the sender must go back.
                 intake.gaps.insert(key);
                 intake.owed.entry(key).or_insert((key.0, None));
@@ -385,23 +384,9 @@ impl ReceiveQueue {
             refused |= matches!(ack.flow, Flow::Full | Flow::TooManyConversations);
             cx.send(key.0, UNTRACKED, &Frame::Ack(ack), Route::Control);
         }
-        let due = intake
-            .owed_by_mail
-            .iter()
-            .filter(|(_, (at_ms, _))| *at_ms <= cx.now.steady_ms);
-        for (key, retries) in due
-            .map(|(key, (_, retries))| (*key, *retries))
-            .collect::<Vec<_>>()
-        {
-            let token = cx.token();
-            intake.owed_by_mail.remove(&key);
-            intake.mailing.insert(token, (key, retries));
-            cx.send(
-                key.0,
-                token,
-                &Frame::Ack(intake.ack(key, key.0, None)),
-                Route::LiveOrMail,
-            );
+        for (key, token, route) in self.mailed_acks.take_due(cx) {
+            let ack = intake.ack(key, key.0, None);
+            cx.send(key.0, token, &Frame::Ack(ack), route);
         }
         if refused && intake.sweep_at_ms <= cx.now.steady_ms {
             intake.sweep_at_ms = cx.after(SWEEP_EVERY_MS);
@@ -410,12 +395,12 @@ impl ReceiveQueue {
         Ok(())
     }
 
-    /// Evicts idle state. This happens only when a limit is reached, so that a clock that jumps
-    /// ahead does not erase the offsets that prevent duplicates.
+    /// Evicts idle state. This happens only when a limit is reached, because its offsets prevent
+    /// duplicates.
     fn sweep(&mut self, cx: &mut Context) -> Stored {
         self.intake.introduced.clear();
         for (key, mut incoming) in take(&mut self.intake.conversations) {
-            let idle_ms = cx.now.wall_ms.saturating_sub(incoming.active_ms);
+            let idle_ms = cx.clock.since_ms(incoming.active);
             if idle_ms > PARTIAL_IDLE_MS && incoming.partial.is_some() {
                 incoming.drop_partial(cx, &mut self.pages)?;
                 cx.rows
@@ -429,6 +414,7 @@ impl ReceiveQueue {
                     .is_none()
             {
                 cx.rows.delete(Table::Incoming.key(&incoming.id(cx)));
+                self.mailed_acks.forget(cx, key);
                 self.intake.gaps.remove(&key);
                 self.intake.blocked.remove(&key);
             } else {
@@ -491,6 +477,10 @@ fn take_records(
             if record.offset != incoming.next || begun != Some((record.start(), record.total_bytes))
             {
                 cx.counters.invalid_frames += 1;
+                break;
+            }
+            if cx.rows.room_with_promised() < record.body.len() as u64 {
+                needed_bytes = Some(0);
                 break;
             }
         }

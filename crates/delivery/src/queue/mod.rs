@@ -4,7 +4,9 @@
 mod consume;
 mod cursor;
 mod intake;
+mod mailed_acks;
 mod pages;
+mod refusals;
 mod repair;
 mod singles;
 
@@ -16,6 +18,7 @@ use crate::{Depth, QueueStats};
 use consume::Consumers;
 pub(crate) use consume::Demand;
 use intake::Intake;
+use mailed_acks::MailedAcks;
 use pages::Pages;
 pub(crate) use repair::repair;
 pub use singles::Allowance;
@@ -25,6 +28,7 @@ use singles::Singles;
 const RECHECK_MS: u64 = 1_000;
 
 pub(crate) struct ReceiveQueue {
+    pub(crate) mailed_acks: MailedAcks,
     pages: Pages,
     intake: Intake,
     consumers: Consumers,
@@ -37,6 +41,7 @@ pub(crate) struct ReceiveQueue {
 impl ReceiveQueue {
     pub(crate) fn open(cx: &mut Context, restored: bool) -> Stored<Self> {
         Ok(Self {
+            mailed_acks: MailedAcks::open(cx)?,
             pages: Pages::open(cx, restored)?,
             intake: Intake::open(cx)?,
             consumers: Consumers::default(),
@@ -79,7 +84,7 @@ impl ReceiveQueue {
     pub(crate) fn due_ms(&self) -> Option<u64> {
         [
             self.consumers.due_ms(),
-            self.intake.due_ms(),
+            self.mailed_acks.due_ms(),
             self.recheck_ms,
         ]
         .into_iter()

@@ -1,0 +1,285 @@
+//! The time by which messages expire. No step of the wall clock moves it.
+//!
+//! It counts the time that the node runs, on the monotonic clock. Only the wall clock knows how long
+//! the node was switched off, and that clock may be wrong. So a long downtime counts only once a peer
+//! has confirmed the clock, and only for what was stored before it. To tell the two apart, each long
+//! downtime begins a new *era*, and a *stamp* is an era's number followed by its reading.
+
+use std::collections::BTreeMap;
+
+use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_core::replay::Now;
+
+use crate::codec::record;
+use crate::rows::{Rows, Stored, Table};
+use crate::{CONVERSATION_IDLE_MS, TTL_MAX_MS};
+
+/// A downtime up to this long counts without confirmation.
+const TRUSTED_DOWNTIME_MS: u64 = 3_600_000;
+
+/// A longer downtime than this is taken for a step of the clock.
+const DOWNTIME_MAX_MS: u64 = 5 * 365 * 24 * 3_600_000;
+
+/// The wall clock has stepped if it moves this far against the monotonic clock.
+const STEP_MIN_MS: u64 = 1_000;
+
+/// Eras at once. At the limit, further downtimes do not count.
+const ERAS_MAX: usize = 256;
+
+/// The low bits of a stamp are the reading, which is enough for 557 years.
+const READING_BITS: u32 = 44;
+
+/// The number of a stamp's era.
+pub(crate) const fn era_of(stamp: u64) -> u64 {
+    stamp >> READING_BITS
+}
+
+/// The least stamp of an era.
+pub(crate) const fn start_of(era: u64) -> u64 {
+    era.saturating_mul(1 << READING_BITS)
+}
+
+record! {
+    struct Era {
+        /// The present, as a stamp of this era.
+        now: u64,
+        /// The time that has counted since the era ended.
+        ended_ms: u64,
+        /// While a downtime awaits confirmation: what the wall clock would read without it.
+        wall_ms: Option<u64>,
+    }
+}
+
+impl Era {
+    /// The downtime that counts if `wall_ms` is right.
+    fn downtime_ms(&self, wall_ms: u64) -> u64 {
+        let downtime_ms = self.wall_ms.map(|it| wall_ms.saturating_sub(it));
+        downtime_ms.filter(|it| *it < DOWNTIME_MAX_MS).unwrap_or(0)
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.now = self.now.saturating_add(ms);
+        self.ended_ms = self.ended_ms.saturating_add(ms);
+        self.wall_ms = self.wall_ms.map(|it| it.saturating_add(ms));
+    }
+}
+
+record! {
+    struct State {
+        /// The present, as a stamp of the current era.
+        now: u64,
+        earlier: Vec<Era>,
+        /// The wall clock at that instant.
+        wall_ms: u64,
+        /// The latest time that the wall clock has shown. An earlier one is suspect.
+        latest_ms: u64,
+    }
+}
+
+/// Which way the wall clock has stepped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Forward,
+    Backward,
+}
+
+pub(crate) struct Clock {
+    state: State,
+    steady_ms: u64,
+    /// The wall clock in the stored state.
+    saved_ms: u64,
+}
+
+impl Clock {
+    /// `accepted` has stamps from the past. They date eras that have no stored state: those of
+    /// version 1, whose stamps are Unix times, and those whose row a repair has lost.
+    pub(crate) fn open(rows: &mut Rows, accepted: &[u64], now: Now) -> Stored<Self> {
+        let saved: Option<State> = rows.get(&Table::Clock.key(&[]))?;
+        let timers = rows.find_timers()?;
+        let saved_ms = saved.as_ref().map_or(0, |it| it.wall_ms);
+        let mut clock = Self {
+            state: saved.unwrap_or_else(|| State::guess(&timers, accepted, now.wall_ms)),
+            steady_ms: now.steady_ms,
+            saved_ms,
+        };
+        clock.count_downtime(now.wall_ms);
+        let in_use = |era: &Era| timers.contains_key(&era_of(era.now));
+        let earlier = &mut clock.state.earlier;
+        earlier.retain(|era| era.ended_ms <= CONVERSATION_IDLE_MS || in_use(era));
+        Ok(clock)
+    }
+
+    fn count_downtime(&mut self, wall_ms: u64) {
+        let (stopped_ms, was_behind) = (self.state.wall_ms, self.is_behind());
+        let next = start_of(era_of(self.state.now) + 1);
+        if wall_ms.abs_diff(stopped_ms) <= TRUSTED_DOWNTIME_MS {
+            self.pass(wall_ms.saturating_sub(stopped_ms));
+        } else if !was_behind && self.state.earlier.len() < ERAS_MAX && next < start_of(1 << 19) {
+            let state = &mut self.state;
+            state.earlier.push(Era {
+                now: std::mem::replace(&mut state.now, next),
+                ended_ms: 0,
+                wall_ms: None,
+            });
+            for era in &mut state.earlier {
+                era.wall_ms.get_or_insert(stopped_ms);
+            }
+        }
+        self.set_wall(wall_ms);
+    }
+
+    fn set_wall(&mut self, wall_ms: u64) {
+        self.state.wall_ms = wall_ms;
+        self.state.latest_ms = self.state.latest_ms.max(wall_ms);
+    }
+
+    /// Counts time that has certainly passed.
+    pub(crate) fn pass(&mut self, ms: u64) {
+        self.state.now = self.after(ms);
+        self.state.earlier.iter_mut().for_each(|era| era.pass(ms));
+        self.set_wall(self.state.wall_ms.saturating_add(ms));
+    }
+
+    /// Advances to `now`.
+    pub(crate) fn tick(&mut self, now: Now) -> Option<Step> {
+        self.pass(now.steady_ms.saturating_sub(self.steady_ms));
+        self.steady_ms = self.steady_ms.max(now.steady_ms);
+        let step_ms = now.wall_ms.abs_diff(self.state.wall_ms);
+        if step_ms < STEP_MIN_MS {
+            return None;
+        }
+        let forward = now.wall_ms > self.state.wall_ms;
+        // A clock that was behind has only now revealed the downtime. Any other step is not downtime.
+        if forward && !self.is_behind() {
+            for era in &mut self.state.earlier {
+                era.wall_ms = era.wall_ms.map(|it| it.saturating_add(step_ms));
+            }
+        }
+        self.set_wall(now.wall_ms);
+        (step_ms > CLOCK_SKEW_MS).then_some(match forward {
+            true => Step::Forward,
+            false => Step::Backward,
+        })
+    }
+
+    /// A peer's clock agrees with the wall clock. Returns whether that settles a downtime.
+    pub(crate) fn confirm(&mut self) -> bool {
+        let (state, mut settled) = (&mut self.state, false);
+        for era in &mut state.earlier {
+            era.pass(era.downtime_ms(state.wall_ms));
+            settled |= era.wall_ms.take().is_some();
+        }
+        // Two nodes can be behind together, so a smaller lead is left to be outlived.
+        if state.latest_ms.saturating_sub(state.wall_ms) > TTL_MAX_MS {
+            state.latest_ms = state.wall_ms;
+        }
+        settled
+    }
+
+    /// Whether a downtime awaits confirmation.
+    pub(crate) fn is_unsettled(&self) -> bool {
+        self.state.earlier.iter().any(|era| era.wall_ms.is_some())
+    }
+
+    /// Whether the wall clock has shown a later time before.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.state.latest_ms.saturating_sub(self.state.wall_ms) > TRUSTED_DOWNTIME_MS
+    }
+
+    /// The stamp of the present.
+    pub(crate) fn now(&self) -> u64 {
+        self.state.now
+    }
+
+    /// The stamp after this delay.
+    pub(crate) fn after(&self, delay_ms: u64) -> u64 {
+        self.state.now.saturating_add(delay_ms)
+    }
+
+    /// The present in a stamp's era, and the downtime that awaits confirmation. `None` for an era
+    /// that is older than every lifetime.
+    fn read(&self, stamp: u64) -> Option<(u64, u64)> {
+        if era_of(stamp) == era_of(self.state.now) {
+            return Some((self.state.now, 0));
+        }
+        let mut earlier = self.state.earlier.iter();
+        let era = earlier.find(|era| era_of(era.now) == era_of(stamp))?;
+        Some((era.now, era.downtime_ms(self.state.wall_ms)))
+    }
+
+    /// The time until a deadline; zero once it has certainly passed.
+    pub(crate) fn until_ms(&self, deadline: u64) -> u64 {
+        self.read(deadline)
+            .map_or(0, |(now, _)| deadline.saturating_sub(now))
+    }
+
+    /// The time that has certainly passed since a stamp.
+    pub(crate) fn since_ms(&self, stamp: u64) -> u64 {
+        self.read(stamp)
+            .map_or(u64::MAX, |(now, _)| now.saturating_sub(stamp))
+    }
+
+    /// Whether a deadline has passed if the wall clock is right.
+    pub(crate) fn seems_past(&self, deadline: u64) -> bool {
+        self.read(deadline)
+            .is_none_or(|(now, downtime_ms)| deadline <= now.saturating_add(downtime_ms))
+    }
+
+    /// A stamp as a Unix time, by today's wall clock.
+    pub(crate) fn to_wall_ms(&self, stamp: u64) -> u64 {
+        self.read(stamp).map_or(0, |(now, downtime_ms)| {
+            let ahead_ms = i128::from(stamp) - i128::from(now) - i128::from(downtime_ms);
+            u64::try_from(i128::from(self.state.wall_ms) + ahead_ms).unwrap_or(0)
+        })
+    }
+
+    /// Whether the stored state is so old that a restart would begin an era.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.state.wall_ms.abs_diff(self.saved_ms) > TRUSTED_DOWNTIME_MS
+    }
+
+    pub(crate) fn save(&mut self, rows: &mut Rows) {
+        self.saved_ms = self.state.wall_ms;
+        rows.put(Table::Clock.key(&[]), &self.state);
+    }
+
+    /// Adds the state to a commit, unless the stored one is recent.
+    pub(crate) fn save_with_commit(&mut self, rows: &mut Rows) {
+        if rows.is_urgent() && self.state.wall_ms.abs_diff(self.saved_ms) >= STEP_MIN_MS {
+            self.save(rows);
+        }
+    }
+}
+
+impl State {
+    /// Dates each era by its latest known past, so that nothing expires early.
+    fn guess(timers: &BTreeMap<u64, u64>, accepted: &[u64], wall_ms: u64) -> Self {
+        let mut eras = BTreeMap::new();
+        for (&era, &first) in timers {
+            let now = match era {
+                0 => first.min(wall_ms),
+                _ => first.saturating_sub(TTL_MAX_MS).max(start_of(era)),
+            };
+            eras.insert(era, now);
+        }
+        let mut accepted = accepted.to_vec();
+        accepted.retain(|stamp| *stamp > 0);
+        accepted.sort_unstable();
+        eras.extend(accepted.into_iter().map(|stamp| (era_of(stamp), stamp)));
+        let last = eras.pop_last().map(|(_, now)| now);
+        let now = last.unwrap_or(wall_ms.min(start_of(1) / 2));
+        // The stamps of the first era start as Unix times.
+        let wall_ms = last.filter(|now| era_of(*now) == 0).unwrap_or(wall_ms);
+        let era = |now| Era {
+            now,
+            ended_ms: 0,
+            wall_ms: None,
+        };
+        Self {
+            now,
+            earlier: eras.into_values().map(era).collect(),
+            wall_ms,
+            latest_ms: wall_ms,
+        }
+    }
+}

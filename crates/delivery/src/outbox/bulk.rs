@@ -1,0 +1,134 @@
+//! Cancels or retries everything for one destination, a few pages in each commit.
+
+use std::collections::VecDeque;
+
+use overlane_core::Did;
+
+use super::Outbox;
+use super::expired::{ExpiredPage, unretried};
+use crate::id::ConversationId;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::{DeliveryError, RequestId, Response, SendState, Tally};
+
+/// Pages in one round, at most.
+const ROUND_PAGES_MAX: usize = 32;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Cancel,
+    /// With `true`, also messages that may have arrived.
+    Retry(bool),
+}
+
+/// A request in progress.
+pub(super) struct Bulk {
+    request: RequestId,
+    to: Did,
+    operation: Operation,
+    /// The conversations that are left, each with the end of the messages that the request covers.
+    left: VecDeque<(ConversationId, u64)>,
+    from: u64,
+    tally: Tally,
+}
+
+impl Outbox {
+    pub(crate) fn begin_bulk(&mut self, request: RequestId, to: Did, operation: Operation) {
+        let left = self.to(to).map(|it| (it.id, it.progress().next)).collect();
+        self.bulk.push_back(Bulk {
+            request,
+            to,
+            operation,
+            left,
+            from: 0,
+            tally: Tally::default(),
+        });
+    }
+
+    /// Whether the pending messages to a destination are being cancelled.
+    pub(super) fn is_cancelling(&self, to: Did) -> bool {
+        let mut all = self.bulk.iter();
+        all.any(|it| it.to == to && it.operation == Operation::Cancel)
+    }
+
+    pub(super) fn advance_bulk(&mut self, cx: &mut Context) -> Stored {
+        let Some(mut bulk) = self.bulk.pop_front() else {
+            return Ok(());
+        };
+        self.touched.insert(bulk.to);
+        for _ in 0..ROUND_PAGES_MAX {
+            let Some(&(id, end)) = bulk.left.front() else {
+                cx.respond(bulk.request, Response::Tally(bulk.tally));
+                return Ok(());
+            };
+            let stepped = match bulk.operation {
+                Operation::Cancel => self.cancel_page(cx, &mut bulk, id, end),
+                Operation::Retry(all) => self.retry_page(cx, &mut bulk, (id, end), all),
+            };
+            match stepped {
+                Ok(Some(next)) => bulk.from = next,
+                Ok(None) => (_, bulk.from) = (bulk.left.pop_front(), 0),
+                Err(DeliveryError::StoreFailed(error)) => return Err(error),
+                Err(error) => {
+                    cx.refuse(bulk.request, error);
+                    return Ok(());
+                }
+            }
+        }
+        self.bulk.push_front(bulk);
+        Ok(())
+    }
+
+    /// Returns the offset to continue at, or `None` at the end of the conversation.
+    fn cancel_page(
+        &mut self,
+        cx: &mut Context,
+        bulk: &mut Bulk,
+        id: ConversationId,
+        end: u64,
+    ) -> Result<Option<u64>, DeliveryError> {
+        let Some(conversation) = self.conversations.get_mut(&id) else {
+            return Ok(None);
+        };
+        let page = conversation.page(cx, bulk.from)?;
+        let Some((last, page)) = page.filter(|_| bulk.from < end) else {
+            return Ok(None);
+        };
+        let (next, sent) = (end.min(last + 1), conversation.progress().sent);
+        for first in page
+            .records
+            .iter()
+            .filter(|it| it.part == 0 && it.offset < next)
+        {
+            bulk.tally.messages += 1;
+            bulk.tally.unconfirmed += u64::from(first.offset < sent);
+        }
+        let (unsent, sent) = (SendState::Cancelled, SendState::CancelledUnconfirmed);
+        conversation.give_up(cx, 0..next, unsent, sent)?;
+        Ok(Some(next))
+    }
+
+    /// Like [`cancel_page`](Self::cancel_page).
+    fn retry_page(
+        &mut self,
+        cx: &mut Context,
+        bulk: &mut Bulk,
+        (id, end): (ConversationId, u64),
+        all: bool,
+    ) -> Result<Option<u64>, DeliveryError> {
+        let row = cx
+            .rows
+            .seek::<ExpiredPage>(Table::Expired, &id, bulk.from)?;
+        let Some((last, row)) = row.filter(|_| bulk.from < end) else {
+            return Ok(None);
+        };
+        let certain = row.state == SendState::Expired;
+        let count = match certain || all {
+            true => self.resend(cx, id, &row, 0..end)?.len() as u64,
+            false => unretried(cx, id, &row)?.len() as u64,
+        };
+        bulk.tally.messages += if certain || all { count } else { 0 };
+        bulk.tally.unconfirmed += if certain { 0 } else { count };
+        Ok(Some(last + 1))
+    }
+}

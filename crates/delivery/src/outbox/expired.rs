@@ -1,0 +1,220 @@
+//! The bodies of expired and unconfirmed messages, kept so that they can be sent as new messages.
+//!
+//! They use only room that nothing else needs, and are evicted as soon as something does.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::Outbox;
+use super::conversation::Page;
+use crate::codec::record;
+use crate::id::ConversationId;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::{Record, split_label};
+use crate::{DeliveryError, MessageId, NewMessage, REMEMBERED_MS, SendState, SendStatus};
+
+record! {
+    /// Records that ended together.
+    pub(super) struct ExpiredPage {
+        pub(super) state: SendState,
+        pub(super) page: Page,
+    }
+}
+
+fn cost(records: &[Record]) -> u64 {
+    records.iter().map(Record::cost).sum::<usize>() as u64
+}
+
+fn account(cx: &mut Context, added: u64, removed: u64) {
+    cx.expired_bytes = (cx.expired_bytes + added).saturating_sub(removed);
+    match cx.expired_bytes {
+        0 => cx.rows.delete(Table::ExpiredBytes.key(&[])),
+        bytes => cx.rows.put(Table::ExpiredBytes.key(&[]), &bytes),
+    }
+}
+
+/// Keeps the records of a page that has ended, if its state allows a retry.
+pub(super) fn keep(cx: &mut Context, id: ConversationId, state: SendState, page: Page) {
+    let retryable = matches!(
+        state,
+        SendState::Expired | SendState::ExpiredUnconfirmed | SendState::Unconfirmed
+    );
+    let (bytes, last) = (cost(&page.records), page.records.last().map(|it| it.offset));
+    if let Some(last) = last.filter(|_| retryable && cx.expired_bytes + bytes <= cx.rows.room()) {
+        let (key, until) = (Table::Expired.at(&id, last), cx.clock.after(REMEMBERED_MS));
+        cx.rows.put_until(key, &ExpiredPage { state, page }, until);
+        account(cx, bytes, 0);
+    }
+}
+
+/// Deletes a row, if it still exists.
+pub(super) fn evict(cx: &mut Context, key: &[u8]) -> Stored {
+    if let Some(expired) = cx.rows.get::<ExpiredPage>(key)? {
+        account(cx, 0, cost(&expired.page.records));
+        cx.rows.delete(key.to_vec());
+    }
+    Ok(())
+}
+
+/// Evicts rows until the rest fits the budget and takes no more disk space than it leaves free.
+pub(super) fn trim(cx: &mut Context) -> Stored {
+    while cx.expired_bytes > cx.limits.outbox_bytes.saturating_sub(cx.outbox_bytes)
+        || (cx.expired_bytes > 0 && cx.expired_bytes > cx.rows.room())
+    {
+        match cx.rows.first_key(Table::Expired)? {
+            Some(key) => evict(cx, &key)?,
+            None => account(cx, 0, u64::MAX),
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the records at these offsets.
+fn release(cx: &mut Context, id: ConversationId, offsets: Range<u64>) -> Stored {
+    let mut from = offsets.start;
+    while from < offsets.end
+        && let Some((last, mut row)) = cx.rows.seek::<ExpiredPage>(Table::Expired, &id, from)?
+    {
+        let (key, records) = (Table::Expired.at(&id, last), &mut row.page.records);
+        let before = cost(records);
+        records.retain(|record| !offsets.contains(&record.offset));
+        account(cx, 0, before - cost(records));
+        match records.is_empty() {
+            true => cx.rows.delete(key),
+            false => cx.rows.put(key, &row),
+        }
+        from = last + 1;
+    }
+    Ok(())
+}
+
+/// The message that begins with `first`, or `None` if a part of it was evicted.
+fn assemble(
+    cx: &mut Context,
+    id: ConversationId,
+    page: &Page,
+    first: &Record,
+) -> Stored<Option<NewMessage>> {
+    let (mut body, mut next) = (first.body.to_vec(), first.offset + 1);
+    while next < first.end() {
+        let Some((_, row)) = cx.rows.seek::<ExpiredPage>(Table::Expired, &id, next)? else {
+            return Ok(None);
+        };
+        let before = next;
+        for part in &row.page.records {
+            if part.offset == next && next < first.end() {
+                body.extend_from_slice(&part.body);
+                next += 1;
+            }
+        }
+        if next == before {
+            return Ok(None);
+        }
+    }
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let (namespace, file_name) = split_label(&first.namespace);
+    Ok(Some(NewMessage {
+        namespace: text(namespace),
+        file_name: file_name.map(text),
+        ttl_ms: page.expires.saturating_sub(page.accepted),
+        alone: page.alone,
+        ..NewMessage::new(body)
+    }))
+}
+
+/// Records that each first message was sent again as the second.
+pub(super) fn note_retries(
+    cx: &mut Context,
+    retries: impl Iterator<Item = (MessageId, MessageId)>,
+) {
+    let mut keys = Vec::new();
+    for (old, new) in retries {
+        let key = Table::Retried.at(&old.conversation, old.offset);
+        keys.push(Bytes::from(key.clone()));
+        cx.rows.put(key, &new);
+    }
+    cx.rows.expire_at(cx.clock.after(REMEMBERED_MS), keys);
+}
+
+/// The message that this one was sent again as.
+pub(super) fn retried_as(cx: &mut Context, id: MessageId) -> Stored<Option<MessageId>> {
+    cx.rows.get(&Table::Retried.at(&id.conversation, id.offset))
+}
+
+/// The latest message that stands for this one.
+pub(super) fn latest(cx: &mut Context, mut id: MessageId) -> Stored<MessageId> {
+    // Only a damaged store has a longer chain, or a cycle.
+    for _ in 0..crate::BATCH_MAX {
+        match retried_as(cx, id)? {
+            Some(later) => id = later,
+            None => break,
+        }
+    }
+    Ok(id)
+}
+
+impl Outbox {
+    /// Sends one message again. A repeat returns the message that the first call created.
+    pub(crate) fn retry(
+        &mut self,
+        cx: &mut Context,
+        id: MessageId,
+    ) -> Result<SendStatus, DeliveryError> {
+        if let Some(later) = retried_as(cx, id)? {
+            return self.repeated(cx, later);
+        }
+        let (_, state) = self.find(cx, id)?;
+        let row = cx.rows.seek(Table::Expired, &id.conversation, id.offset)?;
+        let sent = match row {
+            Some((_, row)) => self.resend(cx, id.conversation, &row, id.offset..id.offset + 1)?,
+            None => Vec::new(),
+        };
+        let sent = sent.into_iter().next();
+        sent.ok_or(DeliveryError::NotRetryable { id, state })
+    }
+
+    /// Sends the messages of a row that start in `starts` again, unless that was done before.
+    pub(super) fn resend(
+        &mut self,
+        cx: &mut Context,
+        id: ConversationId,
+        row: &ExpiredPage,
+        starts: Range<u64>,
+    ) -> Result<Vec<SendStatus>, DeliveryError> {
+        let (mut messages, mut firsts) = (Vec::new(), Vec::new());
+        for first in unretried(cx, id, row)? {
+            if starts.contains(&first.offset)
+                && let Some(message) = assemble(cx, id, &row.page, first)?
+            {
+                messages.push(message);
+                firsts.push(first);
+            }
+        }
+        let to = self.conversations.get(&id).map(|it| it.head.to);
+        let (Some(to), Some(first), Some(last)) = (to, firsts.first(), firsts.last()) else {
+            return Ok(Vec::new());
+        };
+        let sent = self.accept(cx, to, messages, false)?;
+        let old = firsts.iter().map(|it| MessageId::new(id, it.offset));
+        note_retries(cx, old.zip(sent.iter().map(|it| it.id)));
+        release(cx, id, first.offset..last.end())?;
+        Ok(sent)
+    }
+}
+
+/// The first records of the messages in a row that nothing has replaced.
+pub(super) fn unretried<'a>(
+    cx: &mut Context,
+    id: ConversationId,
+    row: &'a ExpiredPage,
+) -> Stored<Vec<&'a Record>> {
+    let mut firsts = Vec::new();
+    for first in row.page.records.iter().filter(|it| it.part == 0) {
+        if retried_as(cx, MessageId::new(id, first.offset))?.is_none() {
+            firsts.push(first);
+        }
+    }
+    Ok(firsts)
+}
