@@ -64,6 +64,10 @@ impl Segments {
             return Poll::Ready(Ok(bytes));
         }
         ready!(self.send_run(cx, &mut waiting));
+        if transmit.segment_size.is_some() {
+            ready!(self.send_batch(cx, transmit));
+            return Poll::Ready(Ok(bytes));
+        }
         if !plain || most < 2 || !(SEGMENT_MIN_BYTES..RUN_MAX_BYTES).contains(&bytes) {
             return self.socket.poll_send(cx, transmit);
         }
@@ -86,17 +90,32 @@ impl Segments {
         let Some(run) = waiting else {
             return Poll::Ready(());
         };
-        if ready!(self.socket.poll_send(cx, &run.transmit(&run.contents))).is_err() {
-            // Not every device cuts segments. What fails now is lost as on the way, and SCTP sends it again.
-            for datagram in run.contents.chunks(run.segment_bytes) {
-                let sent = self.socket.poll_send(cx, &run.transmit(datagram));
-                if !matches!(sent, Poll::Ready(Ok(_))) {
-                    tracing::debug!(?sent, "datagrams did not leave");
-                    break;
-                }
+        ready!(self.send_batch(cx, &run.transmit()));
+        *waiting = None;
+        Poll::Ready(())
+    }
+
+    /// Sends datagrams in one call, or one by one if the system refuses that. Not every device cuts
+    /// segments, and the library's batches can exceed the 65,507 bytes of one UDP call. SCTP would
+    /// retransmit such a batch unchanged, so it would never arrive.
+    fn send_batch(&self, cx: &mut Context<'_>, batch: &Transmit<'_>) -> Poll<()> {
+        if ready!(self.socket.poll_send(cx, batch)).is_ok() {
+            return Poll::Ready(());
+        }
+        let segment_bytes = batch.segment_size.unwrap_or(batch.contents.len());
+        for contents in batch.contents.chunks(segment_bytes.max(1)) {
+            let datagram = Transmit {
+                contents,
+                segment_size: None,
+                ..*batch
+            };
+            let sent = self.socket.poll_send(cx, &datagram);
+            if !matches!(sent, Poll::Ready(Ok(_))) {
+                // The rest counts as lost on the path.
+                tracing::debug!(?sent, "datagrams did not leave");
+                break;
             }
         }
-        *waiting = None;
         Poll::Ready(())
     }
 }
@@ -118,7 +137,8 @@ impl Run {
             && held + more <= RUN_MAX_BYTES.min(most.saturating_mul(self.segment_bytes))
     }
 
-    fn transmit<'c>(&self, contents: &'c [u8]) -> Transmit<'c> {
+    fn transmit(&self) -> Transmit<'_> {
+        let contents = self.contents.as_slice();
         Transmit {
             destination: self.destination,
             ecn: None,
@@ -193,7 +213,7 @@ mod tests {
                 segment_bytes,
                 contents: vec![number as u8; segment_bytes],
             };
-            let transmit = one.transmit(&one.contents);
+            let transmit = one.transmit();
             while segments.poll_send(cx, &transmit).is_pending() {}
             given.push((one.destination, one.contents));
         }
@@ -215,6 +235,24 @@ mod tests {
         assert_eq!(calls(socket(1, false), &chunk), [1; 16]);
         assert_eq!(calls(socket(64, true), &chunk), [1; 16]);
         assert_eq!(calls(socket(64, false), &[(1, 1_225); 20]), [16, 4]);
+    }
+
+    #[test]
+    fn law_a_batch_that_the_system_refuses_leaves_datagram_by_datagram() {
+        let socket = Arc::new(Noting {
+            segments_max: 64,
+            fails_to_cut: true,
+            ..Noting::default()
+        });
+        let batch = Run {
+            destination: ([127, 0, 0, 1], 1).into(),
+            segment_bytes: 1_225,
+            contents: vec![7; 65_520],
+        };
+        let cx = &mut Context::from_waker(Waker::noop());
+        let sent = Segments::new(socket.clone()).poll_send(cx, &batch.transmit());
+        assert!(matches!(sent, Poll::Ready(Ok(65_520))));
+        assert_eq!(lock(&socket.calls).len(), 54);
     }
 
     proptest! {
