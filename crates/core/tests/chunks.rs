@@ -258,6 +258,21 @@ fn law_sets_that_stand_still_are_given_up_and_may_begin_again() {
     assert_eq!(whole, Ok(Gathered::Whole(b"ab".to_vec())));
 }
 
+#[test]
+fn law_a_set_is_not_idle_while_its_link_moves_a_backlog() {
+    let mut table = Table::default();
+    table.take(1, of(1), &chunk(0, 2, b"a"), at(0)).unwrap();
+    table.take(2, of(2), &chunk(0, 2, b"a"), at(0)).unwrap();
+    table.handle_backlog(1, at(CHUNKS_IDLE_MS));
+    table.give_up(at(CHUNKS_IDLE_MS));
+    assert_eq!(
+        (table.sets(), table.due_ms()),
+        (1, Some(2 * CHUNKS_IDLE_MS))
+    );
+    let whole = table.take(1, of(1), &chunk(1, 2, b"b"), at(2 * CHUNKS_IDLE_MS - 1));
+    assert_eq!(whole, Ok(Gathered::Whole(b"ab".to_vec())));
+}
+
 /// A sender that takes a large message back in the middle says nothing of the rest: what came of it keeps
 /// no place from the next message of its lane.
 #[test]

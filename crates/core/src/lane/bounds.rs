@@ -206,6 +206,16 @@ pub const PROBE_IDLE_MS: u64 = 15_000;
 /// A probe unanswered for this long means that the peer is gone.
 pub const GONE_MS: u64 = 45_000;
 
+/// The slowest backlog that a probe waits behind: half of the 16 kbit/s that links support, which
+/// leaves room for headers, losses and traffic in the other direction.
+pub const BACKLOG_RATE_MIN_BYTES_PER_S: u64 = 1_000;
+
+/// The longest that a request waits for its answer because its link is moving a backlog.
+pub const BACKLOG_WAIT_MAX_MS: u64 = 180_000;
+
+/// How many times its deadline a handshake may take while its transport makes progress.
+pub(super) const HANDSHAKE_STRETCH_MAX: u64 = 2;
+
 const _: () = assert!(
     LANE_IN_FLIGHT_MAX < 32,
     "in flight stays below the replay window's 32 slots"
@@ -302,7 +312,8 @@ const _: () = assert!(LINK_WINDOW_MIN_BYTES <= LINK_WINDOW_DEFAULT_BYTES);
 const _: () = assert!(LANE_WINDOW_MIN_BYTES <= LANE_WINDOW_DEFAULT_BYTES);
 const _: () = assert!(HELLO_RESEND_MIN_MS < HELLO_RESEND_MAX_MS);
 /// HELLOs that one channel sends at most before the deadline.
-const HELLOS_SENT_MAX: u64 = HELLO_QUICK_MAX as u64 + HANDSHAKE_DEADLINE_MS / HELLO_RESEND_SLOW_MS;
+const HELLOS_SENT_MAX: u64 =
+    HELLO_QUICK_MAX as u64 + HANDSHAKE_STRETCH_MAX * HANDSHAKE_DEADLINE_MS / HELLO_RESEND_SLOW_MS;
 const _: () = assert!(
     2 * HELLOS_SENT_MAX <= LINK_WINDOW_MESSAGES,
     "HELLOs and their answers, which no window holds, stay far from what stalls a channel"
@@ -310,3 +321,7 @@ const _: () = assert!(
 const _: () = assert!(HELLOS_SENT_MAX <= HELLOS_TAKEN_MAX as u64);
 const _: () = assert!(PROBE_IDLE_MS < GONE_MS);
 const _: () = assert!(LINGER_MS < FIN_DEADLINE_MS);
+const _: () = assert!(
+    2 * FRAME_MAX_BYTES as u64 * 1_000 / BACKLOG_RATE_MIN_BYTES_PER_S < BACKLOG_WAIT_MAX_MS,
+    "a request and its answer may each wait behind a largest frame"
+);

@@ -156,6 +156,8 @@ struct Set<L> {
     parts: BTreeMap<u32, Vec<u8>>,
     bytes: u64,
     last_steady_ms: u64,
+    /// Since when it is idle: its last chunk, or the last time that its link moved a backlog.
+    idle_since_ms: u64,
 }
 
 impl<L> Set<L> {
@@ -277,10 +279,11 @@ impl<L: Copy + Ord> Chunks<L> {
             parts: BTreeMap::new(),
             bytes: 0,
             last_steady_ms: now.steady_ms,
+            idle_since_ms: now.steady_ms,
         });
         set.parts.insert(chunk.head.index, chunk.bytes.to_vec());
         set.bytes = set.bytes.saturating_add(bytes);
-        set.last_steady_ms = now.steady_ms;
+        (set.last_steady_ms, set.idle_since_ms) = (now.steady_ms, now.steady_ms);
         let whole = set.parts.len() as u64 == u64::from(set.total);
         let held = self.held.entry(set.link).or_default();
         held.sets += usize::from(fresh);
@@ -328,6 +331,14 @@ impl<L: Copy + Ord> Chunks<L> {
         }
     }
 
+    /// `link` is moving a backlog, which the next chunks may be waiting behind. Its sets are not idle
+    /// meanwhile, and end with their messages' expiry.
+    pub fn handle_backlog(&mut self, link: L, now: Now) {
+        for set in self.sets.values_mut().filter(|set| set.link == link) {
+            set.idle_since_ms = now.steady_ms;
+        }
+    }
+
     /// Gives up what expired, what got no chunk for [`CHUNKS_IDLE_MS`], and what a later message of its
     /// lane has passed for [`CHUNKS_PASSED_MS`].
     pub fn give_up(&mut self, now: Now) {
@@ -335,16 +346,16 @@ impl<L: Copy + Ord> Chunks<L> {
         let mut later: Option<(&ChunksOf, &Set<L>)> = None;
         // Of one origin and class they are in the order of their sequences.
         for (of, set) in self.sets.iter().rev() {
-            let idle_ms = now.steady_ms.saturating_sub(set.last_steady_ms);
             let passed = later.is_some_and(|(later, its)| {
                 (later.origin, later.class, its.link) == (of.origin, of.class, set.link)
                     && its.last_steady_ms > set.last_steady_ms
             });
-            let bound_ms = if passed {
-                CHUNKS_PASSED_MS
+            let (since_ms, bound_ms) = if passed {
+                (set.last_steady_ms, CHUNKS_PASSED_MS)
             } else {
-                CHUNKS_IDLE_MS
+                (set.idle_since_ms, CHUNKS_IDLE_MS)
             };
+            let idle_ms = now.steady_ms.saturating_sub(since_ms);
             if now.wall_ms > set.expiry_ms || idle_ms >= bound_ms {
                 over.push(*of);
             }
@@ -360,7 +371,7 @@ impl<L: Copy + Ord> Chunks<L> {
     /// the wall clock when a chunk comes.
     pub fn due_ms(&self) -> Option<u64> {
         let sets = self.sets.values();
-        sets.map(|set| set.last_steady_ms.saturating_add(CHUNKS_IDLE_MS))
+        sets.map(|set| set.idle_since_ms.saturating_add(CHUNKS_IDLE_MS))
             .min()
     }
 

@@ -3,15 +3,24 @@
 //! Only an **answer** counts: a frame that shows the other side heard this one (a PONG, fresh
 //! credit, a control number heard). So a link cut one way is found by both. Law (liveness): without
 //! an answer for [`PROBE_IDLE_MS`] a probe is due, and a probe unanswered for [`GONE_MS`] after it
-//! was due ends the link, whether or not the transport let the probe out. Story 15.
+//! was due ends the link, whether or not the transport let the probe out.
+//!
+//! On a slow path a probe and its answer queue behind payload. The wait therefore starts again
+//! whenever the transport reports that it moved a backlog, but lasts no longer than that payload
+//! needs at [`BACKLOG_RATE_MIN_BYTES_PER_S`].
 
-use super::bounds::{GONE_MS, PROBE_IDLE_MS};
+use super::bounds::{BACKLOG_RATE_MIN_BYTES_PER_S, GONE_MS, PROBE_IDLE_MS};
+use crate::wire::bounds::FRAME_MAX_BYTES;
 
 /// What one side knows about the other's life.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
     answered_ms: u64,
     probe: Option<Probe>,
+    /// When the transport last reported progress.
+    progress_ms: Option<u64>,
+    /// When payload last arrived.
+    payload_ms: u64,
     /// How long the last answered probe took, from its sending; a HELLO's answer before there was
     /// one.
     round_trip_ms: Option<u64>,
@@ -34,6 +43,20 @@ impl Liveness {
     pub(super) fn answered(&mut self, now_ms: u64) {
         self.answered_ms = now_ms;
         self.probe = None;
+    }
+
+    /// The transport made progress at this time.
+    pub(super) fn progressed(&mut self, at_ms: u64) {
+        self.progress_ms = self.progress_ms.max(Some(at_ms));
+    }
+
+    pub(super) const fn progress_ms(&self) -> Option<u64> {
+        self.progress_ms
+    }
+
+    /// Payload arrived, so the peer may have sent more of it ahead of its answer.
+    pub(super) fn payload_arrived(&mut self, now_ms: u64) {
+        self.payload_ms = now_ms;
     }
 
     /// A HELLO was answered after so long: the shortest counts, as the others waited for more than
@@ -86,17 +109,23 @@ impl Liveness {
     }
 
     /// For how long a probe has gone unanswered, once that is too long.
-    pub(super) fn gone(&self, now_ms: u64) -> Option<u64> {
+    pub(super) fn gone(&self, now_ms: u64, undrained_bytes: u64) -> Option<u64> {
         let unanswered_ms = now_ms.saturating_sub(self.probe?.due_ms);
-        (unanswered_ms >= GONE_MS).then_some(unanswered_ms)
+        (now_ms >= self.timeout_ms(undrained_bytes)).then_some(unanswered_ms)
     }
 
-    /// When something is next due.
-    pub(super) fn timeout_ms(&self) -> u64 {
-        match self.probe {
-            Some(probe) => probe.due_ms.saturating_add(GONE_MS),
-            None => self.answered_ms.saturating_add(PROBE_IDLE_MS),
-        }
+    /// When something is next due, with so much payload sent and not yet granted again.
+    pub(super) fn timeout_ms(&self, undrained_bytes: u64) -> u64 {
+        let Some(Probe { due_ms, .. }) = self.probe else {
+            return self.answered_ms.saturating_add(PROBE_IDLE_MS);
+        };
+        // One more frame may be arriving ahead of the answer.
+        let backlog_bytes = undrained_bytes.saturating_add(FRAME_MAX_BYTES as u64);
+        let backlog_ms = backlog_bytes.saturating_mul(1_000) / BACKLOG_RATE_MIN_BYTES_PER_S;
+        let latest_ms = due_ms.max(self.payload_ms).saturating_add(backlog_ms);
+        let restart = |at_ms: u64| at_ms.saturating_add(PROBE_IDLE_MS).min(latest_ms);
+        let from_ms = self.progress_ms.map_or(due_ms, restart).max(due_ms);
+        from_ms.saturating_add(GONE_MS)
     }
 
     /// How long the last answered probe took.

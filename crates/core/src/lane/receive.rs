@@ -78,6 +78,7 @@ impl Session {
             return Err(Violation::AfterFin(class));
         }
         let now_ms = self.now_ms;
+        self.liveness.payload_arrived(now_ms);
         let frames = frames.into_iter();
         let frames = frames.map(|frame| self.held.write_out(Came::now(frame, now_ms), now_ms));
         let frames = frames.collect();

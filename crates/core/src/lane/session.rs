@@ -11,9 +11,10 @@
 use bytes::Bytes;
 
 use super::bounds::{
-    BATCH_MAX_FRAMES, FIN_DEADLINE_MS, HANDSHAKE_DEADLINE_MS, HELLO_RESEND_MAX_MS,
-    HELLO_RESEND_MIN_MS, HELLO_RESEND_SLOW_MS, LINGER_MS, LINK_WINDOW_DEFAULT_BYTES,
-    MISSED_WAITS_MS, WINDOW_SCALE_MAX, WINDOW_SCALE_STEP_MS, WINDOW_SCALE_WIDE_STEP_MS,
+    BATCH_MAX_FRAMES, FIN_DEADLINE_MS, HANDSHAKE_DEADLINE_MS, HANDSHAKE_STRETCH_MAX,
+    HELLO_RESEND_MAX_MS, HELLO_RESEND_MIN_MS, HELLO_RESEND_SLOW_MS, LINGER_MS,
+    LINK_WINDOW_DEFAULT_BYTES, MISSED_WAITS_MS, WINDOW_SCALE_MAX, WINDOW_SCALE_STEP_MS,
+    WINDOW_SCALE_WIDE_STEP_MS,
 };
 use super::channel::{Channel, Fin, Kind};
 use super::control::{Hello, QuotaHint, Windows};
@@ -224,6 +225,13 @@ impl Session {
         self.channels.of_mut(class).accepted();
     }
 
+    /// The transport made progress at `at_ms`: it completed a stage of its own handshake, or moved
+    /// part of a backlog in either direction. Timeouts then count from that time, within a bound.
+    /// Keepalives are no progress. One call before each [`Session::handle_timeout`] is enough.
+    pub fn handle_progress(&mut self, at_ms: u64) {
+        self.liveness.progressed(at_ms);
+    }
+
     /// Time passed. Called at [`Session::poll_timeout`] or later.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         self.advance(now_ms);
@@ -238,7 +246,8 @@ impl Session {
             Phase::Opening | Phase::Ended => {}
             Phase::Open | Phase::Closing => {
                 self.liveness.handle_timeout(self.now_ms);
-                if let Some(unanswered_ms) = self.liveness.gone(self.now_ms) {
+                let undrained_bytes = self.outgoing.undrained_bytes();
+                if let Some(unanswered_ms) = self.liveness.gone(self.now_ms, undrained_bytes) {
                     self.end(CloseReason::Gone { unanswered_ms });
                 }
                 self.settle();
@@ -366,7 +375,8 @@ impl Session {
                 let closing = closing.map_or(u64::MAX, until);
                 let missed = self.incoming.missed_since_ms();
                 let missed = missed.map_or(u64::MAX, |at| at.saturating_add(MISSED_WAITS_MS));
-                Some(closing.min(missed).min(self.liveness.timeout_ms()))
+                let probe = self.liveness.timeout_ms(self.outgoing.undrained_bytes());
+                Some(closing.min(missed).min(probe))
             }
         }
     }
@@ -585,8 +595,11 @@ impl Session {
     }
 
     fn handshake_deadline_ms(&self) -> u64 {
-        self.started_ms
-            .saturating_add(self.config.handshake_deadline_ms)
+        let deadline_ms = self.config.handshake_deadline_ms;
+        let longest_ms = deadline_ms.saturating_mul(HANDSHAKE_STRETCH_MAX);
+        let from_ms = self.liveness.progress_ms().unwrap_or(0);
+        let due_ms = from_ms.max(self.started_ms).saturating_add(deadline_ms);
+        due_ms.min(self.started_ms.saturating_add(longest_ms))
     }
 
     fn waiting_lanes(&self) -> String {
@@ -607,6 +620,10 @@ impl Session {
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         let spread_ms = HELLO_RESEND_MAX_MS - HELLO_RESEND_MIN_MS + 1;
-        HELLO_RESEND_MIN_MS + (mixed ^ (mixed >> 31)) % spread_ms
+        let quick_ms = HELLO_RESEND_MIN_MS + (mixed ^ (mixed >> 31)) % spread_ms;
+        // Quick repeats would flood a slow path. The transport took at least four round trips to connect.
+        let connected_ms = self.liveness.progress_ms().unwrap_or(0);
+        let round_trip_ms = connected_ms.saturating_sub(self.started_ms) / 4;
+        quick_ms.max(round_trip_ms.min(HELLO_RESEND_SLOW_MS))
     }
 }

@@ -173,6 +173,10 @@ impl Requests {
         self.open.iter().map(|(&id, request)| (id, request))
     }
 
+    pub(super) fn addressed_to(&mut self, to: Did) -> impl Iterator<Item = &mut Request> {
+        self.open.values_mut().filter(move |it| it.to == to)
+    }
+
     /// Those that wait no longer.
     pub(super) fn due(&self, now_ms: u64) -> Vec<RequestId> {
         let due = self.open.iter().filter(|(_, it)| it.due_ms <= now_ms);

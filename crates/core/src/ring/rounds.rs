@@ -17,6 +17,7 @@ use super::message::{RequestId, RingMessage};
 use super::requests::Purpose;
 use crate::Backoff;
 use crate::ids::Did;
+use crate::lane::bounds::BACKLOG_WAIT_MAX_MS;
 
 /// Rounds slow down while nothing changes.
 const INTERVAL: Backoff = Backoff::new(STABILISE_QUICK_MS, STABILISE_MS);
@@ -239,6 +240,16 @@ impl Ring {
         self.fingers.forget(from);
         self.want_links(now_ms);
         Ok(())
+    }
+
+    /// The link to `peer` is moving a backlog, which requests and answers may be waiting behind.
+    /// Their timeouts start again, for at most [`BACKLOG_WAIT_MAX_MS`] in all.
+    pub fn handle_backlog(&mut self, peer: Did, now_ms: u64) {
+        let again_ms = now_ms.saturating_add(REQUEST_MS);
+        for request in self.requests.addressed_to(peer) {
+            let latest_ms = request.asked_ms.saturating_add(BACKLOG_WAIT_MAX_MS);
+            request.due_ms = request.due_ms.max(again_ms.min(latest_ms));
+        }
     }
 
     /// Puts a request to a neighbour once more; `false` if that was done, or is of no use.

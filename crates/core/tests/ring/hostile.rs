@@ -1,7 +1,8 @@
 //! Nodes that lie: what they say changes nothing, and has its code.
 
 use overlane_core::Did;
-use overlane_core::ring::bounds::{REQUEST_MS, REQUESTS_MAX, SILENT_MAX};
+use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
+use overlane_core::ring::bounds::{REQUEST_MS, REQUESTS_MAX, SILENT_MAX, STABILISE_MS};
 use overlane_core::ring::{RequestId, Ring, RingAction, RingConfig, RingError, RingMessage};
 
 fn did(first: u8) -> Did {
@@ -248,6 +249,18 @@ fn law_successors_that_go_together_are_found_out_together() {
     assert_eq!(node.lives(2 * REQUEST_MS - 100, &[]), [200, 220]);
     // The third never had a link and stays; it is asked as soon as it is first.
     assert_eq!(node.lives(200, &[(220, &[230])]), [220, 230]);
+}
+
+#[test]
+fn law_a_successor_behind_a_moving_backlog_stays_for_a_bounded_time() {
+    let mut node = Node::joined();
+    let mut stayed_ms = 0;
+    while node.lives(1_000, &[]).first() == Some(&150) {
+        node.ring.handle_backlog(did(150), node.now_ms);
+        stayed_ms += 1_000;
+        assert!(stayed_ms < BACKLOG_WAIT_MAX_MS + 2 * STABILISE_MS);
+    }
+    assert!(stayed_ms >= BACKLOG_WAIT_MAX_MS);
 }
 
 #[test]

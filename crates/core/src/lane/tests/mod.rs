@@ -13,3 +13,4 @@ mod mesh;
 mod missing;
 mod page;
 mod pair;
+mod slow;

@@ -56,6 +56,8 @@ fn the_page_tells_every_bound() {
         LINGER_MS,
         PROBE_IDLE_MS,
         GONE_MS,
+        BACKLOG_RATE_MIN_BYTES_PER_S,
+        BACKLOG_WAIT_MAX_MS,
         STATEMENTS_ALONE_MAX,
         GRANT_EARLY_BYTES,
         ANSWER_EARLY_FRAMES,
