@@ -13,7 +13,7 @@ pub use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX, SIGNA
 /// Sockets, and so file descriptors, that links of the default profile hold at most.
 pub const SOCKETS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX + 2 * HANDSHAKES_DEFAULT_MAX;
 
-/// How long a channel may take nothing.
+/// How long a channel may take nothing while its link makes no progress.
 pub const SEND_DEADLINE_MS: u64 = 10_000;
 
 /// How often a dial is tried, each time with a new offer: about 1 in 20 fails at 2 % loss.
@@ -48,7 +48,7 @@ pub struct LinkConfig {
     pub signal_deadline_ms: u64,
     /// How long a link may take to open once its descriptions are exchanged.
     pub handshake_deadline_ms: u64,
-    /// How long a channel may take nothing.
+    /// How long a channel may take nothing while its link makes no progress.
     pub send_deadline_ms: u64,
     /// How long a closing link may take to deliver what is queued.
     pub fin_deadline_ms: u64,

@@ -16,7 +16,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -27,6 +27,7 @@ use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use rtc::peer_connection::certificate::CertificateParams;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use webrtc::data_channel::{DataChannel, DataChannelEvent, RTCDataChannelInit};
 use webrtc::error::Error as RtcError;
 use webrtc::peer_connection::crypto::{self, HashAlgorithm, RTCCryptoProvider, SignatureScheme};
@@ -38,6 +39,7 @@ use webrtc::peer_connection::{
 
 use super::beside::{Until, Work};
 use super::count::Held;
+use super::driver::lock;
 use super::ice::{Gathering, LinkPath};
 use super::mtu::Tag;
 use super::network::scope::Scope;
@@ -48,7 +50,7 @@ use super::sdp::{Description, Fingerprint, SdpError};
 use super::settings::{servers, settings};
 use super::socket::{FarEnd, LinkRuntime, byte_window, window_scale_max};
 use super::transport::{
-    Connector, EVENTS_MAX, Ended, Opened, Transport, TransportError, TransportEvent,
+    Connector, EVENTS_MAX, Ended, Opened, Transport, TransportError, TransportEvent, unless_stalled,
 };
 use super::tried::{Attempt, AttemptEnd, Attempts};
 
@@ -117,11 +119,12 @@ impl WebRtc {
             },
             event_tx,
         ));
-        let sent_bytes = Arc::default();
+        let (sent_bytes, progress_at) = (Arc::default(), Arc::default());
         let monitor = monitor::Monitor {
             state: Arc::clone(&state),
             channels: channels.iter().map(Arc::downgrade).collect(),
             sent_bytes: Arc::clone(&sent_bytes),
+            progress_at: Arc::clone(&progress_at),
             runtime: Arc::clone(&runtime),
             network: self.config.ice_servers.network().clone(),
             keeps_sockets: self.config.asks_relays(),
@@ -135,13 +138,14 @@ impl WebRtc {
             scope,
             mtu_tag: mtu_tag.to_be_bytes(),
             sent_bytes,
+            progress_at,
             send_turn: tokio::sync::Mutex::default(),
             peer_listens_on_loopback: AtomicBool::new(false),
             config: self.config.clone(),
             runtime,
             far_host,
             closed: AtomicBool::new(false),
-            tasks: std::sync::Mutex::new((drains, tasks)),
+            tasks: Mutex::new((drains, tasks)),
         };
         Ok((Arc::new(connection), events))
     }
@@ -311,7 +315,7 @@ async fn watch_state(
                     return;
                 };
                 let seen = seen_fingerprint(peer_connection.as_ref(), crypto.as_ref()).await;
-                let right = seen.is_some() && seen == *expects.borrow();
+                let expected = *expects.borrow();
                 let taken = taken(peer_connection.as_ref()).await;
                 let path = taken.map(|it| it.path);
                 if let Some(taken) = taken {
@@ -321,7 +325,11 @@ async fn watch_state(
                         let _ = far.host.set(host);
                     }
                 }
-                if !right {
+                if seen.is_none() {
+                    // The library also reports a handshake that the peer aborted as connected.
+                    far.tries.note(AttemptEnd::NotProved);
+                    Some(Ended::Closed)
+                } else if seen != expected {
                     far.tries.note(AttemptEnd::WrongCertificate);
                     Some(Ended::WrongCertificate)
                 } else if require_direct && path.is_none_or(|it| it == LinkPath::Relayed) {
@@ -446,6 +454,7 @@ pub(crate) struct Connection {
     scope: Scope,
     mtu_tag: Tag,
     sent_bytes: Arc<AtomicU64>,
+    progress_at: Arc<Mutex<Option<Instant>>>,
     /// Makes the data channels take turns.
     send_turn: tokio::sync::Mutex<()>,
     peer_listens_on_loopback: AtomicBool,
@@ -454,7 +463,7 @@ pub(crate) struct Connection {
     far_host: Arc<OnceLock<IpAddr>>,
     closed: AtomicBool,
     /// What drains the four channels, and the task of the state. They end with the connection.
-    tasks: std::sync::Mutex<(Vec<Until>, JoinSet<()>)>,
+    tasks: Mutex<(Vec<Until>, JoinSet<()>)>,
 }
 
 impl Connection {
@@ -536,13 +545,11 @@ impl Transport for Connection {
             self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
             Ok(())
         };
-        match tokio::time::timeout(deadline, send).await {
-            Ok(sent) => sent,
-            Err(_) => Err(TransportError::SendDeadline {
-                class,
-                deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
-            }),
-        }
+        unless_stalled(self, (class, deadline), send).await
+    }
+
+    fn progress_at(&self) -> Option<Instant> {
+        *lock(&self.progress_at)
     }
 
     fn beside(&self, work: Work) {

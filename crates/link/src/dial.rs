@@ -157,7 +157,9 @@ impl Links {
             sleep(Duration::from_millis(WEBRTC_RETRY.next_ms(&mut retries))).await;
             let peer = {
                 let registry = lock(&self.shared.registry);
-                let peer = registry.link(link).map(|link| link.peer);
+                // A replacement would discard the backlog, and compete with it for a slow path.
+                let idle = registry.link(link).filter(|link| !link.is_backlogged());
+                let peer = idle.map(|link| link.peer);
                 peer.filter(|peer| registry.up_to(*peer) == Some(link))
             };
             let Some(peer) = peer else { continue };

@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU16;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -38,6 +38,10 @@ use super::transport::{Transport, TransportError, TransportEvent};
 /// Transport events that are taken in a row before the session is asked what it wants, and events of the
 /// session that are told in a row.
 const EVENTS_AT_ONCE: usize = 64;
+
+/// How long a link counts as backlogged after its transport's last progress. A WebSocket shows the
+/// progress of its sending direction only with the peer's keepalives, which come every 4.5 s.
+const BACKLOGGED_FOR: Duration = Duration::from_secs(7);
 
 /// Who is at the other end, and what of it only the dialling side knows.
 #[derive(Debug)]
@@ -78,6 +82,7 @@ pub(super) struct Link {
     path: OnceLock<LinkPath>,
     /// The address of the peer's host, if that is known.
     far_host: OnceLock<IpAddr>,
+    transport: OnceLock<Weak<dyn Transport>>,
     wake: Notify,
     epoch: Instant,
 }
@@ -114,6 +119,7 @@ impl Link {
             disturbed: AtomicBool::new(false),
             path: OnceLock::new(),
             far_host: OnceLock::new(),
+            transport: OnceLock::new(),
             wake: Notify::new(),
             epoch,
         }
@@ -160,6 +166,13 @@ impl Link {
         self.disturbed.load(Ordering::Relaxed)
     }
 
+    /// Whether its transport is moving a backlog.
+    pub(super) fn is_backlogged(&self) -> bool {
+        let transport = self.transport.get().and_then(Weak::upgrade);
+        let progress_at = transport.and_then(|it| it.progress_at());
+        progress_at.is_some_and(|at| at.elapsed() < BACKLOGGED_FOR)
+    }
+
     /// The way it took, once it is up.
     pub(super) fn path(&self) -> Option<LinkPath> {
         self.path.get().copied()
@@ -186,7 +199,11 @@ impl Link {
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.epoch.elapsed().as_millis()).unwrap_or(u64::MAX)
+        self.ms_at(Instant::now())
+    }
+
+    fn ms_at(&self, at: Instant) -> u64 {
+        u64::try_from(at.duration_since(self.epoch).as_millis()).unwrap_or(u64::MAX)
     }
 }
 
@@ -268,6 +285,7 @@ impl Driver {
         opened: OpenedSender,
     ) -> Self {
         let task = shared.held.tasks.one();
+        let _ = link.transport.set(Arc::downgrade(&transport));
         let queued = Arc::clone(&link.queued);
         let cut = Box::pin(shared.stopping(Stopping::Cut));
         Self {
@@ -480,11 +498,17 @@ impl Driver {
             () = self.link.wake.notified() => {}
             _ = self.room.changed(), if owes_room => {}
             () = &mut self.cut, if !self.deaf => self.node_is_gone(),
-            () = &mut self.timer, if due.is_some() => {
-                let now_ms = self.link.now_ms();
-                self.link.session().handle_timeout(now_ms);
-            }
+            () = &mut self.timer, if due.is_some() => self.time_out(),
         }
+    }
+
+    fn time_out(&self) {
+        let progress_at = self.transport.progress_at();
+        let mut session = self.link.session();
+        if let Some(at) = progress_at {
+            session.handle_progress(self.link.ms_at(at));
+        }
+        session.handle_timeout(self.link.now_ms());
     }
 
     fn take(&mut self, event: Option<TransportEvent>) {
@@ -503,7 +527,9 @@ impl Driver {
         let now_ms = self.link.now_ms();
         match event {
             Some(TransportEvent::Open(class)) => {
-                self.link.session().handle_channel_open(class, now_ms);
+                let mut session = self.link.session();
+                session.handle_progress(now_ms);
+                session.handle_channel_open(class, now_ms);
             }
             Some(TransportEvent::Message(class, message)) => {
                 self.link.session().handle_message(class, message, now_ms);
@@ -512,6 +538,7 @@ impl Driver {
                 self.link.disturbed.store(disturbed, Ordering::Relaxed);
             }
             Some(TransportEvent::Path(path)) => {
+                self.link.session().handle_progress(now_ms);
                 let _ = self.link.path.set(path);
                 if let Some(host) = self.transport.far_host() {
                     let _ = self.link.far_host.set(host);

@@ -237,6 +237,11 @@ impl LinkHandle {
     pub fn taken(&self, class: Class, frames: usize) {
         self.0.taken(class, frames);
     }
+
+    /// Whether the link is moving a backlog, so that a missing answer may only be waiting behind it.
+    pub fn is_backlogged(&self) -> bool {
+        self.0.is_backlogged()
+    }
 }
 
 /// A handle to all links of a node. Clones are handles to the same.

@@ -43,6 +43,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How soon an unanswered probe of the size in use is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(400);
 
+/// Round trips between attempts at a larger size, if that is longer than [`PROBE_INTERVAL`].
+const RAISE_ROUND_TRIPS: u32 = 8;
+
 /// Unanswered probes after which a size is abandoned.
 const PROBES_MAX: u8 = 3;
 
@@ -65,6 +68,16 @@ pub(crate) enum Received {
     Reply(Vec<u8>),
     /// A reassembled datagram.
     Datagram(Vec<u8>),
+}
+
+/// What loss recovery knows about the path.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Traffic {
+    /// Everything that was sent is acknowledged.
+    pub(crate) is_idle: bool,
+    /// The time since data was last acknowledged, or sent after idling.
+    pub(crate) quiet_for: Duration,
+    pub(crate) round_trip: Duration,
 }
 
 /// One end of a connection's path.
@@ -122,17 +135,43 @@ impl PathMtu {
 
     /// The probes that are due when `datagram` is sent. ICE keepalives serve as the timer.
     pub(crate) fn probes(&mut self, datagram: &[u8], now: Instant) -> Vec<Vec<u8>> {
-        let in_doubt = |size: &Size| size.confirmed && size.unanswered > 0;
         let due = match self.probed {
             None => is_dtls(datagram),
-            Some(at) if self.sizes.iter().any(in_doubt) => now >= at + RETRY_INTERVAL,
+            Some(at) if self.is_in_doubt() => now >= at + RETRY_INTERVAL,
             Some(at) => {
                 (self.overdue || datagram.len() > LARGE_BYTES) && now >= at + PROBE_INTERVAL
             }
         };
-        if !due {
-            return Vec::new();
-        }
+        if due { self.probe(now) } else { Vec::new() }
+    }
+
+    /// As [`probes`](Self::probes), on a path with loss recovery. Acknowledged data shows that the
+    /// size in use passes, and one round of probes would fill a path of 16 kbit/s for a second.
+    pub(crate) fn probes_with(
+        &mut self,
+        traffic: Traffic,
+        packet_bytes: usize,
+        now: Instant,
+    ) -> Vec<Vec<u8>> {
+        let after = |least: Duration, round_trips| least.max(traffic.round_trip * round_trips);
+        let quiet = traffic.quiet_for >= after(PROBE_INTERVAL, 2);
+        let stalled = quiet && !traffic.is_idle;
+        let too_large = packet_bytes > LARGE_BYTES && self.limit() < FULL_BYTES;
+        let due = match self.probed {
+            None => quiet || too_large,
+            Some(at) if stalled && self.is_in_doubt() => now >= at + after(RETRY_INTERVAL, 1),
+            Some(at) if stalled => now >= at + after(PROBE_INTERVAL, 2),
+            Some(at) => too_large && now >= at + after(PROBE_INTERVAL, RAISE_ROUND_TRIPS),
+        };
+        if due { self.probe(now) } else { Vec::new() }
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        let in_doubt = |size: &Size| size.confirmed && size.unanswered > 0;
+        self.sizes.iter().any(in_doubt)
+    }
+
+    fn probe(&mut self, now: Instant) -> Vec<Vec<u8>> {
         self.probed = Some(now);
         for size in &mut self.sizes {
             size.confirmed &= size.unanswered < PROBES_MAX;
@@ -296,5 +335,27 @@ mod tests {
             a.split(&[9; 500])[1][..14],
             [14, 2, 2, 2, 2, 2, 2, 2, 2, 0, 0, 1, 2, 9]
         );
+    }
+
+    #[test]
+    fn with_loss_recovery_only_a_stall_is_probed_and_no_faster_than_the_path_answers() {
+        let start = Instant::now();
+        let mut path = PathMtu::new([1; 8], [2; 8]);
+        let rounds = |path: &mut PathMtu, seconds: std::ops::Range<u64>, quiet_s| {
+            let traffic = Traffic {
+                is_idle: false,
+                quiet_for: Duration::from_secs(quiet_s),
+                round_trip: Duration::from_secs(2),
+            };
+            let times = seconds.map(|it| start + Duration::from_secs(it));
+            times
+                .filter(|at| !path.probes_with(traffic, FULL_BYTES, *at).is_empty())
+                .count()
+        };
+        assert_eq!(rounds(&mut path, 0..10, 0), 1);
+        path.confirm(FULL_BYTES);
+        assert_eq!(rounds(&mut path, 10..100, 3), 0);
+        assert_eq!(rounds(&mut path, 100..107, 4), 4);
+        assert_eq!(path.limit(), BASE_BYTES);
     }
 }

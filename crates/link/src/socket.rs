@@ -15,7 +15,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -126,6 +126,8 @@ pub(crate) struct Cable {
     cut: Arc<std::sync::atomic::AtomicBool>,
     walled: Arc<std::sync::atomic::AtomicBool>,
     mtu: Arc<Mutex<Option<usize>>>,
+    /// A datagram was too long.
+    dropped: Arc<std::sync::atomic::AtomicBool>,
     remote: Arc<std::sync::atomic::AtomicBool>,
     /// One of so many reads is lost, and how many there were.
     loss: Arc<Mutex<Option<(usize, usize)>>>,
@@ -150,6 +152,10 @@ impl Cable {
         *lock(&self.mtu) = Some(bytes);
     }
 
+    pub(crate) fn has_dropped(&self) -> bool {
+        self.dropped.load(Ordering::Acquire)
+    }
+
     /// Treats the peer as one on another machine. Call it before an offer is answered.
     pub(crate) fn lengthen(&self) {
         self.remote.store(true, Ordering::Release);
@@ -168,7 +174,9 @@ impl Cable {
             *count += 1;
             count.is_multiple_of(*every)
         });
-        !lost && !self.is_cut() && lock(&self.mtu).is_none_or(|mtu| bytes <= mtu)
+        let fits = lock(&self.mtu).is_none_or(|mtu| bytes <= mtu);
+        self.dropped.fetch_or(!fits, Ordering::AcqRel);
+        !lost && !self.is_cut() && fits
     }
 
     fn lets_out(&self, to_server: bool) -> bool {
@@ -184,6 +192,7 @@ pub(crate) struct LinkRuntime {
     held: Held,
     wanted_bytes: usize,
     granted_bytes: Arc<AtomicUsize>,
+    received_bytes: Arc<AtomicU64>,
     far: FarEnd,
     gathering: Gathering,
     relayed: Relayed,
@@ -231,6 +240,7 @@ impl LinkRuntime {
             held,
             wanted_bytes,
             granted_bytes: Arc::new(AtomicUsize::new(0)),
+            received_bytes: Arc::default(),
             far: FarEnd {
                 last: Arc::default(),
                 servers: gathering.clone(),
@@ -294,6 +304,16 @@ impl LinkRuntime {
         if let Some(mtu) = &mut lock(&self.path).mtu {
             mtu.overdue = overdue;
         }
+    }
+
+    /// Says whether data is queued for the path, so that keepalives may wait behind it.
+    pub(super) fn set_backlogged(&self, backlogged: bool) {
+        lock(&self.path).keepalives.backlogged = backlogged;
+    }
+
+    /// Bytes of data that the library has received, without keepalives and acknowledgements.
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
     }
 
     /// Where its datagrams go.

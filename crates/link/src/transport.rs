@@ -13,6 +13,7 @@ use bytes::Bytes;
 use overlane_core::Class;
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 
 use super::ice::LinkPath;
 use super::sdp::SdpError;
@@ -91,10 +92,16 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         false
     }
 
+    /// When it last moved part of a backlog, in either direction. Timeouts count from then, because
+    /// requests and their answers wait behind that data. Keepalives are no progress.
+    fn progress_at(&self) -> Option<Instant> {
+        None
+    }
+
     /// Resolves once the class's channel has taken the message into its send buffer.
     ///
     /// # Errors
-    /// [`TransportError::SendDeadline`] when the buffer stayed full, [`TransportError::Closed`],
+    /// [`TransportError::SendDeadline`] when the buffer stayed full for `deadline` without progress, [`TransportError::Closed`],
     /// [`TransportError::MessageTooLong`].
     async fn send(
         &self,
@@ -112,6 +119,25 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
     /// Ends the connection and releases its socket. What a channel still holds may be lost: a
     /// link says FIN before. Repeating it does nothing.
     async fn close(&self);
+}
+
+/// Waits for a send on `transport` until `deadline` has passed without progress.
+pub(crate) async fn unless_stalled(
+    transport: &impl Transport,
+    (class, deadline): (Class, Duration),
+    send: impl Future<Output = Result<(), TransportError>>,
+) -> Result<(), TransportError> {
+    let (mut send, mut since) = (std::pin::pin!(send), Instant::now());
+    loop {
+        if let Ok(sent) = timeout_at(since + deadline, &mut send).await {
+            return sent;
+        }
+        let progress = transport.progress_at().filter(|at| *at > since);
+        since = progress.ok_or(TransportError::SendDeadline {
+            class,
+            deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
+        })?;
+    }
 }
 
 /// Something that happened on a transport.

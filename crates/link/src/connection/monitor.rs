@@ -1,17 +1,19 @@
 //! Faults of an established connection that ICE notices late or never: a local address that is
-//! gone, and a path that passes keepalives but no data.
+//! gone, and a path that passes keepalives but no data. Also notes when a backlog moves, which tells
+//! a slow path from such a one.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use webrtc::data_channel::DataChannel;
 use webrtc::peer_connection::RTCPeerConnectionState;
 
 use super::State;
+use crate::driver::lock;
 use crate::network::{Network, is_assigned, route_source};
 use crate::socket::LinkRuntime;
 
@@ -27,11 +29,16 @@ const STALLED_TICKS: u32 = 4;
 /// Ticks until it is closed. SCTP retransmits after 1, 3, 7 and 15 s.
 const DEAD_TICKS: u32 = 17;
 
+/// Bytes received in one tick that show a backlog at the peer: about one full packet.
+const RECEIVING_MIN_BYTES: u64 = 1_000;
+
 pub(super) struct Monitor {
     pub(super) state: Arc<watch::Sender<State>>,
     pub(super) channels: Vec<Weak<dyn DataChannel>>,
     /// Bytes that the channels have accepted.
     pub(super) sent_bytes: Arc<AtomicU64>,
+    /// When a backlog last moved.
+    pub(super) progress_at: Arc<Mutex<Option<Instant>>>,
     pub(super) runtime: Arc<LinkRuntime>,
     pub(super) network: Network,
     /// Whether a TURN allocation may have to be released through any of the sockets.
@@ -103,7 +110,19 @@ impl Monitor {
                 outstanding += channel.outstanding_bytes().await.unwrap_or(0) as u64;
             }
         }
-        progress.tick(self.sent_bytes.load(Ordering::Relaxed), outstanding);
+        let flow = self.runtime.with_flow(|flow| flow.status());
+        let sent = self.sent_bytes.load(Ordering::Relaxed);
+        let sample = Sample {
+            acknowledged: sent.saturating_sub(outstanding),
+            is_waiting: outstanding > 0,
+            flow_progress_at: flow.filter(|it| !it.is_idle).and_then(|it| it.progress_at),
+            received: self.runtime.received_bytes(),
+        };
+        self.runtime
+            .set_backlogged(sample.is_waiting && progress.last.is_waiting);
+        if progress.tick(sample) {
+            *lock(&self.progress_at) = Some(Instant::now());
+        }
     }
 }
 
@@ -120,18 +139,37 @@ impl LocalPath {
     }
 }
 
+/// The connection's counters at one tick.
+#[derive(Debug, Default, Clone, Copy)]
+struct Sample {
+    acknowledged: u64,
+    /// SCTP has unacknowledged data.
+    is_waiting: bool,
+    /// When loss recovery last made progress, while it has records to deliver.
+    flow_progress_at: Option<std::time::Instant>,
+    received: u64,
+}
+
 #[derive(Default)]
 struct Progress {
-    acknowledged: u64,
+    last: Sample,
     stalled_ticks: u32,
 }
 
 impl Progress {
-    fn tick(&mut self, sent: u64, outstanding: u64) {
-        let acknowledged = sent.saturating_sub(outstanding);
-        let stalled = outstanding > 0 && acknowledged == self.acknowledged;
+    /// Returns whether a backlog moved. SCTP's own acknowledgements are not enough to tell: they wait
+    /// for every lost packet, and behind the peer's data.
+    fn tick(&mut self, sample: Sample) -> bool {
+        let last = std::mem::replace(&mut self.last, sample);
+        let flow = last.flow_progress_at.zip(sample.flow_progress_at);
+        let sending = sample.acknowledged != last.acknowledged
+            || flow.is_some_and(|(before, after)| before != after);
+        let receiving = sample.received.saturating_sub(last.received) >= RECEIVING_MIN_BYTES;
+        // Unacknowledged records show a stall whatever arrives.
+        let excused = receiving && sample.flow_progress_at.is_none();
+        let stalled = sample.is_waiting && !sending && !excused;
         self.stalled_ticks = if stalled { self.stalled_ticks + 1 } else { 0 };
-        self.acknowledged = acknowledged;
+        receiving || (sending && last.is_waiting && sample.is_waiting)
     }
 }
 
@@ -139,20 +177,54 @@ impl Progress {
 mod tests {
     use super::*;
 
+    fn sample(sent: u64, outstanding: u64) -> Sample {
+        Sample {
+            acknowledged: sent - outstanding,
+            is_waiting: outstanding > 0,
+            ..Sample::default()
+        }
+    }
+
     #[test]
     fn only_unacknowledged_data_without_progress_is_a_stall() {
         let mut progress = Progress::default();
-        for (sent, outstanding, ticks) in [
-            (0, 0, 0),
-            (9, 9, 1),
-            (20, 20, 2),
-            (21, 20, 0),
-            (21, 20, 1),
-            (21, 0, 0),
-            (21, 0, 0),
+        for (sent, outstanding, ticks, moved) in [
+            (0, 0, 0, false),
+            (9, 9, 1, false),
+            (20, 20, 2, false),
+            (21, 20, 0, true),
+            (21, 20, 1, false),
+            (21, 0, 0, false),
+            (21, 0, 0, false),
+            (30, 0, 0, false),
         ] {
-            progress.tick(sent, outstanding);
+            assert_eq!(
+                progress.tick(sample(sent, outstanding)),
+                moved,
+                "{sent} {outstanding}"
+            );
             assert_eq!(progress.stalled_ticks, ticks, "{sent} {outstanding}");
+        }
+    }
+
+    #[test]
+    fn law_an_acknowledgement_behind_a_moving_backlog_is_no_stall() {
+        let (mut progress, start) = (Progress::default(), std::time::Instant::now());
+        for (flow_tick, received, ticks, moved) in [
+            (None, 0, 1, false),
+            (None, 1_200, 0, true),
+            (Some(1), 1_200, 1, false),
+            (Some(2), 1_200, 0, true),
+            (Some(2), 1_200, 1, false),
+            (Some(2), 2_400, 2, true),
+        ] {
+            let sample = Sample {
+                flow_progress_at: flow_tick.map(|tick| start + TICK * tick),
+                received,
+                ..sample(9, 9)
+            };
+            assert_eq!(progress.tick(sample), moved, "{sample:?}");
+            assert_eq!(progress.stalled_ticks, ticks, "{sample:?}");
         }
     }
 }

@@ -8,14 +8,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use overlane_core::Class;
+use tokio::time::timeout;
 use webrtc::data_channel::DataChannel;
 
 use super::Connection;
 use crate::settings::SCTP_WINDOW_BYTES;
 use crate::transport::{SEND_BUFFER_MAX_BYTES, TransportError};
 
-/// The longest wait for the backlog. A path that is merely slow or briefly silent then fills the
-/// buffer instead of missing the send deadline.
+/// The longest wait for the backlog of a stalled path. A path that is only briefly silent then fills
+/// the buffer instead of missing the send deadline.
 const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Connection {
@@ -31,7 +32,12 @@ impl Connection {
         self.holds_less(channel, SCTP_WINDOW_BYTES as usize).await?;
         if class != Class::Control {
             let _turn = self.send_turn.lock().await;
-            let _ = tokio::time::timeout(BACKLOG_WAIT_MAX, self.short_backlog()).await;
+            while timeout(BACKLOG_WAIT_MAX, self.short_backlog())
+                .await
+                .is_err()
+                && !self.state.borrow().stalled
+                && !self.closed.load(Ordering::Acquire)
+            {}
         }
         self.runtime.with_flow(|flow| flow.expect(message_bytes));
         Ok(())

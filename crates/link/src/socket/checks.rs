@@ -1,8 +1,9 @@
-//! Pacing of ICE connectivity checks to addresses that have not answered.
+//! Pacing of ICE connectivity checks.
 //!
-//! The peer chooses these addresses, so the checks have a budget. The library sends at a fixed rate,
+//! The peer chooses the addresses, so checks to silent ones have a budget. The library sends at a fixed rate,
 //! which would exhaust it before a distant peer has started. Here the gaps grow instead, and the
-//! budget lasts for the whole attempt.
+//! budget lasts for the whole attempt. They also grow after an answer, because that rate alone
+//! exceeds a path of 16 kbit/s.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,6 +14,11 @@ use crate::settings::CHECKS_PER_OFFER_MAX;
 
 /// The most checks on one route, however few routes there are.
 const CHECKS_PER_ROUTE_MAX: usize = 64;
+
+/// The gap between checks is this part of the time that they have taken so far, up to
+/// [`GAP_MAX_PART`] of the attempt.
+const GAP_PART: u32 = 3;
+const GAP_MAX_PART: u32 = 25;
 
 pub(super) type TransactionId = [u8; 12];
 
@@ -37,10 +43,17 @@ impl Binding {
 #[derive(Debug, Default)]
 pub(crate) struct CheckPacer {
     silent: Vec<SocketAddr>,
-    /// When each route was first checked, and how often.
-    sent: BTreeMap<Route, (Instant, u32)>,
+    sent: BTreeMap<Route, Checks>,
     quota: u32,
     window: Duration,
+}
+
+/// The checks on one route, counted anew from its first answer.
+#[derive(Debug)]
+struct Checks {
+    first: Instant,
+    last: Instant,
+    count: u32,
 }
 
 impl CheckPacer {
@@ -55,20 +68,35 @@ impl CheckPacer {
         }
     }
 
-    /// An ICE agent is at this address, so checks to it need no pacing.
+    /// An ICE agent is at this address, so checks to it need no budget, and the next one no wait.
     pub(super) fn answered(&mut self, peer: SocketAddr) {
-        self.silent.retain(|it| *it != peer);
+        if self.silent.contains(&peer) {
+            self.silent.retain(|it| *it != peer);
+            self.sent.retain(|route, _| route.peer != peer);
+        }
     }
 
     /// Whether a check may be sent now; counts it if so.
     pub(super) fn admit(&mut self, route: Route, now: Instant) -> bool {
-        if !self.silent.contains(&route.peer) {
+        let silent = self.silent.contains(&route.peer);
+        if !silent && self.sent.len() >= CHECKS_PER_OFFER_MAX {
             return true;
         }
-        let (first, sent) = self.sent.entry(route).or_insert((now, 0));
-        let due =
-            *sent < self.quota && now - *first >= self.window / self.quota.pow(2) * sent.pow(2);
-        *sent += u32::from(due);
+        let checks = self.sent.entry(route).or_insert(Checks {
+            first: now,
+            last: now,
+            count: 0,
+        });
+        let (elapsed, count) = (now - checks.first, checks.count);
+        let gap = ((checks.last - checks.first) / GAP_PART).min(self.window / GAP_MAX_PART);
+        let in_budget = || {
+            count < self.quota
+                && (self.window / self.quota.pow(2) * count.pow(2)..self.window).contains(&elapsed)
+        };
+        let due = now >= checks.last + gap && (!silent || in_budget());
+        if due {
+            (checks.last, checks.count) = (now, count.saturating_add(1));
+        }
         due
     }
 }
@@ -77,6 +105,17 @@ impl CheckPacer {
 mod tests {
     use super::*;
     use crate::sdp::CANDIDATES_MAX;
+
+    #[test]
+    fn checks_leave_room_on_a_slow_path_and_later_keepalives_all_pass() {
+        let (start, peer) = (Instant::now(), ([192, 0, 2, 1], 1).into());
+        let mut pacer = CheckPacer::new(vec![peer], 0, Duration::from_secs(10));
+        pacer.answered(peer);
+        let mut admit =
+            |ms: &u64| pacer.admit(Route::direct(peer), start + Duration::from_millis(*ms));
+        assert!((0..2_000).step_by(50).filter(&mut admit).count() <= 14);
+        assert!((3_000..30_000).step_by(1_000).all(|ms| admit(&ms)));
+    }
 
     #[test]
     fn the_budget_holds_and_lasts_for_any_number_of_candidates() {

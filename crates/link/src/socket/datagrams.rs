@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
@@ -18,12 +19,15 @@ use super::flow::{self, Flow};
 use super::{FarEnd, Keepalives, LinkRuntime};
 use crate::driver::lock;
 use crate::ice::Gathering;
-use crate::mtu::{self, PathMtu, Received};
+use crate::mtu::{self, PathMtu, Received, Traffic};
 use crate::relay::{Relayed, Route, asks_in_vain, is_channel_bind, is_renewal};
 use crate::segments::Segments;
 
 /// Probes go unanswered while so many packets wait to be sent.
 const REPLIES_QUEUED_MAX: usize = 256;
+
+/// A longer datagram is no keepalive or acknowledgement.
+const DATA_MIN_BYTES: usize = 200;
 
 /// What a connection's sockets share once the peer's description is known.
 #[derive(Debug, Default)]
@@ -49,6 +53,7 @@ pub(super) struct LinkSocket {
     outbound: Queue,
     /// What is left of one read.
     inbound: Queue,
+    received_bytes: Arc<AtomicU64>,
     far: FarEnd,
     gathering: Gathering,
     relayed: Relayed,
@@ -67,6 +72,7 @@ impl LinkSocket {
             path: Arc::clone(&runtime.path),
             outbound: Queue::default(),
             inbound: Queue::default(),
+            received_bytes: Arc::clone(&runtime.received_bytes),
             far: runtime.far.clone(),
             gathering: runtime.gathering.clone(),
             relayed: runtime.relayed.clone(),
@@ -78,6 +84,7 @@ impl LinkSocket {
 
     /// Sends everything that may leave now, and wakes the task when more may.
     pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.settle_flow();
         let due = ready!(self.poll_flow(cx));
         if let Some(due) = due.map(tokio::time::Instant::from_std) {
             let mut timer = lock(&self.timer);
@@ -91,6 +98,19 @@ impl LinkSocket {
             }
         }
         self.segments.poll_flush(cx)
+    }
+
+    /// Tells the flow, if it uses this socket, that the library has read every record.
+    fn settle_flow(&self) {
+        let path = &mut *lock(&self.path);
+        if let Some(flow) = &mut path.flow
+            && path
+                .flow_via
+                .is_some_and(|via| via.0 == self.endpoint.address)
+            && lock(&self.inbound).is_empty()
+        {
+            flow.settle(Instant::now());
+        }
     }
 
     /// Sends what the flow releases, if it uses this socket. Returns its next timeout.
@@ -116,7 +136,8 @@ impl LinkSocket {
                 continue;
             }
             let mut queue = |packet| outbound.extend(route.outbound(packet));
-            mtu.probes(&packet, now).into_iter().for_each(&mut queue);
+            let probes = mtu.probes_with(traffic(flow, now), packet.len(), now);
+            probes.into_iter().for_each(&mut queue);
             match packet.len() <= mtu.limit() {
                 true => queue(packet),
                 false => mtu.split(&packet).into_iter().for_each(queue),
@@ -174,7 +195,10 @@ impl LinkSocket {
         let Some(mtu) = &mut path.mtu else {
             return needed;
         };
-        let mut packets = mtu.probes(contents, now);
+        let mut packets = match &path.flow {
+            Some(flow) => mtu.probes_with(traffic(flow, now), 0, now),
+            None => mtu.probes(contents, now),
+        };
         let segment_bytes = segment_bytes.unwrap_or(contents.len());
         let datagrams = contents.chunks(segment_bytes.max(1));
         let has_records = path.flow.is_some() && datagrams.clone().any(flow::is_record);
@@ -182,7 +206,9 @@ impl LinkSocket {
         for datagram in datagrams.filter(|_| !fits) {
             match &mut path.flow {
                 Some(flow) if flow::is_record(datagram) => {
-                    flow.send(datagram);
+                    if !flow.is_redundant(datagram, now) {
+                        flow.send(datagram);
+                    }
                     path.flow_via = Some((self.endpoint.address, route));
                 }
                 _ => packets.extend(mtu.split(datagram)),
@@ -235,6 +261,24 @@ impl LinkSocket {
             let deliver = |record| lock(&self.inbound).extend(route.inbound(record));
             flow.receive(packet, Instant::now(), deliver);
         }
+    }
+
+    /// The library gets a read of this size.
+    fn hand_over(&self, bytes: usize) -> Poll<io::Result<usize>> {
+        if bytes > DATA_MIN_BYTES {
+            self.received_bytes
+                .fetch_add(bytes as u64, Ordering::Relaxed);
+        }
+        Poll::Ready(Ok(1))
+    }
+}
+
+fn traffic(flow: &Flow, now: Instant) -> Traffic {
+    let status = flow.status();
+    Traffic {
+        is_idle: status.is_idle,
+        quiet_for: now - status.progress_at.unwrap_or(now),
+        round_trip: status.round_trip,
     }
 }
 
@@ -293,7 +337,7 @@ impl AsyncUdpSocket for LinkSocket {
                 if let Some(space) = buffer.get_mut(..datagram.len()) {
                     space.copy_from_slice(&datagram);
                     (meta.addr, meta.len, meta.stride) = (from, space.len(), space.len());
-                    return Poll::Ready(Ok(1));
+                    return self.hand_over(meta.len);
                 }
             }
             let (one_buffer, one_meta) = (std::slice::from_mut(buffer), std::slice::from_mut(meta));
@@ -305,7 +349,7 @@ impl AsyncUdpSocket for LinkSocket {
             self.gathering.came_from(meta.addr);
             // Without loss recovery, nearly all traffic takes this exit, without a copy.
             if datagrams(buffer, meta).all(mtu::is_dtls) {
-                return Poll::Ready(Ok(1));
+                return self.hand_over(meta.len);
             }
             for datagram in datagrams(buffer, meta) {
                 self.receive(meta.addr, datagram);

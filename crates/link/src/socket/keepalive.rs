@@ -13,13 +13,20 @@ use crate::relay::Route;
 /// An end that only answers still asks this often, to renew the peer's consent (RFC 7675: 30 s).
 const CONSENT_INTERVAL: Duration = Duration::from_secs(25);
 
+/// An end whose answers may be late or lost behind its own data asks this often. The peer's library
+/// ignores an answer after 4 s, but takes any request for a sign of life.
+const BACKLOGGED_INTERVAL: Duration = Duration::from_millis(1_500);
+
 #[derive(Debug, Default)]
 pub(crate) struct Keepalives {
+    /// Data is queued for the path.
+    pub(super) backlogged: bool,
     /// How long an exchange is recent.
     quiet: Duration,
     /// The route that carries data. Checks on other routes always pass.
     route: Option<Route>,
     asked: Option<TransactionId>,
+    asked_at: Option<Instant>,
     /// When the peer last answered this end.
     consented: Option<Instant>,
     /// When either end last answered the other.
@@ -53,11 +60,13 @@ impl Keepalives {
             // The library answers only authenticated checks, so a forged one suppresses nothing.
             Some(Binding::Response(_)) => self.exchanged = Some(now),
             Some(Binding::Request(_))
-                if within(self.exchanged, quiet) && within(self.consented, CONSENT_INTERVAL) =>
+                if within(self.exchanged, quiet)
+                    && within(self.consented, CONSENT_INTERVAL)
+                    && (!self.backlogged || within(self.asked_at, BACKLOGGED_INTERVAL)) =>
             {
                 return false;
             }
-            Some(Binding::Request(id)) => self.asked = Some(id),
+            Some(Binding::Request(id)) => (self.asked, self.asked_at) = (Some(id), Some(now)),
             None => {}
         }
         true
@@ -152,6 +161,24 @@ mod tests {
         let heard_ms = sent.iter().rfind(|it| it.0 < 60_000).unwrap().0;
         let tolerated = heard_ms + 1..heard_ms + config.disconnected_ms + config.failed_ms;
         assert!(sent.iter().filter(|it| tolerated.contains(&it.0)).count() >= 10);
+    }
+
+    #[test]
+    fn an_end_with_a_backlog_asks_although_it_has_just_answered() {
+        let (mut end, start) = (Keepalives::new(Duration::from_secs(4)), Instant::now());
+        end.admit(route(1), &DATA, start);
+        end.admit(route(1), &stun(false, 1), start);
+        end.receive(&Binding::of(&stun(true, 1)).unwrap(), start);
+        let mut asks = |backlogged, seconds| {
+            end.backlogged = backlogged;
+            end.admit(
+                route(1),
+                &stun(false, 2),
+                start + Duration::from_secs(seconds),
+            )
+        };
+        assert!(!asks(true, 1) && !asks(false, 2));
+        assert!(asks(true, 2) && !asks(true, 3));
     }
 
     #[test]

@@ -144,6 +144,19 @@ async fn a_whole_frame_passes_and_a_longer_one_is_refused() {
     assert_eq!(refused, Err(TransportError::MessageTooLong { bytes }));
 }
 
+/// The library sends up to 65,535 bytes of datagrams in one call, and IPv4 takes 65,507. A message
+/// of about 61,900 bytes falls between the two.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_no_message_size_stalls_a_connection() {
+    let (a, mut b) = connected(&ConnectionConfig::default()).await;
+    // The first messages open SCTP's window, so that a later one leaves in one batch.
+    let sizes = [FRAME_MAX_BYTES; 8].into_iter();
+    for bytes in sizes.chain((61_700..62_300).step_by(12)) {
+        a.send(Class::Application, vec![7; bytes]).await;
+        assert_eq!(b.message().await.1.len(), bytes);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_send_buffer_is_bounded_and_a_send_ends_at_its_deadline() {
     let (a, _b) = connected(&ConnectionConfig::default()).await;
@@ -433,6 +446,25 @@ async fn law_the_proved_certificate_is_held_against_the_signed_one() {
     let told = must("the end of events", a.rest()).await;
     assert_eq!(told, []);
     drop(b);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_gives_up_during_the_handshake_is_not_blamed_for_its_certificate() {
+    let config = ConnectionConfig::default();
+    let (mut a, b) = (End::new(&config).await, End::new(&config).await);
+    // The first DTLS messages and an alert pass, but no certificate does.
+    b.connection.cable().limit(300);
+    let offer = a.connection.offer().await.unwrap();
+    let answer = b.connection.answer(&offer).await.unwrap();
+    a.connection.conclude(&answer).await.unwrap();
+    must("a dropped certificate", async {
+        while !b.connection.cable().has_dropped() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    b.connection.close().await;
+    assert_eq!(a.ended().await, Ended::Closed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

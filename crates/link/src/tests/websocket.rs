@@ -167,3 +167,47 @@ async fn a_changed_bit_or_silence_ends_the_link() {
     assert_eq!(changed.code(), Ended::WrongCertificate.code());
     assert_eq!(silent.code(), Ended::Lost.code());
 }
+
+/// A record takes longer than the time after which a silent link ends.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_a_link_lives_while_parts_of_a_record_arrive() {
+    let mut config = LinkConfig::default();
+    config.connection.disconnected_ms = 1_500;
+    config.connection.failed_ms = 1_500;
+    let (identity, web) = (
+        Identity::new(1),
+        WebConfig {
+            websocket: WebSocketMode::Always,
+            ..WebConfig::default()
+        },
+    );
+    let (links, events) = Links::start_with(config, web, identity.clone());
+    let (a, mut b) = (
+        Node::serve(identity, links, events).await,
+        Node::new(2).await,
+    );
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let upstream = b.url.replace("http://", "");
+    b.url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let (mut from_a, mut to_a) = listener.accept().await.unwrap().0.into_split();
+        let (mut from_b, mut to_b) = TcpStream::connect(upstream).await.unwrap().into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut from_a, &mut to_b).await });
+        // 32 kbit/s.
+        let mut bytes = [0; 200];
+        while let Ok(count @ 1..) = from_b.read(&mut bytes).await {
+            let _ = to_a.write_all(&bytes[..count]).await;
+            tokio::time::sleep(std::time::Duration::from_micros(250) * count as u32).await;
+        }
+    });
+    let Pair {
+        mut a,
+        b,
+        at_a,
+        at_b,
+    } = Pair::of(a, b).await;
+    let mut large = frame(1);
+    large.resize(16 * 1024, 0);
+    b.links.send(at_b, Class::E2e, large.clone()).unwrap();
+    assert_eq!(a.frame().await, (at_a, Class::E2e, large.into()));
+}

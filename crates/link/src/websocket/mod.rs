@@ -3,6 +3,7 @@
 //! The first two messages are the signed offer and the reply. They pass the same checks and limits
 //! as those of `POST /v1/offer`. [`overlane_core::tunnel`] defines the rest of the stream.
 
+mod activity;
 mod pump;
 mod transport;
 
@@ -31,6 +32,7 @@ use crate::http::client::{Call, Client, Stream};
 use crate::http::{Failure, LINK_PATH, NodeUrl, Posted, Refusal};
 use crate::links::{Links, Stopping};
 use crate::transport::Ended;
+use activity::Watched;
 use pump::Pump;
 pub(crate) use transport::open;
 
@@ -42,7 +44,7 @@ const BUFFER_BYTES: usize = 32 * 1024;
 
 const _: () = assert!(RECORD_MAX_BYTES <= MESSAGE_MAX_BYTES);
 
-type Socket = WebSocketStream<Stream>;
+type Socket = WebSocketStream<Watched>;
 
 /// A WebSocket on which an offer was answered.
 pub(crate) struct Signalled {
@@ -183,6 +185,10 @@ async fn socket(stream: Stream, role: Role) -> Socket {
         .max_write_buffer_size(4 * BUFFER_BYTES)
         .max_message_size(Some(MESSAGE_MAX_BYTES))
         .max_frame_size(Some(MESSAGE_MAX_BYTES));
+    let stream = Watched {
+        stream,
+        activity: None,
+    };
     WebSocketStream::from_raw_socket(stream, role, Some(config)).await
 }
 
@@ -190,17 +196,22 @@ async fn send(socket: &mut Socket, message: impl Into<Bytes>) -> Result<(), Ende
     socket.send(Message::binary(message)).await.map_err(broken)
 }
 
-/// The next binary message. Cancelling it loses nothing.
-async fn receive(
-    socket: &mut (impl StreamExt<Item = Result<Message, Error>> + Unpin),
-) -> Result<Bytes, Ended> {
+/// The next binary message.
+async fn receive(socket: &mut Socket) -> Result<Bytes, Ended> {
     loop {
-        match socket.next().await.transpose().map_err(broken)? {
-            Some(Message::Binary(message)) => return Ok(message),
-            Some(Message::Ping(_) | Message::Pong(_)) => {}
-            Some(Message::Text(_) | Message::Frame(_)) => return Err(Ended::ForeignChannel),
-            Some(Message::Close(_)) | None => return Err(Ended::Closed),
+        if let Some(message) = binary(socket.next().await)? {
+            return Ok(message);
         }
+    }
+}
+
+/// The contents of a received message; `None` for a WebSocket ping or pong.
+fn binary(received: Option<Result<Message, Error>>) -> Result<Option<Bytes>, Ended> {
+    match received.transpose().map_err(broken)? {
+        Some(Message::Binary(message)) => Ok(Some(message)),
+        Some(Message::Ping(_) | Message::Pong(_)) => Ok(None),
+        Some(Message::Text(_) | Message::Frame(_)) => Err(Ended::ForeignChannel),
+        Some(Message::Close(_)) | None => Err(Ended::Closed),
     }
 }
 

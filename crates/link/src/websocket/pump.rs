@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,10 +12,11 @@ use futures_util::{SinkExt, StreamExt};
 use overlane_core::Class;
 use overlane_core::tunnel::{Keys, Message, PeerKey, Tunnel, TunnelError};
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tokio_tungstenite::tungstenite::{self, protocol::Role};
 
-use super::{Signalled, Socket, broken, receive, send};
+use super::activity::Activity;
+use super::{Signalled, Socket, binary, broken, receive, send};
 use crate::connection::ConnectionConfig;
 use crate::count::Counted;
 use crate::driver::lock;
@@ -23,6 +24,9 @@ use crate::transport::{Ended, TransportEvent};
 
 /// How long a closed transport may take to flush its queue and exchange close frames.
 const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
+
+/// How many times the usual silence a slow path gets. TCP takes up to 8 s to repair a loss at 16 kbit/s.
+const SLOW_PATIENCE: u32 = 2;
 
 /// What the transport tells its pump.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +40,7 @@ pub(super) enum State {
 /// The same timeouts as those of a WebRTC connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Liveness {
-    ping_interval: Duration,
+    pub(super) ping_interval: Duration,
     disturbed_after: Duration,
     lost_after: Duration,
 }
@@ -51,10 +55,32 @@ impl Liveness {
     }
 }
 
+/// Frames waiting for the socket. The control lane has its own queue, so that it passes the others.
+pub(super) struct Outgoing {
+    pub(super) control: mpsc::Receiver<Message>,
+    pub(super) data: mpsc::Receiver<Message>,
+}
+
+impl Outgoing {
+    /// The next frame. If both queues have one, the choice is random, so neither starves.
+    async fn next(&mut self) -> Option<Message> {
+        tokio::select! {
+            Some(message) = self.control.recv() => Some(message),
+            Some(message) = self.data.recv() => Some(message),
+            else => None,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.control.is_empty() && self.data.is_empty()
+    }
+}
+
 /// The socket's end of a WebSocket transport.
 pub(crate) struct Pump {
     pub(super) keys: Keys,
-    pub(super) outgoing: mpsc::Receiver<Message>,
+    pub(super) outgoing: Outgoing,
+    pub(super) activity: Arc<Mutex<Activity>>,
     pub(super) events: mpsc::Sender<TransportEvent>,
     pub(super) state: watch::Receiver<State>,
     pub(super) liveness: Liveness,
@@ -76,11 +102,14 @@ impl Pump {
             let open = Open {
                 tunnel: Mutex::new(handshake(self.keys, peer, &mut signalled).await?),
                 pong_due: Notify::new(),
+                activity: &self.activity,
                 events: &self.events,
                 state: &self.state,
                 liveness: self.liveness,
                 local: signalled.local,
             };
+            lock(&self.activity).start(Instant::now());
+            signalled.socket.get_mut().activity = Some(Arc::clone(&self.activity));
             let (sink, stream) = signalled.socket.split();
             // Reading never waits for writing: two peers with full buffers would deadlock. After
             // a write error, what the peer sent before it closed is still read.
@@ -147,6 +176,7 @@ fn rejected(error: TunnelError) -> Ended {
 struct Open<'a> {
     tunnel: Mutex<Tunnel>,
     pong_due: Notify,
+    activity: &'a Mutex<Activity>,
     events: &'a mpsc::Sender<TransportEvent>,
     state: &'a watch::Receiver<State>,
     liveness: Liveness,
@@ -171,31 +201,58 @@ impl Open<'_> {
                         .await?;
                 }
                 Some(Message::Ping) => self.pong_due.notify_one(),
+                Some(Message::Pong) => lock(self.activity).on_pong(Instant::now()),
                 _ => {}
             }
         }
     }
 
-    /// Only records count as signs of life: a proxy can send WebSocket pings by itself.
+    /// Waits for a record for as long as parts of one keep arriving.
     async fn next_record(&self, stream: &mut SplitStream<Socket>) -> Result<Bytes, Ended> {
-        if let Ok(record) = timeout(self.liveness.disturbed_after, receive(stream)).await {
-            return record;
+        let (mut heard_at, mut disturbed_at) = (Instant::now(), None);
+        loop {
+            let patience = if lock(self.activity).is_slow() {
+                SLOW_PATIENCE
+            } else {
+                1
+            };
+            let due = match disturbed_at {
+                Some(at) => at + self.liveness.lost_after * patience,
+                None => heard_at + self.liveness.disturbed_after * patience,
+            };
+            let record = match timeout_at(due, stream.next()).await {
+                Ok(received) => {
+                    let Some(record) = binary(received)? else {
+                        lock(self.activity).on_control_frame();
+                        continue;
+                    };
+                    lock(self.activity).on_record(Instant::now());
+                    Some(record)
+                }
+                Err(_) => None,
+            };
+            let latest = lock(self.activity).heard_at();
+            if record.is_some() || latest > heard_at {
+                heard_at = latest;
+                if disturbed_at.take().is_some() {
+                    self.emit(TransportEvent::Disturbed(false)).await?;
+                }
+            } else if disturbed_at.is_some() || self.local.is_some_and(is_unassigned) {
+                return Err(Ended::Lost);
+            } else {
+                self.emit(TransportEvent::Disturbed(true)).await?;
+                disturbed_at = Some(Instant::now());
+            }
+            if let Some(record) = record {
+                return Ok(record);
+            }
         }
-        if self.local.is_some_and(is_unassigned) {
-            return Err(Ended::Lost);
-        }
-        self.emit(TransportEvent::Disturbed(true)).await?;
-        let record = timeout(self.liveness.lost_after, receive(stream))
-            .await
-            .map_err(|_| Ended::Lost)??;
-        self.emit(TransportEvent::Disturbed(false)).await?;
-        Ok(record)
     }
 
     async fn write(
         &self,
         mut sink: SplitSink<Socket, tungstenite::Message>,
-        outgoing: &mut mpsc::Receiver<Message>,
+        outgoing: &mut Outgoing,
     ) -> Result<(), Ended> {
         let mut pings = interval(self.liveness.ping_interval);
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -203,10 +260,10 @@ impl Open<'_> {
         loop {
             let message = tokio::select! {
                 biased;
-                Some(message) = outgoing.recv() => message,
-                () = &mut closed => return sink.close().await.map_err(broken),
                 () = self.pong_due.notified() => Message::Pong,
                 _ = pings.tick() => Message::Ping,
+                Some(message) = outgoing.next() => message,
+                () = &mut closed => return sink.close().await.map_err(broken),
             };
             let records = lock(&self.tunnel).encrypt(&message).map_err(rejected)?;
             for record in records {

@@ -1,6 +1,6 @@
 //! The [`Transport`] of a WebSocket link: a handle to the [`Pump`] that owns the socket.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,35 +9,47 @@ use overlane_core::lane::bounds::{LANES, LINK_WINDOW_DEFAULT_BYTES, WINDOW_SCALE
 use overlane_core::tunnel::{Keys, Message};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_peer::driver::link::transport::tunnel_key;
-use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::pump::{Liveness, Pump, State};
+use super::activity::Activity;
+use super::pump::{Liveness, Outgoing, Pump, State};
+use crate::driver::lock;
 use crate::links::Shared;
-use crate::transport::{EVENTS_MAX, Opened, Transport, TransportError};
+use crate::transport::{EVENTS_MAX, Opened, Transport, TransportError, unless_stalled};
 
-/// Frames waiting for the socket. Each lane sends one at a time and the queue is fair, so lanes
+/// Frames in each queue for the socket. Each lane sends one at a time and the queue is fair, so lanes
 /// take turns when it is full.
 const QUEUED_FRAMES_MAX: usize = 2 * LANES;
 
 /// A transport with fresh keys, and the pump to run once the offer is answered.
 pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
     let keys = Keys::new(secret()?, secret()?);
-    let (outgoing, outgoing_rx) = mpsc::channel(QUEUED_FRAMES_MAX);
+    let (control, control_rx) = mpsc::channel(QUEUED_FRAMES_MAX);
+    let (data, data_rx) = mpsc::channel(QUEUED_FRAMES_MAX);
+    let liveness = Liveness::of(&shared.config.connection);
+    let activity = Activity::new(liveness.ping_interval, Instant::now());
+    let activity = Arc::new(Mutex::new(activity));
     let (events_tx, events) = mpsc::channel(EVENTS_MAX);
     let (state, state_rx) = watch::channel(State::Signalling);
     let transport = Arc::new(WebSocketTransport {
         description: keys.description(),
-        outgoing,
+        control,
+        data,
+        activity: Arc::clone(&activity),
         state,
     });
     let pump = Pump {
         keys,
-        outgoing: outgoing_rx,
+        outgoing: Outgoing {
+            control: control_rx,
+            data: data_rx,
+        },
+        activity,
         events: events_tx,
         state: state_rx,
-        liveness: Liveness::of(&shared.config.connection),
+        liveness,
         _socket: shared.held.sockets.one(),
     };
     Ok((Opened { transport, events }, pump))
@@ -53,7 +65,9 @@ fn secret() -> Result<Zeroizing<[u8; 32]>, TransportError> {
 #[derive(Debug)]
 struct WebSocketTransport {
     description: String,
-    outgoing: mpsc::Sender<Message>,
+    control: mpsc::Sender<Message>,
+    data: mpsc::Sender<Message>,
+    activity: Arc<Mutex<Activity>>,
     state: watch::Sender<State>,
 }
 
@@ -88,16 +102,19 @@ impl Transport for WebSocketTransport {
         if bytes > FRAME_MAX_BYTES {
             return Err(TransportError::MessageTooLong { bytes });
         }
-        let queued = self
-            .outgoing
-            .send_timeout(Message::Frame(class, message), deadline);
-        queued.await.map_err(|error| match error {
-            SendTimeoutError::Closed(_) => TransportError::Closed,
-            SendTimeoutError::Timeout(_) => TransportError::SendDeadline {
-                class,
-                deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
-            },
-        })
+        let queue = match class {
+            Class::Control => &self.control,
+            _ => &self.data,
+        };
+        let send = async {
+            let queued = queue.send(Message::Frame(class, message)).await;
+            queued.map_err(|_| TransportError::Closed)
+        };
+        unless_stalled(self, (class, deadline), send).await
+    }
+
+    fn progress_at(&self) -> Option<Instant> {
+        lock(&self.activity).progress_at(Instant::now())
     }
 
     fn byte_window(&self) -> u32 {
@@ -111,6 +128,6 @@ impl Transport for WebSocketTransport {
     async fn close(&self) {
         self.state.send_replace(State::Closed);
         // The link keeps its slot until the pump has released the socket.
-        self.outgoing.closed().await;
+        self.data.closed().await;
     }
 }

@@ -15,15 +15,29 @@ mod sender;
 #[cfg(test)]
 mod tests;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use packet::{Packet, Tag};
 pub(crate) use packet::{is_packet, is_record};
 use receiver::Receiver;
-use sender::Sender;
+use sender::{SMALL_PACKET_MAX_BYTES, Sender};
 
 /// The fewest bytes that DTLS and SCTP add to the user data in a record.
 const RECORD_OVERHEAD_MIN_BYTES: usize = 29 + 28;
+
+/// SCTP has reacted to its input by this time after its driver went idle.
+const REACTION_MAX: Duration = Duration::from_millis(20);
+
+/// How the sending direction is doing.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Status {
+    /// Every record is acknowledged.
+    pub(crate) is_idle: bool,
+    /// When data was last acknowledged, or sent after idling; `None` before the first record.
+    pub(crate) progress_at: Option<Instant>,
+    /// The round trip and its variation.
+    pub(crate) round_trip: Duration,
+}
 
 /// One end of a connection's path.
 #[derive(Debug)]
@@ -35,6 +49,8 @@ pub(crate) struct Flow {
     /// Message bytes that SCTP has accepted and not yet sent. Errs on the low side, so that it
     /// always returns to zero.
     expected_bytes: usize,
+    /// Since when SCTP has had no input; `None` while it is handling some.
+    no_input_since: Option<Instant>,
 }
 
 impl Flow {
@@ -44,9 +60,10 @@ impl Flow {
         Self {
             own_tag: short(own_tag),
             peer_tag: short(peer_tag),
-            sender: Sender::new(now),
+            sender: Sender::new(short(peer_tag), now),
             receiver: Receiver::default(),
             expected_bytes: 0,
+            no_input_since: None,
         }
     }
 
@@ -59,22 +76,52 @@ impl Flow {
     /// SCTP was given a message of this size.
     pub(crate) fn expect(&mut self, message_bytes: usize) {
         self.expected_bytes = self.expected_bytes.saturating_add(message_bytes);
+        self.no_input_since = None;
+    }
+
+    /// SCTP has been given all its input, and its driver waits.
+    pub(crate) fn settle(&mut self, now: Instant) {
+        self.no_input_since.get_or_insert(now);
+    }
+
+    /// Whether a record only repeats data that is still being delivered, and should be dropped.
+    ///
+    /// After a second without an acknowledgement SCTP retransmits its whole window, which can take
+    /// minutes on a slow path. Records are encrypted, but new data always follows an input, so data
+    /// without one is a retransmission. After a mistake, SCTP's next one finds no data here and passes.
+    pub(crate) fn is_redundant(&self, record: &[u8], now: Instant) -> bool {
+        record.len() > SMALL_PACKET_MAX_BYTES
+            && self
+                .no_input_since
+                .is_some_and(|at| now >= at + REACTION_MAX)
+            && self.sender.is_delaying_data(now)
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.sender.status()
     }
 
     /// Queues a datagram for which [`is_record`] holds.
     pub(crate) fn send(&mut self, record: &[u8]) {
         let user_bytes = record.len().saturating_sub(RECORD_OVERHEAD_MIN_BYTES);
         self.expected_bytes = self.expected_bytes.saturating_sub(user_bytes);
-        let tag = self.peer_tag;
-        self.sender.push(|number| packet::data(tag, number, record));
+        self.sender.push(record);
     }
 
     /// Handles a packet, and delivers the records that are now in order. Malformed packets, and
     /// those with another tag, are ignored.
-    pub(crate) fn receive(&mut self, packet: &[u8], now: Instant, deliver: impl FnMut(Vec<u8>)) {
+    pub(crate) fn receive(
+        &mut self,
+        packet: &[u8],
+        now: Instant,
+        mut deliver: impl FnMut(Vec<u8>),
+    ) {
         match Packet::parse(self.own_tag, packet) {
             Some(Packet::Data { number, record }) => {
-                self.receiver.receive(number, record, now, deliver);
+                self.receiver.receive(number, record, now, |record| {
+                    self.no_input_since = None;
+                    deliver(record);
+                });
             }
             Some(Packet::Ack { next, bitmap }) => self.sender.acknowledge(next, bitmap, now),
             None => {}

@@ -3,6 +3,9 @@
 //! The sender paces at the highest recent delivery rate. Every few round trips it tries a higher
 //! rate, and then drains the queue that this built. Occasional loss changes nothing; more than
 //! [`LOSS_TOLERATED_PERCENT`] lowers the rate.
+//!
+//! On a slow path even the smallest window takes seconds, so a second limit keeps the queue within
+//! [`QUEUE_DELAY_MAX`]. It follows each round trip, and so also a rate that falls a thousandfold.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -12,6 +15,12 @@ use super::receiver::ACK_DELAY;
 const PACKET_BYTES: f64 = 1_228.0;
 const WINDOW_INITIAL_BYTES: f64 = 32.0 * PACKET_BYTES;
 const WINDOW_MIN_BYTES: f64 = 4.0 * PACKET_BYTES;
+
+/// The longest queue that the sender keeps, unless two packets take longer.
+const QUEUE_DELAY_MAX: Duration = Duration::from_millis(400);
+
+/// A packet leaves while less than the limit is in flight, so this allows two, and half of it one.
+const QUEUE_LIMIT_MIN_BYTES: f64 = 1.5 * PACKET_BYTES;
 
 /// Assumed until it is measured.
 const RTT_INITIAL: Duration = Duration::from_millis(100);
@@ -100,6 +109,8 @@ pub(super) struct Model {
     arrived_packets: u64,
     lost_packets: u64,
     backed_off_at: Instant,
+    /// The bytes in flight that fill the path and [`QUEUE_DELAY_MAX`]; infinite until that queue is seen.
+    queue_limit_bytes: f64,
     min_rtt: Duration,
     min_rtt_at: Option<Instant>,
     latest_rtt: Duration,
@@ -129,6 +140,7 @@ impl Model {
             arrived_packets: 0,
             lost_packets: 0,
             backed_off_at: now,
+            queue_limit_bytes: f64::INFINITY,
             min_rtt: RTT_INITIAL,
             min_rtt_at: None,
             latest_rtt: RTT_INITIAL,
@@ -139,6 +151,15 @@ impl Model {
 
     pub(super) fn min_rtt(&self) -> Duration {
         self.min_rtt
+    }
+
+    pub(super) fn queue_limit_bytes(&self) -> usize {
+        self.queue_limit_bytes as usize
+    }
+
+    /// Whether the path is so slow that a needless packet costs noticeable time.
+    pub(super) fn is_slow(&self) -> bool {
+        self.queue_limit_bytes < WINDOW_INITIAL_BYTES
     }
 
     pub(super) fn loss_delay(&self) -> Duration {
@@ -187,7 +208,8 @@ impl Model {
             .filter(|_| self.phase != Phase::Refresh);
         let bunched = bunched.copied().fold(0.0, f64::max);
         let bunched = bunched.min(self.rate() * BUNCHING_MAX.as_secs_f64());
-        (gain * self.path_bytes() + bunched).max(floor_bytes) as usize
+        let window = (gain * self.path_bytes() + bunched).max(floor_bytes);
+        window.min(gain.min(1.0) * self.queue_limit_bytes) as usize
     }
 
     pub(super) fn on_sent(&mut self, flight_bytes: usize, now: Instant) -> Stamp {
@@ -248,6 +270,7 @@ impl Model {
     pub(super) fn on_sample(&mut self, stamp: Stamp, flight_bytes: usize, now: Instant) {
         let before = stamp.delivered;
         self.delivered.sent_at = stamp.sent_at;
+        self.limit_queue(self.delivered.bytes - before.bytes, now - stamp.sent_at);
         // Acknowledgements can arrive in bunches, so the slower of sending and arriving counts.
         let interval = (now - before.at).max(stamp.sent_at - before.sent_at);
         let interval = interval.max(self.min_rtt).max(Duration::from_micros(1));
@@ -270,6 +293,17 @@ impl Model {
         (self.round_rate, self.reference_rate) = (0.0, 0.0);
         (self.backed_off_at, self.lost_packets) = (now, 0);
         self.enter(Phase::Startup);
+    }
+
+    /// The path delivered `bytes` during one round trip of `rtt`.
+    fn limit_queue(&mut self, bytes: u64, rtt: Duration) {
+        let target = self.min_rtt + QUEUE_DELAY_MAX;
+        let fitting = bytes as f64 * target.div_duration_f64(rtt.max(JITTER));
+        if rtt > target {
+            self.queue_limit_bytes = fitting.max(QUEUE_LIMIT_MIN_BYTES);
+        } else {
+            self.queue_limit_bytes = fitting.max(self.queue_limit_bytes);
+        }
     }
 
     fn rate(&self) -> f64 {

@@ -6,8 +6,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use super::Status;
 use super::model::{Model, Stamp};
-use super::packet::{Number, WINDOW_PACKETS};
+use super::packet::{self, Number, Tag, WINDOW_PACKETS};
 
 /// Packets that wait for their first transmission. More are dropped, and SCTP sends them again.
 pub(super) const UNSENT_MAX: usize = 4_096;
@@ -15,7 +16,10 @@ pub(super) const UNSENT_MAX: usize = 4_096;
 /// The pacer releases packets at most this often, so that they share system calls.
 const PACING_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The smallest backlog that is allowed.
+/// A packet up to this size holds an acknowledgement of SCTP or a control frame.
+pub(super) const SMALL_PACKET_MAX_BYTES: usize = 200;
+
+/// The backlog that is always allowed, unless the path is slow.
 const BACKLOG_MIN_BYTES: usize = 16 * 1024;
 
 /// Backoff ends here, so that a short outage is repaired before SCTP times out.
@@ -26,6 +30,8 @@ const PROBES_UNTIL_RESTART: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct Sender {
+    /// The receiver's tag.
+    tag: Tag,
     model: Model,
     /// The oldest unacknowledged number.
     base: u64,
@@ -41,7 +47,13 @@ pub(super) struct Sender {
     serial: u64,
     /// The newest transmission that is known to have arrived.
     acknowledged_serial: u64,
+    /// The newest packet that is not small.
+    newest_large: Option<u64>,
     probes: u32,
+    query: Query,
+    /// When the oldest packet or a large one was last acknowledged, or the sender left idle. Small
+    /// packets may pass a path that drops the others.
+    progress_at: Instant,
     /// When a packet was last sent or newly acknowledged.
     active_at: Instant,
     /// Bytes that the pacer allows; negative after a packet that exceeded them.
@@ -50,6 +62,15 @@ pub(super) struct Sender {
     paused_until: Option<Instant>,
     /// Whether the last poll found the pacer exhausted with packets waiting.
     pacer_limited: bool,
+}
+
+/// A probe without data. It only makes the receiver repeat its acknowledgement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Query {
+    None,
+    Sent,
+    /// The path passed it, but none of the packets before it.
+    Answered,
 }
 
 #[derive(Debug)]
@@ -62,9 +83,10 @@ struct Sent {
 }
 
 impl Sender {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(super) fn new(tag: Tag, now: Instant) -> Self {
         let model = Model::new(now);
         Self {
+            tag,
             credit_bytes: model.burst_bytes(),
             model,
             base: 0,
@@ -76,7 +98,10 @@ impl Sender {
             lost: BTreeSet::new(),
             serial: 0,
             acknowledged_serial: 0,
+            newest_large: None,
             probes: 0,
+            query: Query::None,
+            progress_at: now,
             active_at: now,
             credited_at: now,
             paused_until: None,
@@ -90,13 +115,31 @@ impl Sender {
 
     /// Half a burst: enough for the next pacing interval, and little for control messages to wait behind.
     pub(super) fn backlog_max_bytes(&self) -> usize {
-        BACKLOG_MIN_BYTES.max(self.model.burst_bytes() as usize / 2)
+        let bytes = BACKLOG_MIN_BYTES.max(self.model.burst_bytes() as usize / 2);
+        bytes.min(self.model.queue_limit_bytes().saturating_mul(2))
     }
 
-    /// Queues the packet that `write` makes for the next number.
-    pub(super) fn push(&mut self, write: impl FnOnce(u64) -> Vec<u8>) {
+    pub(super) fn status(&self) -> Status {
+        Status {
+            is_idle: self.sent.is_empty() && self.unsent.is_empty(),
+            progress_at: Some(self.progress_at).filter(|_| self.serial > 0),
+            round_trip: self.model.probe_delay(),
+        }
+    }
+
+    /// Whether user data is still to be delivered on a path that is slow or has stopped.
+    pub(super) fn is_delaying_data(&self, now: Instant) -> bool {
+        self.newest_large.is_some_and(|it| it >= self.base)
+            && (self.model.is_slow() || now >= self.progress_at + PROBE_INTERVAL_MAX)
+    }
+
+    pub(super) fn push(&mut self, record: &[u8]) {
         if self.unsent.len() < UNSENT_MAX {
-            let packet = write(self.base + (self.sent.len() + self.unsent.len()) as u64);
+            let number = self.base + (self.sent.len() + self.unsent.len()) as u64;
+            let packet = packet::data(self.tag, number, record);
+            if packet.len() > SMALL_PACKET_MAX_BYTES {
+                self.newest_large = Some(number);
+            }
             self.unsent_bytes += packet.len();
             self.unsent.push_back(packet);
         }
@@ -117,6 +160,9 @@ impl Sender {
             let Some(sent) = slot.take_if(|_| arrived) else {
                 continue;
             };
+            if number == self.base || sent.packet.len() > SMALL_PACKET_MAX_BYTES {
+                self.progress_at = now;
+            }
             packets += 1;
             bytes += sent.packet.len();
             if !self.lost.remove(&number) {
@@ -129,13 +175,16 @@ impl Sender {
             }
         }
         if packets == 0 {
+            if self.query == Query::Sent {
+                self.query = Query::Answered;
+            }
             return;
         }
         while self.sent.front().is_some_and(Option::is_none) {
             self.sent.pop_front();
             self.base += 1;
         }
-        (self.probes, self.active_at) = (0, now);
+        (self.probes, self.query, self.active_at) = (0, Query::None, now);
         self.model.on_delivered(packets, bytes, now);
         if let Some(sent) = newest {
             self.acknowledged_serial = self.acknowledged_serial.max(sent.serial);
@@ -150,6 +199,12 @@ impl Sender {
     pub(super) fn poll_transmit(&mut self, now: Instant) -> Option<Vec<u8>> {
         self.detect_losses(now);
         self.paused_until.take_if(|until| *until <= now);
+        if self.query == Query::Answered {
+            self.query = Query::None;
+            if let Some(packet) = self.repeat_newest(now) {
+                return Some(packet);
+            }
+        }
         if self.probe_due().is_some_and(|due| due <= now) {
             return self.probe(now);
         }
@@ -211,6 +266,9 @@ impl Sender {
         }
         let packet = self.unsent.pop_front()?;
         self.unsent_bytes -= packet.len();
+        if self.sent.is_empty() {
+            self.progress_at = now;
+        }
         let (serial, stamp) = self.launch(self.base + self.sent.len() as u64, now);
         self.sent.push_back(Some(Sent {
             packet: packet.clone(),
@@ -237,12 +295,25 @@ impl Sender {
         (self.serial, self.model.on_sent(self.flight_bytes, now))
     }
 
-    /// Repeats the newest transmission. Whichever copy is acknowledged, all gaps before it are real.
+    /// Silence may only mean a long queue, which every full packet would lengthen. So only the first
+    /// probe on a fast path repeats one, and the others ask first.
     fn probe(&mut self, now: Instant) -> Option<Vec<u8>> {
         self.probes = self.probes.saturating_add(1);
         if self.probes == PROBES_UNTIL_RESTART {
             self.model.restart(now);
         }
+        if self.flight_bytes <= SMALL_PACKET_MAX_BYTES
+            || (self.probes == 1 && !self.model.is_slow())
+        {
+            return self.repeat_newest(now);
+        }
+        (self.query, self.active_at) = (Query::Sent, now);
+        // The receiver acknowledges a duplicate without reading it.
+        Some(packet::data(self.tag, self.base.wrapping_sub(1), &[]))
+    }
+
+    /// Whichever copy is acknowledged, all gaps before it are real.
+    fn repeat_newest(&mut self, now: Instant) -> Option<Vec<u8>> {
         while let Some(transmission) = self.flight.pop_back() {
             if self.in_flight(transmission).is_some() {
                 return self.retransmit(transmission.0, now);

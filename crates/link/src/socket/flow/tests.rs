@@ -31,7 +31,7 @@ fn ends(now: Instant) -> [Flow; 2] {
 
 #[derive(Debug, Clone, Copy)]
 struct Path {
-    mbit: u32,
+    kbit: u32,
     rtt_ms: u64,
     queue_ms: u64,
     loss_percent: u64,
@@ -42,7 +42,7 @@ struct Path {
 }
 
 const WIDE: Path = Path {
-    mbit: 200,
+    kbit: 200_000,
     rtt_ms: 40,
     queue_ms: 50,
     loss_percent: 0,
@@ -51,7 +51,7 @@ const WIDE: Path = Path {
 };
 
 const NARROW: Path = Path {
-    mbit: 20,
+    kbit: 20_000,
     queue_ms: 20,
     ..WIDE
 };
@@ -76,6 +76,8 @@ struct Figures {
     /// Of the path's rate.
     share: f64,
     overflow_percent: f64,
+    /// Bytes that end 0 sent for each byte that was delivered.
+    cost: f64,
     longest_stall_ms: u128,
     /// From `send` to delivery.
     longest_delay_ms: u128,
@@ -112,7 +114,7 @@ impl Simulation {
         if start - self.now > Duration::from_millis(path.queue_ms) {
             return false;
         }
-        self.free_at[from] = start + Duration::from_micros(8) * packet.len() as u32 / path.mbit;
+        self.free_at[from] = start + Duration::from_millis(8) * packet.len() as u32 / path.kbit;
         let delay_us = path.rtt_ms * 500 + self.below(path.jitter_ms * 1_000 + 1);
         let due = self.free_at[from] + Duration::from_micros(delay_us);
         if self.below(100) >= path.loss_percent {
@@ -124,7 +126,7 @@ impl Simulation {
 
     fn run(&mut self, ms: u32) -> Figures {
         let (mut figures, before) = (Figures::default(), self.delivered);
-        let (mut packets, mut overflows) = (0, 0);
+        let (mut packets, mut overflows, mut sent_bytes) = (0, 0, 0);
         for tick in 0..ms {
             self.now += TICK;
             let now = self.now;
@@ -155,6 +157,7 @@ impl Simulation {
                 if arrived || self.ends[side].poll_timeout().is_some_and(|due| due <= now) {
                     while let Some(packet) = self.ends[side].poll_transmit(now) {
                         packets += 1;
+                        sent_bytes += if side == 0 { packet.len() } else { 0 };
                         overflows += u32::from(!self.carry(side, packet));
                     }
                     assert!(self.ends[side].poll_timeout().is_none_or(|due| due > now));
@@ -164,7 +167,8 @@ impl Simulation {
             figures.longest_stall_ms = figures.longest_stall_ms.max(stall_ms);
         }
         let bits = (self.delivered - before) as f64 * RECORD_BYTES as f64 * 8.0;
-        figures.share = bits / f64::from(ms) / 1e3 / f64::from(self.path.mbit);
+        figures.share = bits / f64::from(ms) / f64::from(self.path.kbit);
+        figures.cost = sent_bytes as f64 * 8.0 / bits;
         figures.overflow_percent = 100.0 * f64::from(overflows) / f64::from(packets.max(1));
         figures
     }
@@ -194,7 +198,7 @@ fn sim_a_path_is_filled_within_a_second_and_its_queue_stays_short() {
 fn sim_an_overestimated_rate_leaves_no_standing_queue() {
     let mut simulation = Simulation::new(WIDE, 1);
     simulation.run(2_000);
-    simulation.path.mbit = 185;
+    simulation.path.kbit = 185_000;
     let figures = simulation.run(800);
     assert!(figures.share > 0.95, "{figures:?}");
     // Pacing at the remembered rate would let it grow to 60 ms.
@@ -224,7 +228,7 @@ fn sim_the_rate_follows_the_path_down_and_up_and_survives_an_outage() {
     simulation.run(1_000);
     for (mbit, loss_percent) in [(2, 0), (20, 0), (20, 100), (20, 0)] {
         simulation.path = Path {
-            mbit,
+            kbit: mbit * 1_000,
             loss_percent,
             ..NARROW
         };
@@ -267,6 +271,92 @@ fn sim_heavy_loss_counts_as_congestion() {
     simulation.run(3_000);
     let figures = simulation.run(1_000);
     assert!(figures.share > 0.0 && figures.share < 0.2, "{figures:?}");
+}
+
+/// Slow lines with shallow, ordinary and very deep buffers.
+fn slow_paths() -> impl Iterator<Item = Path> {
+    let lines = [16, 32, 64, 256]
+        .into_iter()
+        .flat_map(|kbit| [(kbit, 100), (kbit, 600)]);
+    lines.flat_map(|(kbit, rtt_ms)| {
+        [700, 1_000, 30_000].map(|queue_ms| Path {
+            kbit,
+            rtt_ms,
+            queue_ms,
+            ..WIDE
+        })
+    })
+}
+
+/// Fails with the figures of every path that is not filled, or is sent much in vain.
+fn assert_filled(run: impl Fn(Path) -> Figures) {
+    let figures = slow_paths().map(|path| (path, run(path)));
+    let poor = |it: &Figures| it.share < 0.8 || it.cost > 1.2 || it.longest_stall_ms > 8_000;
+    let poor: Vec<_> = figures
+        .filter(|it| poor(&it.1))
+        .map(|it| format!("{it:.2?}"))
+        .collect();
+    assert!(poor.is_empty(), "{}", poor.join("\n"));
+}
+
+#[test]
+fn sim_a_slow_path_is_filled_with_few_retransmissions() {
+    assert_filled(|path| {
+        let mut simulation = Simulation::new(path, 1);
+        // SCTP starts with four records, and doubles its window each round trip.
+        while simulation.delivered < 32 {
+            simulation.records = 4 + 2 * simulation.delivered;
+            simulation.run(100);
+        }
+        simulation.records = u64::MAX;
+        simulation.run(60_000)
+    });
+}
+
+#[test]
+fn sim_the_rate_follows_a_path_that_becomes_a_thousand_times_slower_and_recovers() {
+    let slow = Path {
+        kbit: 16,
+        queue_ms: 1_000,
+        ..NARROW
+    };
+    let mut simulation = Simulation::new(NARROW, 1);
+    simulation.run(2_000);
+    simulation.path = slow;
+    simulation.run(10_000);
+    let figures = simulation.run(30_000);
+    assert!(figures.share > 0.8 && figures.cost < 1.2, "{figures:?}");
+    simulation.path = NARROW;
+    simulation.run(15_000);
+    let figures = simulation.run(1_000);
+    assert!(figures.share > 0.85, "{figures:?}");
+}
+
+#[test]
+fn only_data_without_an_input_is_redundant_and_only_while_earlier_data_is_delayed() {
+    let start = Instant::now();
+    let (late, [mut a, mut b]) = (start + Duration::from_secs(1), ends(start));
+    a.send(&record(0));
+    let packet = a.poll_transmit(start).unwrap();
+    a.settle(start);
+    assert!(
+        !a.is_redundant(&record(1), start + 2 * REACTION_MAX),
+        "a fast path"
+    );
+    assert!(a.is_redundant(&record(1), late));
+    assert!(
+        !a.is_redundant(&record(1)[..70], late),
+        "an acknowledgement"
+    );
+    a.expect(1_160);
+    assert!(!a.is_redundant(&record(1), late), "a new message");
+    a.settle(late);
+    b.receive(&packet, late, drop);
+    a.receive(&b.poll_transmit(late + 2 * TICK).unwrap(), late, drop);
+    assert!(
+        !a.is_redundant(&record(1), late + Duration::from_secs(2)),
+        "all is delivered"
+    );
 }
 
 #[test]
@@ -342,11 +432,11 @@ proptest! {
 
     #[test]
     fn prop_every_record_arrives_once_and_in_order_and_then_no_timer_runs(
-        (mbit, rtt_ms, queue_ms) in (1..100_u32, 0..300_u64, 1..100_u64),
+        (kbit, rtt_ms, queue_ms) in (1_000..100_000_u32, 0..300_u64, 1..100_u64),
         (loss_percent, jitter_ms) in (0..30_u64, 0..30_u64),
         (records, seed) in (1..300_u64, any::<u64>()),
     ) {
-        let path = Path { mbit, rtt_ms, queue_ms, loss_percent, jitter_ms, ..WIDE };
+        let path = Path { kbit, rtt_ms, queue_ms, loss_percent, jitter_ms, ..WIDE };
         let mut simulation = Simulation::new(path, seed);
         simulation.records = records;
         let done = (0..200).any(|_| {

@@ -1,0 +1,174 @@
+//! What a WebSocket has received, down to parts of a record.
+//!
+//! At 16 kbit/s one record takes 8 s, and a pong may wait minutes behind data. So the bytes of an
+//! incomplete record count as signs of life. A peer that still sends must also be receiving, because
+//! it ends a silent link itself.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
+
+use crate::driver::lock;
+use crate::http::client::Stream;
+
+/// A record that takes this long, or a pong that is this much later than the ping interval, shows a
+/// slow path.
+const SLOW: Duration = Duration::from_secs(1);
+
+/// How long before the peer's last sign of life such an observation still counts.
+const SLOW_LIFETIME: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct Activity {
+    ping_interval: Duration,
+    record_at: Instant,
+    /// When the first and the latest bytes of an incomplete message arrived.
+    partial: Option<(Instant, Instant)>,
+    pong_at: Instant,
+    /// When bytes last arrived that showed a slow path.
+    slow_at: Option<Instant>,
+}
+
+impl Activity {
+    pub(super) fn new(ping_interval: Duration, now: Instant) -> Self {
+        Self {
+            ping_interval,
+            record_at: now,
+            partial: None,
+            pong_at: now,
+            slow_at: None,
+        }
+    }
+
+    /// The tunnel is established.
+    pub(super) fn start(&mut self, now: Instant) {
+        *self = Self::new(self.ping_interval, now);
+    }
+
+    fn on_bytes(&mut self, now: Instant) {
+        self.partial = Some((self.partial.map_or(now, |(first, _)| first), now));
+    }
+
+    pub(super) fn on_record(&mut self, now: Instant) {
+        self.on_bytes(now);
+        self.slow_at = self.observed_slow_at();
+        (self.record_at, self.partial) = (now, None);
+    }
+
+    /// A WebSocket ping or pong arrived. A proxy can send those by itself, so its bytes do not count.
+    pub(super) fn on_control_frame(&mut self) {
+        self.partial = None;
+    }
+
+    pub(super) fn on_pong(&mut self, now: Instant) {
+        self.pong_at = now;
+    }
+
+    /// The peer's last sign of life.
+    pub(super) fn heard_at(&self) -> Instant {
+        self.partial.map_or(self.record_at, |(_, latest)| latest)
+    }
+
+    /// The peer's last sign of life while data, a ping or its pong waited.
+    pub(super) fn progress_at(&self, now: Instant) -> Option<Instant> {
+        let heard_at = self.heard_at();
+        let waiting = self.is_pong_late(now) && heard_at > self.pong_at;
+        Some(heard_at)
+            .filter(|_| waiting)
+            .or(self.observed_slow_at())
+    }
+
+    /// Whether the path was slow when the peer was last heard.
+    pub(super) fn is_slow(&self) -> bool {
+        self.observed_slow_at()
+            .is_some_and(|at| self.heard_at() < at + SLOW_LIFETIME)
+    }
+
+    fn observed_slow_at(&self) -> Option<Instant> {
+        match self.partial {
+            Some((first, latest)) if latest >= first + SLOW || self.is_pong_late(latest) => {
+                Some(latest)
+            }
+            _ => self.slow_at,
+        }
+    }
+
+    fn is_pong_late(&self, now: Instant) -> bool {
+        now > self.pong_at + self.ping_interval + SLOW
+    }
+}
+
+/// A stream that reports its reads once it has an [`Activity`].
+pub(super) struct Watched {
+    pub(super) stream: Stream,
+    pub(super) activity: Option<Arc<Mutex<Activity>>>,
+}
+
+impl AsyncRead for Watched {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        if let Some(activity) = &self.activity {
+            lock(activity).on_bytes(Instant::now());
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Watched {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_only_signs_of_life_during_a_late_pong_are_progress() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut activity = Activity::new(Duration::from_secs(4), start);
+        activity.on_record(at(4));
+        activity.on_pong(at(4));
+        assert_eq!(activity.progress_at(at(20)), None, "silence");
+        activity.on_bytes(at(6));
+        assert_eq!(activity.progress_at(at(7)), None, "the pong is not late");
+        assert_eq!(activity.progress_at(at(10)), Some(at(6)));
+        assert!(!activity.is_slow(), "a fast path that failed");
+        activity.on_bytes(at(8));
+        assert!(activity.is_slow(), "the record trickles");
+        activity.on_control_frame();
+        assert_eq!(activity.heard_at(), at(4), "a proxy's ping");
+        activity.on_record(at(30));
+        activity.on_pong(at(30));
+        assert_eq!(activity.progress_at(at(31)), Some(at(30)));
+        for seconds in [34, 38, 42] {
+            assert!(activity.is_slow());
+            activity.on_record(at(seconds));
+            activity.on_pong(at(seconds));
+        }
+        assert!(!activity.is_slow(), "the path has recovered");
+    }
+}
