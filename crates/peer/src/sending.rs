@@ -148,6 +148,18 @@ impl Peer {
         self.pump_out_lane((link, class), now);
     }
 
+    /// `link` is moving a backlog, which requests, answers and chunks may be waiting behind. Their
+    /// timeouts start again, within a bound. Call it before each
+    /// [`handle_timeout`](Self::handle_timeout) for as long as this holds.
+    pub fn handle_link_backlog(&mut self, link: LinkId, now: Now) {
+        let Some(remote) = self.links.link(link).map(|it| it.peer) else {
+            return;
+        };
+        self.chunks.handle_backlog(link, now);
+        self.ring_backlog(remote, now);
+        self.mail_backlog(remote, now);
+    }
+
     /// Reserves a sequence for each message of the stream that may be signed now.
     pub(super) fn reserve(&mut self, stream: OutKey, now: Now) {
         let limits = self.pace_limits(stream, now);

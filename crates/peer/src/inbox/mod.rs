@@ -30,6 +30,7 @@ mod wire;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::identity::Verified;
+use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::replay::{CUSTODY_CAPACITY, Now};
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, TransactionDigest};
@@ -120,6 +121,8 @@ pub(super) struct MailPart {
     freed: BTreeSet<Did>,
     /// Lanes whose messages hold a place until the keeper is done with them, in their order.
     places: VecDeque<InboundLane>,
+    /// The holders that mail is being fetched from, and since when.
+    fetching: BTreeMap<Did, u64>,
     chains: Chains,
     sender: Sender,
     heirs: Heirs,
@@ -308,6 +311,7 @@ impl Peer {
                 if let Some(code) = never_ends {
                     count(&mut self.counters.refused, code);
                 }
+                self.mail.fetching.remove(&from);
                 self.handle_drained(from, settled, now);
                 if lets_go {
                     self.sign_removals_soon(now);
@@ -471,6 +475,17 @@ impl Peer {
         self.free_place(deposit.lane, 0, now);
     }
 
+    /// The link to `remote` is moving a backlog.
+    pub(super) fn mail_backlog(&mut self, remote: Did, now: Now) {
+        self.postpone_sending(remote, now);
+        // A maintenance ends every fetch that has brought no whole mail since the last one.
+        if let Some(since_ms) = self.mail.fetching.get(&remote) {
+            let latest_ms = since_ms.saturating_add(BACKLOG_WAIT_MAX_MS);
+            let due_ms = now.steady_ms.saturating_add(TICK_MS).min(latest_ms);
+            self.mail.next_tick_ms = self.mail.next_tick_ms.max(due_ms);
+        }
+    }
+
     fn mail_timeout(&mut self, now: Now) {
         if !self.mail.open {
             return;
@@ -526,6 +541,14 @@ impl Peer {
     fn keep(&mut self, job: Job, holds_place: bool, now: Now) {
         if !self.mail.open || self.mail.failure.is_some() {
             return;
+        }
+        if let Job::Fetch(holders) = &job {
+            let fetching = &mut self.mail.fetching;
+            fetching
+                .retain(|_, since_ms| now.steady_ms < since_ms.saturating_add(BACKLOG_WAIT_MAX_MS));
+            for &holder in holders {
+                fetching.entry(holder).or_insert(now.steady_ms);
+            }
         }
         let now_ms = now.wall_ms;
         self.effects.push_back(PeerEffect::Keep(Work {

@@ -13,6 +13,7 @@ mod presigned;
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::identity::VerifyContext;
+use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::mail::{HoldProof, MAIL_DATA_MAX_BYTES, check_holdable};
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
@@ -65,6 +66,8 @@ struct Sending {
     receipt: Receipt,
     state: State,
     due_ms: u64,
+    /// Since when it has been waiting behind a link's backlog.
+    postponed_ms: Option<u64>,
     tries: u8,
     /// All that it was ever given to: law **asked**, nobody else's receipt counts, whoever signed it.
     asked: BTreeSet<Did>,
@@ -158,6 +161,7 @@ impl Peer {
                 receipt: receipt.clone(),
                 state: State::Asked,
                 due_ms: 0,
+                postponed_ms: None,
                 tries: 0,
                 asked: BTreeSet::new(),
             };
@@ -246,6 +250,25 @@ impl Peer {
             return false;
         }
         self.is_said_of_mail(digest)
+    }
+
+    /// Starts the wait again for every answer that must cross the link to `remote`.
+    pub(super) fn postpone_sending(&mut self, remote: Did, now: Now) {
+        let is_only_link = self.links().all(|(_, linked)| linked == remote);
+        for sending in self.mail.sender.sending.values_mut() {
+            let crosses = match &sending.state {
+                State::Asked => sending.receipt.stream.destination == remote,
+                State::Looking => is_only_link,
+                State::Given { to, receipts, .. } => {
+                    receipts.is_empty() && (is_only_link || to.contains(&remote))
+                }
+            };
+            if crosses && (1..=now.steady_ms).contains(&sending.due_ms) {
+                let since_ms = *sending.postponed_ms.get_or_insert(now.steady_ms);
+                let again_ms = now.steady_ms.saturating_add(DELIVERED_WITHIN_MS);
+                sending.due_ms = again_ms.min(since_ms.saturating_add(BACKLOG_WAIT_MAX_MS));
+            }
+        }
     }
 
     /// Time passed.
@@ -668,6 +691,7 @@ mod tests {
                 refused: BTreeMap::new(),
             },
             due_ms: NOW.steady_ms + HELD_WITHIN_MS,
+            postponed_ms: None,
             tries: DEPOSITS_MAX,
             asked: to.iter().copied().collect(),
         };
@@ -681,6 +705,21 @@ mod tests {
             PeerEffect::Mail(Effect::Arrived(_, result)) => Some(result),
             _ => None,
         })
+    }
+
+    #[test]
+    fn law_a_deposit_waits_behind_a_moving_backlog_for_a_bounded_time() {
+        let holder = Did([1; 20]);
+        let (mut peer, mut now) = (given(&[holder]), NOW);
+        while arrived(&mut peer).is_none() {
+            now.steady_ms += 1_000;
+            peer.mail_backlog(holder, now);
+            peer.sender_timeout(now);
+        }
+        assert_eq!(
+            now.steady_ms - NOW.steady_ms,
+            HELD_WITHIN_MS + BACKLOG_WAIT_MAX_MS
+        );
     }
 
     /// One of them may lie; where all have answered and nobody holds it, it was delivered.

@@ -236,6 +236,12 @@ impl Peer {
         self.leaf_timeout(now);
     }
 
+    pub(super) fn ring_backlog(&mut self, remote: Did, now: Now) {
+        if let Some(ring) = &mut self.ring.ring {
+            ring.handle_backlog(remote, now.steady_ms);
+        }
+    }
+
     pub(super) fn ring_due_ms(&self) -> Option<u64> {
         let due = [self.ring.ring.as_ref()?.poll_timeout(), self.leaf_due_ms()];
         due.into_iter().flatten().min()
