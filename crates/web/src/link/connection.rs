@@ -200,7 +200,10 @@ impl Task {
         {
             let mut session = self.link.0.session.borrow_mut();
             match event {
-                TransportEvent::Open(class) => session.handle_channel_open(class, now_ms),
+                TransportEvent::Open(class) => {
+                    session.handle_progress(now_ms);
+                    session.handle_channel_open(class, now_ms);
+                }
                 TransportEvent::Message(class, bytes) => {
                     session.handle_message(class, bytes, now_ms);
                 }
@@ -212,8 +215,11 @@ impl Task {
         }
     }
 
-    fn expire(&self, now_ms: u64) {
+    fn expire(&mut self, now_ms: u64) {
         let mut session = self.link.0.session.borrow_mut();
+        if self.transport.take_progress() {
+            session.handle_progress(now_ms);
+        }
         if session
             .poll_timeout()
             .is_some_and(|due_ms| due_ms <= now_ms)

@@ -33,6 +33,9 @@ pub(super) trait Transport {
 
     /// Whether the channel buffers at most [`SEND_BUFFER_MAX_BYTES`].
     fn has_room(&self, class: Class) -> bool;
+
+    /// Whether it has moved part of a backlog since the last call, in either direction.
+    fn take_progress(&mut self) -> bool;
 }
 
 /// The bytes of a `message` event. Links carry no text.

@@ -40,6 +40,9 @@ const DISCONNECTED_MAX_MS: u64 = 4_000;
 /// How long a connection without local candidates may take, as when a policy forbids UDP.
 const NO_CANDIDATE_MAX_MS: u64 = 1_000;
 
+/// A message that is at least this long can delay the ones behind it by seconds.
+const BULK_MIN_BYTES: usize = 4 * 1024;
+
 /// A STUN or TURN server, as in `RTCIceServer`. The browser decides which URLs it supports.
 #[derive(Clone, Default)]
 pub(crate) struct IceServer {
@@ -139,6 +142,9 @@ pub(super) struct WebRtc {
     has_servers: bool,
     trouble: Option<Trouble>,
     give_up: Option<Sleep>,
+    /// What the send buffers held at their last progress, plus what was sent since.
+    buffered_bytes: usize,
+    received_bulk: bool,
     _listeners: Vec<Listener>,
 }
 
@@ -189,6 +195,8 @@ impl WebRtc {
             has_servers,
             trouble: None,
             give_up: None,
+            buffered_bytes: 0,
+            received_bulk: false,
             _listeners: listeners,
         })
     }
@@ -284,6 +292,8 @@ impl Transport for WebRtc {
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent> {
         while let Poll::Ready(Some(signal)) = self.signals.poll_next_unpin(cx) {
             if let Signal::Event(event) = signal {
+                self.received_bulk |=
+                    matches!(&event, TransportEvent::Message(_, it) if it.len() >= BULK_MIN_BYTES);
                 return Poll::Ready(event);
             }
             if let Err(ended) = self.check_state() {
@@ -297,6 +307,7 @@ impl Transport for WebRtc {
     }
 
     fn send(&mut self, class: Class, message: Vec<u8>) -> Result<(), DownReason> {
+        self.buffered_bytes = self.buffered_bytes.saturating_add(message.len());
         let channel = self.channels.of(class);
         match channel.send_with_u8_array(&message) {
             Err(error) if channel.ready_state() == RtcDataChannelState::Open => {
@@ -309,6 +320,16 @@ impl Transport for WebRtc {
 
     fn has_room(&self, class: Class) -> bool {
         self.channels.of(class).buffered_amount() <= SEND_BUFFER_MAX_BYTES
+    }
+
+    fn take_progress(&mut self) -> bool {
+        let buffered = self.channels.iter().map(|it| it.buffered_amount() as usize);
+        let buffered: usize = buffered.sum();
+        let sent_bulk = self.buffered_bytes.saturating_sub(buffered) >= BULK_MIN_BYTES;
+        if sent_bulk {
+            self.buffered_bytes = buffered;
+        }
+        std::mem::take(&mut self.received_bulk) || sent_bulk
     }
 }
 

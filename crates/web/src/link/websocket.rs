@@ -31,6 +31,13 @@ const TICK_MS: u64 = 1_000;
 /// from blaming its peer.
 const SILENT_TICKS_MAX: u32 = 10;
 
+/// Ticks without a pong that show data ahead of it, or ahead of its ping.
+const PONG_LATE_TICKS: u32 = 3;
+
+/// How many times the usual silence a path with a late pong gets. A page sees only whole records,
+/// and one takes 8 s at 16 kbit/s.
+const SLOW_PATIENCE: u32 = 2;
+
 /// How often a full send buffer is checked. A WebSocket has no event for that.
 const DRAIN_POLL_MS: u64 = 4;
 
@@ -115,6 +122,9 @@ impl Socket {
             tunnel,
             unopened: Class::ALL.into_iter(),
             silent_ticks: 0,
+            pongless_ticks: 0,
+            is_slow: false,
+            progressed: false,
             tick: Some(sleep(TICK_MS)),
             drain: None,
         })
@@ -149,6 +159,11 @@ pub(super) struct SocketTransport {
     /// The channels that have not been reported as open yet.
     unopened: std::array::IntoIter<Class, LANES>,
     silent_ticks: u32,
+    pongless_ticks: u32,
+    /// The last record arrived while a pong was late. The peer was then still receiving, because it
+    /// ends a silent link itself.
+    is_slow: bool,
+    progressed: bool,
     tick: Option<Sleep>,
     drain: Option<Sleep>,
 }
@@ -167,18 +182,23 @@ impl SocketTransport {
         }
         while let Poll::Ready(Some(record)) = self.socket.messages.poll_next_unpin(cx) {
             self.silent_ticks = 0;
+            self.is_slow = self.pongless_ticks >= PONG_LATE_TICKS;
+            self.progressed |= self.is_slow;
             match self.tunnel.decrypt(&record?)? {
                 Some(Message::Frame(class, frame)) => {
                     return Ok(Some(TransportEvent::Message(class, frame)));
                 }
                 // Replying here keeps the link alive while the browser throttles timers.
                 Some(Message::Ping) if self.socket.has_room() => self.write(&Message::Pong)?,
+                Some(Message::Pong) => self.pongless_ticks = 0,
                 _ => {}
             }
         }
         while has_fired(&mut self.tick, cx) {
             self.silent_ticks += 1;
-            if self.silent_ticks > SILENT_TICKS_MAX {
+            self.pongless_ticks = self.pongless_ticks.saturating_add(1);
+            let patience = if self.is_slow { SLOW_PATIENCE } else { 1 };
+            if self.silent_ticks > SILENT_TICKS_MAX * patience {
                 return Err(Ended::Lost);
             }
             self.write(&Message::Ping)?;
@@ -209,5 +229,9 @@ impl Transport for SocketTransport {
 
     fn has_room(&self, _: Class) -> bool {
         self.socket.has_room()
+    }
+
+    fn take_progress(&mut self) -> bool {
+        std::mem::take(&mut self.progressed)
     }
 }
