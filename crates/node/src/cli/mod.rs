@@ -71,7 +71,18 @@ pub(crate) fn main() -> ExitCode {
     let typed: Vec<OsString> = std::env::args_os().collect();
     match Cli::try_parse_from(&typed) {
         Ok(cli) => run(cli),
-        Err(error) => not_understood(&error, &typed),
+        Err(error) => {
+            // The parser quotes arguments in whole or in part, so it must not see their passwords.
+            let hide = |word: &OsString| match word.to_string_lossy() {
+                text if hide_passwords(&text) == text => word.clone(),
+                text => hide_passwords(&text).into(),
+            };
+            let hidden: Vec<_> = typed.iter().map(hide).collect();
+            match Cli::try_parse_from(&hidden) {
+                Err(error) => not_understood(&error, &hidden),
+                Ok(_) => not_understood(&clap::Error::new(error.kind()), &hidden),
+            }
+        }
     }
 }
 
@@ -227,11 +238,11 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     };
     // The parser quotes the argument that it refused, which may be a ticket or name from a peer.
     let words: Vec<_> = typed.iter().map(|word| word.to_string_lossy()).collect();
-    let is_unsafe = |word: &str| escape_line(word) != word || hide_passwords(word) != word;
+    let is_unsafe = |word: &str| escape_line(word) != word;
     if !asked_for_text && !output.json && words.iter().any(|word| is_unsafe(word)) {
         let parts = words.iter().flat_map(|word| word.split('='));
         let escaped = escape_around(&error.to_string(), &parts.collect::<Vec<_>>());
-        hide_passwords(&escaped).lines().for_each(notice);
+        escaped.lines().for_each(notice);
         return ExitCode::from(2);
     }
     if asked_for_text || !output.json {

@@ -4,6 +4,8 @@
 //! writer of such text is `recv`, whose output into a pipe is the message itself.
 
 pub(super) mod names;
+#[cfg(test)]
+mod password_spellings;
 mod passwords;
 mod text;
 mod units;
