@@ -1,8 +1,11 @@
 //! The node's side of the tables behind the SQL functions that applications call.
 //!
-//! `sql/2_receive.sql` and `sql/3_send.sql` define them. Every write is fenced, and every call blocks.
+//! The files in `sql/` define them. Every write is fenced, and every call blocks.
 //! After an error, open the table again.
 
+mod clock;
+
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::time::Duration;
@@ -12,14 +15,19 @@ use overlane_core::store::StoreError;
 use overlane_delivery::{
     BATCH_MAX_BYTES, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
 };
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio_postgres::types::FromSql;
 
-use crate::{Cause, Lease, Row, Session, Writer};
+use crate::{Cause, Lease, Params, Row, Session, Writer};
+use clock::ServerClock;
 
 type Stored<T = ()> = Result<T, StoreError>;
 
 /// Pending sends that are read at a time.
 const PENDING_MAX: i32 = 2_048;
+
+/// What is percent-encoded in a file name that the database cannot store, besides all that is not ASCII.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 fn damaged(cause: impl ToString) -> StoreError {
     let cause = cause.to_string();
@@ -68,7 +76,7 @@ pub fn route(lease: &Lease, namespaces: Option<&[String]>, failures_max: u32) ->
     const ROUTED: &str = "SELECT name, id FROM overlane_node.sql_namespaces WHERE routed";
     const MOVED: &str = "SELECT unnest(moved) FROM overlane_node.sql_namespaces WHERE NOT routed";
     let failures_max = i32::try_from(failures_max).unwrap_or(i32::MAX);
-    let mut writer = lease.writer("sql-route")?;
+    let mut writer = lease.own_writer("sql-route")?;
     writer.write(&[(
         "SELECT overlane_node.sql_route(
             coalesce($1::text[], ARRAY(SELECT name FROM overlane_node.sql_namespaces WHERE routed)), $2)",
@@ -95,7 +103,7 @@ pub struct MessageTable {
 impl MessageTable {
     /// Connects. An earlier append to this namespace has then either committed, or never will.
     pub fn open(lease: &Lease, namespace: i32) -> Stored<Self> {
-        let writer = lease.writer(&format!("sql-receive-{namespace}"))?;
+        let writer = lease.own_writer(&format!("sql-receive-{namespace}"))?;
         Ok(Self { writer, namespace })
     }
 
@@ -105,7 +113,8 @@ impl MessageTable {
         ids(&self.writer.read(SQL, &[&self.namespace])?)
     }
 
-    /// Appends a batch, records its ids and notifies workers, in one transaction.
+    /// Appends a batch, records its ids and notifies workers, in one transaction. A message whose
+    /// file name the database cannot store is parked with the reason.
     pub fn append(&mut self, messages: &[QueuedMessage]) -> Stored {
         fn each<'m, T>(all: &'m [QueuedMessage], of: impl Fn(&'m QueuedMessage) -> T) -> Vec<T> {
             all.iter().map(of).collect()
@@ -118,19 +127,52 @@ impl MessageTable {
             .iter()
             .flat_map(|(sender, count)| std::iter::repeat_n(sender.as_str(), *count))
             .collect();
-        let statement = "SELECT overlane_node.sql_append($1, $2, $3, $4, $5, $6, $7)";
-        self.writer.write(&[(
-            statement,
+        let refusals = self.refusals(messages)?;
+        let names = messages.iter().enumerate().map(|(at, message)| {
+            let name = message.file_name()?;
+            Some(match refusals.get(at) {
+                Some(Some(_)) => utf8_percent_encode(name, ESCAPED).into(),
+                _ => Cow::Borrowed(name),
+            })
+        });
+        let (names, lanes) = (
+            names.collect::<Vec<_>>(),
+            each(messages, |it| lane(it.from)),
+        );
+        let append: (_, Params<'_>) = (
+            "SELECT overlane_node.sql_append($1, $2, $3, $4, $5, $6, $7)",
             &[
                 &self.namespace,
                 &each(messages, |it| it.id.to_string()),
                 &senders,
-                &each(messages, |it| lane(it.from)),
+                &lanes,
                 &each(messages, |it| it.source.received_ms.cast_signed()),
-                &each(messages, QueuedMessage::file_name),
+                &names,
                 &each(messages, |it| &it.body[..]),
             ],
-        )])
+        );
+        let park: (_, Params<'_>) = (
+            "SELECT overlane_node.sql_park($1, $2, $3)",
+            &[&self.namespace, &lanes, &refusals],
+        );
+        match refusals.iter().any(Option::is_some) {
+            true => self.writer.write(&[append, park]),
+            false => self.writer.write(&[append]),
+        }
+    }
+
+    /// Why the database cannot store each file name. Empty if they are all plain ASCII.
+    fn refusals(&mut self, messages: &[QueuedMessage]) -> Stored<Vec<Option<String>>> {
+        const SQL: &str = "SELECT overlane_node.sql_refusal(name)
+            FROM unnest($1::bytea[]) WITH ORDINALITY names (name, number) ORDER BY number";
+        let is_doubtful = |name: &&str| !name.is_ascii() || name.contains('\0');
+        let names = messages.iter().map(|it| it.file_name().filter(is_doubtful));
+        let names: Vec<_> = names.map(|it| it.map(str::as_bytes)).collect();
+        if names.iter().all(Option::is_none) {
+            return Ok(Vec::new());
+        }
+        let rows = self.writer.read(SQL, &[&names])?;
+        rows.iter().map(|row| column(row, 0)).collect()
     }
 
     /// Each sender's number of messages and of body bytes, parked messages included.
@@ -219,15 +261,20 @@ impl Outcome {
 pub struct SendTable {
     writer: Writer,
     listener: Session,
+    clock: ServerClock,
 }
 
 impl SendTable {
     /// Connects, and fences the previous connection.
     pub fn open(lease: &Lease) -> Stored<Self> {
-        let mut listener = lease.session("sql-listen")?;
+        let mut listener = lease.own_session("sql-listen")?;
         listener.batch("LISTEN overlane_sends")?;
-        let writer = lease.writer("sql-send")?;
-        Ok(Self { writer, listener })
+        let writer = lease.own_writer("sql-send")?;
+        Ok(Self {
+            writer,
+            listener,
+            clock: ServerClock::default(),
+        })
     }
 
     /// Waits until a send commits; `false` after the timeout.
@@ -252,11 +299,12 @@ impl SendTable {
 
     /// A batch of the oldest pending sends, except those to `skipped`.
     pub fn pending(&mut self, skipped: &BTreeSet<Did>) -> Stored<Vec<PendingSend>> {
-        const SQL: &str = "SELECT * FROM overlane_node.sql_pending($1, $2, $3)";
+        const SQL: &str = "SELECT * FROM overlane_node.sql_pending($1, $2, $3, $4)";
+        let latest_ms = self.clock.latest_ms(&mut self.writer)?;
         let limits = (PENDING_MAX, BATCH_MAX_BYTES as i32);
         let rows = self
             .writer
-            .read(SQL, &[&texts(skipped), &limits.0, &limits.1])?;
+            .read(SQL, &[&texts(skipped), &limits.0, &limits.1, &latest_ms])?;
         let pending = |row| {
             let mut message = NewMessage::new(column::<Vec<u8>>(row, 5)?);
             (message.namespace, message.file_name) = (column(row, 2)?, column(row, 3)?);
@@ -276,14 +324,16 @@ impl SendTable {
         fn each<T>(all: &[Outcome], of: impl Fn(&Outcome) -> T) -> Vec<T> {
             all.iter().map(of).collect()
         }
+        let latest_ms = self.clock.latest_ms(&mut self.writer)?;
         self.writer.write(&[(
-            "SELECT overlane_node.sql_record($1, $2, $3, $4, $5)",
+            "SELECT overlane_node.sql_record($1, $2, $3, $4, $5, $6)",
             &[
                 &each(outcomes, |it| it.ticket),
                 &each(outcomes, |it| it.state.name()),
                 &each(outcomes, |it| it.state.is_final()),
                 &each(outcomes, |it| it.id.map(|id| id.to_string())),
                 &each(outcomes, |it| it.problem),
+                &latest_ms,
             ],
         )])
     }

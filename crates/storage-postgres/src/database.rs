@@ -8,6 +8,7 @@ use overlane_core::store::StoreError;
 use overlane_core::{Did, NetworkId};
 use tokio_postgres::types::FromSql;
 
+use crate::continuity::{self, Watched};
 use crate::error::FSYNC_OFF;
 use crate::lease::LEASE_TTL_MS;
 use crate::{
@@ -26,6 +27,11 @@ const STATUS: &str = "
         ARRAY(SELECT name FROM overlane_node.writers ORDER BY name),
         ARRAY(SELECT commits FROM overlane_node.writers ORDER BY name)
     FROM overlane_node.node, overlane_node.lease";
+
+/// After the server's clock was set back, the lease of a dead process would last until it catches up.
+const SHORTEN_LEASE: &str = "
+    UPDATE overlane_node.lease SET expires = clock_timestamp() + $1::bigint * interval '1 millisecond'
+    WHERE expires > clock_timestamp() + 2 * $1::bigint * interval '1 millisecond'";
 
 /// The identity that a database is bound to when its schema is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,6 +138,7 @@ struct Shared {
     witness: Mutex<Option<Witness>>,
     session: Mutex<Option<Session>>,
     reads: AtomicU64,
+    watched: Mutex<Watched>,
 }
 
 impl Database {
@@ -143,6 +150,7 @@ impl Database {
             witness: Mutex::new(witness),
             session: Mutex::default(),
             reads: AtomicU64::new(0),
+            watched: Mutex::default(),
         }))
     }
 
@@ -208,6 +216,8 @@ impl Database {
                     continue;
                 };
                 if let Some(holder) = status.holder {
+                    session.query(SHORTEN_LEASE, &[&LEASE_TTL_MS])?;
+                    continuity::watch(self, session, status.version, &holder)?;
                     return Ok(Attempt::Held(holder));
                 }
                 let holder = random()?;
@@ -247,6 +257,10 @@ impl Database {
         }
     }
 
+    pub(crate) fn watched(&self) -> MutexGuard<'_, Watched> {
+        locked(&self.0.watched)
+    }
+
     pub(crate) fn count_read(&self) {
         self.0.reads.fetch_add(1, Ordering::Relaxed);
     }
@@ -264,7 +278,7 @@ impl Database {
         let mut slot = locked(&self.0.session);
         let (mut session, is_new) = match slot.take() {
             Some(session) => (session, false),
-            None => (self.url().connect("standby")?, true),
+            None => (Session::open(self.url(), "overlane standby", None)?, true),
         };
         session.set_deadline(DEADLINE);
         let result = work(&mut session);
@@ -310,7 +324,14 @@ impl Database {
         // Taken first, because commits of other threads raise it.
         let seen = self.witness().filter(|_| purpose != Purpose::Recover);
         let url = self.url();
-        let Some(status) = self.read_status(session)? else {
+        let status = self.read_status(session)?;
+        if status
+            .as_ref()
+            .is_none_or(|it| it.version < schema::FUNCTIONS_VERSION)
+        {
+            schema::require_free_name(session, url)?;
+        }
+        let Some(status) = status else {
             let what = "it is empty, but this home has kept its data in a database before";
             return seen.map_or(Ok(None), |_| Err(Cause::OtherDatabase.at(url, what)));
         };

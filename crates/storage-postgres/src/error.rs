@@ -40,6 +40,8 @@ pub enum Cause {
     Fenced,
     /// Any other error of the server.
     Failed,
+    /// The server, the database or a pooler is set up in a way that cannot work.
+    Unsuitable,
 }
 
 impl Cause {
@@ -60,6 +62,7 @@ impl Cause {
             Self::InUse => "postgres/in_use",
             Self::Fenced => "postgres/fenced",
             Self::Failed => "postgres/failed",
+            Self::Unsuitable => "postgres/unsuitable",
         }
     }
 
@@ -94,6 +97,9 @@ pub fn is_transient(error: &StoreError) -> bool {
 pub(crate) const FSYNC_OFF: &str =
     "the server runs with fsync = off, so a crash could lose committed data";
 
+pub(crate) const POOLED: &str = "a connection pooler shares server sessions between its clients; \
+    connect the node directly, or through a pool in session mode";
+
 /// Classifies an error of the driver. Its text never contains the password.
 pub(crate) fn from_driver(url: &DatabaseUrl, error: &tokio_postgres::Error) -> StoreError {
     if let Some(error) = error.as_db_error() {
@@ -104,10 +110,13 @@ pub(crate) fn from_driver(url: &DatabaseUrl, error: &tokio_postgres::Error) -> S
         None => error.to_string(),
     };
     let io = error.source().and_then(|it| it.downcast_ref());
-    let is_tls = io.and_then(std::io::Error::get_ref);
-    let is_tls = is_tls.is_some_and(|it| it.is::<tokio_rustls::rustls::Error>());
+    let tls = io.and_then(std::io::Error::get_ref);
+    let tls = tls.and_then(|it| it.downcast_ref::<tokio_rustls::rustls::Error>());
+    if let Some(cause) = tls.and_then(crate::tls::explain) {
+        return Cause::Tls.at(url, format_args!("TLS failed: {cause}"));
+    }
     // The driver does not expose the kind of its errors.
-    let cause = if is_tls || (io.is_none() && text.contains("TLS")) {
+    let cause = if tls.is_some() || (io.is_none() && text.contains("TLS")) {
         Cause::Tls
     } else if error.is_closed() || io.is_some() {
         Cause::Unreachable
@@ -127,6 +136,13 @@ fn from_server(url: &DatabaseUrl, error: &DbError) -> StoreError {
         }
         "OV001" => Cause::Fenced,
         "OV002" => return Cause::FsyncOff.at(url, FSYNC_OFF),
+        // A prepared statement is missing or exists already: a pooler has changed its mode.
+        "26000" | "42P05" => {
+            url.unpooled().clear();
+            return Cause::Unsuitable.at(url, POOLED);
+        }
+        // An unsupported feature, or a name that the database's encoding cannot represent.
+        "0A000" | "22P05" => Cause::Unsuitable,
         "3D000" | "42501" => Cause::NoAccess,
         // Read-only, too many connections, or ended by a timeout.
         "25006" | "53300" | "25P03" => Cause::Unreachable,

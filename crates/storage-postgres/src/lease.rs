@@ -1,6 +1,7 @@
 //! The right to write to a database, which a thread renews until it is released or lost.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
@@ -10,7 +11,7 @@ use overlane_core::store::StoreError;
 use tokio::sync::watch;
 
 use crate::database::{locked, single};
-use crate::session::until_ended;
+use crate::session::{SearchPath, until_ended};
 use crate::{Cause, Database, Params, Purpose, Session, State, Writer};
 
 pub(crate) const LEASE_TTL_MS: i64 = 5_000;
@@ -35,6 +36,8 @@ struct Held {
     open_writers: Mutex<BTreeSet<String>>,
     /// The writers that have met a full disk and have not found room since.
     full_writers: Mutex<BTreeSet<String>>,
+    /// Whether the holder has established that the database lacks no commit.
+    is_vouched: AtomicBool,
 }
 
 /// What the renewing thread shares with the lease.
@@ -71,6 +74,7 @@ impl Lease {
             renewal: Mutex::new(Some((stop, thread))),
             open_writers: Mutex::default(),
             full_writers: Mutex::default(),
+            is_vouched: AtomicBool::new(false),
         })))
     }
 
@@ -105,6 +109,11 @@ impl Lease {
     /// # Errors
     /// The database cannot be reached, or the lease has ended.
     pub fn session(&self, label: &str) -> Result<Session, StoreError> {
+        self.own_session(label)?.using(SearchPath::Configured)
+    }
+
+    /// Like [`session`](Self::session), for the node's own SQL.
+    pub(crate) fn own_session(&self, label: &str) -> Result<Session, StoreError> {
         let term = &self.0.term;
         let ended = Some(term.ended.subscribe());
         Session::open(term.database.url(), &term.session_name(label), ended)
@@ -115,6 +124,15 @@ impl Lease {
     /// # Errors
     /// The database cannot be used, the lease has ended, or a working writer has this name.
     pub fn writer(&self, name: &str) -> Result<Writer, StoreError> {
+        self.claim(name, SearchPath::Configured)
+    }
+
+    /// Like [`writer`](Self::writer), for the node's own SQL.
+    pub(crate) fn own_writer(&self, name: &str) -> Result<Writer, StoreError> {
+        self.claim(name, SearchPath::System)
+    }
+
+    fn claim(&self, name: &str, path: SearchPath) -> Result<Writer, StoreError> {
         if !locked(&self.0.open_writers).insert(name.to_owned()) {
             return Err(StoreError::Locked {
                 path: self.place(name),
@@ -124,6 +142,7 @@ impl Lease {
         Writer::open(Claim {
             lease: self.clone(),
             name: name.to_owned(),
+            path,
         })
     }
 
@@ -133,7 +152,7 @@ impl Lease {
     /// The commit fails.
     pub fn set_state(&self, state: State, note: &str) -> Result<(), StoreError> {
         let sql = "UPDATE overlane_node.node SET state = $1, state_note = $2";
-        let mut writer = self.writer("state")?;
+        let mut writer = self.own_writer("state")?;
         // No node would take a send from a database that it has left.
         let allow = "ALTER TABLE IF EXISTS overlane_node.sql_sends
             DROP CONSTRAINT IF EXISTS the_node_has_left_this_database";
@@ -157,9 +176,9 @@ impl Lease {
         let at_ms = now_ms.max(seen.map_or(0, |it| it.recovered_ms.saturating_add(1)));
         let sql = "UPDATE overlane_node.node
             SET state = 'serving', state_note = '', recovered_ms = greatest(recovered_ms + 1, $1)";
-        self.writer("state")?
+        self.own_writer("state")?
             .commit(&[(sql, &[&at_ms.cast_signed()])])?;
-        self.database().adopt(&mut self.session("state")?)
+        self.database().adopt(&mut self.own_session("state")?)
     }
 
     /// Names one of its stores in errors.
@@ -169,6 +188,10 @@ impl Lease {
 
     pub(crate) fn full_writers(&self) -> MutexGuard<'_, BTreeSet<String>> {
         locked(&self.0.full_writers)
+    }
+
+    pub(crate) fn is_vouched(&self) -> &AtomicBool {
+        &self.0.is_vouched
     }
 
     pub(crate) fn holder(&self) -> i64 {
@@ -189,6 +212,7 @@ impl Lease {
 pub(crate) struct Claim {
     pub(crate) lease: Lease,
     pub(crate) name: String,
+    pub(crate) path: SearchPath,
 }
 
 impl Drop for Claim {

@@ -10,14 +10,17 @@
 //!   takeover happens, never whether a commit is valid.
 //! - **Known outcome.** Every commit is counted in the database. After a lost connection, the count
 //!   tells whether the last one landed.
-//! - **No rollback.** A database with fewer commits than a [`Witness`] has seen is never served.
+//! - **No rollback.** A database with fewer commits than a [`Witness`] has seen is never served. Where
+//!   no witness can tell, [`Lease::doubt`] says so, and the caller fences what may have been lost.
 //!
 //! Every call blocks, and panics if it is made from an asynchronous task.
 
 pub mod application;
+mod continuity;
 mod database;
 mod error;
 mod lease;
+pub mod monitor;
 mod schema;
 mod session;
 mod stores;

@@ -5,12 +5,14 @@
 
 use overlane_core::store::StoreError;
 
-use crate::{Lease, Owner, Session};
+use crate::database::single;
+use crate::{Cause, DatabaseUrl, Lease, Owner, Session};
 
 const MIGRATIONS: &[&str] = &[
     include_str!("sql/1_stores.sql"),
     include_str!("sql/2_receive.sql"),
     include_str!("sql/3_send.sql"),
+    include_str!("sql/4_continuity.sql"),
 ];
 
 /// The version of the schema that this release writes.
@@ -18,6 +20,24 @@ pub const SCHEMA_VERSION: u32 = MIGRATIONS.len() as u32;
 
 /// The key of the advisory lock under which the schema is created: "overlane" in ASCII.
 const CREATION_LOCK: i64 = 0x6f76_6572_6c61_6e65;
+
+/// The version that creates the schema `overlane`.
+pub(crate) const FUNCTIONS_VERSION: u32 = 2;
+
+/// Refuses a database in which someone else has created the schema of the SQL functions.
+pub(crate) fn require_free_name(
+    session: &mut Session,
+    url: &DatabaseUrl,
+) -> Result<(), StoreError> {
+    let sql = "SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'overlane') AND NOT EXISTS (
+        SELECT FROM pg_tables WHERE schemaname = 'overlane_node' AND tablename = 'sql_namespaces')";
+    let what = "it already has a schema named overlane, which the node must create itself; \
+        rename that schema, or give the node a database of its own";
+    match single(&session.query(sql, &[])?)? {
+        true => Err(Cause::Unsuitable.at(url, what)),
+        false => Ok(()),
+    }
+}
 
 /// Creates version 1, unless another process has done so.
 pub(crate) fn create(session: &mut Session, owner: Owner, id: i64) -> Result<(), StoreError> {
@@ -40,7 +60,7 @@ pub(crate) fn create(session: &mut Session, owner: Owner, id: i64) -> Result<(),
 /// Applies the migrations after `version`, each in one transaction.
 pub(crate) fn upgrade(lease: &Lease, version: u32) -> Result<(), StoreError> {
     for (next, migration) in (1_i32..).zip(MIGRATIONS).skip(version as usize) {
-        lease.writer("schema")?.transaction(|session| {
+        lease.own_writer("schema")?.transaction(|session| {
             session.batch(migration)?;
             session.query("UPDATE overlane_node.node SET version = $1", &[&next])
         })?;

@@ -1,24 +1,28 @@
 //! One blocking connection. Every call has a deadline, so a silent server cannot hang a store.
 
+mod connect;
+mod socket;
+
 use std::collections::HashMap;
-use std::future::{Future, pending, poll_fn};
+use std::future::{Future, pending};
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select, try_join_all};
-use futures_util::{FutureExt, TryFutureExt};
+use bytes::BytesMut;
+use futures_util::TryFutureExt;
+use futures_util::future::{select, try_join_all};
 use overlane_core::store::StoreError;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Runtime;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
-use tokio_postgres::config::{SslMode, TargetSessionAttrs};
-use tokio_postgres::{AsyncMessage, Client, Connection, NoTls, Row, Socket, Statement};
+use tokio_postgres::{Client, Row, Statement};
 
+use crate::database::locked;
 use crate::error::from_driver;
-use crate::url::Host;
 use crate::{Cause, DatabaseUrl, ToSql};
+use connect::{Signals, connect};
+use socket::{Traffic, transfer_time};
 
 /// The parameters of a statement.
 pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
@@ -31,13 +35,21 @@ const DEADLINE: Duration = Duration::from_secs(15);
 /// Up to this many futures, `try_join_all` polls all of them at once and in order.
 const PIPELINE_MAX: usize = 30;
 
-/// Overrides the defaults of the role and the database on which durability or fencing depends.
-const SETUP: &str = "
-    SET default_transaction_isolation = 'read committed';
-    SELECT set_config('synchronous_commit', 'on', false)
-    WHERE current_setting('synchronous_commit') <> 'remote_apply';
-    SELECT set_config('idle_session_timeout', '0', false)
-    WHERE current_setting('idle_session_timeout', true) IS NOT NULL";
+/// How long the server lets a writer be idle in a transaction. It ends the transaction of a paused
+/// process that a takeover may not terminate.
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(5);
+
+/// Overrides every default of the server, the database, the role or the URL on which the node depends.
+const SETUP: &str = include_str!("session/setup.sql");
+
+/// Whose names a session resolves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SearchPath {
+    /// Only the system's, so that no other role can make the node run its functions.
+    System,
+    /// Those that the role is configured with, for a caller's own SQL.
+    Configured,
+}
 
 /// A connection to the writable server. Any error closes it.
 pub struct Session {
@@ -52,13 +64,6 @@ struct Live {
     statements: HashMap<String, Statement>,
     signals: Arc<Signals>,
     runtime: Background,
-}
-
-/// What the server sends outside a response.
-#[derive(Default)]
-struct Signals {
-    notified: Notify,
-    failure: OnceLock<StoreError>,
 }
 
 /// A runtime that may be dropped in an asynchronous task.
@@ -112,7 +117,7 @@ impl DatabaseUrl {
     /// # Errors
     /// No host does.
     pub fn connect(&self, label: &str) -> Result<Session, StoreError> {
-        Session::open(self, &format!("overlane {label}"), None)
+        Session::open(self, &format!("overlane {label}"), None)?.using(SearchPath::Configured)
     }
 }
 
@@ -132,15 +137,25 @@ impl Session {
                 signals,
                 runtime,
             }),
-            deadline: url.connect_timeout(),
+            deadline: url.tcp().connect_timeout,
             ended,
         };
-        session.batch(SETUP)?;
+        // Fencing ends sessions by their name, which a pooler may have replaced.
+        let name = name.replace('\\', "\\\\").replace('\'', "''");
+        session.batch(&format!("{SETUP} SET application_name = E'{name}'"))?;
         session.set_deadline(DEADLINE);
         Ok(session)
     }
 
-    /// Sets how long each later call may take; 15 seconds by default.
+    pub(crate) fn using(mut self, path: SearchPath) -> Result<Self, StoreError> {
+        if path == SearchPath::Configured {
+            self.batch("RESET search_path")?;
+        }
+        Ok(self)
+    }
+
+    /// Sets how long the server may be silent during each later call; 15 seconds by default. A large
+    /// request gets more time.
     pub fn set_deadline(&mut self, deadline: Duration) {
         self.deadline = deadline;
     }
@@ -174,14 +189,22 @@ impl Session {
         for (sql, params) in statements {
             prepared.push((self.prepare(sql)?, *params));
         }
+        // The server counts the time in which it reads a statement as idle.
+        let largest = prepared
+            .iter()
+            .map(|(it, params)| encoded_bytes(it, params));
+        let begin = match transfer_time(largest.max().unwrap_or_default()) {
+            Duration::ZERO => "BEGIN".to_owned(),
+            more => format!(
+                "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '{}s'",
+                (IDLE_MAX + more).as_secs()
+            ),
+        };
         self.call(async |client| {
             // Each request is sent when it is first polled. One that cannot be encoded fails then,
             // which ends the join before COMMIT is sent.
             let queries = prepared.iter().map(|(it, params)| client.query(it, params));
-            let (begin, commit) = (
-                client.batch_execute("BEGIN"),
-                client.batch_execute("COMMIT"),
-            );
+            let (begin, commit) = (client.batch_execute(&begin), client.batch_execute("COMMIT"));
             futures_util::future::try_join3(begin, try_join_all(queries), commit)
                 .map_ok(|((), rows, ())| rows)
                 .await
@@ -219,7 +242,16 @@ impl Session {
         let live = self.live.as_ref().map_err(Clone::clone)?;
         let (url, deadline) = (&self.url, self.deadline);
         let result = live.runtime.run(self.ended.as_mut(), async {
-            match timeout(deadline, work(&live.client)).await {
+            let (traffic, mut work) = (&live.signals.traffic, pin!(work(&live.client)));
+            *locked(traffic) = Traffic::default();
+            let remaining = || locked(traffic).remaining(deadline);
+            let answer = loop {
+                match timeout(remaining(), &mut work).await {
+                    Err(_) if !remaining().is_zero() => {}
+                    answer => break answer,
+                }
+            };
+            match answer {
                 Ok(Err(error)) if error.is_closed() => {
                     let failure = live.signals.failure.get().cloned();
                     Err(failure.unwrap_or_else(|| from_driver(url, &error)))
@@ -253,92 +285,11 @@ impl std::fmt::Debug for Session {
     }
 }
 
-type Connected = Result<(Client, Arc<Signals>), StoreError>;
-
-async fn connect(url: &DatabaseUrl, name: &str) -> Connected {
-    let mut errors = Vec::new();
-    for (position, host) in url.hosts() {
-        let limit = url.connect_timeout();
-        let late = format!("no answer from {host} within {} s", limit.as_secs());
-        match timeout(limit, connect_host(url, host, name)).await {
-            Ok(Ok(connected)) => {
-                url.prefer(position);
-                return Ok(connected);
-            }
-            Ok(Err(error)) => errors.push(error),
-            Err(_) => errors.push(Cause::Unreachable.at(url, late)),
-        }
+/// The size of the parameters on the wire. The driver reports one that cannot be encoded.
+fn encoded_bytes(statement: &Statement, params: Params<'_>) -> u64 {
+    let mut encoded = BytesMut::new();
+    for (param, kind) in params.iter().zip(statement.params()) {
+        let _ = param.to_sql_checked(kind, &mut encoded);
     }
-    // A refusal says more than a host that is down or read-only.
-    let error = errors
-        .into_iter()
-        .min_by_key(|it| Cause::Unreachable.of(it));
-    Err(error.unwrap_or_else(|| Cause::BadUrl.at(url, "it names no host")))
-}
-
-async fn connect_host(url: &DatabaseUrl, host: &Host, name: &str) -> Connected {
-    let mut config = url.config(host);
-    config
-        .application_name(name)
-        .target_session_attrs(TargetSessionAttrs::ReadWrite)
-        .keepalives_idle(Duration::from_secs(30));
-    let attempts = match host.is_socket() {
-        true => &[SslMode::Disable],
-        false => url.tls().attempts(),
-    };
-    let mut first = None;
-    for &mode in attempts {
-        config.ssl_mode(mode);
-        let connecting = if mode == SslMode::Disable {
-            Either::Left(config.connect(NoTls).map_ok(|it| drive(url, it)))
-        } else {
-            let tls = url.tls().connector();
-            let tls = tls.map_err(|cause| Cause::Tls.at(url, cause))?;
-            Either::Right(config.connect(tls).map_ok(|it| drive(url, it)))
-        };
-        let (error, is_wrong_password) = match connecting.await {
-            Ok(connected) => return Ok(connected),
-            Err(error) => (
-                from_driver(url, &error),
-                error.code().is_some_and(|it| it.code() == "28P01"),
-            ),
-        };
-        if is_wrong_password || !(Cause::Tls.of(&error) || Cause::Authentication.of(&error)) {
-            return Err(error);
-        }
-        first.get_or_insert(error);
-    }
-    Err(first.unwrap_or_else(|| Cause::Tls.at(url, "no TLS mode applies")))
-}
-
-/// Spawns the task that does a connection's I/O.
-fn drive<T>(
-    url: &DatabaseUrl,
-    (client, mut connection): (Client, Connection<Socket, T>),
-) -> (Client, Arc<Signals>)
-where
-    T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (url, signals) = (url.clone(), Arc::<Signals>::default());
-    let shared = Arc::clone(&signals);
-    let read = async move {
-        loop {
-            match poll_fn(|cx| connection.poll_message(cx)).await {
-                Some(Ok(AsyncMessage::Notification(_))) => shared.notified.notify_one(),
-                // The server reports such a commit as a success, although no replica has it.
-                Some(Ok(AsyncMessage::Notice(notice))) if notice.file() == Some("syncrep.c") => {
-                    break Cause::Unreachable.at(&url, notice.message());
-                }
-                Some(Ok(_)) => {}
-                Some(Err(error)) => break from_driver(&url, &error),
-                None => break Cause::Unreachable.at(&url, "the connection was closed"),
-            }
-        }
-    };
-    let shared = Arc::clone(&signals);
-    tokio::spawn(read.map(move |failure| {
-        shared.failure.get_or_init(|| failure);
-        shared.notified.notify_one();
-    }));
-    (client, signals)
+    encoded.len() as u64
 }

@@ -41,6 +41,15 @@ impl TestDatabase {
         Self { server, name }
     }
 
+    /// Replaces it with a new database that has these options of `CREATE DATABASE`.
+    pub fn recreate(&self, options: &str) {
+        let (mut admin, name) = (connect(&self.server), &self.name);
+        let dropped = admin.batch(&format!("DROP DATABASE {name} WITH (FORCE)"));
+        let created =
+            dropped.and_then(|()| admin.batch(&format!("CREATE DATABASE {name} {options}")));
+        created.expect("a new database");
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         &self.name

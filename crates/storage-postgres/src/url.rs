@@ -1,62 +1,103 @@
-//! The URL of a database, and the order in which its hosts are tried.
+//! The connection string of a database, and what this process has learnt about its hosts.
 
 mod parse;
+mod parts;
+mod passfile;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use overlane_core::store::StoreError;
-use tokio_postgres::config::ChannelBinding;
+use tokio_postgres::config::{ChannelBinding, SslNegotiation};
 
 use crate::Cause;
-use parse::{Binding, Parts};
-pub(crate) use parse::{Host, SslMode, TlsSettings};
+use crate::database::locked;
+use parts::{Binding, Parts};
+pub(crate) use parts::{Host, SslMode, TcpSettings, TlsSettings};
 
-/// A `postgres://` URL with one or more hosts. `Display` and `Debug` omit the password.
+/// A connection string with one or more hosts, as a `postgres://` URL or as `keyword=value` pairs.
+/// `Display` and `Debug` omit the password.
 #[derive(Clone)]
 pub struct DatabaseUrl {
     parts: Arc<Parts>,
+    learnt: Arc<Learnt>,
+}
+
+#[derive(Default)]
+struct Learnt {
     /// The host to try first.
-    preferred: Arc<AtomicUsize>,
+    preferred: AtomicUsize,
+    /// The positions of the hosts that give each connection a session of its own.
+    unpooled: Mutex<BTreeSet<usize>>,
+    tls_failure: Mutex<Option<String>>,
 }
 
 impl DatabaseUrl {
     /// Whether it contains a password.
     pub fn has_password(&self) -> bool {
-        self.parts.password.is_some()
+        self.parts.password.is_some() || self.parts.tls.has_key_password
+    }
+
+    /// Why the latest connection is in plaintext although the server offered TLS, if it is.
+    pub fn tls_failure(&self) -> Option<String> {
+        locked(&self.learnt.tls_failure).clone()
+    }
+
+    pub(crate) fn set_tls_failure(&self, failure: Option<String>) {
+        let mut latest = locked(&self.learnt.tls_failure);
+        if let Some(cause) = failure.as_deref().filter(|_| latest.is_none()) {
+            tracing::warn!(
+                cause,
+                "TLS failed, so the database connections are not encrypted; set sslmode=require to forbid this"
+            );
+        }
+        *latest = failure;
+    }
+
+    pub(crate) fn unpooled(&self) -> MutexGuard<'_, BTreeSet<usize>> {
+        locked(&self.learnt.unpooled)
     }
 
     /// The hosts in the order to try them, each with its position in the URL.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = (usize, &Host)> {
-        let (hosts, first) = (&self.parts.hosts, self.preferred.load(Ordering::Relaxed));
+        let hosts = &self.parts.hosts;
+        let first = self.learnt.preferred.load(Ordering::Relaxed);
         let all = hosts.iter().enumerate().cycle();
         all.skip(first % hosts.len().max(1)).take(hosts.len())
     }
 
     pub(crate) fn prefer(&self, position: usize) {
-        self.preferred.store(position, Ordering::Relaxed);
+        self.learnt.preferred.store(position, Ordering::Relaxed);
     }
 
     pub(crate) fn prefer_next(&self) {
-        self.preferred.fetch_add(1, Ordering::Relaxed);
+        self.learnt.preferred.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn config(&self, host: &Host) -> tokio_postgres::Config {
+    /// Reads the password file at each connection, so a rotated password needs no restart.
+    pub(crate) fn config(&self, host: &Host) -> Result<tokio_postgres::Config, StoreError> {
         let (parts, mut config) = (&self.parts, tokio_postgres::Config::new());
-        config.host(&host.name).port(host.port);
         config.channel_binding(match parts.binding {
             Binding::Disable => ChannelBinding::Disable,
             Binding::Prefer => ChannelBinding::Prefer,
             Binding::Require => ChannelBinding::Require,
         });
+        if parts.tls.is_direct {
+            config.ssl_negotiation(SslNegotiation::Direct);
+        }
         if let Some(user) = &parts.user {
             config.user(user);
         }
         if let Some(password) = &parts.password {
             config.password(password);
+        } else if let Some(path) = &parts.passfile {
+            let found = passfile::read(path, parts, host);
+            if let Some(password) = found.map_err(|why| Cause::Authentication.at(self, why))? {
+                config.password(password);
+            }
         }
         if let Some(database) = &parts.database {
             config.dbname(database);
@@ -64,15 +105,15 @@ impl DatabaseUrl {
         if let Some(options) = &parts.options {
             config.options(options);
         }
-        config
+        Ok(config)
     }
 
     pub(crate) fn tls(&self) -> &TlsSettings {
         &self.parts.tls
     }
 
-    pub(crate) fn connect_timeout(&self) -> Duration {
-        self.parts.connect_timeout
+    pub(crate) fn tcp(&self) -> &TcpSettings {
+        &self.parts.tcp
     }
 }
 
@@ -83,7 +124,7 @@ impl FromStr for DatabaseUrl {
         let invalid = |why| Cause::BadUrl.error(format_args!("invalid PostgreSQL URL: {why}"));
         Ok(Self {
             parts: Arc::new(parse::parse(text).map_err(invalid)?),
-            preferred: Arc::default(),
+            learnt: Arc::default(),
         })
     }
 }
@@ -118,6 +159,18 @@ mod tests {
                 "postgres://u@%2Frun%2Fpg:7/d",
                 Some("w"),
             ),
+            (
+                r"host=a,b port = 7 user=u@server password='p \'w' dbname=d\ b options=''",
+                "postgres://u@server@a:7,b:7/d b",
+                Some("p 'w"),
+            ),
+            (
+                "postgres://h:/d?hostaddr=::1&ssl=true&connect_timeout=0&keepalives=1&keepalives_idle=9\
+                 &gssencmode=disable&sslsni=1&tcp_user_timeout=0&client_encoding=auto&pass%77ord=w",
+                "postgres://h:5432/d",
+                Some("w"),
+            ),
+            ("hostaddr=::1", "postgres://[::1]:5432/", None),
         ] {
             let url: DatabaseUrl = text.parse().unwrap();
             assert_eq!(url.to_string(), shown);
@@ -128,7 +181,13 @@ mod tests {
     #[test]
     fn invalid_urls_are_refused() {
         for text in [
-            "host=h user=u",
+            "user=u",
+            "host=h password='open",
+            "host=h user",
+            "host=a,b hostaddr=127.0.0.1",
+            "postgres://h?gssencmode=require",
+            "postgres://h?require_auth=scram-sha-256",
+            "postgres://h?sslnegotiation=direct",
             "postgres:///d",
             "postgres://h:0",
             "postgres://a,,b",
@@ -154,6 +213,11 @@ mod tests {
             for text in [
                 format!("postgres://u:{password}@h/d"),
                 format!("postgres://h/d?password={password}"),
+                format!("host=h password={password}"),
+                format!("host=h;password={password}"),
+                format!("host=h user= password={password}"),
+                format!("host=h dbname=postgres://u:{password}@h"),
+                format!("postgres://h/d&password={password}"),
                 format!("mysql://u:{password}@h/d"),
             ] {
                 let parsed = text.parse::<DatabaseUrl>();

@@ -6,6 +6,7 @@ use overlane_core::store::StoreError;
 
 use crate::database::{random, single};
 use crate::lease::Claim;
+use crate::session::IDLE_MAX;
 use crate::{Cause, LEASE_TTL, Params, Purpose, Row, Session};
 
 const FENCE: &str = "SELECT overlane_node.fence($1, $2)";
@@ -15,10 +16,10 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Plans are made while a table is nearly empty and kept when it is large, so they must use indexes.
 const SETUP: &str = "
-    SET idle_in_transaction_session_timeout = '5s';
+    SET enable_indexscan = on;
+    SET enable_nestloop = on;
     SET enable_seqscan = off;
     SET enable_bitmapscan = off;
-    SET jit = off;
     SET plan_cache_mode = force_generic_plan";
 
 /// A fenced connection.
@@ -60,10 +61,10 @@ impl Writer {
     pub fn read(&mut self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, StoreError> {
         self.guarded(|open| {
             open.claim.lease.database().count_read();
-            let started = Instant::now();
+            let mut lost = None;
             loop {
                 match open.connection.session.query(sql, params) {
-                    Err(error) => open.reconnect(error, started)?,
+                    Err(error) => open.reconnect(error, *lost.get_or_insert_with(Instant::now))?,
                     rows => return rows,
                 }
             }
@@ -140,7 +141,7 @@ impl Open {
         &mut self,
         statements: &[(&str, Params<'_>)],
     ) -> Result<Result<Vec<Vec<Row>>, StoreError>, StoreError> {
-        let (started, before) = (Instant::now(), self.connection.commits);
+        let (mut lost, before) = (None, self.connection.commits);
         loop {
             let Connection { session, token, .. } = &mut self.connection;
             let fence: Params<'_> = &[&self.claim.name, token];
@@ -151,7 +152,7 @@ impl Open {
                 }
                 Err(error) => error,
             };
-            self.reconnect(error.clone(), started)?;
+            self.reconnect(error.clone(), *lost.get_or_insert_with(Instant::now))?;
             if self.connection.commits > before {
                 return Ok(Err(error));
             }
@@ -165,12 +166,12 @@ impl Open {
     }
 
     /// Replaces the connection if `error` means that it was lost.
-    fn reconnect(&mut self, mut error: StoreError, started: Instant) -> Result<(), StoreError> {
+    fn reconnect(&mut self, mut error: StoreError, lost: Instant) -> Result<(), StoreError> {
         if Cause::Unreachable.of(&error) {
             let store = self.claim.name.as_str();
             tracing::warn!(store, %error, "lost a database connection; reconnecting");
         }
-        while Cause::Unreachable.of(&error) && started.elapsed() < LEASE_TTL {
+        while Cause::Unreachable.of(&error) && lost.elapsed() < LEASE_TTL {
             match Connection::open(&self.claim) {
                 Ok(connection) => {
                     self.connection = connection;
@@ -188,23 +189,27 @@ impl Open {
 }
 
 impl Connection {
-    fn open(Claim { lease, name }: &Claim) -> Result<Self, StoreError> {
-        let mut session = lease.session(name)?;
+    fn open(Claim { lease, name, path }: &Claim) -> Result<Self, StoreError> {
+        let mut session = lease.own_session(name)?;
         // The holder may have changed the state itself.
         let purpose = match lease.purpose() {
             Purpose::Serve => Purpose::Maintain,
             other => other,
         };
         lease.database().check_and_mark(&mut session, purpose)?;
-        session.batch(SETUP)?;
+        let idle_s = IDLE_MAX.as_secs();
+        session.batch(&format!(
+            "{SETUP}; SET idle_in_transaction_session_timeout = '{idle_s}s'"
+        ))?;
         let token = random()?;
         // This commit is synchronous, so all that it counts is durable and replicated too.
         let sql = "SELECT overlane_node.open_writer($1, $2, $3)";
         let rows = session.query(sql, &[&lease.holder(), name, &token])?;
         let commits = single::<i64>(&rows)?.unsigned_abs();
         lease.database().record_commits(name, commits);
+        lease.follow_server(&mut session)?;
         Ok(Self {
-            session,
+            session: session.using(*path)?,
             token,
             commits,
         })

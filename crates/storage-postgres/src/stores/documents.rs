@@ -54,7 +54,7 @@ impl Documents {
         work: impl FnOnce(&mut Writer) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let mut slot = locked(&self.writer);
-        let open = || self.lease.writer("documents");
+        let open = || self.lease.own_writer("documents");
         let mut writer = slot.take().map_or_else(open, Ok)?;
         work(&mut writer).inspect(|_| *slot = Some(writer))
     }

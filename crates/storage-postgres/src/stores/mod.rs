@@ -35,7 +35,7 @@ impl Lease {
             SELECT FROM overlane_node.replay_names UNION ALL SELECT FROM overlane_node.queues
             UNION ALL SELECT FROM overlane_node.refs UNION ALL SELECT FROM overlane_node.documents
             UNION ALL SELECT FROM overlane_node.groups_rows UNION ALL SELECT FROM overlane_node.mail_rows)";
-        single(&self.session("state")?.query(sql, &[])?)
+        single(&self.own_session("state")?.query(sql, &[])?)
     }
 
     /// The number of messages that only the tables of the SQL functions hold.
@@ -46,7 +46,7 @@ impl Lease {
         let sql = "SELECT (SELECT count(*) FROM overlane_node.sql_messages)
             + (SELECT count(*) FROM overlane_node.sql_parked)
             + (SELECT count(*) FROM overlane_node.sql_sends WHERE state = 'pending')";
-        single(&self.session("state")?.query(sql, &[])?).map(i64::unsigned_abs)
+        single(&self.own_session("state")?.query(sql, &[])?).map(i64::unsigned_abs)
     }
 
     /// The latest messages that those tables have taken. The receive queue may still hold them.
@@ -55,7 +55,7 @@ impl Lease {
     /// The database fails.
     pub fn application_moved(&self) -> Result<Vec<MessageId>, StoreError> {
         let sql = "SELECT unnest(moved) FROM overlane_node.sql_namespaces";
-        crate::application::ids(&self.session("state")?.query(sql, &[])?)
+        crate::application::ids(&self.own_session("state")?.query(sql, &[])?)
     }
 
     /// Empties every store before an import. No store may be open.
@@ -68,6 +68,7 @@ impl Lease {
                 RAISE 'only a database that is being imported into can be erased';
             END IF;
         END $$";
-        self.writer("state")?.write(&[(guard, &[]), (ERASE, &[])])
+        self.own_writer("state")?
+            .write(&[(guard, &[]), (ERASE, &[])])
     }
 }

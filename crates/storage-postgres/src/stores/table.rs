@@ -45,7 +45,7 @@ impl Lease {
     /// Opens the writer of a store. Without the check for room, a store on a full disk would look
     /// healthy from each reopening until its next commit.
     pub(super) fn store_writer(&self, name: &str, table: &str) -> Result<Writer, StoreError> {
-        let mut writer = self.writer(name)?;
+        let mut writer = self.own_writer(name)?;
         if self.full_writers().contains(name) {
             let probe = format!(
                 "DO $$ BEGIN

@@ -1,8 +1,10 @@
 //! Lost connections, crashed servers, failover and unsafe settings.
 
+use std::time::Duration;
+
 use overlane_core::store::StoreError;
 use overlane_storage_postgres::testkit::{TestDatabase, TestServer};
-use overlane_storage_postgres::{Cause, Purpose};
+use overlane_storage_postgres::{Cause, DatabaseUrl, Purpose};
 
 use crate::proxy::{Proxy, Trap};
 use crate::support::{database_at, eventually, put, refused, stored};
@@ -23,6 +25,30 @@ fn law_a_commit_whose_connection_is_lost_lands_exactly_once() {
         let row = &admin.query(sql, &[]).unwrap()[0];
         assert_eq!((row.get(0), row.get(1)), (i64::from(count), vec![count]));
     }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn a_slow_path_is_no_timeout_in_either_direction() {
+    const RATE: u32 = 256 << 10;
+    let database = TestDatabase::create();
+    let proxy = Proxy::before(&database.url());
+    let lease = database_at(&proxy.url).acquire(Purpose::Serve).unwrap();
+    let mut writer = lease.writer("test").unwrap();
+    let url: DatabaseUrl = proxy.url.parse().unwrap();
+    let mut reader = url.connect("test").unwrap();
+    proxy.throttle(RATE);
+    // Longer than the deadline of the reader, and than the time that a writer may be idle.
+    let large = vec![7_u8; 7 * RATE as usize];
+    let bytes = i32::try_from(large.len()).unwrap();
+    let reading = std::thread::spawn(move || {
+        reader.set_deadline(Duration::from_secs(5));
+        reader.query("SELECT repeat('x', $1)", &[&bytes])
+    });
+    let written = writer.commit(&[("SELECT length($1::bytea)", &[&large])]);
+    assert_eq!(written.unwrap()[0][0].get::<_, i32>(0), bytes);
+    let read = reading.join().unwrap().unwrap();
+    assert_eq!(read[0].get::<_, &str>(0).len(), large.len());
 }
 
 #[test]
@@ -111,8 +137,18 @@ fn crash_of_the_server_and_failover_to_a_replica_lose_no_commit() {
     let both = format!("{},{}", host(&replica), host(&primary));
     let database = database_at(&primary.url().replace(&host(&primary), &both));
     let acquire = || eventually(|| database.acquire(Purpose::Serve).ok());
+    // What a daemon with a new home would think, and then what this process does.
+    let doubts = || {
+        let stranger = database_at(&primary.url().replace(&host(&primary), &both));
+        let doubt = eventually(|| stranger.acquire(Purpose::Serve).ok()).doubt();
+        (
+            doubt.unwrap().is_some(),
+            acquire().doubt().unwrap().is_some(),
+        )
+    };
 
     let lease = acquire();
+    lease.vouch().unwrap();
     let mut records = lease.records().unwrap();
     put(&mut records, 1).unwrap();
     primary.crash();
@@ -121,11 +157,14 @@ fn crash_of_the_server_and_failover_to_a_replica_lose_no_commit() {
     refused(Cause::Unreachable, database.try_acquire(Purpose::Serve));
 
     primary.restart();
+    assert_eq!(doubts(), (true, false));
     let lease = acquire();
+    lease.vouch().unwrap();
     assert_eq!(stored(&lease), 1);
     put(&mut lease.records().unwrap(), 3).unwrap();
     primary.crash();
     drop(lease);
     replica.promote();
+    assert_eq!(doubts(), (true, false));
     assert_eq!(stored(&acquire()), 3);
 }

@@ -271,6 +271,11 @@ fn a_worker_reaches_nothing_but_the_functions() {
     ] {
         assert!(worker.error(denied).starts_with("42501"), "{denied}");
     }
+    let unpinned = owner.run(
+        "SELECT proname FROM pg_proc WHERE pronamespace = 'overlane_node'::regnamespace
+        AND ('search_path=pg_catalog, pg_temp' = ANY (proconfig)) IS NOT TRUE",
+    );
+    assert_eq!(unpinned, [""; 0]);
     let unguarded = owner.run(
         "SELECT proname FROM pg_proc WHERE pronamespace = 'overlane'::regnamespace
         AND (prosecdef AND 'search_path=pg_catalog, pg_temp' = ANY (proconfig)
@@ -416,6 +421,52 @@ fn pending_sends_and_outcomes_are_bounded() {
     );
     table.record(&[]).unwrap();
     assert_eq!(worker.run(&failed(0)), ["2"]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn law_a_step_of_the_servers_clock_expires_and_deletes_nothing() {
+    let fixture = Fixture::new();
+    let (mut worker, mut owner) = (fixture.worker(), fixture.owner());
+    let (ended, _pending) = (worker.send("'ended'"), worker.send("'pending'"));
+    let mut table = SendTable::open(&fixture.lease).unwrap();
+    let outcome = Outcome {
+        ticket: ended,
+        to: PEER,
+        state: SendState::Expired,
+        id: None,
+        problem: None,
+    };
+    table.record(&[outcome]).unwrap();
+    drop(table);
+    // Moves the past back, on the server's clock or on both. Gives the times to live and the outcomes.
+    let mut after = |server_days: i32, node_days: i32| {
+        let past = format!("interval '{server_days} days'");
+        owner.run(&format!(
+            "UPDATE overlane_node.sql_sends
+                SET sent_at = sent_at - {past}, expires_at = expires_at - {past}, ended_at = ended_at - {past};
+            UPDATE overlane_node.sql_messages SET retry_at = retry_at - {past};
+            UPDATE overlane_node.clock_steps SET stepped_from = stepped_from - {past};
+            UPDATE overlane_node.clocks SET server_ms = server_ms - {server_days} * 86400000::bigint,
+                node_ms = node_ms - {node_days} * 86400000::bigint"
+        ));
+        let mut table = SendTable::open(&fixture.lease).unwrap();
+        let pending = table.pending(&BTreeSet::new()).unwrap();
+        table.record(&[]).unwrap();
+        let outcomes = owner
+            .run("SELECT ticket FROM overlane.failed_sends()")
+            .len();
+        (pending[0].message.ttl_ms.div_ceil(86_400_000), outcomes)
+    };
+    assert_eq!(after(400, 0), (7, 1), "a step");
+    assert_eq!(after(3, 3), (4, 1), "three days without a node");
+    assert_eq!(after(1, 400), (3, 1), "a step of the node's clock");
+    assert_eq!(after(4, 4), (0, 0), "eight days in all");
+
+    fixture.append(1, 1, 1);
+    worker.call("fail", &id(1, 1));
+    after(-30, 0);
+    assert_eq!(worker.receive(1), [id(1, 1)], "a step back delays no retry");
 }
 
 #[test]

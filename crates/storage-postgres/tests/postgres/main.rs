@@ -8,11 +8,14 @@
     reason = "a test that cannot go on has failed"
 )]
 
+mod certificates;
 mod connections;
+mod continuity;
 mod faults;
 mod fencing;
 mod functions;
 mod models;
 mod proxy;
 mod records;
+mod settings;
 mod support;

@@ -1,9 +1,10 @@
-//! A TCP proxy in front of a test server that loses or withholds one COMMIT.
+//! A TCP proxy in front of a test server that loses or withholds one COMMIT, or is slow.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// The simple query that ends a pipelined transaction.
 const COMMIT: &[u8] = b"Q\0\0\0\x0bCOMMIT\0";
@@ -22,6 +23,16 @@ pub(crate) enum Trap {
 struct State {
     trap: Mutex<Option<Trap>>,
     frozen: AtomicBool,
+    /// In each direction of each connection; zero for no limit.
+    bytes_per_s: AtomicU32,
+}
+
+impl State {
+    fn pace(&self, bytes: usize) {
+        let rate = self.bytes_per_s.load(Ordering::SeqCst);
+        let pause = Duration::from_secs(bytes as u64).checked_div(rate);
+        std::thread::sleep(pause.unwrap_or_default());
+    }
 }
 
 pub(crate) struct Proxy {
@@ -54,19 +65,29 @@ impl Proxy {
         self.state.trap.lock().unwrap().is_none()
     }
 
+    pub(crate) fn throttle(&self, bytes_per_s: u32) {
+        self.state.bytes_per_s.store(bytes_per_s, Ordering::SeqCst);
+    }
+
     pub(crate) fn thaw(&self) {
         self.state.frozen.store(false, Ordering::SeqCst);
     }
 }
 
-fn forward(mut client: TcpStream, mut server: TcpStream, state: &State) -> std::io::Result<()> {
+fn forward(
+    mut client: TcpStream,
+    mut server: TcpStream,
+    state: &Arc<State>,
+) -> std::io::Result<()> {
     let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
     to.set_nodelay(true)?;
     server.set_nodelay(true)?;
+    let shared = Arc::clone(state);
     let answers = std::thread::spawn(move || {
         let mut buffer = [0; 4096];
         while let Ok(count @ 1..) = from.read(&mut buffer) {
             let _ = to.write_all(&buffer[..count]);
+            shared.pace(count);
         }
         let _ = to.shutdown(Shutdown::Both);
     });
@@ -90,9 +111,10 @@ fn forward(mut client: TcpStream, mut server: TcpStream, state: &State) -> std::
             None => {}
         }
         while state.frozen.load(Ordering::SeqCst) {
-            std::thread::sleep(std::time::Duration::from_millis(10));
+            std::thread::sleep(Duration::from_millis(10));
         }
         server.write_all(bytes)?;
+        state.pace(count);
     }
     server.shutdown(Shutdown::Both)
 }
