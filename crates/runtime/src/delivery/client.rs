@@ -55,6 +55,8 @@ struct Shared {
     refused: Mutex<BTreeMap<&'static str, u64>>,
     /// Namespaces whose messages only the SQL bridge may take.
     in_sql: OnceLock<Vec<String>>,
+    #[cfg(feature = "postgres")]
+    sql_health: OnceLock<Arc<super::sql::Health>>,
 }
 
 impl fmt::Debug for QueueClient {
@@ -72,6 +74,8 @@ impl QueueClient {
             submitted,
             refused: Mutex::default(),
             in_sql: OnceLock::new(),
+            #[cfg(feature = "postgres")]
+            sql_health: OnceLock::new(),
         }))
     }
 
@@ -89,8 +93,17 @@ impl QueueClient {
 
     /// Hides these namespaces from other consumers. Called once, before there are any.
     #[cfg(feature = "postgres")]
-    pub(super) fn route_to_sql(&self, namespaces: Vec<String>) {
+    pub(super) fn route_to_sql(&self, namespaces: Vec<String>, health: Arc<super::sql::Health>) {
         self.0.in_sql.get_or_init(|| namespaces);
+        self.0.sql_health.get_or_init(|| health);
+    }
+
+    pub(super) fn sql_status(&self) -> Option<super::SqlStatus> {
+        #[cfg(feature = "postgres")]
+        if let Some(health) = self.0.sql_health.get() {
+            return Some(health.status());
+        }
+        None
     }
 
     pub(super) fn in_sql(&self) -> &[String] {

@@ -12,6 +12,7 @@ mod queue;
 mod receiver;
 #[cfg(feature = "postgres")]
 mod sql;
+mod sql_status;
 
 pub(crate) use client::QueueClient;
 pub(crate) use handover::{HandOver, Handed};
@@ -27,6 +28,7 @@ pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};
 #[cfg(feature = "postgres")]
 pub(crate) use sql::SqlBridge;
+pub use sql_status::{SqlProblem, SqlStatus};
 
 impl crate::NodeBuilder {
     /// Sets the store of the outbox and the receive queue. Without one, the node sends only single

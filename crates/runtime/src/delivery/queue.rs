@@ -28,7 +28,7 @@ impl Node {
 /// A node's receive queue. Every method fails with a [`DeliveryError`] if the queue store is missing
 /// or has failed, or the node has shut down.
 #[derive(Debug, Clone)]
-pub struct ReceiveQueue(QueueClient);
+pub struct ReceiveQueue(pub(super) QueueClient);
 
 impl ReceiveQueue {
     /// Acknowledges, fails, returns or retries messages. The request is submitted at once; the future

@@ -9,10 +9,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use overlane_core::Did;
+use overlane_core::store::StoreError;
 use overlane_delivery::{ConsumerId, DeliveryError, Disposition, Filter, MessageId, Request};
+use overlane_storage_postgres::Cause;
 use overlane_storage_postgres::application::MessageTable;
 use tokio::runtime::Runtime;
 
+use super::health::Warning;
 use super::{Ended, Link};
 use crate::delivery::QueueClient;
 use crate::delivery::client::{Pending, Unread};
@@ -23,7 +26,10 @@ const TABLE_MAX_BYTES: u64 = 256 << 20;
 /// What a message counts towards the budget beyond its body, which bounds the rows to 65,536.
 const ROW_BYTES: u64 = 4_096;
 
-const MOVE_MAX: usize = 4_096;
+pub(super) const MOVE_MAX: usize = 4_096;
+
+/// A smaller message is never the reason why a connection or a statement fails.
+const SUSPECT_MIN_BYTES: u64 = 1 << 20;
 
 /// How often workers are notified again while messages wait: a rollback notifies nobody.
 const REMIND: Duration = Duration::from_secs(1);
@@ -93,7 +99,31 @@ async fn lease(
     }
 }
 
-pub(super) fn run(link: &Link, runtime: &Runtime, namespace: &str, number: i32) -> Ended {
+/// Counts a failure of a large message that failed alone, as when a proxy limits the size of requests.
+/// The queue parks it after `queue.max_failures` of them. An outage counts once, because the table must
+/// be opened again before the next attempt.
+fn blame(link: &Link, namespace: &str, leased: &mut Unread, error: &StoreError) {
+    let [message] = leased.messages.as_slice() else {
+        return;
+    };
+    let (id, bytes) = (message.id, message.bytes);
+    if bytes >= SUSPECT_MIN_BYTES && (Cause::Unreachable.of(error) || Cause::Failed.of(error)) {
+        let what = format!("the database did not take message {id} of {bytes} bytes: {error}");
+        link.health
+            .refused(namespace, Warning::NotStored.about(what));
+        leased.messages.next();
+        let fail = Request::Settle(vec![id], Disposition::Fail, None);
+        link.queues.post(fail, None);
+    }
+}
+
+/// `batch_max` outlasts a failure. It then starts again from one, to find a message that fails alone.
+pub(super) fn run(
+    link: &Link,
+    runtime: &Runtime,
+    (namespace, number): (&str, i32),
+    batch_max: &mut usize,
+) -> Ended {
     let (queues, consumer) = (&link.queues, link.queues.new_consumer());
     let mut table = MessageTable::open(&link.lease, number)?;
     runtime.block_on(ack(queues, table.moved()?))?;
@@ -119,7 +149,7 @@ pub(super) fn run(link: &Link, runtime: &Runtime, namespace: &str, number: i32) 
             true => REMIND,
             false => measure_at.saturating_duration_since(now).min(REMIND),
         };
-        let limit = MOVE_MAX.min(usage.free().div_ceil(ROW_BYTES) as usize);
+        let limit = (*batch_max).min(usage.free().div_ceil(ROW_BYTES) as usize);
         let leased = match limit {
             0 => {
                 thread::sleep(wait);
@@ -133,9 +163,16 @@ pub(super) fn run(link: &Link, runtime: &Runtime, namespace: &str, number: i32) 
             runtime.block_on(acking)?;
         }
         let Some(mut leased) = leased else {
+            link.worked();
             continue;
         };
-        table.append(leased.messages.as_slice())?;
+        if let Err(error) = table.append(leased.messages.as_slice()) {
+            blame(link, namespace, &mut leased, &error);
+            *batch_max = 1;
+            return Err(error.into());
+        }
+        *batch_max = MOVE_MAX.min(*batch_max * 2);
+        link.worked();
         let ids = leased.messages.by_ref().map(|message| {
             unvacuumed += usage.add(message.from, 1, message.bytes);
             message.id

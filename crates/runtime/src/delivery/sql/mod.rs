@@ -4,9 +4,11 @@
 //! SQL into the outbox. Each keeps its progress in the database, so after any error, and on another
 //! machine after a takeover, it starts again from there.
 
+mod health;
 mod inbound;
 mod outbound;
 
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,8 +19,10 @@ use overlane_storage_postgres::Lease;
 use overlane_storage_postgres::application::{Routes, route};
 use tokio::runtime::{self, Runtime};
 
-use super::QueueClient;
+use super::{QueueClient, SqlProblem};
 use crate::{Node, NodeError};
+pub(super) use health::Health;
+use health::Task;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
@@ -28,73 +32,92 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct SqlBridge {
     lease: Lease,
     routes: Routes,
+    health: Arc<Health>,
 }
 
 impl SqlBridge {
-    /// Tells the database which namespaces go to SQL. Blocks.
+    /// Tells the database which namespaces go to SQL. Blocks. `doubt` is why the stores were fenced.
     pub(crate) fn prepare(
         lease: &Lease,
         namespaces: Option<&[String]>,
         failures_max: u32,
+        doubt: Option<&'static str>,
     ) -> Result<Self, StoreError> {
         Ok(Self {
             routes: route(lease, namespaces, failures_max)?,
             lease: lease.clone(),
+            health: Arc::new(Health::new(lease.database().url().clone(), doubt)),
         })
     }
 
     /// Starts the threads. They end with the lease or the node.
     pub(crate) fn start(self, node: &Node) -> Result<(), NodeError> {
-        let link = Link {
-            lease: self.lease,
-            queues: node.parts().queues.clone(),
+        let queues = &node.parts().queues;
+        let link = |task| Link {
+            lease: self.lease.clone(),
+            queues: queues.clone(),
+            health: Arc::clone(&self.health),
+            task,
         };
         let names = self.routes.namespaces.iter().map(|(name, _)| name.clone());
-        link.queues.route_to_sql(names.collect());
+        queues.route_to_sql(names.collect(), Arc::clone(&self.health));
         // Before any consumer can take them a second time.
-        link.queues.post(
+        queues.post(
             Request::Settle(self.routes.moved, Disposition::Ack, None),
             None,
         );
         for (name, number) in self.routes.namespaces {
-            link.clone().spawn("sql-receive", move |link, runtime| {
-                inbound::run(link, runtime, &name, number)
+            let mut batch_max = inbound::MOVE_MAX;
+            link(Task::Receive(name.clone())).spawn(move |link, runtime| {
+                inbound::run(link, runtime, (&name, number), &mut batch_max)
             })?;
         }
-        link.spawn("sql-send", outbound::run)
+        link(Task::Send).spawn(outbound::run)?;
+        link(Task::Monitor).spawn(|link, _| health::run(link))
     }
 }
 
-/// Both ends of the bridge.
-#[derive(Clone)]
+/// Both ends of the bridge, for one of its threads.
 struct Link {
     lease: Lease,
     queues: QueueClient,
+    health: Arc<Health>,
+    task: Task,
 }
 
-/// One direction of the bridge ends only with an error.
+/// A thread of the bridge ends only with an error.
 type Ended = Result<std::convert::Infallible, DeliveryError>;
 
 impl Link {
     fn spawn(
         self,
-        name: &'static str,
-        run: impl Fn(&Self, &Runtime) -> Ended + Send + 'static,
+        mut run: impl FnMut(&Self, &Runtime) -> Ended + Send + 'static,
     ) -> Result<(), NodeError> {
-        let thread = thread::Builder::new().name(format!("overlane-{name}"));
+        let failed = |cause: std::io::Error| NodeError::Thread {
+            cause: cause.to_string(),
+        };
+        let thread = thread::Builder::new().name(format!("overlane-{}", self.task.name()));
         let spawned = thread.spawn(move || {
             // The database calls block, so the thread enters a runtime only to wait for the queues.
             match runtime::Builder::new_current_thread().enable_time().build() {
-                Ok(runtime) => self.supervise(name, || run(&self, &runtime)),
-                Err(error) => tracing::error!(%error, "cannot start the SQL bridge"),
+                Ok(runtime) => self.supervise(|| run(&self, &runtime)),
+                Err(error) => {
+                    tracing::error!(%error, "cannot start the SQL bridge");
+                    let error = failed(error);
+                    let (code, message) = (error.code(), error.to_string());
+                    self.health
+                        .failed(&self.task, SqlProblem { code, message }, Duration::ZERO);
+                }
             }
         });
-        spawned.map(drop).map_err(|cause| NodeError::Thread {
-            cause: cause.to_string(),
-        })
+        spawned.map(drop).map_err(failed)
     }
 
-    fn supervise(&self, name: &'static str, run: impl Fn() -> Ended) {
+    fn worked(&self) {
+        self.health.worked(&self.task);
+    }
+
+    fn supervise(&self, mut run: impl FnMut() -> Ended) {
         let (mut backoff, mut reported) = (BACKOFF_MIN, None);
         loop {
             let started = Instant::now();
@@ -105,15 +128,18 @@ impl Link {
             if started.elapsed() > BACKOFF_MAX {
                 (backoff, reported) = (BACKOFF_MIN, None);
             }
+            // The failed store may be a table of the bridge, and not the queues.
+            let (code, message) = match &error {
+                DeliveryError::StoreFailed(cause) => (cause.code(), cause.to_string()),
+                other => (other.code(), other.to_string()),
+            };
             if reported.as_ref() != Some(&error) {
-                // The failed store may be a table of the bridge, and not the queues.
-                let (code, cause) = match &error {
-                    DeliveryError::StoreFailed(cause) => (cause.code(), cause.to_string()),
-                    other => (other.code(), other.to_string()),
-                };
-                tracing::warn!(worker = name, code, %cause, "the SQL bridge is interrupted; retrying");
+                let worker = self.task.name();
+                tracing::warn!(worker, code, cause = %message, "the SQL bridge is interrupted; retrying");
                 reported = Some(error);
             }
+            self.health
+                .failed(&self.task, SqlProblem { code, message }, backoff);
             thread::sleep(backoff);
             backoff = BACKOFF_MAX.min(backoff * 2);
         }

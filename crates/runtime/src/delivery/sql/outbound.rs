@@ -220,6 +220,7 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
             table.set_congested(&congested)?;
             published = Some(congested);
         }
+        link.worked();
         look |= table.wait(if look && reads { Duration::ZERO } else { wait })?;
         wait = WAIT_MAX.min(wait * 2);
     }

@@ -1,5 +1,6 @@
 //! A home whose stores are in PostgreSQL, as the active node or as a standby.
 
+mod fencing;
 mod marker;
 mod migrate;
 mod replay;
@@ -180,6 +181,7 @@ impl PostgresHome {
 
     fn serve(&self, lease: Lease, key_lock: &KeyLock) -> Result<OpenHome, NodeError> {
         let tenure = Tenure::begin(self, lease)?;
+        let doubt = self.vouch(&tenure)?;
         let (home, settings) = (&tenure.home, &self.0.settings);
         home.sync_delegation(key_lock)?;
         let mut builder = home.builder(settings, key_lock)?;
@@ -191,6 +193,7 @@ impl PostgresHome {
             &tenure.lease,
             settings.extended.postgres_namespaces.as_deref(),
             settings.extended.queues.failures_max,
+            doubt,
         )?);
         let lock = Arc::clone(&self.0.lock);
         let stillness = Stillness::holding(Arc::clone(&lock));

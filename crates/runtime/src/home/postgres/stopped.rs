@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use overlane_core::store::{RecordStore, StoreError};
-use overlane_delivery::{QueueLimits, QueueStats, QueueStore, mark_restored};
+use overlane_core::store::StoreError;
+use overlane_delivery::{QueueLimits, QueueStats, QueueStore};
 use overlane_relay::log::LogStore;
 use overlane_relay::refs::store::Store;
 use overlane_storage_native::StoreAdmin;
@@ -13,9 +13,8 @@ use overlane_storage_postgres::{LogsKind, PostgresLogs, Purpose, Status};
 use super::{Marker, PostgresHome, ReplayStore, Tenure};
 use crate::NodeError;
 use crate::home::database::{document_name, save_locally};
-use crate::home::recovery::{Recovered, fence_store};
+use crate::home::recovery::Recovered;
 use crate::home::{EditableHome, Home, StoreName, queue_stats};
-use crate::runtime::Clock;
 
 /// Envelopes that one query reads during a verification.
 const VERIFY_PAGE: usize = 256;
@@ -99,23 +98,9 @@ impl PostgresHome {
         Tenure::begin(self, self.0.database.acquire(Purpose::Serve)?)
     }
 
-    /// All stores share the database, so all of them count as older.
     fn recover(&self, now_ms: impl FnOnce() -> u64) -> Result<Recovered, NodeError> {
-        let tenure = Tenure::begin(self, self.0.database.acquire(Purpose::Recover)?)?;
-        tenure.home.revoke_invitations()?;
-        let mut store = ReplayStore::open(&tenure)?;
-        let scan = store.scan()?;
-        // The clock is read under the lease, after the last admission of any node.
-        let (fence, cleared) = fence_store(&mut store, scan, now_ms(), |_| Ok(()))?;
-        mark_restored(&mut tenure.lease.queues()?)?;
-        store.write(&[fence.to_change()])?;
-        tenure.lease.finish_recovery(Clock::wall_ms())?;
-        self.save_marker(true)?;
-        Ok(Recovered {
-            fence_ms: fence.latest_ms(),
-            cleared,
-            kept: None,
-        })
+        let lease = self.0.database.acquire(Purpose::Recover)?;
+        self.fence(&Tenure::begin(self, lease)?, now_ms)
     }
 }
 

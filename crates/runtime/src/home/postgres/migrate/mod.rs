@@ -231,6 +231,7 @@ impl<'a> Migration<'a> {
                 return Err(differs(&name).into());
             }
         }
+        self.lease.vouch()?;
         self.postgres.save_marker(true)?;
         Ok(stores)
     }
@@ -258,7 +259,10 @@ impl<'a> Migration<'a> {
                 return Err(Mismatch::NotDrained.error(message).into());
             }
             let note = match self.state {
-                State::Serving => self.new_ticket()?,
+                State::Serving => {
+                    self.postgres.vouch(&tenure)?;
+                    self.new_ticket()?
+                }
                 _ => self.note.clone(),
             };
             self.lease.set_state(State::Moved, &note)?;

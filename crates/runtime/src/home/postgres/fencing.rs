@@ -1,0 +1,52 @@
+//! Makes a database safe to serve that has lost commits, or may have.
+
+use std::sync::Arc;
+
+use overlane_core::store::RecordStore;
+use overlane_delivery::mark_restored;
+
+use super::{PostgresHome, ReplayStore, Tenure};
+use crate::NodeError;
+use crate::home::recovery::{Recovered, fence_store};
+use crate::runtime::Clock;
+
+impl PostgresHome {
+    /// Fences the stores unless the database provably has every commit. Returns the reason if it did.
+    pub(super) fn vouch(&self, tenure: &Arc<Tenure>) -> Result<Option<&'static str>, NodeError> {
+        let doubt = tenure.lease.doubt()?;
+        if let Some(reason) = doubt {
+            tracing::warn!(
+                reason,
+                "the database may lack recent commits; fencing it as after a restore"
+            );
+            self.fence(tenure, Clock::wall_ms)?;
+        } else {
+            tenure.lease.vouch()?;
+            self.save_marker(true)?;
+        }
+        Ok(doubt)
+    }
+
+    /// All stores share the database, so all of them count as older. Safe to interrupt and repeat.
+    pub(super) fn fence(
+        &self,
+        tenure: &Arc<Tenure>,
+        now_ms: impl FnOnce() -> u64,
+    ) -> Result<Recovered, NodeError> {
+        tenure.home.revoke_invitations()?;
+        let mut store = ReplayStore::open(tenure)?;
+        let scan = store.scan()?;
+        // The clock is read under the lease, after the last admission of any node.
+        let (fence, cleared) = fence_store(&mut store, scan, now_ms(), |_| Ok(()))?;
+        mark_restored(&mut tenure.lease.queues()?)?;
+        store.write(&[fence.to_change()])?;
+        tenure.lease.finish_recovery(Clock::wall_ms())?;
+        tenure.lease.vouch()?;
+        self.save_marker(true)?;
+        Ok(Recovered {
+            fence_ms: fence.latest_ms(),
+            cleared,
+            kept: None,
+        })
+    }
+}
