@@ -22,6 +22,7 @@ tests:
       - { series: 'overlane_durable_wait_seconds_bucket{instance="a",le="+Inf"}', values: '0+105x60' }
       - { series: 'overlane_delegation_end_timestamp_seconds{instance="a"}', values: '2592000x60' }
       - { series: 'overlane_queues_durable{instance="a"}', values: '1x60' }
+      - { series: 'overlane_sql_up{instance="a",direction="send"}', values: '1x60' }
       - { series: 'overlane_queue_blocked_senders{instance="a"}', values: '0x60' }
       - { series: 'overlane_queue_oldest_age_seconds{instance="a"}', values: '3600x60' }
       - { series: 'overlane_outbox_oldest_age_seconds{instance="a"}', values: '86400x60' }
@@ -48,6 +49,7 @@ tests:
       - { series: 'overlane_durable_wait_seconds_bucket{instance="a",le="+Inf"}', values: '0+105x60' }
       - { series: 'overlane_delegation_end_timestamp_seconds{instance="a"}', values: '4000x60' }
       - { series: 'overlane_queues_durable{instance="a"}', values: '0x60' }
+      - { series: 'overlane_sql_up{instance="a",direction="send"}', values: '0x60' }
       - { series: 'overlane_queue_blocked_senders{instance="a"}', values: '1x60' }
       - { series: 'overlane_queue_oldest_age_seconds{instance="a"}', values: '3601x60' }
       - { series: 'overlane_outbox_oldest_age_seconds{instance="a"}', values: '86401x60' }
@@ -71,3 +73,4 @@ tests:
           - { labels: '{alertname="OverlaneReceiveQueueFull"}', value: 1 }
           - { labels: '{alertname="OverlaneMessagesUnread"}', value: 1 }
           - { labels: '{alertname="OverlaneDeliveryDelayed"}', value: 1 }
+          - { labels: '{alertname="OverlaneSqlStopped"}', value: 1 }

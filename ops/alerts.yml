@@ -107,3 +107,10 @@ groups:
         annotations:
           summary: A sent message has been pending for over a day.
           what_to_do: "`overlane doctor` names the destination and the cause. Do not resend."
+      - alert: OverlaneSqlStopped
+        expr: overlane_sql_up == 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: Messages do not move between the node and the SQL functions.
+          what_to_do: "`overlane doctor` names the cause. The node resumes by itself once it is removed."

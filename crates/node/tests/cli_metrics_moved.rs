@@ -331,10 +331,11 @@ fn cli_metrics_each_moves_by_what_it_tells() {
         .into_iter()
         .flat_map(|it| &it.moved)
         .collect();
-    // A takeover needs a database, so the PostgreSQL failover test moves that gauge.
+    // Takeovers and SQL need a database, so the PostgreSQL tests move those gauges.
     let still = families
         .iter()
-        .filter(|it| !moved.contains(it) && *it != "overlane_active");
+        .filter(|it| !moved.contains(it) && *it != "overlane_active")
+        .filter(|it| !it.starts_with("overlane_sql_"));
     let still: Vec<_> = still.collect();
     assert!(still.is_empty(), "nothing here moves {still:?}");
 }

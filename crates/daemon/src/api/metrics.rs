@@ -18,6 +18,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
 use super::queue_status::{DeliveryReport, FullStatusReport};
+use super::sql_status::SqlReport;
 use super::types::{BoundReport, LaneReport, StatusReport};
 
 /// What every name begins with.
@@ -38,6 +39,7 @@ const MICROS: u32 = 1_000_000;
 struct Sample {
     status: StatusReport,
     delivery: Option<DeliveryReport>,
+    sql: Option<SqlReport>,
     bounds: Vec<BoundReport>,
 }
 
@@ -428,6 +430,60 @@ const FAMILIES: &[Family] = &[
         |sample| of_delivery(sample, |it| table(&it.counters)),
     ),
     gauge(
+        "sql_up",
+        &["direction"],
+        "Whether messages move between the node and the SQL functions, for send and receive: 1, or 0 after a failure",
+        |sample| {
+            of_sql(sample, |it| {
+                let up = |name: &str, is_up: bool| (vec![name.to_owned()], f64::from(is_up));
+                vec![
+                    up("send", it.sending_failed.is_none()),
+                    up("receive", it.receiving_failed.is_empty()),
+                ]
+            })
+        },
+    ),
+    gauge(
+        "sql_pending_sends",
+        &[],
+        "Sends from SQL that are not in the outbox yet",
+        |sample| of_sql(sample, |it| one(it.pending as f64)),
+    ),
+    gauge(
+        "sql_pending_age_seconds",
+        &[],
+        "Age of the oldest pending send from SQL; 0 if there is none",
+        |sample| of_sql(sample, |it| one(it.pending_age_ms as f64 / 1_000.0)),
+    ),
+    gauge(
+        "sql_waiting_messages",
+        &[],
+        "Received messages that wait for a worker in SQL",
+        |sample| of_sql(sample, |it| one(it.waiting as f64)),
+    ),
+    gauge(
+        "sql_waiting_age_seconds",
+        &[],
+        "Age of the oldest message that waits in SQL; 0 if there is none",
+        |sample| of_sql(sample, |it| one(it.waiting_age_ms as f64 / 1_000.0)),
+    ),
+    gauge(
+        "sql_parked_messages",
+        &[],
+        "Messages that are parked in SQL",
+        |sample| of_sql(sample, |it| one(it.parked as f64)),
+    ),
+    gauge(
+        "sql_warnings",
+        &["code"],
+        "Current warnings about the database, such as a long transaction, by error code",
+        |sample| {
+            of_sql(sample, |it| {
+                counted(&it.warnings, |cause| vec![cause.error.clone()])
+            })
+        },
+    ),
+    gauge(
         "bound_limit",
         &["bound"],
         "Limit of a replay protection bound or a configured bound",
@@ -457,6 +513,7 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
         role: Default::default(),
         delivery: None,
         mode: Default::default(),
+        sql: None,
     }
     .metrics_text(bounds)
 }
@@ -471,6 +528,7 @@ impl FullStatusReport {
         registry.register_collector(Box::new(Sample {
             status: self.node,
             delivery: self.delivery,
+            sql: self.sql,
             bounds,
         }));
         let mut answer = String::new();
@@ -638,4 +696,8 @@ fn of_bounds(sample: &Sample, value: fn(&BoundReport) -> u64) -> Vec<Value> {
 
 fn of_delivery(sample: &Sample, values: fn(&DeliveryReport) -> Vec<Value>) -> Vec<Value> {
     sample.delivery.as_ref().map_or_else(Vec::new, values)
+}
+
+fn of_sql(sample: &Sample, values: fn(&SqlReport) -> Vec<Value>) -> Vec<Value> {
+    sample.sql.as_ref().map_or_else(Vec::new, values)
 }

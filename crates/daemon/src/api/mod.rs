@@ -83,6 +83,7 @@ mod report;
 mod role;
 mod server;
 mod socket;
+mod sql_status;
 mod standby;
 mod story;
 mod streams;
@@ -129,6 +130,7 @@ pub use report::verdict_word;
 pub use role::{FullPeersReport, LeafReport, RoleName, RoleReport};
 pub use server::{LocalApi, OpenedStore, Renewal};
 pub use socket::{LocalListener, bind};
+pub use sql_status::SqlReport;
 pub use standby::{FullHealthReport, ModeName, ModeReport, StandbyApi};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
 pub use types::{

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use super::error::ApiError;
 use super::role::RoleReport;
 use super::server::Daemon;
+use super::sql_status::SqlReport;
 use super::standby::ModeName;
 use super::types::{BoundReport, Cause, StatusReport};
 
@@ -28,6 +29,9 @@ pub struct FullStatusReport {
     /// Always `active`. A standby answers only `GET /v1/mode` and `GET /v1/health`.
     #[serde(default)]
     pub mode: ModeName,
+    /// The SQL functions, if the stores are in PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sql: Option<SqlReport>,
 }
 
 /// The state of the outbox and the receive queue.
@@ -161,11 +165,16 @@ impl BoundReport {
 
 impl Daemon {
     pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
+        let node = self.status().await?;
+        let delivery = self.queue_stats().await?.map(DeliveryReport::from);
+        let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
+        let sql = self.node.queue().sql_status();
         Ok(FullStatusReport {
-            node: self.status().await?,
+            node,
             role: self.node.role().await?.into(),
-            delivery: self.queue_stats().await?.map(DeliveryReport::from),
+            delivery,
             mode: ModeName::Active,
+            sql: sql.map(|it| SqlReport::new(it, has_parked)),
         })
     }
 

@@ -161,6 +161,9 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
                    consume or cancel messages";
         return not(why.to_owned());
     }
+    if let Some(cause) = full.sql.as_ref().and_then(|it| it.failures().next()) {
+        return not(cause.message);
+    }
     match (&status.references_failed, &status.groups_failed) {
         (Some(cause), _) => not(format!("the reference store failed: {cause}")),
         (None, Some(cause)) => not(cause.clone()),

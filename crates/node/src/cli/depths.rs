@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use indicatif::HumanDuration;
 use overlane_node::api::{
-    BacklogReport, Client, DeliveryReport, DepthReport, FullStatusReport, counted,
+    BacklogReport, Client, DeliveryReport, DepthReport, FullStatusReport, SqlReport, counted,
 };
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
@@ -46,6 +46,16 @@ pub(super) fn depth(of: &DepthReport) -> String {
 
 pub(super) fn backlog(of: &BacklogReport) -> String {
     format!("to {}: {}", of.to, messages(of.messages, of.oldest_age_ms))
+}
+
+/// What waits in the tables of the SQL functions.
+pub(super) fn in_sql(of: &SqlReport) -> String {
+    format!(
+        "to send: {}; to receive: {}; {} parked",
+        messages(of.pending, of.pending_age_ms),
+        messages(of.waiting, of.waiting_age_ms),
+        of.parked
+    )
 }
 
 /// The first few items, and a count of the rest.

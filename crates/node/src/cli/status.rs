@@ -47,7 +47,12 @@ fn in_words(report: &FullStatusReport, output: &Output) -> Text {
         "store",
         format_args!("{} in {}: {}", store.kind, store.path, store.state),
     );
-    let problems = problems(node);
+    let mut problems = problems(node);
+    if let Some(sql) = &report.sql {
+        text.field("sql", depths::in_sql(sql));
+        let causes = sql.failures().chain(sql.warnings.iter().cloned());
+        problems.extend(causes.map(|it| format!("{} ({})", it.message, it.error)));
+    }
     for problem in &problems {
         text.field("problem", problem);
     }

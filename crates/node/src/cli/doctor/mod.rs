@@ -29,7 +29,7 @@ use serde_json::json;
 use super::args::{Doctor, DoctorOf, Health};
 use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
-use super::output::{Done, Failure, Output, Text, names, span};
+use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
 use super::{ask, only_if_running};
 pub(super) use problems::problem_check;
 
@@ -103,8 +103,8 @@ impl Step {
         meaning: &str,
         output: &Output,
     ) -> Self {
-        let found = match (failure.message(), failure.code()) {
-            (message, code) if message.contains(code) => message.to_owned(),
+        let found = match (hide_passwords(failure.message()), failure.code()) {
+            (message, code) if message.contains(code) => message,
             (message, code) => format!("{message} ({code})"),
         };
         let next = to_do(failure.code(), &output.overlane);
@@ -226,6 +226,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);
             steps.extend(storage::deleted(home, output));
+            steps.extend(postgres::of_active(home, output)?);
         }
         None => {
             let meaning = "nothing is sent or received; the checks below show whether it can start";

@@ -14,6 +14,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "correct the user and password in `postgres.url`, or the server's rules for client authentication",
     ),
     entry(
+        "postgres/autovacuum_off",
+        "The server does not vacuum by itself, so the node's tables grow and slow down.",
+        "set autovacuum = on and track_counts = on in the server's configuration, or schedule VACUUM",
+    ),
+    entry(
         "postgres/bad_url",
         "The PostgreSQL URL is invalid.",
         "correct `postgres.url`; see docs/postgres.md",
@@ -42,6 +47,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "postgres/in_use",
         "A node of this identity is active and holds the lease of the database.",
         "stop every daemon of this identity first, standbys included",
+    ),
+    entry(
+        "postgres/long_transaction",
+        "An old transaction keeps the server from removing the rows of handled messages, so receiving in SQL gets ever slower.",
+        "end that transaction; idle_in_transaction_session_timeout for its role prevents a forgotten one",
     ),
     entry(
         "postgres/moved",
@@ -74,6 +84,16 @@ pub(super) const ENTRIES: &[Entry] = &[
         "give each node its own database; a standby needs the key and the `network` of the active node",
     ),
     entry(
+        "postgres/plaintext",
+        "TLS failed and sslmode=prefer allows plaintext, so messages cross the network to the database unencrypted.",
+        "correct the cause, and set sslmode=verify-full in `postgres.url`",
+    ),
+    entry(
+        "postgres/possibly_restored",
+        "The node could not prove that the database has every commit, so it refuses what it may have admitted before, and has revoked open invitations.",
+        "if the database was restored, see docs/backups.md for what is lost; a home on a persistent volume avoids this after a mere restart",
+    ),
+    entry(
         "postgres/rolled_back",
         "The database has lost commits, for example through a restore or a failover to an asynchronous replica.",
         "if a server has the newer data, use that one; otherwise stop the node and run `{overlane} replay recover`",
@@ -92,6 +112,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "postgres/unreachable",
         "No host of the URL accepts writes, or the server stopped answering.",
         "start the server or its synchronous replica, or correct `postgres.url`; a running daemon resumes by itself",
+    ),
+    entry(
+        "postgres/unsuitable",
+        "The server, the database or a connection pooler is set up in a way that the node cannot work with.",
+        "change what the message names; docs/postgres.md lists the requirements",
     ),
     entry(
         "postgres/unsupported",

@@ -29,6 +29,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "add it to `postgres.namespaces` in config.toml, and restart the node and its standbys",
     ),
     entry(
+        "sql/not_stored",
+        "Moving a large message into SQL failed repeatedly, so it is parked in the receive queue and later ones proceed.",
+        "remove the limit that the message names, then use `{overlane} queue list --parked` and `queue retry ID`",
+    ),
+    entry(
         "sql/sends_full",
         "Too many sends from SQL wait to enter the outbox. This one was not accepted.",
         "roll back and retry later; check that a node is active with `{overlane} health --active`",
