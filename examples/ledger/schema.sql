@@ -1,4 +1,6 @@
--- The ledger's tables, in the node's database. Run this as a role that may create roles.
+-- The ledger's tables, in the node's database. Run this as the node's role.
+
+BEGIN;
 
 CREATE SCHEMA ledger;
 
@@ -39,8 +41,15 @@ BEGIN
     RETURN format('%s %s', request ->> 'reference', outcome);
 END $$;
 
--- The workers' role. Give it a password with \password ledger_worker.
-CREATE ROLE ledger_worker LOGIN;
+-- The workers' role, unless an administrator has created it.
+DO $$
+BEGIN
+    IF to_regrole('ledger_worker') IS NULL THEN
+        CREATE ROLE ledger_worker LOGIN;
+    END IF;
+END $$;
 GRANT USAGE ON SCHEMA overlane, ledger TO ledger_worker;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA overlane TO ledger_worker;
 GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA ledger TO ledger_worker;
+
+COMMIT;

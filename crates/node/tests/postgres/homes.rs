@@ -28,7 +28,8 @@ fn cli_the_configuration_never_shows_a_password() {
     for setting in [
         "postgres.url=postgres://user:a@SECRET@host/db",
         "postgres.url=postgres://user:a/SECRET@host/db",
-        "postgres.url=host=db password=SECRET",
+        "postgres.url=host=db password=a SECRET",
+        "store=host=db password=SECRET",
         "store=postgres://user:SECRET@host/db",
         "peers=postgres://user:SECRET@host/db",
     ] {
@@ -37,6 +38,24 @@ fn cli_the_configuration_never_shows_a_password() {
             answer.code == 2 && !format!("{answer:?}").contains("SECRET"),
             "{answer:?}"
         );
+    }
+    for typed in [
+        "postgres://u:a' SECRET@host/db",
+        "postgresql+psycopg://u:SECRET@host/db",
+        "host=db password='a\nSECRET' user=u",
+    ] {
+        for command in [
+            "store migrate --to",
+            "--json store migrate --to",
+            "peer add",
+            "status",
+        ] {
+            let answer = place.overlane(command.split(' ').chain([typed]));
+            assert!(
+                answer.code != 0 && !format!("{answer:?}").contains("SECRET"),
+                "{answer:?}"
+            );
+        }
     }
     let open = fs::Permissions::from_mode(0o644);
     fs::set_permissions(place.home().join("config.toml"), open).expect("a mode");

@@ -2,6 +2,7 @@
 
 mod failover;
 mod homes;
+mod manual;
 mod migrate;
 mod sql;
 

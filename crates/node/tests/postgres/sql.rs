@@ -1,5 +1,7 @@
 //! The SQL functions against real daemons.
 
+mod faults;
+
 use std::time::Duration;
 
 use overlane_storage_postgres::Session;
