@@ -224,6 +224,24 @@ fn law_an_offer_is_let_through_once_however_the_clock_goes() {
 }
 
 #[test]
+fn law_offers_forgotten_while_the_clock_was_ahead_block_no_new_one() {
+    const AHEAD_MS: u64 = 20 * 86_400_000;
+    let at = |issued_ms| Life { issued_ms, ..LIFE };
+    let mut guard = OfferGuard::new();
+    // Each offer makes the guard forget the one before.
+    let dates = (0..80).map(|n| NOW_MS + n * 600_000 + (n / 40) * AHEAD_MS);
+    let offers: Vec<_> = dates.enumerate().map(|(n, it)| nth(n, at(it))).collect();
+    for offer in &offers {
+        guard.admit(offer, HERE, offer.life().issued_ms).unwrap();
+    }
+    let now_ms = NOW_MS + 80 * 600_000;
+    assert_eq!(guard.admit(&nth(80, at(now_ms)), HERE, now_ms), Ok(()));
+    for offer in &offers {
+        assert!(guard.admit(offer, HERE, offer.life().issued_ms).is_err());
+    }
+}
+
+#[test]
 fn law_a_description_is_not_signed_twice_nor_a_nonce_used_twice() {
     let mut guard = OfferGuard::new();
     guard.admit(&verified(offer()), HERE, NOW_MS).unwrap();

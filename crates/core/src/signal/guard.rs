@@ -15,6 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An offer is remembered for its life plus σ, so this sustains about 25 offers a second.
 pub const OFFER_GUARD_MAX: usize = 8_192;
 
+/// The most ranges that describe the forgotten offers. Beyond it the two closest are merged.
+const FORGOTTEN_RANGES_MAX: usize = 32;
+
 /// Remembers the offers that are still live, by nonce and by session description.
 #[derive(Debug, Clone, Default)]
 pub struct OfferGuard {
@@ -24,9 +27,35 @@ pub struct OfferGuard {
     /// Ordered by last accepted instant and nonce.
     expiries: BTreeMap<(u64, [u8; 32]), Remembered>,
     held: BTreeMap<Source, usize>,
-    /// The latest last instant of the offers forgotten. What was over by then is never let through
-    /// again, even if the clock goes back; offers made after a wrong jump of the clock are.
-    floor_ms: u64,
+    forgotten: Forgotten,
+}
+
+/// Ranges that cover the last instant of every forgotten offer. An offer that ends in one is refused, so setting the
+/// clock back revives none. A single floor would also refuse every new offer once the clock had been ahead.
+#[derive(Debug, Clone, Default)]
+struct Forgotten(BTreeMap<u64, u64>);
+
+impl Forgotten {
+    /// The end of the range that contains this instant.
+    fn covers(&self, last_ms: u64) -> Option<u64> {
+        let (_, &end_ms) = self.0.range(..=last_ms).next_back()?;
+        (last_ms <= end_ms).then_some(end_ms)
+    }
+
+    fn add(&mut self, last_ms: u64) {
+        if self.covers(last_ms).is_none() {
+            self.0.insert(last_ms, last_ms);
+        }
+        if self.0.len() <= FORGOTTEN_RANGES_MAX {
+            return;
+        }
+        let pairs = self.0.iter().zip(self.0.iter().skip(1));
+        let closest = pairs.min_by_key(|(lower, upper)| upper.0.saturating_sub(*lower.1));
+        if let Some(((&start_ms, _), (&upper_ms, &end_ms))) = closest {
+            self.0.remove(&upper_ms);
+            self.0.insert(start_ms, end_ms);
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -65,8 +94,7 @@ impl OfferGuard {
         self.forget_before(now_ms);
         let (signer, last_ms) = (offer.signer(), accepted_until_ms(offer.life()));
         let description = *blake3::hash(offer.sdp().as_bytes()).as_bytes();
-        let floor_ms = self.floor_ms;
-        if last_ms <= floor_ms {
+        if let Some(floor_ms) = self.forgotten.covers(last_ms) {
             return Err(offer.refuse(SignalRefusal::BeforeFloor { last_ms, floor_ms }));
         }
         match self.descriptions.get(&description) {
@@ -101,7 +129,7 @@ impl OfferGuard {
     fn forget_before(&mut self, now_ms: u64) {
         while let Some(first) = self.expiries.first_entry().filter(|it| it.key().0 < now_ms) {
             let ((last_ms, nonce), offer) = first.remove_entry();
-            self.floor_ms = self.floor_ms.max(last_ms);
+            self.forgotten.add(last_ms);
             self.nonces.remove(&nonce);
             self.descriptions.remove(&offer.description);
             if let Some(held @ 2..) = self.held.remove(&offer.source) {

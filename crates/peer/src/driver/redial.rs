@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use overlane_core::Backoff;
+use overlane_core::{Backoff, Coded};
+
+use super::link::error::LinkError;
 
 /// Tries two seconds apart after a peer was lost or a dial failed.
 const QUICK_TRIES: u32 = 5;
@@ -31,6 +33,19 @@ impl Redial {
         Duration::from_millis(base_ms + random % (base_ms / JITTER_PART + 1))
     }
 
+    /// A dial failed. If the two clocks disagree, the tries stay quick, because nothing announces that the peer's was
+    /// corrected.
+    pub fn failed(&mut self, error: &LinkError) {
+        let code = match error {
+            LinkError::RefusedByPeer { code, .. } => code.as_str(),
+            error => error.code(),
+        };
+        let code = code.split_once('/');
+        if let Some(("signal" | "delegation", "expired" | "from_the_future")) = code {
+            self.reset();
+        }
+    }
+
     /// The peer is linked: the next loss starts with quick tries again.
     pub fn reset(&mut self) {
         self.tries = 0;
@@ -40,6 +55,16 @@ impl Redial {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_refusal_for_the_date_keeps_the_tries_quick() {
+        for (code, seconds) in [("signal/expired", 2), ("signal/replayed", 60)] {
+            let (url, message, code) = (String::new(), String::new(), code.to_owned());
+            let mut backoff = Redial { tries: 20 };
+            backoff.failed(&LinkError::RefusedByPeer { url, code, message });
+            assert_eq!(backoff.pause(0).as_secs(), seconds);
+        }
+    }
 
     #[test]
     fn five_quick_tries_then_later_and_later_up_to_a_minute_until_linked() {

@@ -286,11 +286,13 @@ impl<H: Handle + Clone> Registry<H> {
 
     /// Another link to `peer`, open or not, that stands against one with this mark.
     fn stands_against(&self, id: LinkId, peer: Did, mark: Mark) -> Option<LinkId> {
+        // A link from a time when the clock was ahead would otherwise outrank every later one.
+        let outranks = |it: Mark| it.stands_against(&mark) && !it.is_misdated_beside(&mark);
         let stands = |entry: &Entry<H>| {
             entry.stage != Stage::Leaving
                 && entry
                     .peer
-                    .is_some_and(|(did, theirs)| did == peer && theirs.stands_against(&mark))
+                    .is_some_and(|(did, theirs)| did == peer && outranks(theirs))
         };
         let mut entries = self.entries.iter();
         let found = entries.find(|&(&other, entry)| other != id && stands(entry));
@@ -424,6 +426,14 @@ mod tests {
             registry.remove(id);
             last = id;
         }
+    }
+
+    #[test]
+    fn a_link_dated_by_a_clock_that_was_ahead_is_replaced() {
+        let mut registry = registry();
+        link_up(&mut registry, 1, mark(1, 86_400_000));
+        let new = link_up(&mut registry, 1, mark(1, 0));
+        assert_eq!(registry.up_to(did(1)), Some(new));
     }
 
     #[test]

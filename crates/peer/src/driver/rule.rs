@@ -6,10 +6,14 @@
 //! Source: protocol decision 6 (two crossing offers: the smaller Did's wins).
 
 use overlane_core::Did;
+use overlane_core::identity::CLOCK_SKEW_MS;
 
 /// Offers of the two sides issued within this long of each other cross: neither had heard of the
 /// other's. A handshake takes less; a node that lost its links and dials again takes longer.
 pub const CROSSING_MS: u64 = 2_000;
+
+/// More than the dates of two live offers can differ.
+const MISDATED_MS: u64 = 4 * CLOCK_SKEW_MS;
 
 /// What an offer is judged by. All of it is signed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +27,11 @@ pub struct Mark {
 }
 
 impl Mark {
+    /// Whether this is dated so far after an offer that is live now that the clock must have been set back since.
+    pub fn is_misdated_beside(&self, live: &Self) -> bool {
+        self.issued_ms > live.issued_ms.saturating_add(MISDATED_MS)
+    }
+
     /// Whether the link of this offer stands where the other also is.
     ///
     /// Of one side's offers the newer stands, and of two sides' that do not cross: the older link

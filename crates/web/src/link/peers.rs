@@ -193,7 +193,7 @@ impl Links {
         loop {
             self.until(|| (!self.0.is_frozen.get()).then_some(())).await;
             if linked().is_none() {
-                self.redial(address).await;
+                self.redial(address, &mut backoff).await;
             }
             if let Some((did, at)) = linked() {
                 let since_ms = steady_ms();
@@ -221,9 +221,12 @@ impl Links {
         }
     }
 
-    async fn redial(&self, address: &Address) {
+    async fn redial(&self, address: &Address, backoff: &mut Redial) {
         self.with_kept(&address.text, |it| it.is_dialling = true);
         let result = self.dial(&address.urls, None).await;
+        if let Err(error) = &result {
+            backoff.failed(error);
+        }
         let error = result.as_ref().err().cloned().map(JoinError::from);
         self.with_kept(&address.text, |kept| {
             (kept.is_dialling, kept.last_error) = (false, error.clone());
