@@ -16,6 +16,12 @@ pub(super) const WITNESS_DRIFT_MS: u64 = 12_000;
 /// How long a witness confirms the wall clock, by the steady one.
 pub const WITNESS_LIFE_MS: u64 = 600_000;
 
+/// How long a forward step of the wall clock must last, in running time, before it retires anything.
+pub const STEP_PROBATION_MS: u64 = 12 * 3_600_000;
+
+/// How long after a start nothing retires, because the wall clock may have stepped while the node was down.
+pub const START_PROBATION_MS: u64 = 600_000;
+
 /// The two clocks, read together inside the boundary of one call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Now {
@@ -51,6 +57,40 @@ impl Witness {
     }
 }
 
+/// The wall clock without its recent forward steps. A witness cannot rule those out, because nodes that share a
+/// machine or a time server step together.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Probation {
+    started_ms: u64,
+    /// When the current period began, on the monotonic clock.
+    period_ms: u64,
+    /// The least difference between the wall and the monotonic clock, in the previous period and in the current one.
+    lowest: [i128; 2],
+}
+
+impl Probation {
+    pub(super) fn new(now: Now) -> Self {
+        Self {
+            started_ms: now.steady_ms,
+            period_ms: now.steady_ms,
+            lowest: [i128::MAX; 2],
+        }
+    }
+
+    /// Takes a confirmed reading, and returns the instant by which to retire. That is never later than `now`.
+    pub(super) fn settled(&mut self, now: Now) -> Option<Now> {
+        let steady = i128::from(now.steady_ms);
+        let [previous, current] = &mut self.lowest;
+        if now.steady_ms.saturating_sub(self.period_ms) >= STEP_PROBATION_MS {
+            (*previous, *current, self.period_ms) = (*current, i128::MAX, now.steady_ms);
+        }
+        *current = (*current).min(i128::from(now.wall_ms) - steady);
+        let wall_ms = u64::try_from((*previous).min(*current) + steady).ok()?;
+        let running_ms = now.steady_ms.saturating_sub(self.started_ms);
+        (running_ms >= START_PROBATION_MS).then_some(Now { wall_ms, ..now })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,6 +114,22 @@ mod tests {
         assert!(!witness.confirms(at(start - 24 * HOUR_MS, 1)));
         assert!(!witness.confirms(at(start - WITNESS_DRIFT_MS, 1)));
         assert!(witness.confirms(at(start, 1)));
+    }
+
+    #[test]
+    fn a_forward_step_counts_only_after_its_probation() {
+        let (start, step) = (1_000 * HOUR_MS, 90_000 * HOUR_MS);
+        let mut probation = Probation::new(at(start, 0));
+        let mut lead = |ahead_ms: u64, steady_ms: u64| {
+            let settled = probation.settled(at(start + ahead_ms + steady_ms, steady_ms));
+            settled.map(|it| it.wall_ms - start - steady_ms)
+        };
+        assert_eq!(lead(0, START_PROBATION_MS - 1), None);
+        assert_eq!(lead(0, STEP_PROBATION_MS - 1), Some(0));
+        assert_eq!(lead(step, STEP_PROBATION_MS), Some(0));
+        assert_eq!(lead(step, 2 * STEP_PROBATION_MS - 1), Some(0));
+        assert_eq!(lead(step, 2 * STEP_PROBATION_MS), Some(step));
+        assert_eq!(lead(0, 2 * STEP_PROBATION_MS + 1), Some(0));
     }
 
     #[test]

@@ -37,7 +37,7 @@ use self::judge::Judged;
 use self::state::State;
 use self::table::Tables;
 use super::bounds::Levels;
-use super::clock::{Now, Witness};
+use super::clock::{Now, Probation, Witness};
 use super::counters::{Counters, add, bump};
 use super::fence::{CLOCK_READINGS_MAX, Fence};
 use super::forks::{FORK_LOG_CAPACITY, HeaderRing};
@@ -144,6 +144,7 @@ impl<T: Candidate> Engine<T> {
                 quota: Quota::new(config.quota),
                 volatile: Volatile::default(),
                 witness: Witness::default(),
+                probation: None,
                 clock_readings: BTreeMap::new(),
                 open: Touched::default(),
             },
@@ -215,6 +216,12 @@ impl<T: Candidate> Engine<T> {
     /// A peer proved, freshly (over a nonce of ours), that it signed at `issued_ms` by its clock.
     pub fn handle_witness(&mut self, issued_ms: u64, now: Now) {
         self.state.witness.hear(issued_ms, now);
+    }
+
+    /// From now on a forward step of the wall clock retires nothing for [`STEP_PROBATION_MS`](super::STEP_PROBATION_MS),
+    /// even if peers confirm it. Retiring later is always safe.
+    pub fn distrust_steps(&mut self, now: Now) {
+        self.state.probation = Some(Probation::new(now));
     }
 
     /// What the store refuses because it has lost history.

@@ -38,7 +38,7 @@ mod window;
 
 pub use admissible::{DELIVERY_NAMESPACE, LINK_LOCAL_TAG};
 pub use bounds::Bound;
-pub use clock::{Now, WITNESS_LIFE_MS, WITNESS_WITHIN_MS};
+pub use clock::{Now, START_PROBATION_MS, STEP_PROBATION_MS, WITNESS_LIFE_MS, WITNESS_WITHIN_MS};
 pub use counters::Counters;
 pub use custody::{CUSTODY_CAPACITY, CustodyEntry};
 pub use engine::{

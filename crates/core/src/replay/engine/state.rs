@@ -10,7 +10,7 @@ use super::batch::Touched;
 use super::schedule::{Due, ripe_ms};
 use super::table::{Receiver, Sender, Tables};
 use crate::ids::{Did, StreamKey};
-use crate::replay::clock::{Now, Witness};
+use crate::replay::clock::{Now, Probation, Witness};
 use crate::replay::lease::Lease;
 use crate::replay::quota::{Bucket, Quota};
 use crate::replay::record::{DeltaError, ForkRecord, Op, RecordId, Table};
@@ -27,6 +27,7 @@ pub(super) struct State {
     pub(super) quota: Quota,
     pub(super) volatile: Volatile,
     pub(super) witness: Witness,
+    pub(super) probation: Option<Probation>,
     /// For each origin that answered a challenge, the issue time of its answer.
     pub(super) clock_readings: BTreeMap<Did, u64>,
     pub(super) open: Touched,
@@ -189,6 +190,10 @@ impl State {
         if !self.witness.confirms(now) {
             return;
         }
+        let probation = self.probation.as_mut();
+        let Some(now) = probation.map_or(Some(now), |it| it.settled(now)) else {
+            return;
+        };
         self.expire_custody(now);
         let floor = RecordId::Floor.name();
         if self.tables.unrestorable.contains_key(&floor) {
