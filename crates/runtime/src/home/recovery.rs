@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 
 use overlane_core::replay::marker::Marker;
 use overlane_core::replay::record::{FloorRecord, Record, RecordId};
-use overlane_core::replay::{Fence, Lease, restored};
+use overlane_core::replay::{Fence, Lease, START_SHIFT, restored};
 use overlane_core::store::{Change, Effect, RecordName, Scan, StoreError};
 use overlane_core::wire::cbor::to_vec;
 use overlane_delivery::mark_restored;
@@ -232,11 +232,21 @@ fn first_unused_sequence(fence: &Fence) -> u64 {
     Lease::start(fence.latest_ms(), 0).map_or(u64::MAX, |lease| lease.end())
 }
 
+/// A sequence beyond all that a stream can have used since it stored `end`. One that started while the clock was ahead
+/// has outrun `unused`. It skips 1,024 sequences for each millisecond of the date, so a later recovery of the same
+/// backup skips further.
+fn past(end: u64, unused: u64) -> u64 {
+    match end > unused {
+        true => end.saturating_add(unused >> (START_SHIFT - 10)),
+        false => unused,
+    }
+}
+
 fn advanced(mut record: Record, unused: u64) -> Option<Change> {
     match &mut record {
         Record::Sender(sender) => {
             sender.version = sender.version.saturating_add(1);
-            sender.end = sender.end.max(unused);
+            sender.end = past(sender.end, unused);
         }
         // Mail in custody bypasses the fence, and may have been taken since.
         Record::Receiver(receiver) if !receiver.custody.is_empty() => {
@@ -251,7 +261,7 @@ fn advanced(mut record: Record, unused: u64) -> Option<Change> {
 fn raised(floor: FloorRecord, unused: u64) -> Change {
     write(&Record::Floor(FloorRecord {
         version: floor.version.saturating_add(1),
-        sender_end: floor.sender_end.max(unused),
+        sender_end: past(floor.sender_end, unused),
         ..floor
     }))
 }
@@ -273,5 +283,19 @@ fn move_aside(home: &Home) -> Result<PathBuf, HomeError> {
             return Ok(kept);
         }
         number = number.saturating_add(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_that_began_ahead_of_the_clock_skips_further_at_each_recovery() {
+        let sequence = |date_ms| Lease::start(date_ms, 0).unwrap().end();
+        let (now_ms, ahead) = (1_900_000_000_000, sequence(2_500_000_000_000));
+        assert_eq!(past(5, sequence(now_ms)), sequence(now_ms));
+        let [first, second] = [now_ms, now_ms + 1_000].map(|it| past(ahead, sequence(it)));
+        assert!(first > ahead + (1 << 40) && second > first + 1_000_000);
     }
 }
