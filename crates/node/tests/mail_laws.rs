@@ -10,6 +10,7 @@
 #![allow(dead_code, reason = "the mesh serves other tests too")]
 
 mod mail_alone;
+mod mail_clocks;
 mod mail_ends;
 mod mail_hostile;
 mod mesh;

@@ -20,6 +20,7 @@
 #[doc(hidden)]
 pub mod bounds;
 mod chunks;
+mod clock;
 mod counters;
 mod dispatch;
 #[doc(hidden)]
@@ -70,6 +71,7 @@ use overlane_core::{Class, Did, NetworkId, TransactionDigest};
 
 use crate::policy::{Arriving, Policies};
 
+pub use clock::CLOCK_CHECK_MS;
 pub use counters::Counters;
 pub use dispatch::{DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES, PlaceId};
 pub use effect::{Delivery, Effect, Event, SendId};
@@ -132,6 +134,7 @@ pub struct Peer {
     did: Did,
     signer: Arc<Signer>,
     engine: Engine<Verified<Payload>>,
+    clock: clock::ClockWatch,
     gather: Gather,
     has_store: bool,
     links: LinkTable,
@@ -189,15 +192,17 @@ impl Peer {
         let did = signer.did();
         let config = EngineConfig::default();
         let has_store = scan.is_some();
-        let engine = match scan {
+        let mut engine = match scan {
             Some(scan) => Engine::restore(config, scan, now),
             None => Engine::new(config),
         };
+        engine.distrust_steps(now);
         Self {
             network,
             did,
             signer,
             engine,
+            clock: clock::ClockWatch::new(now),
             gather: Gather::default(),
             has_store,
             links: LinkTable::default(),

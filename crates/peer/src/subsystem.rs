@@ -13,6 +13,7 @@ use std::fmt::Debug;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::{Did, TxId};
 
+use crate::clock::ClockSubsystem;
 use crate::inbox::{MailSubsystem, Said};
 use crate::lanes::InboundLane;
 use crate::membership::RosterSubsystem;
@@ -35,6 +36,7 @@ pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
     &QuotaSubsystem,
     &RosterSubsystem,
     &RelaySubsystem,
+    &ClockSubsystem,
 ];
 
 /// The result of a send: the message is in a lane, or it was not sent.

@@ -242,6 +242,13 @@ impl Ring {
         self.want_links(now_ms);
     }
 
+    /// The link to `peer` carries messages again, which a wrong clock may have kept it from.
+    pub fn handle_resumed(&mut self, peer: Did, now_ms: u64) {
+        if self.linked.remove(&peer) {
+            self.handle_linked(peer, now_ms);
+        }
+    }
+
     /// The last link to `peer` is down.
     pub fn handle_unlinked(&mut self, peer: Did, now_ms: u64) {
         if !self.linked.remove(&peer) || self.leaving {

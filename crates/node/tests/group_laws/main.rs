@@ -10,6 +10,7 @@
 )]
 
 mod bounds;
+mod clocks;
 mod durable;
 mod homes;
 mod hostile;

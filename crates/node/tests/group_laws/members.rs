@@ -258,10 +258,10 @@ fn of_four(net: &mut Net) -> GroupId {
 }
 
 /// One that is removed while the owner's clock is ahead: the others take no roster of a time to come, and the owner signs it
-/// again once its clock is right. What it posted meanwhile comes when its date does, and is lost to nobody.
+/// again once its clock is right. What it posted meanwhile comes at once.
 #[test]
 fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_right() {
-    const AHEAD_MS: u64 = 3_600_000;
+    const AHEAD_MS: i64 = 3_600_000;
     let mut net = Net::linked(4, 37);
     let group = of_four(&mut net);
     net.ahead_ms.insert(0, AHEAD_MS);
@@ -286,9 +286,6 @@ fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_righ
     let all = |bodies: &[&str]| bodies.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
     net.post(0, group, &["right"]);
     net.run_for(2 * EVERY_MS);
-    expect(&mut net, group, &[0], &all(&["ahead", "right"])).unwrap();
-    expect(&mut net, group, &[1, 2], &all(&["right"])).unwrap();
-    net.run_for(AHEAD_MS);
     expect(&mut net, group, &[0, 1, 2], &all(&["ahead", "right"])).unwrap();
 }
 

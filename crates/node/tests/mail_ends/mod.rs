@@ -9,6 +9,7 @@ use overlane_node::inbox::{MailEvent, SILENT_FOR_MS};
 use overlane_node::peer::{Event, SendId};
 use overlane_relay::inbox::OutcomeKind;
 use overlane_relay::inbox::bounds::INBOX_MAILS;
+use overlane_relay::log::PROBATION_MS;
 
 use super::mesh::Mesh;
 use super::mesh::broken::{Broken, caught};
@@ -30,18 +31,20 @@ fn digest_of(mesh: &Mesh, from: usize, id: SendId) -> TransactionDigest {
     mesh.nodes[from].sent[&id].as_ref().unwrap().digest
 }
 
-/// All of these are off while so much time passes, and then back.
+/// So much time passes. All of these are off for most of it, and back early enough for their downtime to count.
 fn rest(mesh: &mut Mesh, nodes: &[usize], ms: u64) {
     for &index in nodes {
         mesh.crash(index, true);
     }
-    mesh.pass(ms);
+    mesh.pass(ms - PROBATION_MS - MINUTE_MS);
     let (&first, others) = nodes.split_first().unwrap();
     mesh.start(first, true);
     mesh.join_one(first);
     for &index in others {
         comes_back(mesh, index, first);
     }
+    mesh.run_for(MINUTE_MS);
+    mesh.pass(PROBATION_MS);
 }
 
 #[test]

@@ -151,6 +151,7 @@ impl Mesh {
         if broken == Some(Broken::MailToldBeforeDurable) && mail.before.is_none() {
             mail.before = Some(keeper.inboxes().logs().store().clone());
         }
+        keeper.handle_clock(now);
         for work in mail.work.drain(..) {
             keeper.handle(work);
         }

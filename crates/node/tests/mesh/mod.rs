@@ -268,6 +268,22 @@ impl Mesh {
         self.now_ms += ms;
     }
 
+    /// Steps the wall clocks of these nodes at once. Each gets a delegation of its new date, as from a driver.
+    pub(crate) fn set_clocks(&mut self, nodes: &[usize], ahead_ms: u64) {
+        for &index in nodes {
+            let before = self.now(index);
+            self.nodes[index].ahead_ms = ahead_ms;
+            let now = self.now(index);
+            let node = &mut self.nodes[index];
+            node.signer = signer(u8::try_from(index).unwrap(), NETWORK, now.wall_ms);
+            if let Some(peer) = &mut node.peer {
+                assert!(!peer.handle_clock(before));
+                assert!(peer.rotate(Arc::clone(&node.signer)) && peer.handle_clock(now));
+                self.drain(index);
+            }
+        }
+    }
+
     /// Starts a crashed node over what its store holds; without a store if told so.
     pub(crate) fn start(&mut self, index: usize, with_store: bool) {
         let now = self.now(index);

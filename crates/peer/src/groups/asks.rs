@@ -268,7 +268,7 @@ impl<S: LogStore> Groups<S> {
 
     /// Posts. A log that has more than is kept of it by now makes room a part at a time
     /// ([`EVICTED_PER_CALL`](overlane_relay::log::bounds::EVICTED_PER_CALL)): so many parts are waited for, and no more.
-    fn post_with_room(
+    pub(super) fn post_with_room(
         &mut self,
         log: LogId,
         envelope: Vec<u8>,

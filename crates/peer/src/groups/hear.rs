@@ -65,7 +65,7 @@ impl<S: LogStore> Groups<S> {
             }
             self.heard_follower(log, from);
             match self.logs.handle_frame(peer, frame, now.wall_ms) {
-                Ok(()) => {}
+                Ok(()) => self.redate_refused(now),
                 Err(LogsError::Peer(_)) => self.counters.malformed += 1,
                 Err(error) => return self.fail(&error),
             }

@@ -18,7 +18,9 @@ use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_recon::{End, Report};
 use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{EVICTED, LogId, LogStore, Numbering, is_passing};
+use overlane_relay::log::{
+    EVICTED, LogId, LogStore, LogsError, Misdated, Numbering, TOO_OLD, is_passing,
+};
 
 use super::book::{Course, Stage, Want};
 use super::rows::{COMPLETE_ROWS, HOME_ROWS, key};
@@ -169,6 +171,7 @@ impl<S: LogStore> Groups<S> {
             let Ok(more) = self.check(more) else {
                 break;
             };
+            self.redate_refused(now);
             if let Some(group) = self.groups.get_mut(log) {
                 group.numbers_waiting = more;
             }
@@ -196,14 +199,24 @@ impl<S: LogStore> Groups<S> {
             let Ok(entry) = self.check(entry) else {
                 return;
             };
-            if entry.is_none_or(|entry| entry.author != own || entry.seq < taken) {
+            let Some(entry) = entry.filter(|it| it.author == own && it.seq >= taken) else {
                 continue;
-            }
+            };
+            let envelope = self.logs.store().envelope(&log, entry.seq);
+            let Ok(envelope) = self.check(envelope.map_err(LogsError::Store)) else {
+                return;
+            };
             let removed = self.logs.remove(&log, &refused.id);
             if self.check(removed).is_err() {
                 return;
             }
-            self.refuse_post(log, refused.id, &refused.why, now);
+            match envelope.filter(|_| refused.why == TOO_OLD) {
+                Some(envelope) => {
+                    let post = Misdated::new(log, entry.id, entry.stored_ms, envelope);
+                    self.redate_or_refuse(&post, now);
+                }
+                None => self.refuse_post(log, refused.id, &refused.why, now),
+            }
         }
         let retries = report.refused_by_peer.iter().any(|it| is_passing(&it.why));
         if report.end == Some(End::Settled) && !retries {
@@ -226,7 +239,8 @@ impl<S: LogStore> Groups<S> {
 
     /// What waits for a number for longer than any host would still take it is refused.
     pub(super) fn give_up_waiting(&mut self, log: LogId, now: Now) {
-        let before_ms = now.wall_ms.saturating_sub(POST_AGE_MAX_MS);
+        let now_ms = self.logs.age_now_ms(now.wall_ms);
+        let before_ms = now_ms.saturating_sub(POST_AGE_MAX_MS);
         let given_up = self.logs.give_up_waiting(&log, before_ms);
         let _ = self.check(given_up);
     }

@@ -24,7 +24,7 @@ pub const LEAVING_MS: u64 = 31 * 24 * 3_600 * 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Leaving {
     owner: Did,
-    /// By the wall clock.
+    /// By the store's time.
     until_ms: u64,
     /// When it is said next, by the steady clock.
     due_ms: u64,
@@ -42,7 +42,7 @@ impl<S: LogStore> Groups<S> {
         }
         let leaving = Leaving {
             owner,
-            until_ms: now.wall_ms.saturating_add(LEAVING_MS),
+            until_ms: self.logs.stamp_ms(now.wall_ms).saturating_add(LEAVING_MS),
             due_ms: now.steady_ms,
             tries: 0,
         };
@@ -54,7 +54,8 @@ impl<S: LogStore> Groups<S> {
 
     /// Says what is due.
     pub(super) fn say_leaving(&mut self, now: Now) {
-        let over = |it: &Leaving| it.until_ms < now.wall_ms;
+        let now_ms = self.logs.age_now_ms(now.wall_ms);
+        let over = |it: &Leaving| it.until_ms < now_ms;
         let over: Vec<LogId> = self
             .leaving
             .iter()

@@ -21,6 +21,7 @@
 
 mod asks;
 mod book;
+mod clock;
 mod courses;
 mod earlier;
 mod effect;
@@ -185,8 +186,8 @@ pub struct Groups<S: LogStore> {
     /// How long a home may give no answer.
     host_gone_ms: u64,
     leaf: bool,
-    /// How far the wall clock was ahead of the steady one when last told.
-    ahead_ms: u64,
+    /// The latest reading of both clocks.
+    last: Now,
     failure: Option<String>,
     counters: GroupCounters,
 }
@@ -198,6 +199,7 @@ impl<S: LogStore> Groups<S> {
     pub fn handle_message(&mut self, from: Did, body: &[u8], now: Now) {
         self.note(now);
         if self.failure.is_none() {
+            self.logs.confirm_clock();
             self.hear(from, body, now);
         }
         self.held.push(Effect::Taken);
@@ -261,6 +263,8 @@ impl<S: LogStore> Groups<S> {
     /// Signs with this from now on.
     pub fn sign_with(&mut self, signer: Arc<Signer>) {
         self.signer = signer;
+        // A roster may have waited for a delegation of the right date.
+        self.maintain_ms = 0;
     }
 
     /// Whether this node is a leaf, which refuses invitations to host a group.
@@ -326,7 +330,8 @@ impl<S: LogStore> Groups<S> {
             return None;
         }
         let logs = self.logs.poll_timeout();
-        let logs = logs.map(|due_ms| due_ms.saturating_sub(self.ahead_ms));
+        let Now { wall_ms, steady_ms } = self.last;
+        let logs = logs.map(|due_ms| steady_ms.saturating_add(due_ms.saturating_sub(wall_ms)));
         let waits = self.groups.values().any(|group| group.numbers_waiting);
         let left = (waits || !self.left.is_empty()).then_some(0);
         let leaving = self.leaving_due_ms();
@@ -421,10 +426,6 @@ impl<S: LogStore> Groups<S> {
                 GroupsError::StoreFailed { cause }
             }
         })
-    }
-
-    fn note(&mut self, now: Now) {
-        self.ahead_ms = now.wall_ms.saturating_sub(now.steady_ms);
     }
 
     fn own(&self) -> Peer {

@@ -81,9 +81,8 @@ impl<S: LogStore> Groups<S> {
             let ((log, _), row) = read.ok_or_else(|| corrupt(&key))?;
             leaving.insert(log, row);
         }
-        let logs = Logs::open(store, rules).map_err(|error| OpenError::Store {
-            cause: error.to_string(),
-        })?;
+        let mut logs = Logs::open(store, rules).map_err(unreadable)?;
+        logs.handle_clock(now).map_err(unreadable)?;
         let mut this = Self {
             did,
             network,
@@ -104,7 +103,7 @@ impl<S: LogStore> Groups<S> {
             maintain_ms: now.steady_ms,
             host_gone_ms: GONE_MS,
             leaf: false,
-            ahead_ms: now.wall_ms.saturating_sub(now.steady_ms),
+            last: now,
             failure: None,
             counters: GroupCounters::default(),
         };

@@ -407,7 +407,8 @@ impl<S: LogStore> Groups<S> {
                 return;
             }
             self.give_up_waiting(log, now);
-            let since_ms = now.wall_ms.saturating_sub(REFUSED_KEPT_MS);
+            let settled_ms = self.logs.settled_ms(now.wall_ms);
+            let since_ms = settled_ms.saturating_sub(REFUSED_KEPT_MS);
             self.prune_refused(&log, REFUSED_MAX, since_ms);
             let Some(group) = self.groups.get(&log) else {
                 continue;
@@ -416,6 +417,13 @@ impl<S: LogStore> Groups<S> {
                 continue;
             };
             let life = roster.life();
+            // It only seemed to have expired, while the clock was ahead.
+            if now.wall_ms <= life.last_ms()
+                && self.logs.rules().roster(&log).is_none()
+                && let Err(error) = self.logs.rules().set_roster(roster.clone())
+            {
+                tracing::warn!(group = %GroupId(log.0), %error, "cannot restore the group's roster");
+            }
             let half_ms = life.issued_ms.saturating_add(life.ttl_ms / 2);
             // Signed while this node's clock was ahead: nobody takes it before then, and who it leaves out stays in.
             let ahead = is_ahead(life, now) || is_ahead(roster.delegation().life(), now);

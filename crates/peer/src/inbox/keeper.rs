@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 
 use overlane_core::identity::{Signer, VerifyContext};
+use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use overlane_relay::inbox::{
@@ -83,7 +84,7 @@ impl<S: LogStore> Keeper<S> {
         let mut inboxes = Inboxes::open(store, network, own, now_ms)?;
         inboxes.set_mails_max(mails_max);
         let mut drain = Drain::new(own, VerifyContext { network, now_ms });
-        for forgotten in read_taken(&mut inboxes, &mut drain, now_ms)? {
+        for forgotten in read_taken(&mut inboxes, &mut drain)? {
             inboxes.logs().put_row(forgotten, None);
         }
         let book = read_book(&mut inboxes)?;
@@ -136,6 +137,15 @@ impl<S: LogStore> Keeper<S> {
         &mut self.inboxes
     }
 
+    /// Reads both clocks. Call it before each round of jobs, so that mail ages by running time and no step of the wall
+    /// clock deletes any.
+    pub fn handle_clock(&mut self, now: Now) {
+        if !self.failed {
+            let done = self.inboxes.logs().handle_clock(now);
+            self.note(done.map(drop).map_err(InboxesError::from));
+        }
+    }
+
     /// Does a job. What comes of it is told by the next [`flush`](Self::flush).
     pub fn handle(&mut self, work: Work) {
         let Work {
@@ -173,6 +183,12 @@ impl<S: LogStore> Keeper<S> {
     }
 
     fn do_job(&mut self, job: Job, now_ms: u64) -> Fatal<S::Error> {
+        // Another node's message was admitted, so its clock agrees with this one.
+        if let Job::Deposit { by, .. } | Job::Log { by, .. } | Job::Frame { by, .. } = &job
+            && by.account != self.own
+        {
+            self.inboxes.logs().confirm_clock();
+        }
         match job {
             Job::Deposit {
                 payload,
@@ -242,7 +258,8 @@ impl<S: LogStore> Keeper<S> {
                 }
                 self.inboxes.maintain(now_ms)?;
                 self.drain.handle_timeout(now_ms);
-                for changed in self.book.maintain(now_ms) {
+                let settled_ms = self.inboxes.logs().settled_ms(now_ms);
+                for changed in self.book.maintain(settled_ms) {
                     self.write(changed);
                 }
                 let logs = self.inboxes.logs();

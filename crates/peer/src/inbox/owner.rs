@@ -76,6 +76,11 @@ impl Owner {
             .min()
     }
 
+    /// Lets the holders that have not answered be asked again.
+    pub(super) fn stop_waiting(&mut self) {
+        self.asked.clear();
+    }
+
     pub(super) fn fetched(&self) -> usize {
         self.fetched.len()
     }
@@ -417,6 +422,13 @@ impl Peer {
         match refusal {
             replay::Refusal::RelayCustodyFull { .. } => {
                 self.mail.owner.left_some = true;
+                self.keep(Job::NotKept(digest), false, now);
+            }
+            // Only the wall clock says that it is spent, and that may be corrected.
+            replay::Refusal::SpentMail { floor_ms, .. }
+                if *floor_ms > self.engine.floor().mail_ms =>
+            {
+                count(&mut self.mail.counters.put_off, code);
                 self.keep(Job::NotKept(digest), false, now);
             }
             // Nothing makes these right again: they are not fetched again.

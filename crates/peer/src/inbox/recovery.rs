@@ -20,6 +20,12 @@ impl Peer {
         self.handle_kept(vec![Told::Failed(cause)], now);
     }
 
+    /// Starts the next round of maintenance and fetching now, without waiting for the requests of the last one.
+    pub(crate) fn restart_mail_round(&mut self, now: Now) {
+        self.mail.owner.stop_waiting();
+        (self.mail.ticks, self.mail.next_tick_ms) = (0, now.steady_ms);
+    }
+
     /// The mail store was reopened. `held` is the first flush of its new [`Keeper`](super::Keeper).
     pub fn handle_mail_reopened(&mut self, held: Vec<Told>, now: Now) {
         self.mail.failure = None;

@@ -127,12 +127,13 @@ pub struct Inboxes<S: LogStore> {
 }
 
 impl<S: LogStore> Inboxes<S> {
-    /// The inboxes that `store` kept. Their chains are to be set anew.
+    /// The inboxes that `store` kept. Their chains are to be set anew. Opening deletes nothing by the clock.
     ///
     /// # Errors
     /// The store fails.
-    pub fn open(store: S, network: NetworkId, own: Did, now_ms: u64) -> Result<Self, S> {
+    pub fn open(store: S, network: NetworkId, own: Did, _now_ms: u64) -> Result<Self, S> {
         let mut logs = Logs::open(store, InboxRules::new(network, own))?;
+        logs.set_usual_life_ms(MAIL_LIFE_DEFAULT_MS);
         let rows = |logs: &mut Logs<S, InboxRules>, kind| {
             logs.store().rows(&[kind]).map_err(LogsError::Store)
         };
@@ -144,15 +145,15 @@ impl<S: LogStore> Inboxes<S> {
             }
         }
         for (key, removal) in rows(&mut logs, REMOVAL_ROWS)? {
-            let context = VerifyContext { network, now_ms };
-            let removal = from_slice::<Removal>(&removal).ok();
-            let removal = removal.and_then(|it| Verified::verify(it, &context).ok());
+            let removal = from_slice::<Removal>(&removal).ok().and_then(|it| {
+                let now_ms = it.life().issued_ms;
+                Verified::verify(it, &VerifyContext { network, now_ms }).ok()
+            });
             match (removal, key.get(33..).and_then(|it| it.try_into().ok())) {
                 (Some(removal), Some(address)) => {
                     let log = LogId::inbox(&removal.signer());
                     logs.rules().remember(&log, address, removal);
                 }
-                // It is over: what it removed is over with it.
                 _ => logs.put_row(key, None),
             }
         }
@@ -188,6 +189,7 @@ impl<S: LogStore> Inboxes<S> {
     /// by another holder, keeps the lifetime in its hold proof.
     pub fn set_lifetime_ms(&mut self, lifetime_ms: u64) {
         self.lifetime_ms = lifetime_ms.min(MAIL_LIFE_MAX_MS);
+        self.logs.set_usual_life_ms(self.lifetime_ms);
     }
 
     /// Asks `may_hold` from now on, of all mail that other holders hand on and that counts. What it refuses is
@@ -406,6 +408,7 @@ impl<S: LogStore> Inboxes<S> {
         for log in logs {
             self.expire(&log, now_ms)?;
         }
+        let now_ms = self.logs.settled_ms(now_ms);
         let over = |it: &Outcome| it.at_ms.saturating_add(OUTCOME_LIFE_MS) < now_ms;
         for (origin, outcomes) in &mut self.outcomes {
             let gone: Vec<_> = outcomes.values().filter(|it| over(it)).copied().collect();
@@ -425,6 +428,7 @@ impl<S: LogStore> Inboxes<S> {
     /// # Errors
     /// The store fails.
     pub fn forget_empty(&mut self, now_ms: u64) -> Result<(), S> {
+        let now_ms = self.logs.settled_ms(now_ms);
         // What leaves next leaves with its outcome, which is its inbox's.
         let leaving: BTreeSet<LogId> = self.logs.leaving().map(|it| it.0).collect();
         let logs: Vec<LogId> = self.logs.rules().inboxes.keys().copied().collect();

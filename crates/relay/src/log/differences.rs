@@ -257,7 +257,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         code: &str,
         now_ms: u64,
     ) -> Closing<(), S> {
-        let too_old = code == "log/too_old";
+        let too_old = code == super::TOO_OLD;
+        let now_ms = self.stamp_ms(now_ms);
         if !(too_old || is_evicted(code)) || !self.differences.contains_key(&key) {
             return Ok(());
         }

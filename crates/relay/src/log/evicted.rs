@@ -185,7 +185,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if self.is_evicted(log, &judged.id)? {
             return Err(Refusal::evicted(log).into());
         }
-        self.inherit_floor(log, Some(now_ms))?;
+        self.inherit_floor(log, Some(self.stamp_ms(now_ms)))?;
         let evictions = &self.book(log)?.evictions;
         let (floor_ms, passed) = (evictions.floors.of(&judged.author), evictions.passed());
         if floor_ms > 0 && (self.rules.written_ms(envelope)).is_some_and(|it| it < floor_ms) {
@@ -256,8 +256,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         for (id, _) in &oldest {
             self.stage.row(key(TOMBSTONE_ROWS, log, &id.0), None);
         }
+        // A floor in the future would refuse all that its author writes until then.
+        let dates = 1..=self.latest_date_ms();
         let evictions = &mut self.book(log)?.evictions;
-        for (_, it) in oldest.iter().filter(|(_, it)| it.written_ms > 0) {
+        for (_, it) in oldest.iter().filter(|it| dates.contains(&it.1.written_ms)) {
             let floor_ms = it.written_ms.saturating_add(1);
             evictions.floors.raise(it.author, floor_ms);
         }

@@ -12,7 +12,7 @@ use super::frame::{self, Named, Space, Turn};
 use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs, Result};
 use super::mutant::Mutant;
-use super::refusal::{Refusal, is_numbered_anew, is_passing};
+use super::refusal::{Refusal, TOO_OLD, is_numbered_anew, is_passing};
 use super::rules::Rules;
 use super::serve::limits;
 use super::store::LogStore;
@@ -28,6 +28,32 @@ use std::collections::BTreeSet;
 const WRITTEN_BYTES: usize = 8;
 
 pub(super) const OUTBOX_ROWS: u8 = b'O';
+
+/// An envelope of this node's own that was refused for its date, and removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Misdated {
+    /// Its log.
+    pub log: LogId,
+    /// Its name.
+    pub id: EnvelopeId,
+    /// When it was written, by the store's time.
+    pub stored_ms: u64,
+    /// Its bytes.
+    pub envelope: Vec<u8>,
+}
+
+impl Misdated {
+    /// An envelope that was written at `stored_ms`, by the store's time.
+    pub fn new(log: LogId, id: EnvelopeId, stored_ms: u64, envelope: Vec<u8>) -> Self {
+        Self {
+            log,
+            id,
+            stored_ms,
+            envelope,
+        }
+    }
+}
 
 /// One reconciliation that this node drives.
 #[derive(Debug)]
@@ -213,7 +239,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> Closing<(), S> {
         self.outbox(&log)?.insert(id);
         // What waits is sent in the order it was written.
-        self.put_out_ms = now_ms.max(self.put_out_ms.saturating_add(1));
+        let next_ms = self.put_out_ms.saturating_add(1);
+        self.put_out_ms = self.stamp_ms(now_ms).max(next_ms);
         let row = [&self.put_out_ms.to_be_bytes()[..], envelope].concat();
         self.stage.row(outbox_key(&log, Some(&id)), Some(row));
         if self.peers.contains_key(&host) {
@@ -256,8 +283,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                     return Ok(true);
                 }
                 Err(Failure::Refused(refusal)) => {
-                    let code = refusal.code().to_owned();
-                    self.stage.events.push(Event::PostRefused { log, id, code });
+                    let post = Misdated::new(log, id, written_ms, envelope);
+                    self.refuse_waiting(post, refusal.code());
                 }
                 Err(Failure::Failed(error)) => return Err(self.close(error)),
             }
@@ -265,7 +292,21 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(false)
     }
 
-    /// Refuses what was written before an instant and still waits for a number.
+    fn refuse_waiting(&mut self, post: Misdated, code: &str) {
+        if code == TOO_OLD && self.clock.is_some() {
+            return self.misdated.push(post);
+        }
+        let (log, id, code) = (post.log, post.id, code.to_owned());
+        self.stage.events.push(Event::PostRefused { log, id, code });
+    }
+
+    /// The waiting envelopes that were refused for their date. Logs with a [clock](Self::handle_clock) raise no event for
+    /// these: the caller posts each again or reports it, before the next flush.
+    pub fn take_misdated(&mut self) -> Vec<Misdated> {
+        std::mem::take(&mut self.misdated)
+    }
+
+    /// Refuses what was written before an instant of the store's time and still waits for a number.
     ///
     /// # Errors
     /// The store fails.
@@ -300,11 +341,18 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         log: &LogId,
         id: &EnvelopeId,
     ) -> Closing<Option<Vec<u8>>, S> {
+        Ok(self.outbox_row(log, id)?.map(|(_, envelope)| envelope))
+    }
+
+    /// When a waiting envelope was written, and its bytes.
+    fn outbox_row(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<Option<(u64, Vec<u8>)>, S> {
         let key = outbox_key(log, Some(id));
         let rows = self.store.rows(&key).map_err(LogsError::Store)?;
         let row = rows.into_iter().find(|it| it.0 == key);
-        let envelope = row.and_then(|it| Some(it.1.get(WRITTEN_BYTES..)?.to_vec()));
-        Ok(envelope)
+        Ok(row.and_then(|(_, row)| {
+            let (written_ms, envelope) = row.split_first_chunk::<WRITTEN_BYTES>()?;
+            Some((u64::from_be_bytes(*written_ms), envelope.to_vec()))
+        }))
     }
 
     pub(super) fn handle_push(
@@ -434,13 +482,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if let frame::Refused::Envelope(id) = what
             && !is_passing(code)
             && self.book(&log)?.numbering == Numbering::Of(from)
-            && self.in_outbox(&log, &id)?.is_some()
+            && self.outbox(&log)?.contains(&id)
+            && let Some((written_ms, envelope)) = self.outbox_row(&log, &id)?
         {
             self.put_away(&log, &id)?;
             // An evicted post did arrive; only its acknowledgement was lost.
             if code != EVICTED {
-                let code = code.to_owned();
-                self.stage.events.push(Event::PostRefused { log, id, code });
+                self.refuse_waiting(Misdated::new(log, id, written_ms, envelope), code);
             }
         }
         if let frame::Refused::Envelope(id) = what

@@ -131,10 +131,10 @@ impl Rules for GroupRules {
             return Err(Refusal::rules(&GroupError::NotAMember { group, author }));
         }
         let written_ms = post.life().issued_ms;
-        if written_ms > now_ms.saturating_add(CLOCK_SKEW_MS)
-            || written_ms.saturating_add(POST_AGE_MAX_MS) < now_ms
-                && self.access(&log, from) != Access::Holder
-        {
+        let is_current = written_ms <= now_ms.saturating_add(CLOCK_SKEW_MS)
+            && now_ms <= written_ms.saturating_add(POST_AGE_MAX_MS);
+        // What a host has numbered is part of the log, whatever its clock showed then.
+        if !is_current && self.access(&log, from) != Access::Holder {
             return Err(Refusal::TooOld { log });
         }
         Ok(Judged {

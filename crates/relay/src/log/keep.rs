@@ -112,7 +112,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             id: judged.id,
             author: judged.author,
             slot,
-            stored_ms: now_ms,
+            stored_ms: self.stamp_ms(now_ms),
             expires_ms: judged.expires_ms,
             bytes: u32::try_from(envelope.len()).unwrap_or(u32::MAX),
         };
@@ -188,7 +188,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if is_few(&retention) {
             self.check_slot(slot, bytes)?;
             if self.book(log)?.is_full(bytes, &retention) {
-                self.expire(log, now_ms)?;
+                self.expire_some(log, true, now_ms)?;
             }
         }
         let (mut evicted, mut pages) = (0, Pages::default());

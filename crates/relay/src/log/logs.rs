@@ -5,20 +5,21 @@
 //! [`Event`]. Whoever drives this gathers what is there before it flushes: so one flush of the disk
 //! acknowledges all that came while the one before was written.
 
-use super::book::{AUTHOR_ROWS, Book, HANDED_ON_SLOT, HEAD_ROWS, Numbering, is_few};
-use super::bounds::{BOOKS_CACHED, ENVELOPE_MAX_BYTES, EVICTED_PER_CALL};
+use super::book::{AUTHOR_ROWS, Book, HANDED_ON_SLOT, HEAD_ROWS, Numbering};
+use super::bounds::{BOOKS_CACHED, ENVELOPE_MAX_BYTES};
+use super::clock::AgeClock;
 use super::differences::{Difference, Overflow};
 use super::evicted::{FLOOR_ROWS, SUMMARY_ROWS, TOMBSTONE_ROWS};
-use super::exchange::Exchange;
+use super::exchange::{Exchange, Misdated};
 use super::frame::{Frame, Refused, Turn};
 use super::id::{EnvelopeId, LogId};
 use super::mutant::Mutant;
-use super::refusal::Refusal;
+use super::refusal::{Refusal, TOO_OLD};
 use super::rules::{Access, Judged, Rules};
 use super::stage::Stage;
 use super::store::{Entry, LogStore};
 use super::told::{Counters, Event, Failure, LogsError, Owed, Peer, PeerState, Place};
-use overlane_core::Did;
+use overlane_core::{Coded, Did};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The logs of one node.
@@ -42,6 +43,10 @@ pub struct Logs<S: LogStore, R> {
     pub(super) counters: Counters,
     /// When the envelope that waits last was written.
     pub(super) put_out_ms: u64,
+    /// `None` until the first [`handle_clock`](Self::handle_clock).
+    pub(super) clock: Option<AgeClock>,
+    pub(super) usual_life_ms: u64,
+    pub(super) misdated: Vec<Misdated>,
     closed: bool,
     #[cfg(feature = "mutants")]
     broken: Option<Mutant>,
@@ -89,6 +94,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             events: VecDeque::new(),
             counters: Counters::default(),
             put_out_ms: 0,
+            clock: None,
+            usual_life_ms: u64::MAX,
+            misdated: Vec::new(),
             closed: false,
             #[cfg(feature = "mutants")]
             broken: None,
@@ -322,6 +330,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if self.closed {
             return Err(LogsError::Closed);
         }
+        self.stage_clock();
         if !self.stage.is_empty() || !self.stage.books.is_empty() {
             self.commit()?;
         }
@@ -335,36 +344,6 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// What happened, until there is nothing.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
-    }
-
-    /// Lets go of envelopes of a log whose time is over: a few in a call. Says whether there may be
-    /// more.
-    ///
-    /// # Errors
-    /// The store fails.
-    pub fn expire(&mut self, log: &LogId, now_ms: u64) -> Closing<bool, S> {
-        let retention = self.rules.retention(log);
-        let first = self.book(log)?.first_seq;
-        let entries = self.store.entries(log, first, EVICTED_PER_CALL);
-        let entries = entries
-            .map_err(LogsError::Store)
-            .map_err(|error| self.close(error))?;
-        let mut over = 0;
-        for entry in entries
-            .iter()
-            .filter(|it| !self.stage.is_gone(log, it.seq))
-            .copied()
-            .collect::<Vec<_>>()
-        {
-            let aged = entry.stored_ms.saturating_add(retention.age_ms) < now_ms;
-            if aged || entry.expires_ms < now_ms {
-                self.let_go(log, &entry, true)?;
-                over += 1;
-            } else if !is_few(&retention) {
-                break;
-            }
-        }
-        Ok(over == EVICTED_PER_CALL)
     }
 
     fn handle(&mut self, peer: Peer, frame: Frame<'_>, now_ms: u64) -> Result<(), S> {
@@ -406,7 +385,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             Err(_) if self.is_evicted(&log, &self.rules.name(envelope))? => {
                 return Err(Refusal::evicted(&log).into());
             }
-            Err(refusal) => return Err(refusal.into()),
+            Err(refusal) => {
+                let (id, is_late) = (self.rules.name(envelope), refusal.code() == TOO_OLD);
+                let held = if is_late { self.find(&log, &id)? } else { None };
+                let ack = Owed::Ack(log, id, held.ok_or(refusal)?);
+                self.stage.owed.push((peer.account, ack));
+                return Ok(());
+            }
         };
         let anyone = self.is_broken(Mutant::AnyAuthor);
         if access == Access::Member && judged.author != peer.account && !anyone {

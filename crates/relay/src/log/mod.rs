@@ -24,9 +24,11 @@
 
 mod book;
 pub mod bounds;
+mod clock;
 mod differences;
 mod evicted;
 mod exchange;
+mod expiry;
 mod frame;
 pub mod group;
 mod id;
@@ -47,7 +49,9 @@ pub mod testkit;
 mod told;
 
 pub use book::Numbering;
+pub use clock::PROBATION_MS;
 pub use evicted::{BELOW_FLOOR, EVICTED, is_evicted};
+pub use exchange::Misdated;
 pub use frame::{Frame, Named, Refused, Space, Turn};
 pub(crate) use id::mail_id;
 pub use id::{EnvelopeId, LogId, address, shared_place};
@@ -58,7 +62,7 @@ pub(crate) use mutant::Mutant;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use recount::recount;
-pub use refusal::{Refusal, is_numbered_anew, is_passing};
+pub use refusal::{Refusal, TOO_OLD, is_numbered_anew, is_passing};
 pub use retention::{Full, Retention};
 pub use rules::{Access, Allowance, Judged, Rules};
 pub use store::{Change, Entry, LogStore, Row};

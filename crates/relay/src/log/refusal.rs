@@ -145,6 +145,9 @@ impl Refusal {
     }
 }
 
+/// The code for an envelope whose date is too far from the holder's clock, in either direction.
+pub const TOO_OLD: &str = "log/too_old";
+
 /// Whether a peer that refused something with this code may take it a little later, as it is.
 pub fn is_passing(code: &str) -> bool {
     matches!(
@@ -165,7 +168,7 @@ impl Coded for Refusal {
             Self::NotHere { .. } => "log/not_here",
             Self::Rules { code, .. } | Self::Recon { code, .. } => code,
             Self::NotItsAuthor { .. } => "log/not_its_author",
-            Self::TooOld { .. } => "log/too_old",
+            Self::TooOld { .. } => TOO_OLD,
             Self::ShareFull { .. } => "log/share_full",
             Self::SlotFull { .. } => "log/slot_full",
             Self::NumberTaken { .. } => "log/number_taken",

@@ -31,6 +31,10 @@ impl Stage {
         self.changes.is_empty() && self.owed.is_empty() && self.events.is_empty()
     }
 
+    pub(super) fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
     /// The staged number of an envelope; `Some(None)` if it is about to go.
     pub(super) fn find(&self, log: &LogId, id: &EnvelopeId) -> Option<Option<u64>> {
         if let Some(seq) = self.ids.get(&(*log, *id)) {

@@ -78,7 +78,10 @@ impl Home {
         let builder = settings.extended.apply(configured(config)?);
         Ok(if self.is_delegated()? {
             let key = self.delegated(key_lock)?;
-            builder.delegated(key.signer(config.network, Clock::wall_ms())?, key.sealing())
+            // A clock that is behind may be corrected while the node runs.
+            let issued_ms = key.delegation().map_or(0, |it| it.life().issued_ms);
+            let signer = key.signer(config.network, Clock::wall_ms().max(issued_ms))?;
+            builder.delegated(signer, key.sealing())
         } else {
             builder.account(self.account(key_lock)?)
         })

@@ -1,5 +1,6 @@
 //! The task that drives a peer: every event goes in here, every effect is done from here.
 
+mod clock_steps;
 mod outages;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,8 +15,8 @@ use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
 use overlane_peer::inbox::{Arrived, InboxError};
 use overlane_peer::{Admission, ReceivedReceipt};
 use overlane_peer::{
-    Ask, AskId, Effect, Event, Keeper, LaneAnswer, OfferId, Outgoing, Peer, Receipt, Refusal,
-    SealResult, SendError, SendId,
+    Ask, AskId, CLOCK_CHECK_MS, Effect, Event, Keeper, LaneAnswer, OfferId, Outgoing, Peer,
+    Receipt, Refusal, SealResult, SendError, SendId,
 };
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -252,6 +253,8 @@ impl Driver {
     pub(crate) async fn run(mut self, mut inbox: Inbox) {
         let mut rotation = interval(ROTATION_CHECK);
         rotation.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut clock_check = interval(Duration::from_millis(CLOCK_CHECK_MS));
+        clock_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut closing: Option<Closing> = None;
         let mut asked = true;
         loop {
@@ -301,7 +304,13 @@ impl Driver {
                     self.rotate_if_due();
                     self.note_neighbours();
                 }
-                () = sleep_until(deadline) => self.peer.handle_timeout(self.clock.now()),
+                _ = clock_check.tick() => {
+                    self.read_clock();
+                }
+                () = sleep_until(deadline) => {
+                    let now = self.read_clock();
+                    self.peer.handle_timeout(now);
+                }
             }
         }
         self.finish(closing, inbox.commands).await;
@@ -334,7 +343,7 @@ impl Driver {
     }
 
     fn handle_stored(&mut self, output: Output) {
-        let now = self.clock.now();
+        let now = self.read_clock();
         match output {
             Output::Records(batch, result) => {
                 self.store_watch.done(result.is_ok());
@@ -453,7 +462,7 @@ impl Driver {
     }
 
     fn handle_command(&mut self, command: Command) {
-        let now = self.clock.now();
+        let now = self.read_clock();
         match command {
             Command::Ask(ask, reply) => {
                 let id = AskId(self.next_ask);
@@ -522,7 +531,7 @@ impl Driver {
     }
 
     fn handle_posted(&mut self, posted: Posted) {
-        let now = self.clock.now();
+        let now = self.read_clock();
         match posted {
             Posted::Send(id, outgoing, progress, awaited) => {
                 self.replies.insert(id, awaited);
@@ -591,16 +600,6 @@ impl Driver {
         // Who is named twice counts where it comes first.
         self.neighbours
             .note(needed.chain(listening.values()).copied());
-    }
-
-    fn rotate_if_due(&mut self) {
-        if self.identity.is_rotation_due(Clock::wall_ms()) {
-            let rotated = self.identity.rotate();
-            match rotated.and_then(|signer| self.sign_with(signer)) {
-                Ok(()) => tracing::info!("the delegatee was rotated"),
-                Err(error) => tracing::error!(%error, "cannot rotate the delegatee"),
-            }
-        }
     }
 
     fn deadline(&self, closing: Option<&Closing>) -> Instant {

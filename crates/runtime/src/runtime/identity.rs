@@ -72,8 +72,9 @@ impl Identity {
         sealing: SealingSecret,
         network: NetworkId,
     ) -> Result<Self, NodeError> {
-        let now_ms = Clock::wall_ms();
         let delegation = signer.delegation();
+        // A clock that is behind may be corrected while the node runs.
+        let now_ms = Clock::wall_ms().max(delegation.life().issued_ms);
         delegation.check_live(&VerifyContext { network, now_ms })?;
         let own = Own::Delegated(Box::new(delegation.account().clone()));
         Self::of(own, network, Arc::new(signer), sealing)

@@ -16,7 +16,7 @@ use crate::error::NodeError;
 
 /// A keeper of mail, whatever its store is.
 trait AnyKeeper: Send {
-    fn handle(&mut self, work: Work);
+    fn handle(&mut self, work: Work, now: Now);
     fn flush(&mut self, now_ms: u64) -> Vec<Told>;
 
     fn maintain(&mut self) -> Result<bool, Failure> {
@@ -25,7 +25,8 @@ trait AnyKeeper: Send {
 }
 
 impl<S: LogStore + Send> AnyKeeper for Keeper<S> {
-    fn handle(&mut self, work: Work) {
+    fn handle(&mut self, work: Work, now: Now) {
+        self.handle_clock(now);
         Keeper::handle(self, work);
     }
 
@@ -123,10 +124,10 @@ struct MailMachine {
 impl Machine for MailMachine {
     type Input = Work;
 
-    fn handle(&mut self, work: Work, _: Now) {
+    fn handle(&mut self, work: Work, now: Now) {
         self.pending += 1;
         self.now_ms = work.now_ms;
-        self.keeper.handle(work);
+        self.keeper.handle(work, now);
     }
 
     fn is_full(&self) -> bool {
@@ -240,7 +241,7 @@ mod tests {
     struct Breaks;
 
     impl AnyKeeper for Breaks {
-        fn handle(&mut self, work: Work) {
+        fn handle(&mut self, work: Work, _: Now) {
             assert!(!work.holds_place, "a keeper that breaks off");
         }
 

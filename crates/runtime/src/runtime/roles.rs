@@ -20,6 +20,8 @@ pub(crate) struct Roles {
     /// Whether some link may lead into the ring. Links to leaves do not.
     pub(crate) has_ring_link: bool,
     refusals: BTreeMap<Did, Refused>,
+    /// How often the wall clock has stepped.
+    pub(crate) clock_steps: u64,
 }
 
 /// A node refused this leaf on a link.
@@ -58,6 +60,14 @@ pub(crate) async fn refusal(mut roles: watch::Receiver<Roles>, link: LinkId) -> 
     }
 }
 
+/// Resolves once the wall clock has stepped more than `seen` times.
+pub(crate) async fn clock_step(mut roles: watch::Receiver<Roles>, seen: u64) {
+    let has_ended = roles.wait_for(|it| it.clock_steps > seen).await.is_err();
+    if has_ended {
+        std::future::pending().await
+    }
+}
+
 /// The driver's side.
 #[derive(Debug, Default)]
 pub(crate) struct RoleWatch {
@@ -70,6 +80,11 @@ pub(crate) struct RoleWatch {
 impl RoleWatch {
     pub(crate) fn subscribe(&self) -> watch::Receiver<Roles> {
         self.roles.subscribe()
+    }
+
+    /// Ends the backoff of every task that dials.
+    pub(crate) fn clock_stepped(&self) {
+        self.roles.send_modify(|roles| roles.clock_steps += 1);
     }
 
     /// Publishes what has changed, and moves accepted links to `up`.

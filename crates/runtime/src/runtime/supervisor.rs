@@ -201,6 +201,7 @@ impl Supervisor {
                 status.state = PeerState::Dialing;
                 status.dials = status.dials.saturating_add(1);
             });
+            let clock_steps = self.roles.borrow().clock_steps;
             let result = self.links.dial(&url).await;
             self.observer.dialled(&url, did, &result);
             match result {
@@ -225,14 +226,21 @@ impl Supervisor {
                         }
                     }
                 }
-                Err(error) => self.note(&url, |status| {
-                    status.last_error = Some((error.code(), error.to_string()));
-                }),
+                Err(error) => {
+                    backoff.failed(&error);
+                    self.note(&url, |status| {
+                        status.last_error = Some((error.code(), error.to_string()));
+                    });
+                }
             }
             self.note(&url, |status| status.state = PeerState::Waiting);
             let pause = backoff.pause(super::random_u64());
             self.note_next(&url, Instant::now().checked_add(pause));
-            if waited(pause, &mut up, did).await == Woken::Turned {
+            let is_fresh_start = tokio::select! {
+                woken = waited(pause, &mut up, did) => woken == Woken::Turned,
+                () = roles::clock_step(self.roles.clone(), clock_steps) => true,
+            };
+            if is_fresh_start {
                 backoff.reset();
             }
             self.note_next(&url, None);
@@ -287,6 +295,7 @@ async fn seek(supervisor: Supervisor) {
         ..
     } = supervisor.clone();
     let mut backoff = Redial::default();
+    let mut clock_steps = 0;
     loop {
         if roles.borrow().has_ring_link {
             backoff.reset();
@@ -295,11 +304,13 @@ async fn seek(supervisor: Supervisor) {
             return;
         }
         let pause = backoff.pause(super::random_u64());
-        let linked = timeout(pause, roles.wait_for(|it| it.has_ring_link));
-        match linked.await.map(|linked| linked.is_ok()) {
-            Ok(true) => continue,
-            Ok(false) => return,
-            Err(_) => {}
+        let changed = roles.wait_for(|it| it.has_ring_link || it.clock_steps > clock_steps);
+        if let Ok(false) = timeout(pause, changed).await.map(|it| it.is_ok()) {
+            return;
+        }
+        let seen = std::mem::replace(&mut clock_steps, roles.borrow().clock_steps);
+        if seen < clock_steps {
+            backoff.reset();
         }
         let known = neighbours.known().into_iter();
         for neighbour in
@@ -320,6 +331,7 @@ async fn seek(supervisor: Supervisor) {
                 // It is linked all the same: one that proved its account is as good a way in.
                 Ok(_) => neighbours.forget(&neighbour),
                 Err(error) => {
+                    backoff.failed(&error);
                     tracing::debug!(peer = %neighbour.did, %error, "an old neighbour does not answer");
                 }
             }

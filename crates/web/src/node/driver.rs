@@ -13,8 +13,8 @@ use overlane_core::replay::Batch;
 use overlane_delivery::{self as delivery, Changes, RequestId};
 use overlane_peer::groups::{self, GroupsError};
 use overlane_peer::{
-    Admission, AskId, Effect, Keeper, Now, Peer, ReceivedReceipt, SealJob, SealTicket, VerifyJob,
-    VerifyTicket,
+    Admission, AskId, CLOCK_CHECK_MS, Effect, Keeper, Now, Peer, ReceivedReceipt, SealJob,
+    SealTicket, VerifyJob, VerifyTicket,
 };
 use overlane_storage_web::now;
 
@@ -71,12 +71,16 @@ impl Node {
         let mut slot = shared.driver.borrow_mut();
         let Some(driver) = slot.as_mut() else { return };
         driver.sign_with(shared.current_signer());
+        let has_stepped = driver.peer.handle_clock(now());
         let has_more = driver.run(self);
         driver.run_watchers();
         let due_ms = if has_more { 0 } else { driver.due_ms() };
         shared.scheduler.wake_at(due_ms, now().steady_ms);
         let (events, failure) = (std::mem::take(&mut driver.events), driver.failure.take());
         drop(slot);
+        if has_stepped {
+            self.links.redial_now();
+        }
         if let Some(failure) = failure {
             self.stop(failure);
         }
@@ -148,7 +152,8 @@ impl Driver {
 
     fn due_ms(&self) -> u64 {
         let due = [self.peer.poll_timeout(), self.stores.poll_timeout()];
-        due.into_iter().flatten().min().unwrap_or(u64::MAX)
+        let check_ms = now().steady_ms.saturating_add(CLOCK_CHECK_MS);
+        due.into_iter().flatten().fold(check_ms, u64::min)
     }
 
     /// Takes steps until the turn is over. Returns whether more are left.

@@ -171,6 +171,7 @@ impl Stores {
     pub(crate) fn round(&mut self, now: Now, has_time: impl Fn() -> bool) -> Option<Changes> {
         self.poll_timeout().filter(|due| *due <= now.steady_ms)?;
         let mut has_mail = !std::mem::replace(&mut self.has_run, true);
+        self.mail.handle_clock(now);
         self.groups.handle_timeout(now);
         while let Some(input) = self.inputs.pop_front() {
             has_mail |= matches!(input, Input::Mail(_));

@@ -40,14 +40,18 @@ pub(crate) fn account(number: u8) -> Account {
 }
 
 pub(super) fn signer(account: &Account, number: u8) -> Arc<Signer> {
+    signer_at(account, number, START_MS)
+}
+
+pub(super) fn signer_at(account: &Account, number: u8, issued_ms: u64) -> Arc<Signer> {
     let delegatee = Delegatee::from_seed(Zeroizing::new([number + 101; 32]));
     let life = Life {
-        issued_ms: START_MS,
+        issued_ms,
         ttl_ms: DELEGATION_MS.min(overlane_core::identity::DELEGATION_TTL_MAX_MS),
     };
     let context = VerifyContext {
         network: NETWORK,
-        now_ms: START_MS,
+        now_ms: issued_ms,
     };
     let delegation = Delegation::issue(account, &delegatee, NETWORK, life).unwrap();
     let delegation = delegation.verify(&context).unwrap();

@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use alone::{account, acknowledged, frames_in, group_of_two, over};
 
-use alone::signer;
+use alone::{signer, signer_at};
 
 pub(crate) const START_MS: u64 = 1_900_000_000_000;
 pub(crate) const NETWORK: NetworkId = NetworkId(7);
@@ -64,7 +64,7 @@ pub(crate) struct Net {
     /// Whether messages are lost that give the roster of an epoch that is over.
     pub(crate) loses_earlier: bool,
     /// How far the wall clocks of some nodes are ahead, in milliseconds.
-    pub(crate) ahead_ms: BTreeMap<usize, u64>,
+    pub(crate) ahead_ms: BTreeMap<usize, i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -132,10 +132,21 @@ impl Net {
     /// The same by the clocks of one node.
     fn now_of(&self, node: usize) -> Now {
         let now = self.now();
+        let ahead_ms = self.ahead_ms.get(&node).copied().unwrap_or_default();
         Now {
-            wall_ms: now.wall_ms + self.ahead_ms.get(&node).unwrap_or(&0),
+            wall_ms: now.wall_ms.saturating_add_signed(ahead_ms),
             ..now
         }
+    }
+
+    /// Steps a node's wall clock. It gets a delegation of the new date, as from a driver.
+    pub(crate) fn set_clock(&mut self, node: usize, ahead_ms: i64) {
+        self.ahead_ms.insert(node, ahead_ms);
+        let (now, number) = (self.now_of(node), self.nodes[node].number);
+        let signer = signer_at(&account(number), number, now.wall_ms);
+        self.nodes[node].signer = Arc::clone(&signer);
+        self.groups(node).sign_with(signer);
+        self.groups(node).handle_timeout(now);
     }
 
     pub(crate) fn groups(&mut self, node: usize) -> &mut Groups<MemoryLogs> {
@@ -144,7 +155,7 @@ impl Net {
     }
 
     pub(crate) fn start(&mut self, node: usize) {
-        let now = self.now();
+        let now = self.now_of(node);
         let it = &mut self.nodes[node];
         it.lives += 1;
         let own = Own {
@@ -163,6 +174,7 @@ impl Net {
             let (did, own) = (self.nodes[far].did, self.nodes[node].did);
             self.groups(node).handle_linked(did, now);
             if self.nodes[far].groups.is_some() {
+                let now = self.now_of(far);
                 self.groups(far).handle_linked(own, now);
             }
         }
@@ -175,11 +187,11 @@ impl Net {
         self.nodes[node].answers.clear();
         self.wires
             .retain(|(from, to), _| *from != node && *to != node);
-        let now = self.now();
         let did = self.nodes[node].did;
         let far: Vec<_> = self.far(node).collect();
         for far in far {
             if self.nodes[far].groups.is_some() {
+                let now = self.now_of(far);
                 self.groups(far).handle_unlinked(did, now);
             }
         }
@@ -199,9 +211,8 @@ impl Net {
 
     pub(crate) fn link(&mut self, one: usize, other: usize) {
         self.links.insert((one.min(other), one.max(other)));
-        let now = self.now();
         for (at, far) in [(one, other), (other, one)] {
-            let did = self.nodes[far].did;
+            let (did, now) = (self.nodes[far].did, self.now_of(at));
             if self.nodes[at].groups.is_some() && self.nodes[far].groups.is_some() {
                 self.groups(at).handle_linked(did, now);
             }
@@ -212,9 +223,8 @@ impl Net {
         self.links.remove(&(one.min(other), one.max(other)));
         self.wires.remove(&(one, other));
         self.wires.remove(&(other, one));
-        let now = self.now();
         for (at, far) in [(one, other), (other, one)] {
-            let did = self.nodes[far].did;
+            let (did, now) = (self.nodes[far].did, self.now_of(at));
             if self.nodes[at].groups.is_some() {
                 self.groups(at).handle_unlinked(did, now);
             }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use overlane_core::TransactionDigest;
-use overlane_core::mail::MAIL_LIFE_MAX_MS;
 use overlane_relay::inbox::{Drain, Inboxes, InboxesError};
 use overlane_relay::log::{LogStore, LogsError};
 
@@ -15,11 +14,10 @@ pub(super) const TAKEN_ROWS: u8 = 0x83;
 /// Rows of the book: mail of this node's own that others hold.
 pub(super) const BOOK_ROWS: u8 = 0x84;
 
-/// What was taken in earlier lives, for the drain to remember; the rows of what is over.
+/// Gives the drain the mail that was taken before this start. Returns the rows that it has no room for.
 pub(super) fn read_taken<S: LogStore>(
     inboxes: &mut Inboxes<S>,
     drain: &mut Drain,
-    now_ms: u64,
 ) -> Result<Vec<Vec<u8>>, InboxesError<S::Error>> {
     let rows = inboxes.logs().store().rows(&[TAKEN_ROWS]);
     let rows = rows.map_err(LogsError::Store)?;
@@ -27,8 +25,7 @@ pub(super) fn read_taken<S: LogStore>(
     let mut taken = BTreeSet::new();
     for (name, value) in rows {
         let at_ms = value.as_slice().try_into().map(u64::from_be_bytes).ok();
-        let fresh = at_ms.filter(|at_ms| at_ms.saturating_add(MAIL_LIFE_MAX_MS) >= now_ms);
-        match (digest_of(&name), fresh) {
+        match (digest_of(&name), at_ms) {
             (Some(digest), Some(at_ms)) => drop(taken.insert((at_ms, digest))),
             _ => over.push(name),
         }

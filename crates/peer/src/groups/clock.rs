@@ -1,0 +1,70 @@
+//! Groups across steps of the wall clock.
+//!
+//! A post carries its author's date, and hosts refuse one that is dated ahead or too far back. If a wrong clock is the
+//! cause, the author signs the post again, which gives it a new id.
+
+use overlane_core::group::{GroupId, Post};
+use overlane_core::identity::{CLOCK_SKEW_MS, Life};
+use overlane_core::wire::cbor::from_slice;
+use overlane_relay::log::group::POST_AGE_MAX_MS;
+use overlane_relay::log::{LogStore, Misdated, TOO_OLD};
+
+use super::Groups;
+use crate::Now;
+
+impl<S: LogStore> Groups<S> {
+    /// Advances the store's clock. After a step, checks the rosters and asks every host at once.
+    pub(super) fn note(&mut self, now: Now) {
+        self.last = now;
+        if self.failure.is_some() {
+            return;
+        }
+        let stepped = self.logs.handle_clock(now);
+        if !matches!(self.check(stepped), Ok(true)) {
+            return;
+        }
+        self.maintain_ms = now.steady_ms;
+        let courses = self.groups.values_mut().flat_map(|it| &mut it.courses);
+        for (_, course) in courses {
+            (course.failures, course.resumes_ms) = (0, None);
+            course.due_ms = now.steady_ms;
+        }
+    }
+
+    /// Handles the waiting posts that were just refused for their date.
+    pub(super) fn redate_refused(&mut self, now: Now) {
+        for post in self.logs.take_misdated() {
+            self.redate_or_refuse(&post, now);
+        }
+    }
+
+    /// Posts it again with today's date, or records its refusal if it really is too old.
+    pub(super) fn redate_or_refuse(&mut self, post: &Misdated, now: Now) {
+        let redated = self.redated(post, now);
+        match redated.and_then(|it| self.post_with_room(post.log, it, now).ok()) {
+            Some(new) => {
+                let (group, old) = (GroupId(post.log.0), post.id);
+                tracing::info!(%group, %old, %new, "signed a post again that a wrong clock had dated");
+                self.ask_soon(&post.log, now);
+            }
+            None => self.refuse_post(post.log, post.id, TOO_OLD, now),
+        }
+    }
+
+    fn redated(&self, post: &Misdated, now: Now) -> Option<Vec<u8>> {
+        let signed: Post = from_slice(&post.envelope).ok()?;
+        let dated_ms = signed.life().issued_ms;
+        let is_misdated = dated_ms > now.wall_ms.saturating_add(CLOCK_SKEW_MS)
+            || dated_ms.saturating_add(POST_AGE_MAX_MS) < now.wall_ms;
+        let stamp_ms = self.logs.stamp_ms(now.wall_ms);
+        if !is_misdated || stamp_ms.saturating_sub(post.stored_ms) > POST_AGE_MAX_MS {
+            return None;
+        }
+        let life = Life {
+            issued_ms: now.wall_ms,
+            ttl_ms: 0,
+        };
+        let redated = Post::sign(signed.subject().clone(), &self.signer, life).ok()?;
+        Some(redated.to_bytes())
+    }
+}
