@@ -10,6 +10,7 @@ mod admin;
 mod database;
 #[cfg(any(test, feature = "disk"))]
 pub mod disk;
+pub mod fence;
 pub mod files;
 mod folder;
 pub mod journal;
