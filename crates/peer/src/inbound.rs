@@ -319,6 +319,9 @@ impl Peer {
                     self.quota.observe(stream, lane.0, true, now);
                 }
                 if let replay::Refusal::Fenced { stream, .. } = refusal {
+                    if let Some(offered) = &item {
+                        self.answer_fenced_ping(offered, now);
+                    }
                     self.challenge(stream.origin, now);
                 }
                 if let (replay::Refusal::Fork(forked), Some(offered)) = (&refusal, &item) {

@@ -106,6 +106,30 @@ fn law_fence_a_relayed_origin_gets_through_after_a_challenge() {
 }
 
 #[test]
+fn law_fence_two_recovered_nodes_answer_each_others_challenges() {
+    for mut mesh in meshes() {
+        lose_store(&mut mesh, false);
+        mesh.crash(SENDER, true);
+        let mut fence = Fence::default();
+        fence.raise(mesh.now(SENDER).wall_ms);
+        let store = &mut mesh.nodes[SENDER].store;
+        store.write(&[fence.to_change()]).unwrap();
+        mesh.start(SENDER, true);
+        mesh.apart.extend([SENDER, RECEIVER]);
+        mesh.link(SENDER, RELAY);
+        mesh.link(RELAY, RECEIVER);
+        mesh.join_ring();
+        mesh.run_for(5_000);
+        // This one causes the challenge, unless ring traffic did.
+        send(&mut mesh, b"first");
+        mesh.run_for(2_000);
+        send(&mut mesh, b"new");
+        assert!(!mesh.linked(SENDER, RECEIVER));
+        assert_eq!(bodies(&mesh).last().unwrap(), b"new");
+    }
+}
+
+#[test]
 fn law_fence_ends_one_clock_skew_after_the_recovery() {
     let mut mesh = Mesh::new(3, 1);
     let old = lose_store(&mut mesh, false);

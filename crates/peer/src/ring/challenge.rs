@@ -10,7 +10,7 @@ use overlane_core::Did;
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
 use overlane_core::replay::Candidate;
 use overlane_core::ring::{RequestId, RingMessage};
-use overlane_core::transaction::{Message, Payload};
+use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload};
 
 use crate::{Now, Peer};
 
@@ -25,16 +25,21 @@ const CHALLENGES_MAX: usize = 64;
 pub(super) struct Challenges {
     /// Derives the ids; `None` until the node joins the ring.
     key: Option<[u8; 32]>,
-    /// When each origin was last challenged, on the monotonic clock.
-    sent: BTreeMap<Did, u64>,
+    sent: RateLimit,
+    /// Answers to pings that the fence refused.
+    answered: RateLimit,
 }
+
+/// When each origin last got a message, on the monotonic clock.
+#[derive(Debug, Default)]
+struct RateLimit(BTreeMap<Did, u64>);
 
 impl Challenges {
     /// `seed` must be random.
     pub(super) fn new(seed: &[u8; 32]) -> Self {
         Self {
             key: Some(blake3::derive_key("overlane fence challenge", seed)),
-            sent: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -44,13 +49,15 @@ impl Challenges {
             *hash.as_bytes().first_chunk()?,
         )))
     }
+}
 
+impl RateLimit {
     fn may_send(&mut self, origin: Did, steady_ms: u64) -> bool {
-        self.sent
+        self.0
             .retain(|_, at_ms| steady_ms.saturating_sub(*at_ms) < SPACING_MS);
-        let free = self.sent.len() < CHALLENGES_MAX && !self.sent.contains_key(&origin);
+        let free = self.0.len() < CHALLENGES_MAX && !self.0.contains_key(&origin);
         if free {
-            self.sent.insert(origin, steady_ms);
+            self.0.insert(origin, steady_ms);
         }
         free
     }
@@ -69,9 +76,29 @@ impl Peer {
             && self.fence_is_near(now)
             && self.engine.wants_clock_reading(origin)
             && let Some(id) = self.ring.challenges.id(origin)
-            && self.ring.challenges.may_send(origin, now.steady_ms)
+            && self.ring.challenges.sent.may_send(origin, now.steady_ms)
         {
             self.send_control(origin, (None, None), &RingMessage::Ping { id }, now);
+        }
+    }
+
+    /// Answers a ping that the fence refused, which is harmless even if it is a replay. Two
+    /// recovered nodes would otherwise refuse each other's challenges until a fence has passed.
+    pub(crate) fn answer_fenced_ping(&mut self, payload: &Verified<Payload>, now: Now) {
+        let (origin, relay) = (payload.origin(), *payload.relay());
+        if let Message::Control(body) = payload.message()
+            && let Ok(RingMessage::Ping { id }) = RingMessage::from_body(body)
+            && self
+                .ring
+                .challenges
+                .answered
+                .may_send(origin, now.steady_ms)
+        {
+            let hops = HOP_BUDGET_MAX
+                .saturating_sub(relay.hop_budget)
+                .saturating_add(1);
+            let pong = RingMessage::Pong { id, hops };
+            self.send_control(origin, (relay.reply_via, None), &pong, now);
         }
     }
 
@@ -98,7 +125,7 @@ mod tests {
 
     #[test]
     fn challenges_are_rate_limited_for_each_origin_and_in_total() {
-        let mut challenges = Challenges::new(&[1; 32]);
+        let mut challenges = RateLimit::default();
         assert!(challenges.may_send(Did([0; 20]), 0));
         assert!(!challenges.may_send(Did([0; 20]), SPACING_MS - 1));
         let sent = (0..=255).filter(|it| challenges.may_send(Did([*it; 20]), SPACING_MS));
