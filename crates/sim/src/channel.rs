@@ -74,7 +74,15 @@ impl World<'_> {
                 end.session.handle_accepted(class, steady_ms);
             }
             match self.net.send(from, to, &mut self.chance) {
-                Way::Takes(ms) => self.under_way((link, side), class, ms, message),
+                Way::Takes(ms) => {
+                    let late_ms = state.lateness_ms(side, &message);
+                    let line_ms = self.net.occupy(from, to, message.len(), self.now_ms);
+                    if self.phase == Phase::Faults {
+                        // A lost message is retransmitted with backoff, however soon the loss ends.
+                        self.fault_lasts_until(self.now_ms + ms);
+                    }
+                    self.under_way((link, side), class, ms + late_ms + line_ms, message);
+                }
                 Way::Breaks => {
                     state.channel(side, class).given_up = true;
                     self.trace.note(self.now_ms, &[b"given up"], || {
@@ -120,6 +128,23 @@ impl World<'_> {
         channel.under_way.push_back((at_ms, message));
         if !std::mem::replace(&mut channel.scheduled, true) {
             self.queue.push(at_ms, Event::Arrive(link, side, class));
+        }
+    }
+
+    /// Ends the limit on a line. The messages that wait for it arrive at once.
+    pub(super) fn speed_up(&mut self, one: usize, other: usize) {
+        self.net.speed_up(one, other);
+        let soon_ms = self.now_ms + self.net.latency_ms(one, other);
+        let on_line = |nodes: [usize; 2]| nodes == [one, other] || nodes == [other, one];
+        for (&number, link) in self.links.iter_mut().filter(|(_, it)| on_line(it.nodes)) {
+            for (side, way) in link.ways.iter_mut().enumerate() {
+                for (class, channel) in way.each_mut().filter(|(_, it)| it.scheduled) {
+                    for (at_ms, _) in &mut channel.under_way {
+                        *at_ms = soon_ms.min(*at_ms);
+                    }
+                    self.queue.push(soon_ms, Event::Arrive(number, side, class));
+                }
+            }
         }
     }
 

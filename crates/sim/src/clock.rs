@@ -5,6 +5,8 @@ use overlane_peer::Now;
 /// When every simulation begins, in milliseconds of Unix time.
 pub(super) const START_MS: u64 = 1_900_000_000_000;
 
+pub(super) const DAY_MS: u64 = 24 * 3_600_000;
+
 /// One in a million: the unit of a clock's rate.
 const MILLION: u64 = 1_000_000;
 

@@ -282,6 +282,7 @@ impl World<'_> {
             ways: Default::default(),
             nodes: [far, to],
             by_ring,
+            late_side: self.draw_late_side(),
         };
         self.links.insert(link, state);
         self.attach((link, 1), to, id, peer);

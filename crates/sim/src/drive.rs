@@ -349,6 +349,7 @@ impl World<'_> {
                         wrong_clock: self.clocks_were_wrong(),
                         store_failed: state.is_some_and(|it| it.store_failed),
                         earlier_life: state.is_some_and(|it| it.life > 1),
+                        restored: state.is_some_and(|it| it.restored),
                         gave_up: usize::try_from(gave_up).unwrap_or(usize::MAX),
                     };
                     self.checks.see(self.now_ms, &seen);

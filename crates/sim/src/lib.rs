@@ -56,9 +56,9 @@ pub use config::{
 };
 pub use delivery::{DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError, DeliveryCounts};
 pub use names::{
-    Act, Acts, Broken, BrokenDelivery, BrokenRetention, Chosen, Fault, Faults, Named, Topology,
-    UnknownAct, UnknownBroken, UnknownBrokenDelivery, UnknownBrokenRetention, UnknownFault,
-    UnknownTopology,
+    Act, Acts, Broken, BrokenDelivery, BrokenRetention, Chosen, Condition, Conditions, Fault,
+    Faults, Named, Topology, UnknownAct, UnknownBroken, UnknownBrokenDelivery,
+    UnknownBrokenRetention, UnknownCondition, UnknownFault, UnknownTopology,
 };
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 pub use tiny::TinyLimits;

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use overlane_core::Class;
-use overlane_core::lane::{PerLane, Session, SessionConfig};
+use overlane_core::lane::{ControlFrame, Numbered, PerLane, Session, SessionConfig};
+use overlane_core::wire::frame::CONTROL_MARKER;
 use overlane_peer::{LinkId, Quota};
 
 use super::node::NETWORK;
@@ -21,6 +22,9 @@ pub(super) struct SimLink {
     pub(super) nodes: [usize; 2],
     /// The offer came by way of the ring.
     pub(super) by_ring: bool,
+    /// The side whose answers to HELLOs and probes are late, and by how much. The other side
+    /// therefore measures a longer round trip.
+    pub(super) late_side: Option<(usize, u64)>,
 }
 
 /// One end of a link.
@@ -85,6 +89,27 @@ impl SimLink {
         let [one, other] = &mut self.ways;
         let way = if from == 0 { one } else { other };
         way.of_mut(class)
+    }
+
+    /// The extra delay of a message from this side.
+    pub(super) fn lateness_ms(&self, from: usize, message: &[u8]) -> u64 {
+        let measured = || {
+            let frame = message
+                .strip_prefix(&CONTROL_MARKER)
+                .map(ControlFrame::from_body);
+            matches!(
+                frame,
+                Some(Ok(ControlFrame::HelloAck(_)
+                    | ControlFrame::Numbered {
+                        says: Numbered::Pong(_),
+                        ..
+                    }))
+            )
+        };
+        let late = self
+            .late_side
+            .filter(|&(side, _)| side == from && measured());
+        late.map_or(0, |(_, by_ms)| by_ms)
     }
 
     /// Nothing of what this side sent arrives any more.

@@ -1,5 +1,6 @@
 //! Nodes that start and stop: in order, killed, without power, and again.
 
+use super::clock::DAY_MS;
 use super::drive::is_settled;
 use super::names::{Broken, Fault};
 use super::node::Running;
@@ -14,6 +15,9 @@ const LEAVE_WITHIN_MS: u64 = 100;
 
 impl World<'_> {
     pub(super) fn start(&mut self, number: usize) {
+        if self.waits_for_turn(number) {
+            return self.after(1_000, Event::Start(number));
+        }
         let torn = self.config.faults.has(Fault::Crash) && self.phase == Phase::Faults;
         let torn = torn && self.permille(100);
         let old_lease = self.is_broken(Broken::OldLease);
@@ -194,6 +198,21 @@ impl World<'_> {
         }
         let away_ms = self.between(500, 60_000);
         self.after(away_ms, Event::Start(number));
+    }
+
+    /// Every node is killed, and starts again this much later.
+    pub(super) fn switch_off(&mut self, for_ms: u64) {
+        let days = for_ms / DAY_MS;
+        self.note_fault("outage", || format!("all nodes are off for {days} days"));
+        for node in 0..self.nodes.len() {
+            self.kill(node);
+        }
+        for node in &mut self.nodes {
+            node.clock.ahead_ms += i64::try_from(for_ms).unwrap_or_default();
+        }
+        self.skipped_ms += for_ms;
+        // Messages that were signed before are offered again, and have expired.
+        self.clocks_wrong = true;
     }
 
     /// A node that is doomed starts to write: its power fails before that is done.

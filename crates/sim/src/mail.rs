@@ -373,6 +373,17 @@ impl World<'_> {
             // The receive queue has taken it already.
             MailEvent::Waits { .. } if self.delivery.has_queues(node) => {}
             MailEvent::Waits { digest, .. } => self.waits(node, digest),
+            // A restored node cannot tell whether it has admitted this mail before.
+            MailEvent::Lost {
+                digest,
+                code: code @ "replay/fenced",
+                ..
+            } if self.nodes.get(node).is_some_and(|it| it.restored) => {
+                *self.counts.mail.lost.entry(code).or_default() += 1;
+                if let Some(mails) = &mut self.checks.mail {
+                    mails.asked(digest);
+                }
+            }
             MailEvent::Lost { digest, code, .. } => {
                 let (wrong, signed) = (self.clocks_were_wrong(), self.mails.get(&digest).copied());
                 let of = signed.map(|it| (it.stream, it.sequence, digest));

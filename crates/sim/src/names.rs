@@ -92,6 +92,27 @@ named! {
 }
 
 named! {
+    /// A condition of ordinary life that the delivery workload meets, in addition to the faults.
+    #[non_exhaustive]
+    Condition, UnknownCondition, "condition" {
+        /// Some paths take at most a millisecond, and the two ends of a link measure different round trips.
+        RoundTrips = "round-trips",
+        /// The line between two nodes carries 16 to 256 kbit/s for some time.
+        SlowLines = "slow-lines",
+        /// Two nodes send large messages to each other at the same time.
+        Bulk = "bulk",
+        /// A wall clock steps by days or decades, while its node runs or is stopped.
+        ClockSteps = "clock-steps",
+        /// A node is restored from a backup.
+        Restores = "restores",
+        /// Volumes are smaller than the budgets, and other programs fill them.
+        SmallDisks = "small-disks",
+        /// Two nodes are never online together.
+        Turns = "turns",
+    }
+}
+
+named! {
     /// What a hostile node does while faults come.
     Act, UnknownAct, "hostile act" {
         /// It names neighbours that it does not have, owners that own nothing, and nodes that
@@ -207,6 +228,12 @@ named! {
         FullBlocksAll = "full-blocks-all",
         /// The result of signing never reaches the outbox.
         LostResult = "lost-result",
+        /// Messages get half of their time to live.
+        EarlyExpiry = "early-expiry",
+        /// Messages get the default time to live instead of their own.
+        NoExpiry = "no-expiry",
+        /// A restored outbox is not told of the restore.
+        UnmarkedRestore = "unmarked-restore",
     }
 }
 
@@ -252,6 +279,9 @@ pub struct Chosen<T: Named>(BTreeSet<T>);
 
 /// Which faults may come.
 pub type Faults = Chosen<Fault>;
+
+/// Which conditions the delivery workload meets.
+pub type Conditions = Chosen<Condition>;
 
 /// What hostile nodes do.
 pub type Acts = Chosen<Act>;

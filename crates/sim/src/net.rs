@@ -25,6 +25,17 @@ pub(super) struct Net {
     parted_until_ms: u64,
     /// Directions in which nothing passes, and until when.
     one_way: BTreeMap<(usize, usize), u64>,
+    /// Whether half of the paths take at most a millisecond.
+    near_paths: bool,
+    /// The slow lines, by direction.
+    lines: BTreeMap<(usize, usize), Line>,
+}
+
+/// One direction of a slow line. It carries one message at a time, in the order of sending.
+#[derive(Debug)]
+struct Line {
+    bytes_per_second: u64,
+    busy_until_ms: u64,
 }
 
 /// What becomes of a message that is sent.
@@ -44,6 +55,8 @@ impl Net {
             parts: BTreeMap::new(),
             parted_until_ms: 0,
             one_way: BTreeMap::new(),
+            near_paths: false,
+            lines: BTreeMap::new(),
         }
     }
 
@@ -54,7 +67,43 @@ impl Net {
         let path = self.seed ^ (low << 32 | high).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut drawn = Seeded::new(path);
         let far = drawn.below(120);
-        1 + far * drawn.below(120) / 120
+        let latency_ms = 1 + far * drawn.below(120) / 120;
+        let near = self.near_paths && drawn.below(2) == 0;
+        if near { 0 } else { latency_ms }
+    }
+
+    /// From now on, half of the paths have no latency beyond their jitter.
+    pub(super) fn add_near_paths(&mut self) {
+        self.near_paths = true;
+    }
+
+    /// Limits the rate between two nodes in both directions.
+    pub(super) fn slow_down(&mut self, one: usize, other: usize, bytes_per_second: u64) {
+        for direction in [(one, other), (other, one)] {
+            let line = self.lines.entry(direction).or_insert(Line {
+                bytes_per_second,
+                busy_until_ms: 0,
+            });
+            line.bytes_per_second = bytes_per_second;
+        }
+    }
+
+    pub(super) fn speed_up(&mut self, one: usize, other: usize) {
+        self.lines.remove(&(one, other));
+        self.lines.remove(&(other, one));
+    }
+
+    pub(super) fn slow_lines(&self) -> Vec<(usize, usize)> {
+        self.lines.keys().copied().collect()
+    }
+
+    /// How long a message that is sent now waits for its line and occupies it.
+    pub(super) fn occupy(&mut self, from: usize, to: usize, bytes: usize, now_ms: u64) -> u64 {
+        self.lines.get_mut(&(from, to)).map_or(0, |line| {
+            let takes_ms = (bytes as u64 * 1_000).div_ceil(line.bytes_per_second);
+            line.busy_until_ms = line.busy_until_ms.max(now_ms) + takes_ms;
+            line.busy_until_ms - now_ms
+        })
     }
 
     /// A message leaves now.

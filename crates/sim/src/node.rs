@@ -69,6 +69,8 @@ pub(super) struct SimNode {
     pub(super) recent: BTreeMap<Did, VecDeque<Bytes>>,
     /// Its store failed in this life.
     pub(super) store_failed: bool,
+    /// It was restored from a backup, so its replay store has a fence.
+    pub(super) restored: bool,
     pub(super) next_number: u64,
     /// When it last had nothing on its way.
     pub(super) settled_ms: u64,
@@ -220,6 +222,7 @@ impl SimNode {
             doomed: false,
             recent: BTreeMap::new(),
             store_failed: false,
+            restored: false,
             next_number: 0,
             settled_ms: 0,
         })

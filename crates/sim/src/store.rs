@@ -5,6 +5,7 @@ use std::path::Path;
 use overlane_core::replay::Batch;
 use overlane_core::store::{RecordStore, Scan, StoreError};
 use overlane_storage_native::disk::{Disk, FaultKind, FaultPlan, Image, Seeded};
+use overlane_storage_native::fence::fence_store;
 use overlane_storage_native::{JOURNAL_BUDGET_BYTES, JournalConfig, JournalStore, Pace};
 
 /// Where the store lies.
@@ -80,6 +81,26 @@ impl SimStore {
             self.disk.forget_settled();
         }
         Ok(())
+    }
+
+    /// A backup of the store.
+    pub(super) fn image(&self) -> Image {
+        self.disk.image()
+    }
+
+    /// Replaces the store of a stopped node with a backup, and fences it.
+    ///
+    /// # Errors
+    /// The backup does not open, or cannot be written.
+    pub(super) fn restore(&mut self, backup: &Image, now_ms: u64) -> Result<(), StoreError> {
+        self.journal = None;
+        self.disk = Disk::from_image(backup);
+        let scan = self.open()?;
+        self.journal.take().map_or(Ok(()), |mut journal| {
+            let (fence, _) = fence_store(&mut journal, scan, now_ms, |_| Ok(()))?;
+            journal.write(&[fence.to_change()])?;
+            journal.seal()
+        })
     }
 
     /// The process ends in order.

@@ -91,7 +91,7 @@ impl World<'_> {
             Weather::PowerCut(life) if self.living(life).is_some() => self.cut_power(life.node),
             Weather::PowerCut(_) => {}
             Weather::Mend(life) => self.mend(life),
-            Weather::ClockRight(node) => self.set_clock_right(node),
+            Weather::ClockRight(node) => self.set_clock(node, 0),
             Weather::Heal => self.heal(),
         }
     }
@@ -143,6 +143,7 @@ impl World<'_> {
     fn stall(&mut self, number: usize) {
         let for_ms = self.between(500, 35_000);
         let until_ms = self.now_ms + for_ms;
+        self.fault_lasts_until(until_ms);
         let machine = self.permille(400);
         let what = if machine { "machine" } else { "application" };
         self.note_fault("stall", || {
@@ -249,18 +250,9 @@ impl World<'_> {
         self.note_fault("clock", || {
             format!("the clock of node {node} is {by_ms} ms ahead")
         });
-        if let Some(node) = self.nodes.get_mut(node) {
-            node.clock.wrong_by_ms = by_ms;
-        }
-        self.clocks_wrong = true;
+        self.set_clock(node, by_ms);
         let for_ms = self.between(5_000, 120_000);
         self.after(for_ms, Event::Weather(Weather::ClockRight(node)));
-    }
-
-    fn set_clock_right(&mut self, node: usize) {
-        if let Some(node) = self.nodes.get_mut(node) {
-            node.clock.wrong_by_ms = 0;
-        }
     }
 
     /// Whether some clock was wrong by more than the allowed skew so far.
@@ -276,6 +268,10 @@ impl World<'_> {
         self.ring_left_alone();
         self.send_what_was_blocked();
         self.net.heal();
+        self.heal_conditions();
+        for node in 0..self.nodes.len() {
+            self.set_clock(node, 0);
+        }
         for node in self.hostile.clone() {
             self.unmute(self.life(node));
         }
@@ -286,7 +282,6 @@ impl World<'_> {
             if let Some(running) = &mut node.running {
                 running.peer.limit_streams(usize::MAX);
             }
-            node.clock.wrong_by_ms = 0;
             node.stalled_until_ms = 0;
             node.idle_until_ms = 0;
             if node.running.is_none() {

@@ -20,9 +20,10 @@ use overlane_storage_native::disk::Seeded;
 
 use super::apps::Applications;
 use super::check::{Checks, GroupWatch, Seen, Signed, of_node, of_session};
+use super::clock::START_MS;
 use super::config::SimConfig;
 use super::courier::Carried;
-use super::delivery::{Step, Workload};
+use super::delivery::{Change, Step, Workload};
 use super::groups::{GroupRoom, SimGroup};
 use super::holders::Seized;
 use super::hosts::Liar;
@@ -114,6 +115,8 @@ pub(super) enum Event {
     Again(usize, Bytes),
     /// A step of the delivery workload.
     Delivery(Life, Step),
+    /// The conditions of the delivery workload change.
+    Condition(Change),
     /// All nodes are switched off for months.
     Outage,
     /// The weather changes.
@@ -150,6 +153,8 @@ pub(super) struct Answered {
 pub(super) struct World<'t> {
     pub(super) config: SimConfig,
     pub(super) now_ms: u64,
+    /// How long all nodes have been switched off. Only wall clocks count this time.
+    pub(super) skipped_ms: u64,
     pub(super) queue: Queue<Event>,
     /// What nodes, paths and people draw from.
     pub(super) chance: Seeded,
@@ -210,6 +215,7 @@ impl<'t> World<'t> {
         let by_did = nodes.iter().map(|node| (node.did, node.number)).collect();
         Self {
             now_ms: 0,
+            skipped_ms: 0,
             queue: Queue::new(chance.next_u64()),
             net: Net::new(chance.next_u64()),
             nodes,
@@ -282,6 +288,7 @@ impl<'t> World<'t> {
         self.begin_weather();
         self.begin_hostility();
         self.begin_groups();
+        self.begin_conditions();
         self.after(60_000, Event::Minute);
         self.after(LOOK_MS, Event::Look);
     }
@@ -321,6 +328,7 @@ impl<'t> World<'t> {
             Event::SendAgain(again) => self.send_again(again),
             Event::Again(carrier, signed) => self.again(carrier, &signed),
             Event::Delivery(life, step) => self.delivery_step(life, step),
+            Event::Condition(change) => self.change_conditions(change),
             Event::Weather(weather) => self.weather(weather),
             Event::Outage => self.outage(),
             Event::Look => self.look(),
@@ -365,6 +373,11 @@ impl<'t> World<'t> {
 
     pub(super) fn is_broken(&self, broken: Broken) -> bool {
         self.config.broken == Some(broken)
+    }
+
+    /// What a wall clock shows that is exactly right.
+    pub(super) fn true_ms(&self) -> u64 {
+        START_MS + self.now_ms + self.skipped_ms
     }
 
     /// This instant by the clocks of one node.
@@ -444,6 +457,7 @@ impl<'t> World<'t> {
         self.rotate();
         self.look_at_ring();
         self.look_at_healing();
+        self.look_at_deliveries();
     }
 
     fn rotate(&mut self) {

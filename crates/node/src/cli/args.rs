@@ -390,6 +390,11 @@ pub(super) struct Sim {
     /// Average outbox batches per node per simulated minute
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) deliveries: u64,
+    /// What else the outboxes meet: all, none, or a comma-separated list of round-trips, slow-lines,
+    /// bulk, clock-steps, restores, small-disks and turns [default: all with --deliveries, unless
+    /// --faults is limited]
+    #[arg(long, value_name = "CONDITIONS")]
+    pub(super) conditions: Option<overlane_node::sim::Conditions>,
     /// Draw tiny limits for every store from the seed, and skip months ahead
     #[arg(long)]
     pub(super) tiny_limits: bool,

@@ -6,8 +6,8 @@ use std::time::Instant;
 use overlane_core::Fault as Whose;
 use overlane_node::api::counted;
 use overlane_node::sim::{
-    Broken, BrokenDelivery, BrokenRetention, Deliveries, DeliveryCounts, GroupCounts, MailCounts,
-    Minute, ReferenceCounts, Report, Sim, SimConfig, TinyLimits,
+    Broken, BrokenDelivery, BrokenRetention, Conditions, Deliveries, DeliveryCounts, Faults,
+    GroupCounts, MailCounts, Minute, ReferenceCounts, Report, Sim, SimConfig, TinyLimits,
 };
 use serde_json::{Value, json};
 
@@ -87,7 +87,12 @@ pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
 fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, Failure> {
     let many = asked.seeds > 1;
     let cannot = |error: String| Failure::new("cli/usage", Whose::Usage, error);
-    let mut deliveries = Deliveries::new(asked.deliveries);
+    let conditions = match &asked.conditions {
+        Some(conditions) => conditions.clone(),
+        None if asked.deliveries > 0 && asked.faults == Faults::all() => Conditions::all(),
+        None => Conditions::none(),
+    };
+    let mut deliveries = Deliveries::new(asked.deliveries).with_conditions(&conditions);
     if let Some(Defect::Delivery(broken)) = asked.broken {
         deliveries.broken = Some(broken);
     }
@@ -262,6 +267,7 @@ fn deliveries_json(counts: &DeliveryCounts) -> Value {
         "redelivered": counts.redelivered,
         "mailed": counts.mailed,
         "interrupted_commits": counts.interrupted_commits,
+        "conditions": counts.conditions,
     })
 }
 

@@ -44,6 +44,7 @@ struct Circumstances {
     wrong_clock: bool,
     store_failed: bool,
     earlier_life: bool,
+    restored: bool,
     gave_up: usize,
 }
 
@@ -121,6 +122,7 @@ impl Honest {
             wrong_clock,
             store_failed,
             earlier_life,
+            restored,
             gave_up,
         } = at;
         match refusal {
@@ -133,6 +135,7 @@ impl Honest {
                 } => self.offered_once(*stream, *sequence) && !self.overtaken(*stream, *sequence),
                 replay::Refusal::StoreFailed { .. } => !store_failed,
                 replay::Refusal::ClockSuspect { .. } => !wrong_clock,
+                replay::Refusal::Fenced { .. } => !restored,
                 // A message that waited for an application that did not take.
                 replay::Refusal::Expired { .. } => false,
                 _ => true,
@@ -188,12 +191,14 @@ impl Checker for Honest {
                 wrong_clock,
                 store_failed,
                 earlier_life,
+                restored,
                 gave_up,
             } => {
                 let at = Circumstances {
                     wrong_clock: *wrong_clock,
                     store_failed: *store_failed,
                     earlier_life: *earlier_life,
+                    restored: *restored,
                     gave_up: *gave_up,
                 };
                 if !self.is_wrong(refusal, at) {
@@ -239,6 +244,7 @@ mod tests {
             wrong_clock: false,
             store_failed: false,
             earlier_life: false,
+            restored: false,
             gave_up: 0,
         };
         honest.see(2, &refused)

@@ -85,6 +85,8 @@ pub(super) enum Seen<'a> {
         wrong_clock: bool,
         store_failed: bool,
         earlier_life: bool,
+        /// Whether the node was restored from a backup.
+        restored: bool,
         gave_up: usize,
     },
     /// A link was ended because its peer broke the link protocol, or the payload protocol.

@@ -4,7 +4,7 @@ use overlane_delivery::{ConsumerId, Disposition, Filter, QueuedMessage, Request}
 
 use super::Step;
 use super::worker::Purpose;
-use crate::check::queues::Observed;
+use crate::check::queues::{Observed, serials_in};
 use crate::world::World;
 use crate::{BrokenDelivery, Phase};
 
@@ -94,6 +94,9 @@ impl World<'_> {
                 &format!("attempt {} of {}", message.attempt, message.id),
             );
             self.observe(&Observed::Leased(node, message));
+            for serial in serials_in(&message.body) {
+                self.end_glance(node, serial);
+            }
         }
         let ids: Vec<_> = messages.iter().map(|it| it.id).collect();
         if self.delivery.is_broken(BrokenDelivery::AckOnRead) {

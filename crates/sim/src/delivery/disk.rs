@@ -9,12 +9,22 @@ use overlane_delivery::{Changes, QueueStore, Row};
 
 use crate::check::queues::{Serial, serials_in};
 
+/// The free space that a volume has for other rows than messages.
+const RESERVE_BYTES: u64 = 256 * 1024;
+
+pub(super) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Disk(Arc<Mutex<Contents>>);
 
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    rows: Rows,
+    used_bytes: u64,
+    /// The size of the volume beyond its reserve, if it is small.
+    size_bytes: Option<u64>,
+    /// The space that other programs have taken.
+    pub(super) foreign_bytes: u64,
     /// The durable values of the rows that changed since the last sync.
     undo: Changes,
     /// Commits report an error. The next start decides whether they took effect.
@@ -29,10 +39,52 @@ impl Disk {
 
 impl Contents {
     fn set(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) -> Option<Vec<u8>> {
-        match value {
+        let key_bytes = key.len();
+        let size = |value: &Vec<u8>| (key_bytes + value.len()) as u64;
+        self.used_bytes += value.as_ref().map_or(0, size);
+        let before = match value {
             Some(value) => self.rows.insert(key, value),
             None => self.rows.remove(&key),
+        };
+        self.used_bytes -= before.as_ref().map_or(0, size);
+        before
+    }
+
+    pub(super) fn rows(&self) -> Rows {
+        self.rows.clone()
+    }
+
+    /// Starts again from a backup.
+    pub(super) fn replace(&mut self, rows: Rows) {
+        *self = Self {
+            size_bytes: self.size_bytes,
+            ..Self::default()
+        };
+        for (key, value) in rows {
+            self.set(key, Some(value));
         }
+    }
+
+    pub(super) fn resize(&mut self, size_bytes: Option<u64>) {
+        self.size_bytes = size_bytes;
+    }
+
+    /// Another program takes all free space of a small volume, except for the reserve.
+    pub(super) fn fill(&mut self) {
+        self.foreign_bytes += self.free_bytes().unwrap_or_default();
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        Some(
+            self.size_bytes?
+                .saturating_sub(self.used_bytes + self.foreign_bytes),
+        )
+    }
+
+    fn overflows(&self) -> bool {
+        let used_bytes = self.used_bytes + self.foreign_bytes;
+        self.size_bytes
+            .is_some_and(|size| used_bytes > size + RESERVE_BYTES)
     }
 
     pub(super) fn is_dirty(&self) -> bool {
@@ -74,6 +126,10 @@ impl QueueStore for Disk {
         for (key, value) in changes {
             let before = contents.set(key.clone(), value.clone());
             contents.undo.entry(key.clone()).or_insert(before);
+        }
+        if contents.overflows() {
+            contents.roll_back();
+            contents.failing = true;
         }
         if contents.failing {
             return Err(StoreError::Full {

@@ -3,7 +3,9 @@
 use overlane_delivery::{Request, Until};
 
 use super::worker::Purpose;
-use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, Sent, Serial};
+use crate::Condition;
+use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
+use crate::weather::DELIVER_WITHIN_MS;
 use crate::world::World;
 
 /// The time for one stage: several probes at their longest backoff.
@@ -11,6 +13,15 @@ const STAGE_MS: u64 = 150_000;
 
 /// Longer than the longest pause between two probes.
 const SILENCE_MS: u64 = 35_000;
+
+/// Pairs of nodes that exchange bulk data after healing, and how many batches each node sends.
+const EXCHANGES: (u64, u64) = (3, 6);
+
+/// How long the transfer over a slow line would take at the line's rate.
+const CRAWL_MS: u64 = 40_000;
+
+const SLOW_IS_NOT_DEAD: &str = "a slow line is not a dead one";
+const OFFLINE_FOR_DAYS: &str = "turns suffice";
 
 /// The roles in the test of a full queue.
 const RECEIVER: usize = 0;
@@ -22,6 +33,12 @@ enum Stage {
     /// Everything pending is delivered, without a new send to prompt it.
     #[default]
     Drain,
+    /// Pairs of nodes exchange bulk data.
+    Exchange,
+    /// A message crosses a slow line in time, and its destination is never called offline.
+    Crawl,
+    /// Two nodes take turns online.
+    Turns,
     /// The receiver's consumers pause and one sender fills its share. Both ends report that.
     Flood,
     /// Another sender still gets through, and so do the flooder's acknowledgements.
@@ -39,11 +56,32 @@ pub(super) struct Ending {
     since_ms: Option<u64>,
     /// The first message that was sent in this stage.
     first: Option<Serial>,
+    crawl: Option<Crawl>,
+}
+
+/// A transfer over a slow line.
+#[derive(Debug, Clone, Copy)]
+struct Crawl {
+    from: usize,
+    to: usize,
+    link: usize,
 }
 
 impl Ending {
     pub(super) fn pauses(&self, node: usize) -> bool {
         node == RECEIVER && matches!(self.stage, Stage::Flood | Stage::Bypass)
+    }
+
+    /// Whether the stage itself keeps a flow from moving, and judges it by a rule of its own.
+    pub(super) fn holds_up(&self, from: usize, to: usize) -> bool {
+        self.stage == Stage::Turns
+            || self.crawl.is_some_and(|it| (it.from, it.to) == (from, to))
+            || (from == FLOODER && self.pauses(to))
+    }
+
+    /// Gives the stage its full time again.
+    pub(super) fn restart_clock(&mut self, now_ms: u64) {
+        self.since_ms = Some(now_ms);
     }
 }
 
@@ -58,11 +96,29 @@ impl World<'_> {
         let (invariant, obstacle, next) = match stage {
             // The other workloads still send for a while.
             Stage::Drain if elapsed_ms < 25_000 => return true,
+            // Their messages must arrive before a later stage disturbs the network.
+            Stage::Drain
+                if elapsed_ms < DELIVER_WITHIN_MS
+                    && self.checks.undelivered() + self.sent_later > 0 =>
+            {
+                (
+                    PROGRESS,
+                    Some("single transactions are in flight".to_owned()),
+                    stage,
+                )
+            }
             Stage::Drain => (
                 PROGRESS,
                 self.backlog().or_else(|| self.unconsumed()),
-                Stage::Flood,
+                Stage::Exchange,
             ),
+            Stage::Exchange => (STALL, self.backlog(), Stage::Crawl),
+            Stage::Crawl => (
+                SLOW_IS_NOT_DEAD,
+                self.follow_crawl(elapsed_ms),
+                Stage::Turns,
+            ),
+            Stage::Turns => (OFFLINE_FOR_DAYS, self.follow_script(), Stage::Flood),
             Stage::Flood => (FULL_MEANS_WAIT, self.unreported_flood(), Stage::Bypass),
             Stage::Bypass => (FULL_MEANS_WAIT, self.pending(|_| false), Stage::Rest),
             Stage::Rest => (PROGRESS, self.unrest(), Stage::Audit),
@@ -84,17 +140,39 @@ impl World<'_> {
     }
 
     fn enter(&mut self, stage: Stage) {
+        match stage {
+            Stage::Exchange if !self.lives_with(Condition::Bulk) => {
+                return self.enter(Stage::Crawl);
+            }
+            Stage::Crawl if !self.lives_with(Condition::SlowLines) => {
+                return self.enter(Stage::Turns);
+            }
+            Stage::Turns if !self.lives_with(Condition::Turns) || !self.config.has_mail() => {
+                return self.enter(Stage::Flood);
+            }
+            _ => {}
+        }
         let first = Some(self.delivery.checks.next_serial());
         self.delivery.ending = Ending {
             stage,
             since_ms: Some(self.now_ms),
             first,
+            crawl: None,
         };
         self.note_delivery(RECEIVER, &format!("stage {stage:?}"));
         let nodes = 0..self.nodes.len();
         match stage {
             Stage::Drain => {}
+            Stage::Exchange => {
+                for _ in 0..EXCHANGES.0 {
+                    let (one, other) = self.any_pair();
+                    self.exchange(one, other, EXCHANGES.1);
+                }
+            }
+            Stage::Crawl => self.delivery.ending.crawl = self.begin_crawl(),
+            Stage::Turns => self.begin_script(),
             Stage::Flood => {
+                self.enlarge_disks();
                 let bytes = self.delivery.budgets.queue_bytes / 10;
                 self.send_batch(vec![Sent::new(FLOODER, RECEIVER, true, bytes); 12]);
             }
@@ -114,6 +192,47 @@ impl World<'_> {
             Stage::Audit => nodes.for_each(|node| self.query_all(node, Until::Now)),
             Stage::Done => self.observe(&Observed::End),
         }
+    }
+
+    /// `None` if the drawn nodes have no link.
+    fn begin_crawl(&mut self) -> Option<Crawl> {
+        let (from, to) = self.any_pair();
+        let link = self
+            .link_between(from, to)
+            .filter(|_| !self.are_strangers(from, to))?;
+        self.enlarge_disks();
+        let bytes = self.slow_down(from, to) * CRAWL_MS / 1_000;
+        let bytes = bytes.min(self.delivery.budgets.queue_bytes * 2 / 5);
+        self.send_batch(vec![Sent::new(from, to, true, bytes)]);
+        Some(Crawl { from, to, link })
+    }
+
+    fn follow_crawl(&mut self, elapsed_ms: u64) -> Option<String> {
+        let Crawl { from, to, link } = self.delivery.ending.crawl?;
+        let did = self.nodes.get(to)?.did;
+        let mut destinations = self.worker(from)?.stats.destinations.iter();
+        let offline = destinations.any(|it| it.to == did && it.problem == Some("delivery/offline"));
+        let pending = self.pending(|_| false);
+        let fault = if self.link_between(from, to) != Some(link) {
+            Some("their link has ended")
+        } else if offline {
+            Some("the destination is called offline")
+        } else if pending.is_none() {
+            None
+        } else if elapsed_ms < CRAWL_MS * 3 / 2 {
+            return pending;
+        } else {
+            Some("the transfer takes half as long again as the line needs")
+        };
+        if let Some(text) = fault {
+            self.broke(
+                SLOW_IS_NOT_DEAD,
+                format!("from node {from} to node {to}: {text}"),
+            );
+        }
+        self.speed_up(from, to);
+        self.delivery.ending.crawl = None;
+        None
     }
 
     /// A pending message of this stage, or an earlier one that is `due`.

@@ -2,6 +2,8 @@
 //!
 //! Without [`Deliveries`], nothing here draws a random number or schedules an event.
 
+mod backup;
+mod conditions;
 mod consumer;
 mod disk;
 mod ending;
@@ -9,15 +11,18 @@ mod producer;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod turns;
+mod watch;
 mod worker;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::TransactionDigest;
 
 use crate::check::queues::{Observed, QueueChecks, Serial};
 use crate::world::{Life, World};
-use crate::{BrokenDelivery, SimConfig, Topology};
+use crate::{BrokenDelivery, Condition, Conditions, SimConfig, Topology};
+pub(crate) use conditions::Change;
 pub(crate) use worker::Worker;
 
 /// The most send requests of one node in a simulated minute.
@@ -53,22 +58,45 @@ pub struct Deliveries {
     pub per_minute: u64,
     /// The defect that the checkers must find.
     pub broken: Option<BrokenDelivery>,
+    /// One bit for each [`Condition`].
+    conditions: u32,
 }
 
 impl Deliveries {
-    /// A workload at this rate, with nothing broken.
+    /// A workload at this rate, with nothing broken and no [`Condition`].
     pub const fn new(per_minute: u64) -> Self {
         Self {
             per_minute,
             broken: None,
+            conditions: 0,
         }
+    }
+
+    /// The same workload under these conditions.
+    #[must_use]
+    pub fn with_conditions(mut self, conditions: &Conditions) -> Self {
+        self.conditions = conditions.iter().map(|it| 1_u32 << (it as u32)).sum();
+        self
+    }
+
+    /// The conditions that it meets.
+    pub fn conditions(&self) -> Conditions {
+        Conditions::all()
+            .iter()
+            .filter(|&it| self.has(it))
+            .collect()
+    }
+
+    fn has(&self, condition: Condition) -> bool {
+        self.conditions & (1 << condition as u32) != 0
     }
 
     /// The command that runs `config` again with this workload.
     pub fn command(&self, config: &SimConfig) -> String {
         let mut command = config.command();
         if self.per_minute > 0 {
-            command += &format!(" --deliveries {}", self.per_minute);
+            let (rate, conditions) = (self.per_minute, self.conditions());
+            command += &format!(" --deliveries {rate} --conditions {conditions}");
         }
         if let Some(broken) = self.broken {
             command += &format!(" --broken {broken}");
@@ -78,6 +106,7 @@ impl Deliveries {
 
     pub(crate) fn check(&self, config: &SimConfig) -> Result<(), DeliveriesError> {
         match (self.per_minute, self.broken) {
+            (0, None) if self.conditions != 0 => Err(DeliveriesError::ConditionsWithoutWorkload),
             (0, None) => Ok(()),
             (0, Some(broken)) => Err(DeliveriesError::NoWorkload(broken)),
             (rate, _) if rate > DELIVERIES_PER_MINUTE_MAX => Err(DeliveriesError::Rate(rate)),
@@ -102,6 +131,9 @@ pub enum DeliveriesError {
     /// The workload is off, so its broken variant would have no effect.
     #[error("{0} breaks the delivery workload, which is off: add --deliveries 20")]
     NoWorkload(BrokenDelivery),
+    /// The workload is off, so its conditions would have no effect.
+    #[error("conditions apply to the delivery workload, which is off: add --deliveries 20")]
+    ConditionsWithoutWorkload,
 }
 
 /// What the delivery workload did.
@@ -122,6 +154,8 @@ pub struct DeliveryCounts {
     pub mailed: u64,
     /// Commits that failed, or that a crash interrupted.
     pub interrupted_commits: u64,
+    /// How often each [`Condition`] occurred, by its name.
+    pub conditions: BTreeMap<&'static str, u64>,
 }
 
 /// An event of the workload at one node.
@@ -153,6 +187,12 @@ pub(crate) struct Workload {
     /// When a node last transmitted to a node with queues.
     transmitted_ms: u64,
     ending: ending::Ending,
+    /// When the last effect of a fault ends.
+    faults_end_ms: u64,
+    backups: BTreeMap<usize, backup::Backup>,
+    /// Transactions that arrived between a backup and its restore.
+    rolled_back: BTreeSet<TransactionDigest>,
+    turns: turns::Turns,
 }
 
 impl Workload {
@@ -205,8 +245,13 @@ impl World<'_> {
         });
     }
 
+    fn disk_of(&mut self, node: usize) -> disk::Disk {
+        self.delivery.disks.entry(node).or_default().clone()
+    }
+
     fn observe(&mut self, observed: &Observed<'_>) {
-        for (invariant, text) in self.delivery.checks.see(observed) {
+        let (now_ms, true_ms) = (self.now_ms, self.true_ms());
+        for (invariant, text) in self.delivery.checks.see(observed, now_ms, true_ms) {
             self.broke(invariant, text);
         }
     }

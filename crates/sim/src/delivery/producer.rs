@@ -7,7 +7,7 @@ use overlane_delivery::{
 
 use super::Step;
 use super::worker::Purpose;
-use crate::check::queues::{Observed, Sent, Serial, body};
+use crate::check::queues::{Observed, Sent, Serial, body, never_arrives};
 use crate::world::World;
 use crate::{BrokenDelivery, Phase};
 
@@ -28,6 +28,11 @@ impl World<'_> {
                 .first()
                 .and_then(|serial| self.delivery.checks.sent.get(serial));
             if first.is_some_and(|it| it.keyed) {
+                for serial in &batch {
+                    if let Some(sent) = self.delivery.checks.sent.get_mut(serial) {
+                        sent.may_be_replaced = sent.ttl_ms.is_some();
+                    }
+                }
                 self.delivery.unanswered.insert((node, to), batch.clone());
                 self.submit(&batch, Purpose::Send(to));
             }
@@ -47,7 +52,11 @@ impl World<'_> {
             .filter_map(|(&serial, it)| Some((serial, it.id?)))
             .collect();
         for (serial, id) in ids {
-            self.request(node, Request::Status(id, until), Purpose::Status(serial));
+            self.request(
+                node,
+                Request::Status(id, until),
+                Purpose::Status(serial, id),
+            );
         }
     }
 
@@ -64,6 +73,9 @@ impl World<'_> {
             self.revisit(node);
         }
         let to = (node + 1 + self.any_of(self.nodes.len() - 1)) % self.nodes.len();
+        if self.are_strangers(node, to) {
+            return;
+        }
         let queued = self.delivery.has_queues(to);
         let count = if queued && self.permille(300) {
             self.between(2, 12)
@@ -103,17 +115,42 @@ impl World<'_> {
             self.any_of(RECENT).min(self.any_of(RECENT)),
             self.chance.below(4),
         );
-        let latest = self.delivery.checks.sent.iter_mut().rev();
+        let latest = self.delivery.checks.sent.iter().rev();
         let (&serial, sent) = latest.filter(|(_, it)| it.from == node).nth(back)?;
-        let id = sent.id?;
+        sent.id?;
+        let oversized = sent.bytes >= self.delivery.budgets.queue_bytes;
+        let may_end = sent.cancelled || sent.ttl_ms.is_some() || oversized;
         match choice {
-            0 if sent.keyed => self.submit(&[serial], Purpose::Repeat(serial))?,
-            1 if sent.keyed => self.submit(&[serial], Purpose::ReuseKey(serial))?,
-            _ => {
-                sent.cancelled = true;
-                self.request(node, Request::Cancel(id), Purpose::Status(serial));
+            0 if sent.keyed && sent.ended.is_some_and(never_arrives) => self.resend(serial),
+            // If it ended meanwhile, either answer to a repeat would be right.
+            0 if sent.keyed && (sent.ended.is_some() || !may_end) => {
+                self.submit(&[serial], Purpose::Repeat(serial))
             }
+            1 if sent.keyed => self.submit(&[serial], Purpose::ReuseKey(serial)),
+            _ => self.cancel(serial),
         }
+    }
+
+    /// Repeats a message that never arrives. The outbox must send it as a new message, or fail.
+    fn resend(&mut self, serial: Serial) -> Option<()> {
+        let &Sent { from, to, .. } = self.delivery.checks.sent.get(&serial)?;
+        // A restore would send the original as well.
+        if self.delivery.unanswered.contains_key(&(from, to))
+            || self.delivery.backups.contains_key(&from)
+        {
+            return None;
+        }
+        let true_ms = self.true_ms();
+        self.delivery.checks.resend(serial, true_ms);
+        self.delivery.unanswered.insert((from, to), vec![serial]);
+        self.submit(&[serial], Purpose::Send(to))
+    }
+
+    pub(super) fn cancel(&mut self, serial: Serial) -> Option<()> {
+        let sent = self.delivery.checks.sent.get_mut(&serial)?;
+        let (node, id) = (sent.from, sent.id?);
+        sent.cancelled = true;
+        self.request(node, Request::Cancel(id), Purpose::Status(serial, id));
         Some(())
     }
 
@@ -123,9 +160,16 @@ impl World<'_> {
         if self.delivery.unanswered.contains_key(&pair) {
             return None;
         }
+        let (submitted_ms, request) = (self.true_ms(), self.delivery.checks.next_request());
         let serials: Vec<_> = batch
             .into_iter()
-            .map(|it| self.delivery.checks.add(it))
+            .map(|it| {
+                self.delivery.checks.add(Sent {
+                    submitted_ms,
+                    request,
+                    ..it
+                })
+            })
             .collect();
         self.delivery.unanswered.insert(pair, serials.clone());
         self.submit(&serials, Purpose::Send(pair.1))
@@ -143,7 +187,11 @@ impl World<'_> {
             let keyed = sent.keyed && !self.delivery.is_broken(BrokenDelivery::DroppedKey);
             message.key = keyed.then(|| serial.to_string());
             message.alone = sent.alone;
-            message.ttl_ms = sent.ttl_ms.unwrap_or(message.ttl_ms);
+            message.ttl_ms = match (sent.ttl_ms, self.delivery.config.broken) {
+                (None, _) | (_, Some(BrokenDelivery::NoExpiry)) => message.ttl_ms,
+                (Some(ttl_ms), Some(BrokenDelivery::EarlyExpiry)) => ttl_ms.div_ceil(2),
+                (Some(ttl_ms), _) => ttl_ms,
+            };
             messages.push(message);
         }
         let (did, key) = self.nodes.get(to).map(|it| (it.did, it.key()))?;
@@ -174,7 +222,7 @@ impl World<'_> {
             self.request(
                 node,
                 Request::Status(id, Until::Final),
-                Purpose::Status(serial),
+                Purpose::Status(serial, id),
             );
         }
     }

@@ -19,8 +19,8 @@ fn sim(config: SimConfig, broken: Option<BrokenDelivery>) -> Sim<'static> {
     Sim::new(config)
         .unwrap()
         .with_deliveries(Deliveries {
-            per_minute: RATE,
             broken,
+            ..Deliveries::new(RATE)
         })
         .unwrap()
 }
@@ -114,8 +114,8 @@ fn a_workload_that_cannot_run_is_refused() {
         Err(DeliveriesError::Rate(rate))
     );
     let off = Deliveries {
-        per_minute: 0,
         broken: Some(broken),
+        ..Deliveries::default()
     };
     assert_eq!(
         off.check(&config(1)),

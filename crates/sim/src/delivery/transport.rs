@@ -94,6 +94,9 @@ impl World<'_> {
             sequence,
             digest,
         };
+        if let Some(backup) = self.delivery.backups.get_mut(&node) {
+            backup.arrived.insert(digest);
+        }
         let (from, frame) = (self.number_of(source.from), describe(&arrival.body));
         self.note_delivery(node, &format!("from node {from} (mail: {mail}): {frame}"));
         if mail {
@@ -211,14 +214,17 @@ impl World<'_> {
     /// A node reported delivery of a transaction that did not come from its outbox.
     pub(crate) fn single_confirmed(&mut self, node: usize, digest: Option<TransactionDigest>) {
         if let Some(signed) = digest.and_then(|digest| self.mails.get(&digest))
+            && !self.delivery.rolled_back.contains(&signed.digest)
             && self.delivery.has_queues(node)
             && self
                 .delivery
                 .has_queues(self.number_of(signed.stream.destination))
         {
-            self.observe(&Observed::Confirmed(MessageId::of_transaction(
-                signed.digest,
-            )));
+            let to = self.number_of(signed.stream.destination);
+            self.observe(&Observed::Confirmed(
+                to,
+                MessageId::of_transaction(signed.digest),
+            ));
         }
     }
 }

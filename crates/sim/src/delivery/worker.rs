@@ -26,7 +26,7 @@ pub(super) enum Purpose {
     Repeat(Serial),
     /// The key of an accepted message with another body.
     ReuseKey(Serial),
-    Status(Serial),
+    Status(Serial, MessageId),
     Receive(u64),
     Ack(Vec<MessageId>),
     ListParked,
@@ -49,6 +49,8 @@ pub(crate) struct Worker {
     last_request: u64,
     committing: bool,
     failed: bool,
+    /// When it last began to work without a pause; `None` during a stalled commit or after a failure.
+    pub(super) working_since_ms: Option<u64>,
     wake_ms: Option<u64>,
     overdue_rounds: u32,
     /// When each action that still needs a result began, by token.
@@ -59,6 +61,13 @@ pub(crate) struct Worker {
     pub(super) batches: BTreeMap<u64, Vec<MessageId>>,
     /// The latest statistics.
     pub(super) stats: QueueStats,
+}
+
+impl Worker {
+    /// Whether its store holds exactly what it has reported.
+    pub(super) fn is_at_rest(&self) -> bool {
+        !self.committing && !self.failed
+    }
 }
 
 impl World<'_> {
@@ -76,7 +85,7 @@ impl World<'_> {
         if !self.delivery.has_queues(node) {
             return None;
         }
-        let disk = self.delivery.disks.entry(node).or_default().clone();
+        let disk = self.disk_of(node);
         disk.lock().failing = false;
         self.delivery.counts.interrupted_commits += u64::from(disk.lock().is_dirty());
         if self.permille(500) {
@@ -99,7 +108,7 @@ impl World<'_> {
                 )
             })
             .ok()?;
-        let seed = *seed_of(&mut self.chance);
+        let (seed, now_ms) = (*seed_of(&mut self.chance), self.now_ms);
         let running = self.running(node)?;
         running.peer.attach_queues(stored, seed, now);
         running.queues = Some(Worker {
@@ -109,6 +118,7 @@ impl World<'_> {
             last_request: 0,
             committing: false,
             failed: false,
+            working_since_ms: Some(now_ms),
             wake_ms: None,
             overdue_rounds: 0,
             awaited: BTreeMap::new(),
@@ -116,6 +126,10 @@ impl World<'_> {
             batches: BTreeMap::new(),
             stats: QueueStats::default(),
         });
+        for sent in self.delivery.checks.sent_by(node) {
+            sent.restarted = true;
+        }
+        self.limit_turn(node);
         self.start_producer(node);
         self.start_consumers(node);
         self.schedule_worker(node)
@@ -154,9 +168,10 @@ impl World<'_> {
 
     pub(super) fn run_round(&mut self, node: usize) {
         let (now, now_ms) = (self.now_at(node), self.now_ms);
-        let disk = self.delivery.disks.entry(node).or_default().clone();
+        let disk = self.disk_of(node);
+        let stalled = self.idle_ms(node) > 0;
         // The node must have restarted before the network counts as healed.
-        let may_fail = now_ms + 20_000 < self.config.minutes * 60_000 && self.idle_ms(node) == 0;
+        let may_fail = now_ms + 20_000 < self.config.minutes * 60_000 && !stalled;
         let fails = may_fail && self.config.faults.has(Fault::Disk) && self.permille(1);
         let Some(worker) = self.worker(node).filter(|it| it.wake_ms == Some(now_ms)) else {
             return;
@@ -183,6 +198,9 @@ impl World<'_> {
         };
         let failure = worker.queues.failure().filter(|_| !worker.failed).cloned();
         worker.failed |= failure.is_some();
+        if worker.failed || stalled {
+            worker.working_since_ms = None;
+        }
         let writes = !worker.failed && disk.lock().is_dirty();
         if worker.overdue_rounds == OVERDUE_ROUNDS_MAX {
             self.broke(PROGRESS, format!("a timer of node {node} spins"));
@@ -219,7 +237,7 @@ impl World<'_> {
         if self.delivery.is_broken(BrokenDelivery::ForgetfulQueues) {
             return;
         }
-        let bodies = self.delivery.disks.entry(node).or_default().lock().sync();
+        let bodies = self.disk_of(node).lock().sync();
         for serial in bodies {
             self.observe(&Observed::OnDisk(node, serial));
         }
@@ -227,11 +245,13 @@ impl World<'_> {
 
     /// The commit has returned, so the round's outputs leave the worker.
     pub(super) fn finish_round(&mut self, node: usize) {
+        let now_ms = self.now_ms;
         let Some(worker) = self.worker(node) else {
             return;
         };
         worker.committing = false;
         if !worker.failed {
+            worker.working_since_ms.get_or_insert(now_ms);
             self.sync_queues(node);
         }
         while let Some(output) = self.worker(node).and_then(|it| it.queues.poll_output()) {
@@ -247,6 +267,17 @@ impl World<'_> {
         let Some(purpose) = self.worker(node).and_then(|it| it.requests.remove(&id)) else {
             return self.broke(PROGRESS, format!("node {node} answered a request twice"));
         };
+        if let Purpose::Status(serial, id) = purpose
+            && self
+                .delivery
+                .checks
+                .sent
+                .get(&serial)
+                .is_some_and(|it| it.id != Some(id))
+        {
+            // The message has been sent again under another id.
+            return;
+        }
         match (purpose, response) {
             (Purpose::Send(to), Ok(Response::Statuses(statuses))) => {
                 self.batch_accepted(node, to, statuses)
@@ -261,15 +292,15 @@ impl World<'_> {
             (Purpose::ReuseKey(serial), response) => {
                 self.observe(&Observed::KeyReused(serial, &response))
             }
-            (Purpose::Status(serial), Ok(Response::Statuses(statuses))) => {
+            (Purpose::Status(serial, _), Ok(Response::Statuses(statuses))) => {
                 for status in statuses {
                     self.status_reported(node, serial, status.state);
                 }
             }
-            (Purpose::Status(serial), Err(DeliveryError::NotPending { state, .. })) => {
+            (Purpose::Status(serial, _), Err(DeliveryError::NotPending { state, .. })) => {
                 self.status_reported(node, serial, state)
             }
-            (Purpose::Status(serial), Err(_)) => self.observe(&Observed::Unknown(serial)),
+            (Purpose::Status(serial, _), Err(_)) => self.observe(&Observed::Unknown(serial)),
             (Purpose::Receive(consumer), Ok(Response::Messages(messages))) => {
                 self.batch_leased(node, consumer, messages)
             }

@@ -14,12 +14,10 @@ use overlane_relay::log::Retention;
 use overlane_relay::refs::limits::Limits;
 use overlane_storage_native::disk::Seeded;
 
-use crate::clock::START_MS;
+use crate::clock::DAY_MS;
 use crate::delivery::Budgets;
 use crate::world::{Event, World};
 use crate::{BrokenRetention, Phase};
-
-const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 /// How long the network is switched off: longer than mail, messages, delegations and unsent posts last.
 const OUTAGE_MS: (u64, u64) = (35 * DAY_MS, 150 * DAY_MS);
@@ -100,8 +98,6 @@ impl NodeLimits {
 pub(crate) struct Tiny {
     config: TinyLimits,
     nodes: Vec<NodeLimits>,
-    /// How far all wall clocks have jumped ahead.
-    skipped_ms: u64,
     watch: laws::Watch,
 }
 
@@ -131,7 +127,6 @@ impl World<'_> {
         self.tiny = Some(Tiny {
             config,
             nodes,
-            skipped_ms: 0,
             watch: laws::Watch::default(),
         });
     }
@@ -144,11 +139,6 @@ impl World<'_> {
     pub(crate) fn breaks_retention(&self, broken: BrokenRetention) -> bool {
         let tiny = self.tiny.as_ref();
         tiny.is_some_and(|it| it.config.broken == Some(broken))
-    }
-
-    /// What a wall clock shows that is exactly right.
-    pub(crate) fn true_ms(&self) -> u64 {
-        START_MS + self.now_ms + self.tiny.as_ref().map_or(0, |it| it.skipped_ms)
     }
 
     /// Applies the replay limits to a node that has just started.
@@ -177,19 +167,7 @@ impl World<'_> {
     /// Every node is killed, and starts again months later.
     pub(crate) fn outage(&mut self) {
         let for_ms = self.between(OUTAGE_MS.0, OUTAGE_MS.1);
-        let days = for_ms / DAY_MS;
-        self.note_fault("outage", || format!("all nodes are off for {days} days"));
-        for node in 0..self.nodes.len() {
-            self.kill(node);
-        }
-        for node in &mut self.nodes {
-            node.clock.ahead_ms += i64::try_from(for_ms).unwrap_or_default();
-        }
-        if let Some(tiny) = &mut self.tiny {
-            tiny.skipped_ms += for_ms;
-        }
-        // Messages that were signed before are offered again, and have expired.
-        self.clocks_wrong = true;
+        self.switch_off(for_ms);
         self.delivery.outlive_all();
     }
 }

@@ -45,7 +45,9 @@ impl Invariant for Durable {
             Observed::Accepted(_, id) => {
                 (!self.ids.insert(id)).then(|| format!("{id} already names another message"))
             }
-            Observed::Unknown(_) if !sent.outlived => Some("the outbox has forgotten it".into()),
+            Observed::Unknown(_) if !sent.outlived && !sent.forgotten => {
+                Some("the outbox has forgotten it".into())
+            }
             Observed::State(_, state) => {
                 let justified = match state {
                     SendState::Cancelled | SendState::CancelledUnconfirmed => sent.cancelled,
@@ -70,24 +72,37 @@ impl Invariant for Durable {
 #[derive(Debug, Default)]
 struct Stored {
     on_disk: BTreeSet<Serial>,
-    delivered: BTreeSet<MessageId>,
+    /// The messages that a restore took from their destination's disk.
+    lost: BTreeSet<Serial>,
+    delivered: BTreeMap<MessageId, Option<Serial>>,
     leased: BTreeSet<MessageId>,
 }
 
 impl Invariant for Stored {
     fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
-            Observed::OnDisk(node, serial) if node == sent?.1.to => self.on_disk.insert(serial),
+            Observed::OnDisk(node, serial) if node == sent?.1.to => {
+                self.lost.remove(&serial);
+                self.on_disk.insert(serial)
+            }
+            Observed::Restored(_, undone) => {
+                self.lost.extend(&undone.stored);
+                self.delivered
+                    .retain(|id, _| !undone.confirmed.contains(id));
+                true
+            }
             Observed::State(serial, SendState::Delivered) if sent?.1.queued => {
                 if !self.on_disk.contains(&serial) {
                     return Some("delivered, but not on the destination's disk".into());
                 }
-                self.delivered.insert(sent?.1.id?)
+                self.delivered.insert(sent?.1.id?, Some(serial)).is_none()
             }
-            Observed::Confirmed(id) => self.delivered.insert(id),
+            Observed::Confirmed(_, id) => self.delivered.insert(id, None).is_none(),
             Observed::Leased(_, message) => self.leased.insert(message.id),
             Observed::End => {
-                let id = self.delivered.difference(&self.leased).next()?;
+                let (id, _) = self.delivered.iter().find(|(id, serial)| {
+                    !self.leased.contains(id) && !serial.is_some_and(|it| self.lost.contains(&it))
+                })?;
                 return Some(format!("{id} was delivered, but no consumer got it"));
             }
             _ => false,
@@ -100,7 +115,8 @@ impl Invariant for Stored {
 #[derive(Debug, Default)]
 struct Ordered {
     ids: BTreeMap<Serial, MessageId>,
-    latest: BTreeMap<(usize, usize), Serial>,
+    /// The latest request and message that arrived, by sender and destination.
+    latest: BTreeMap<(usize, usize), (u64, Option<Serial>)>,
     acked: BTreeSet<MessageId>,
     dispatched: BTreeSet<Serial>,
 }
@@ -110,6 +126,10 @@ impl Invariant for Ordered {
         match *observed {
             Observed::Acked { id, .. } => {
                 self.acked.insert(id);
+                None
+            }
+            Observed::Restored(_, undone) => {
+                self.acked.retain(|id| !undone.handled.contains(id));
                 None
             }
             Observed::Dispatched(serial) => {
@@ -130,8 +150,18 @@ impl Invariant for Ordered {
                     return (id != message.id)
                         .then(|| format!("queued as {id} and as {}", message.id));
                 }
-                let latest = self.latest.insert((sent.from, node), serial)?;
-                (latest > serial).then(|| format!("it arrived after message {latest}"))
+                let latest = self.latest.entry((sent.from, node)).or_default();
+                if *latest > (sent.request, Some(serial))
+                    && (latest.0 > sent.request || !sent.may_be_replaced)
+                {
+                    return Some(format!(
+                        "it arrived after request {}, message {:?}",
+                        latest.0, latest.1
+                    ));
+                }
+                let place = (sent.request, (!sent.may_be_replaced).then_some(serial));
+                *latest = place.max(*latest);
+                None
             }
             _ => None,
         }
@@ -153,6 +183,11 @@ impl Invariant for Redelivered {
                 let before = self.attempts.insert(id, attempt).unwrap_or_default();
                 (attempt <= before)
                     .then(|| format!("attempt {attempt} of {id} follows attempt {before}"))
+            }
+            Observed::Restored(_, undone) => {
+                self.attempts.retain(|id, _| !undone.handled.contains(id));
+                self.acks.retain(|id, _| !undone.handled.contains(id));
+                None
             }
             Observed::Unread(id) => {
                 self.attempts
@@ -206,6 +241,14 @@ struct Final {
 
 impl Invariant for Final {
     fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        if let Observed::Restored(_, undone) = observed {
+            // The backup has these as pending, so they are sent after all.
+            let revived = |it: &Serial| undone.ended.contains(it) && !undone.accepted.contains(it);
+            self.refused.retain(|it| !revived(it));
+        }
+        if let Observed::Resent(serial) = observed {
+            self.refused.remove(serial);
+        }
         let (serial, _) = sent?;
         let both = match observed {
             Observed::Refused(_)
@@ -244,6 +287,13 @@ impl Invariant for Bounded {
             }
             Observed::Leased(node, message) => {
                 self.leased.insert(message.id, (node, sent?.0));
+                None
+            }
+            Observed::Restored(node, undone) => {
+                self.stored.retain(|it| !undone.stored.contains(it));
+                self.unacked
+                    .get_mut(&node)?
+                    .retain(|it, _| !undone.stored.contains(it));
                 None
             }
             Observed::Acking(id) => {

@@ -1,11 +1,14 @@
 //! What the delivery checkers see: requests, responses, and the bytes on each node's disk.
 
 mod invariants;
+mod timing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use overlane_delivery::{DeliveryError, MessageId, QueuedMessage, Response, SendState};
+
+pub(crate) use timing::{DOWNTIME_TRUSTED_MS, EXPIRY, Flow, STALL};
 
 pub(crate) const FULL_MEANS_WAIT: &str = "full means wait";
 pub(crate) const PROGRESS: &str = "queues drain and fall silent";
@@ -41,6 +44,14 @@ pub(crate) fn serials_in(bytes: &[u8]) -> impl Iterator<Item = Serial> {
     })
 }
 
+/// Whether a state promises that its message has not arrived and never will.
+pub(crate) fn never_arrives(state: SendState) -> bool {
+    matches!(
+        state,
+        SendState::Cancelled | SendState::Expired | SendState::Rejected
+    )
+}
+
 /// What the sending program knows about a message.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Sent {
@@ -57,6 +68,22 @@ pub(crate) struct Sent {
     pub(crate) cancelled: bool,
     /// Whether more time has passed than the outbox remembers it.
     pub(crate) outlived: bool,
+    /// Whether its sender was restored from a backup that is older.
+    pub(crate) forgotten: bool,
+    /// Numbers the send requests in their order.
+    pub(crate) request: u64,
+    /// A retry of its request may have found it expired, and then sent it after the others.
+    pub(crate) may_be_replaced: bool,
+    /// The true time of its first submission.
+    pub(crate) submitted_ms: u64,
+    /// The simulated time of its acceptance.
+    pub(crate) accepted_ms: u64,
+    /// Whether its sender has restarted since the submission.
+    pub(crate) restarted: bool,
+    /// The sum of the small forward steps of its sender's clock since the submission.
+    pub(crate) stepped_ms: u64,
+    /// Whether it has been on the destination's disk.
+    pub(crate) stored: bool,
     pub(crate) id: Option<MessageId>,
     /// The first final state that was reported.
     pub(crate) ended: Option<SendState>,
@@ -74,7 +101,7 @@ impl Sent {
     }
 
     pub(crate) fn is_pending(&self) -> bool {
-        self.id.is_some() && self.ended.is_none()
+        self.id.is_some() && self.ended.is_none() && !self.forgotten
     }
 }
 
@@ -90,8 +117,8 @@ pub(crate) enum Observed<'a> {
     Repeated(Serial, &'a Result<Response, DeliveryError>),
     /// The answer to the same key with another body.
     KeyReused(Serial, &'a Result<Response, DeliveryError>),
-    /// A transaction that was sent without the outbox was reported as delivered.
-    Confirmed(MessageId),
+    /// A transaction that was sent without the outbox was reported as delivered to this node.
+    Confirmed(usize, MessageId),
     /// The end of a body became durable at this node.
     OnDisk(usize, Serial),
     /// A consumer at this node got a message.
@@ -107,8 +134,27 @@ pub(crate) enum Observed<'a> {
         id: MessageId,
         found: bool,
     },
+    /// A message that never arrives is submitted again with its key.
+    Resent(Serial),
+    /// This node was restored from a backup.
+    Restored(usize, &'a Undone),
     /// All queues are empty and the run ends.
     End,
+}
+
+/// What has happened at a node since its backup.
+#[derive(Debug, Default)]
+pub(crate) struct Undone {
+    /// The messages that it accepted.
+    accepted: BTreeSet<Serial>,
+    /// Its outgoing messages that ended.
+    ended: BTreeSet<Serial>,
+    /// The messages that it stored.
+    stored: BTreeSet<Serial>,
+    /// The single transactions that it confirmed.
+    confirmed: BTreeSet<MessageId>,
+    /// The messages that its consumers got or settled.
+    handled: BTreeSet<MessageId>,
 }
 
 impl Observed<'_> {
@@ -137,7 +183,13 @@ trait Invariant: Debug {
 #[derive(Debug)]
 pub(crate) struct QueueChecks {
     pub(crate) sent: BTreeMap<Serial, Sent>,
+    pub(crate) flows: timing::Flows,
     invariants: [(&'static str, Box<dyn Invariant>); 7],
+    requests: u64,
+    /// By node, for those that have a backup.
+    undone: BTreeMap<usize, Undone>,
+    /// Where each message was handed to a consumer.
+    leased_at: BTreeMap<MessageId, usize>,
 }
 
 impl Default for QueueChecks {
@@ -150,7 +202,11 @@ impl QueueChecks {
     pub(crate) fn new(queue_bytes: u64) -> Self {
         Self {
             sent: BTreeMap::new(),
+            flows: timing::Flows::default(),
             invariants: invariants::all(queue_bytes),
+            requests: 0,
+            undone: BTreeMap::new(),
+            leased_at: BTreeMap::new(),
         }
     }
 
@@ -164,30 +220,127 @@ impl QueueChecks {
         serial
     }
 
-    /// The invariants that this violates, each with a description.
-    pub(crate) fn see(&mut self, observed: &Observed<'_>) -> Vec<(&'static str, String)> {
+    pub(crate) fn next_request(&mut self) -> u64 {
+        self.requests += 1;
+        self.requests
+    }
+
+    /// From now on the serial stands for a new message with the same body and key.
+    pub(crate) fn resend(&mut self, serial: Serial, submitted_ms: u64) {
+        for (_, invariant) in &mut self.invariants {
+            invariant.see(&Observed::Resent(serial), None);
+        }
+        let request = self.next_request();
+        if let Some(sent) = self.sent.get_mut(&serial) {
+            *sent = Sent {
+                keyed: true,
+                request,
+                submitted_ms,
+                ..Sent::new(sent.from, sent.to, sent.queued, sent.bytes)
+            };
+        }
+    }
+
+    pub(crate) fn sent_by(&mut self, node: usize) -> impl Iterator<Item = &mut Sent> {
+        self.sent.values_mut().filter(move |it| it.from == node)
+    }
+
+    pub(crate) fn back_up(&mut self, node: usize) {
+        self.undone.insert(node, Undone::default());
+    }
+
+    /// Takes back exactly what happened at a node since its backup.
+    pub(crate) fn restore(&mut self, node: usize) {
+        let undone = self.undone.remove(&node).unwrap_or_default();
+        for (_, invariant) in &mut self.invariants {
+            invariant.see(&Observed::Restored(node, &undone), None);
+        }
+        for (serial, sent) in self.sent.iter_mut().filter(|(_, it)| it.from == node) {
+            if sent.id.is_none() || undone.accepted.contains(serial) {
+                (sent.forgotten, sent.keyed) = (true, false);
+            }
+            sent.ended.take_if(|_| undone.ended.contains(serial));
+        }
+    }
+
+    /// Records what a restore would take back.
+    fn note_undone(&mut self, observed: &Observed<'_>) -> Option<bool> {
+        let sent = observed.serial().and_then(|serial| self.sent.get(&serial));
+        Some(match *observed {
+            Observed::Accepted(serial, _) => {
+                self.undone.get_mut(&sent?.from)?.accepted.insert(serial)
+            }
+            Observed::State(serial, state) if state.is_final() && sent?.ended.is_none() => {
+                self.undone.get_mut(&sent?.from)?.ended.insert(serial)
+            }
+            Observed::OnDisk(node, serial) if node == sent?.to => {
+                self.undone.get_mut(&node)?.stored.insert(serial)
+            }
+            Observed::Confirmed(node, id) => self.undone.get_mut(&node)?.confirmed.insert(id),
+            Observed::Leased(node, message) => {
+                self.leased_at.insert(message.id, node);
+                self.undone.get_mut(&node)?.handled.insert(message.id)
+            }
+            Observed::Unread(id) | Observed::Acking(id) | Observed::Acked { id, .. } => self
+                .undone
+                .get_mut(self.leased_at.get(&id)?)?
+                .handled
+                .insert(id),
+            _ => false,
+        })
+    }
+
+    /// The invariants that this violates, each with a description. `now_ms` is the simulated time,
+    /// and `true_ms` what a correct wall clock shows.
+    pub(crate) fn see(
+        &mut self,
+        observed: &Observed<'_>,
+        now_ms: u64,
+        true_ms: u64,
+    ) -> Vec<(&'static str, String)> {
+        self.note_undone(observed);
         let serial = observed.serial();
         let sent = serial.and_then(|serial| Some((serial, self.sent.get(&serial)?)));
-        let violations = self.invariants.iter_mut().filter_map(|(name, invariant)| {
-            let text = invariant.see(observed, sent)?;
-            let subject = sent.map(|(serial, it)| {
-                format!("message {serial} from node {} to node {}: ", it.from, it.to)
-            });
-            Some((*name, subject.unwrap_or_default() + &text))
-        });
-        let violations = violations.collect();
-        match (
-            observed,
-            serial.and_then(|serial| self.sent.get_mut(&serial)),
-        ) {
-            (&Observed::Accepted(_, id), Some(sent)) => sent.id = Some(id),
-            (&Observed::State(_, state), Some(sent)) if state.is_final() => {
+        let early = match (observed, sent) {
+            (
+                Observed::State(_, SendState::Expired | SendState::ExpiredUnconfirmed),
+                Some((_, sent)),
+            ) if sent.ended.is_none() => sent.early_expiry(true_ms),
+            _ => None,
+        };
+        let violations = self.invariants.iter_mut();
+        let violations = violations.filter_map(|(name, it)| Some((*name, it.see(observed, sent)?)));
+        let violations = violations.chain(early.map(|text| (EXPIRY, text)));
+        let mut violations: Vec<_> = violations
+            .map(|(name, text)| {
+                let subject = sent.map(|(serial, it)| {
+                    format!("message {serial} from node {} to node {}: ", it.from, it.to)
+                });
+                (name, subject.unwrap_or_default() + &text)
+            })
+            .collect();
+        let Some(sent) = serial.and_then(|serial| self.sent.get_mut(&serial)) else {
+            return violations;
+        };
+        let before = (sent.stored, sent.ended);
+        match *observed {
+            Observed::Accepted(_, id) => (sent.id, sent.accepted_ms) = (Some(id), now_ms),
+            Observed::OnDisk(node, _) => sent.stored |= node == sent.to,
+            Observed::State(_, state) if state.is_final() => {
                 sent.ended = sent.ended.or(Some(state))
             }
-            (Observed::Unknown(_), Some(sent)) if sent.outlived => {
+            Observed::Unknown(_) if sent.outlived => {
                 sent.ended = sent.ended.or(Some(SendState::ExpiredUnconfirmed));
             }
             _ => {}
+        }
+        // Giving a message up is no progress.
+        let gave_up = sent
+            .ended
+            .is_some_and(|it| !matches!(it, SendState::Delivered | SendState::Rejected));
+        if before.0 != sent.stored || (before.1 != sent.ended && !gave_up) {
+            let stall = self.flows.moved((sent.from, sent.to), now_ms);
+            violations.extend(stall.map(|text| (STALL, text)));
         }
         violations
     }

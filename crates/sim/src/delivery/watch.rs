@@ -1,0 +1,94 @@
+//! Tells the timing checkers which flows must move and which messages must have expired.
+
+use std::collections::BTreeSet;
+
+use crate::Phase;
+use crate::check::queues::{DOWNTIME_TRUSTED_MS, EXPIRY, Flow, STALL, Sent};
+use crate::world::World;
+
+impl World<'_> {
+    /// Runs at every look.
+    pub(crate) fn look_at_deliveries(&mut self) {
+        if self.delivery.config.per_minute == 0 {
+            return;
+        }
+        let working: Vec<_> = (0..self.nodes.len())
+            .map(|node| self.working_since_ms(node))
+            .collect();
+        let mut sent = self.delivery.checks.sent.iter();
+        let overdue = sent.find(|(_, it)| {
+            let since_ms = working.get(it.from).copied().flatten();
+            since_ms.is_some_and(|since_ms| it.is_overdue(since_ms, self.now_ms))
+        });
+        if let Some((serial, Sent { from, to, .. })) = overdue {
+            let text = format!("message {serial} from node {from} to node {to} does not expire");
+            self.broke(EXPIRY, text);
+        }
+        if self.phase == Phase::Healing {
+            // Parked messages would keep a queue full.
+            (0..self.nodes.len()).for_each(|node| self.list_parked(node));
+        }
+        let flows = self.due_flows().into_iter();
+        for text in self.delivery.checks.flows.watch(flows, self.now_ms) {
+            self.broke(STALL, text);
+        }
+    }
+
+    /// Since when a node's queues have run without a fault.
+    fn working_since_ms(&self, node: usize) -> Option<u64> {
+        let state = self.nodes.get(node)?;
+        let since_ms = state.running.as_ref()?.queues.as_ref()?.working_since_ms?;
+        Some(since_ms.max(state.stalled_until_ms))
+    }
+
+    /// The flows with pending messages that nothing prevents from moving.
+    fn due_flows(&self) -> BTreeSet<Flow> {
+        if self.phase == Phase::Faults || self.now_ms < self.delivery.faults_end_ms {
+            return BTreeSet::new();
+        }
+        // A node without queues may be unable to confirm what it admitted before a restart.
+        let healed_ms = self.healed_ms.unwrap_or(u64::MAX);
+        let pending = self.delivery.checks.sent.values();
+        let pending =
+            pending.filter(|it| it.is_pending() && (it.queued || it.accepted_ms >= healed_ms));
+        let mut flows: BTreeSet<_> = pending.map(|it| (it.from, it.to)).collect();
+        flows.retain(|&(from, to)| {
+            let routed = self.phase == Phase::Healed || self.link_between(from, to).is_some();
+            routed && !self.delivery.ending.holds_up(from, to)
+        });
+        flows
+    }
+
+    /// The link that is up at both nodes.
+    pub(super) fn link_between(&self, one: usize, other: usize) -> Option<usize> {
+        let mut links = self.links.iter();
+        let found = links.find(|(_, link)| {
+            let up = link
+                .ends
+                .iter()
+                .all(|end| end.as_ref().is_some_and(|it| it.told));
+            up && [[one, other], [other, one]].contains(&link.nodes)
+        });
+        found.map(|(&link, _)| link)
+    }
+
+    /// A fault has effects until this instant, even if healing comes first.
+    pub(crate) fn fault_lasts_until(&mut self, until_ms: u64) {
+        self.delivery.faults_end_ms = self.delivery.faults_end_ms.max(until_ms);
+    }
+
+    /// Sets the error of a node's wall clock.
+    pub(crate) fn set_clock(&mut self, node: usize, wrong_by_ms: i64) {
+        let Some(state) = self.nodes.get_mut(node) else {
+            return;
+        };
+        let before_ms = std::mem::replace(&mut state.clock.wrong_by_ms, wrong_by_ms);
+        self.clocks_wrong |= wrong_by_ms != 0;
+        let step_ms = wrong_by_ms.abs_diff(before_ms);
+        if wrong_by_ms > before_ms && step_ms <= DOWNTIME_TRUSTED_MS {
+            for sent in self.delivery.checks.sent_by(node) {
+                sent.stepped_ms += step_ms;
+            }
+        }
+    }
+}
