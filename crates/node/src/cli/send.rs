@@ -1,6 +1,5 @@
 //! `send`: chooses between the outbox and a single transaction, and sends the latter.
 
-use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use axum::http::Method;
@@ -48,7 +47,7 @@ const BODY_HEAD_MAX_BYTES: usize = NAMESPACE_MAX_BYTES + 16 + SEALED_OVERHEAD_BY
 
 /// Sends.
 pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
-    check_receipt_is_not_the_text(&send)?;
+    warn_of_text_after_receipt(&send);
     check_file_is_no_folder(&send, output)?;
     warn_of_plaintext(&send);
     check_output_files(&send)?;
@@ -158,41 +157,18 @@ fn check_file_is_no_folder(send: &Send, output: &Output) -> Result<(), Failure> 
     )
 }
 
-/// `--receipt FILE` parses as a flag and a body. With piped input, that is not what was meant.
-fn check_receipt_is_not_the_text(send: &Send) -> Result<(), Failure> {
+/// `--receipt WORD` is a flag and a body, although the word may have been meant as a file.
+///
+/// Standard input cannot tell which: inside a `while read` loop, its data belongs to the loop.
+fn warn_of_text_after_receipt(send: &Send) {
     let mut words = std::env::args_os().skip_while(|word| word != "--receipt");
     let next = words.nth(1).filter(|word| word != files::STANDARD);
-    let Some(text) = send
-        .text
-        .as_deref()
-        .filter(|text| next.is_some_and(|word| word == *text))
-    else {
-        return Ok(());
-    };
-    if has_piped_input() {
-        let message =
-            format!("nothing was sent: {text:?} could be the message or the receipt's file");
-        return Err(Failure::new("cli/usage", Fault::Usage, message).with_remedy(
-            "use --receipt-file FILE to send standard input, or put the message before --receipt",
-        ));
+    if next.is_some_and(|word| send.text.as_deref().is_some_and(|text| word == text)) {
+        notice(
+            "warning: the word after --receipt is the message, and standard input is not read; put \
+             the message first to silence this warning, or save the receipt with --receipt-file FILE",
+        );
     }
-    notice(format_args!(
-        "note: {text:?} is the message body; to save the receipt, use --receipt-file FILE"
-    ));
-    Ok(())
-}
-
-/// Whether standard input is a file or pipe with data. A program that feeds a pipe gets a moment to start.
-fn has_piped_input() -> bool {
-    let stdin = io::stdin();
-    for _ in 0..20 {
-        match rustix::io::ioctl_fionread(&stdin) {
-            _ if stdin.is_terminal() => break,
-            Ok(0) => std::thread::sleep(std::time::Duration::from_millis(10)),
-            waiting => return waiting.is_ok(),
-        }
-    }
-    false
 }
 
 /// The failure of a transaction that may have left this node.

@@ -1,6 +1,7 @@
 //! The program takes input as people type it.
 
 use std::fs;
+use std::io::Seek;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
@@ -64,13 +65,34 @@ fn cli_a_ticket_for_another_command_names_that_command() {
 }
 
 #[test]
-fn cli_a_receipts_file_name_is_never_sent_in_place_of_piped_input() {
+fn cli_text_after_receipt_is_sent_and_leaves_standard_input_to_the_loop() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
-    let refused = with_input(&pair.here, &["send", to, "--receipt", "r.bin"], b"body");
-    assert_eq!(refused.status.code(), Some(2), "{refused:?}");
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("--receipt-file"));
+    let path = pair.here.dir.path().join("list");
+    fs::write(&path, "the loop's next line\n").expect("written");
+    let mut list = fs::File::open(path).expect("opened");
+    for (args, warns) in [
+        (&[to, "--receipt", "one"][..], true),
+        (&[to, "--plain", "--receipt", "two"], true),
+        (&[to, "three", "--receipt"], false),
+        (&["--receipt", to, "four"], false),
+    ] {
+        let mut command = pair.here.command(["send", "--wait", "1m"]);
+        command.args(args).stdin(list.try_clone().expect("cloned"));
+        let sent = command.output().expect("a process");
+        assert!(sent.status.success(), "{sent:?}");
+        let warning = String::from_utf8_lossy(&sent.stderr);
+        assert_eq!(warning.contains("--receipt-file"), warns, "{sent:?}");
+        assert_eq!(list.stream_position().expect("a position"), 0, "{args:?}");
+    }
+    let received = pair.there.overlane(["recv", "--timeout", "0"]);
+    assert_eq!(received.out, "one\ntwo\nthree\nfour\n");
+}
 
+#[test]
+fn cli_a_body_and_its_receipt_travel_through_standard_input_and_output() {
+    let pair = Pair::linked();
+    let to = pair.receiver.did();
     let args = ["send", to, "-", "--receipt-file", "-", "--wait", "1m"];
     let sent = with_input(&pair.here, &args, b"body");
     assert!(sent.status.success(), "{sent:?}");
