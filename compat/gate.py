@@ -3,72 +3,208 @@
 import argparse
 import subprocess
 import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
+import behaviour
 import homes
 import interfaces
 import json_output
-from harness import Home, Mismatch, Program, sandbox
+import postgres
+import queues
+from harness import Home, Mismatch, Program, sandbox, written_at
 
 COMPAT_DIR = Path(__file__).resolve().parent
-ARCHIVE = "homes.tar.xz"
 # 2026-01-01. The fixtures have expired by the real clock, so a broken clock shift fails at once.
 RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
 RECORDING_RUNS = 3
 
 
-def observe(binary: Path, release: Path, source: Path) -> tuple[Program, dict[str, set[str]]]:
-    with sandbox(binary, homes.written_at(release / ARCHIVE)) as program:
-        homes.verify(program, release / ARCHIVE)
+def recorded(name: str) -> list[Path]:
+    """The file of this name in each release that has one, oldest first."""
+    files = sorted(COMPAT_DIR.glob(f"[0-9]*/{name}"), key=lambda it: [int(n) for n in it.parent.name.split(".")])
+    if not files:
+        raise Mismatch(f"no release has recorded {name}")
+    return files
+
+
+def read_list(path: Path) -> set[str]:
+    return set(path.read_text().splitlines())
+
+
+def write_list(path: Path, lines: set[str]) -> None:
+    path.write_text("".join(f"{line}\n" for line in sorted(lines)))
+
+
+def report(path: Path, released: set[str], missing: set[str]) -> bool:
+    summary = f"{path.parent.name} {path.stem}: {len(released) - len(missing)} of {len(released)} kept"
+    print(summary + "".join(f"\n  removed or changed: {line}" for line in sorted(missing)), flush=True)
+    return bool(released) and not missing
+
+
+def report_usable(archive: Path) -> None:
+    print(f"{archive.parent.name} {archive.name}: all data is usable", flush=True)
+
+
+def keeps_lines(name: str, current: set[str]) -> bool:
+    return all([report(path, read_list(path), read_list(path) - current) for path in recorded(name)])
+
+
+def keeps_fields(name: str, program: Program) -> bool:
+    lists = {path: read_list(path) for path in recorded(name)}
+    return all([report(path, lines, json_output.missing(lines, program)) for path, lines in lists.items()])
+
+
+def observe_homes(binary: Path, archive: Path, source: Path) -> tuple[Program, dict[str, set[str]]]:
+    with sandbox(binary, written_at(archive)) as program:
+        homes.verify(program, archive)
         names = interfaces.collect(Home(program, "journal"), source)
         json_output.run_remaining_commands(program)
     return program, names
 
 
-def record(binary: Path, release: Path, source: Path) -> None:
-    release.mkdir(exist_ok=True)
-    if not (release / ARCHIVE).exists():
+def record_homes(binary: Path, release: Path, source: Path) -> None:
+    archive = release / "homes.tar.xz"
+    if not archive.exists():
         with sandbox(binary, RECORDING_TIME) as program:
-            homes.create(program, release / ARCHIVE)
-    runs = [observe(binary, release, source) for _ in range(RECORDING_RUNS)]
-    lists = {kind: set.intersection(*(names[kind] for _, names in runs)) for kind in runs[0][1]}
-    lists["json-output"] = json_output.stable_fields([program for program, _ in runs])
-    for kind, lines in lists.items():
-        (release / f"{kind}.txt").write_text("".join(f"{line}\n" for line in sorted(lines)))
+            homes.create(program, archive)
+    runs = [observe_homes(binary, archive, source) for _ in range(RECORDING_RUNS)]
+    for kind in runs[0][1]:
+        write_list(release / f"{kind}.txt", set.intersection(*(names[kind] for _, names in runs)))
+    write_list(release / "json-output.txt", json_output.stable_fields([program for program, _ in runs]))
 
 
-def check(binary: Path, release: Path) -> bool:
-    program, names = observe(binary, release, COMPAT_DIR.parent)
-    print(f"{release.name} homes: all data is usable")
-    passed = True
-    for kind in (*names, "json-output"):
-        released = set((release / f"{kind}.txt").read_text().splitlines())
-        missing = released - names[kind] if kind in names else json_output.missing(released, program)
-        print(f"{release.name} {kind}: {len(released) - len(missing)} of {len(released)} kept")
-        for line in sorted(missing):
-            print(f"  removed or changed: {line}")
-        passed &= bool(released) and not missing
-    return passed
+def check_homes(binary: Path) -> bool:
+    *older, newest = recorded("homes.tar.xz")
+    for archive in older:
+        with sandbox(binary, written_at(archive)) as program:
+            homes.verify(program, archive)
+        report_usable(archive)
+    # The interfaces do not depend on the homes, so one observation serves every release.
+    program, names = observe_homes(binary, newest, COMPAT_DIR.parent)
+    report_usable(newest)
+    results = [keeps_lines(f"{kind}.txt", lines) for kind, lines in names.items()]
+    return all([*results, keeps_fields("json-output.txt", program)])
+
+
+def observe_queues(binary: Path, archive: Path) -> Program:
+    for verify in (queues.verify_backup, queues.verify):
+        with sandbox(binary, written_at(archive), queues.WORK_DIR, queues.PORTS) as program:
+            verify(program, archive)
+    return program
+
+
+def record_queues(binary: Path, release: Path, _source: Path) -> None:
+    archive = release / "queues.tar.xz"
+    if not archive.exists():
+        with sandbox(binary, RECORDING_TIME, queues.WORK_DIR, queues.PORTS) as program:
+            queues.create(program, archive)
+    runs = [observe_queues(binary, archive) for _ in range(RECORDING_RUNS)]
+    write_list(release / "queues-json-output.txt", json_output.stable_fields(runs))
+
+
+def check_queues(binary: Path) -> bool:
+    for archive in recorded("queues.tar.xz"):
+        program = observe_queues(binary, archive)
+        report_usable(archive)
+    return keeps_fields("queues-json-output.txt", program)
+
+
+def observe_behaviour(binary: Path) -> set[str]:
+    with sandbox(binary, int(time.time()), behaviour.WORK_DIR, {}) as program:
+        return behaviour.observe(program)
+
+
+def record_behaviour(binary: Path, release: Path, _source: Path) -> None:
+    runs = [observe_behaviour(binary) for _ in range(RECORDING_RUNS)]
+    if unstable := set.union(*runs) - set.intersection(*runs):
+        raise Mismatch("the behaviour differs between runs:\n" + "\n".join(sorted(unstable)))
+    write_list(release / "behaviour.txt", runs[0])
+
+
+def check_behaviour(binary: Path) -> bool:
+    current, paths = observe_behaviour(binary), recorded("behaviour.txt")
+    standing = behaviour.standing({path.parent.name: read_list(path) for path in paths})
+    missing = {path: behaviour.missing(standing[path.parent.name], current) for path in paths}
+    return all([report(path, standing[path.parent.name], missing[path]) for path in paths])
+
+
+def observe_postgres(binary: Path, archive: Path) -> set[str]:
+    with (
+        sandbox(binary, written_at(archive), postgres.WORK_DIR, postgres.PORTS) as program,
+        postgres.empty_database() as database,
+    ):
+        postgres.verify(program, database, archive)
+        return database.functions()
+
+
+def record_postgres(binary: Path, release: Path, _source: Path) -> None:
+    archive = release / "postgres.tar.xz"
+    if not archive.exists():
+        with (
+            sandbox(binary, RECORDING_TIME, postgres.WORK_DIR, postgres.PORTS) as program,
+            postgres.empty_database() as database,
+        ):
+            postgres.create(program, database, archive)
+    write_list(release / "sql-functions.txt", observe_postgres(binary, archive))
+
+
+def check_postgres(binary: Path) -> bool:
+    results = []
+    for archive in recorded("postgres.tar.xz"):
+        functions = observe_postgres(binary, archive)
+        report_usable(archive)
+        results.append(keeps_lines("sql-functions.txt", functions))
+    return all(results)
+
+
+class Part(NamedTuple):
+    """Each part has its own directory and ports, so the parts run at the same time."""
+
+    record: Callable[[Path, Path, Path], None]
+    check: Callable[[Path], bool]
+
+
+PARTS = {
+    "homes": Part(record_homes, check_homes),
+    "queues": Part(record_queues, check_queues),
+    "behaviour": Part(record_behaviour, check_behaviour),
+    "postgres": Part(record_postgres, check_postgres),
+}
+
+
+def run_part(name: str, binary: Path, record: list[str] | None) -> bool:
+    try:
+        if not record:
+            return PARTS[name].check(binary)
+        release = COMPAT_DIR / record[0]
+        release.mkdir(exist_ok=True)
+        PARTS[name].record(binary, release, Path(record[1]).resolve())
+        return True
+    except (Mismatch, subprocess.TimeoutExpired) as error:
+        print(f"compat: {name}: {error}", file=sys.stderr, flush=True)
+        return False
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/compat", description=__doc__)
     parser.add_argument("program", type=Path, help="the overlane binary, such as target/debug/overlane")
+    parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; by default all but postgres")
     parser.add_argument("--record", nargs=2, metavar=("VERSION", "CHECKOUT"), help="record the program as a release")
     args = parser.parse_args()
     binary = args.program.resolve()
     if not binary.is_file():
         parser.error(f"{binary} does not exist; build it with `cargo build`")
-    try:
-        if args.record:
-            record(binary, COMPAT_DIR / args.record[0], Path(args.record[1]).resolve())
-            return 0
-        results = [check(binary, release) for release in sorted(COMPAT_DIR.glob("[0-9]*"))]
-    except (Mismatch, subprocess.TimeoutExpired) as error:
-        print(f"compat: {error}", file=sys.stderr)
-        return 1
-    return 0 if results and all(results) else 1
+    parts = args.parts or [name for name in PARTS if name != "postgres"]
+    if unknown := set(parts) - set(PARTS):
+        parser.error(f"unknown part {unknown.pop()}; use {', '.join(PARTS)}")
+    with ProcessPoolExecutor(len(parts)) as pool:
+        runs = [pool.submit(run_part, name, binary, args.record) for name in parts]
+    return 0 if all([run.result() for run in runs]) else 1
 
 
 if __name__ == "__main__":

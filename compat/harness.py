@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import tarfile
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -19,7 +20,12 @@ from typing import Any
 WORK_DIR = Path("/tmp/overlane-compat")
 PORTS = {"journal": 17431, "files": 17432, "sealed": 17433, "delegated": 17434}
 TIMEOUT_SECONDS = 120
-PARENT_COMMANDS = {"config", "doctor", "group", "inbox", "key", "peer", "receipt", "ref", "replay"}
+PARENT_COMMANDS = {
+    "config", "contact", "doctor", "group", "inbox", "key", "member", "outbox", "peer", "queue", "receipt", "ref",
+    "replay", "store",
+}  # fmt: skip
+# What a scenario knew when it wrote an archive, such as IDs and tickets.
+EXPECTED = Path("expected.json")
 
 
 class Mismatch(Exception):
@@ -74,22 +80,26 @@ class Program:
 
 
 class Home:
-    """A home under `WORK_DIR`. Calling it runs a command and returns the last line of JSON."""
+    """A home in the sandbox. Calling it runs a command and returns the last line of JSON."""
 
-    def __init__(self, program: Program, name: str) -> None:
-        self.program, self.name = program, name
+    def __init__(self, program: Program, name: str, **env: str) -> None:
+        self.program, self.name, self.env = program, name, env
         self.command = [str(program.path), "--home", name]
         self.stdout = Path(f"{name}.out.log")
 
-    def text(self, *args: str, exits: tuple[int, ...] = (0,)) -> str:
-        done = subprocess.run(
+    def run(self, *args: str, stdin: int = subprocess.DEVNULL) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
             [*self.command, *args],
-            env=self.program.env,
-            stdin=subprocess.DEVNULL,
+            env=self.program.env | self.env,
+            stdin=stdin,
             capture_output=True,
             text=True,
+            errors="replace",
             timeout=TIMEOUT_SECONDS,
         )
+
+    def text(self, *args: str, exits: tuple[int, ...] = (0,)) -> str:
+        done = self.run(*args)
         if done.returncode not in exits:
             raise Mismatch(f"{self.name}: `{' '.join(args):.80}` exited {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout.strip()
@@ -117,7 +127,7 @@ class Home:
         with self.stdout.open("w") as out, log.open("w") as err:
             daemon = subprocess.Popen(
                 [*self.command, "run", "--json", *flags],
-                env=self.program.env,
+                env=self.program.env | self.env,
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=err,
@@ -140,29 +150,53 @@ class Home:
     def receive(self) -> list[str]:
         return [line["text"] for line in self.lines("watch", "--count", "1") if "text" in line]
 
+    def drain(self, count: int, *selection: str) -> list[Any]:
+        """Waits for `count` messages, and adds any further ones that are queued."""
+        awaited = self.lines("recv", "--count", str(count), "--timeout", "90s", *selection, exits=(0, 1))
+        return awaited + self.lines("recv", "--timeout", "0", *selection)
+
     def posts(self) -> list[str]:
         return [post["text"] for post in self.lines("group", "log", "team")]
 
 
+def pack(program: Program, archive: Path, expected: dict[str, Any]) -> None:
+    """Archives the sandbox with the program's time."""
+    EXPECTED.write_text(json.dumps(expected))
+    with tarfile.open(archive, "w:xz", preset=9, pax_headers={"comment": str(program.now() + 2)}) as tar:
+        for path in sorted(Path().iterdir()):
+            if path.suffix != ".log":
+                tar.add(path)
+
+
+def unpack(archive: Path) -> Any:
+    subprocess.run(["tar", "--no-same-owner", "-xf", archive], check=True)
+    return json.loads(EXPECTED.read_text())
+
+
+def written_at(archive: Path) -> int:
+    with tarfile.open(archive) as tar:
+        return int(tar.pax_headers["comment"])
+
+
 @contextlib.contextmanager
-def sandbox(path: Path, unix_time: int) -> Iterator[Program]:
-    """Enters an empty `WORK_DIR`, and removes it and the daemons afterwards. Concurrent runs take turns."""
+def sandbox(path: Path, unix_time: int, work_dir: Path = WORK_DIR, ports: dict[str, int] = PORTS) -> Iterator[Program]:
+    """Enters an empty `work_dir`, and removes it and the daemons afterwards. Concurrent runs take turns."""
     os.umask(0o077)
-    with WORK_DIR.with_suffix(".lock").open("a") as lock:
+    with work_dir.with_suffix(".lock").open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        for port in PORTS.values():
+        for port in ports.values():
             try:
                 socket.create_server(("127.0.0.1", port)).close()
             except OSError as error:
                 raise SystemExit(f"compat: the fixtures need TCP port {port}; free it first ({error})") from error
         program = Program(path, unix_time)
-        shutil.rmtree(WORK_DIR, ignore_errors=True)
-        WORK_DIR.mkdir()
+        shutil.rmtree(work_dir, ignore_errors=True)
+        work_dir.mkdir()
         try:
-            with contextlib.chdir(WORK_DIR):
+            with contextlib.chdir(work_dir):
                 yield program
         finally:
             for daemon in program.daemons.values():
                 daemon.kill()
                 daemon.wait()
-            shutil.rmtree(WORK_DIR)
+            shutil.rmtree(work_dir)

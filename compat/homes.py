@@ -7,20 +7,16 @@ delegated   delegatee of `account`; sent one message each to `journal` and `file
 account     secp256k1 key sealed with a key file; never runs
 """
 
-import json
 import os
 import shutil
 import signal
-import subprocess
-import tarfile
 from pathlib import Path
 from typing import Any
 
-from harness import PORTS, Home, Program, expect, wait_for
+from harness import PORTS, Home, Program, expect, pack, unpack, wait_for
 
 PASSPHRASE = ("--passphrase-file", "passphrase")
 FILE_TEXT = "a shared file\n" * 10_000
-EXPECTED = Path("expected.json")
 
 
 def nodes(program: Program) -> list[Home]:
@@ -151,22 +147,12 @@ def create(program: Program, archive: Path) -> None:
         }
         shutil.rmtree("copy")
         expect([name for name, value in expected[home.name].items() if not value], [], "empty fixtures")
-    EXPECTED.write_text(json.dumps(expected | {"tickets": tickets}))
-    with tarfile.open(archive, "w:xz", preset=9, pax_headers={"comment": str(program.now() + 2)}) as tar:
-        for path in sorted(Path().iterdir()):
-            if path.suffix != ".log":
-                tar.add(path)
-
-
-def written_at(archive: Path) -> int:
-    with tarfile.open(archive) as tar:
-        return int(tar.pax_headers["comment"])
+    pack(program, archive, expected | {"tickets": tickets})
 
 
 def verify(program: Program, archive: Path) -> None:
     """Checks the archived homes, and leaves `journal`, `files` and `sealed` running."""
-    subprocess.run(["tar", "--no-same-owner", "-xf", archive], check=True)
-    expected = json.loads(EXPECTED.read_text())
+    expected = unpack(archive)
     for home in nodes(program):
         expect(home("id"), expected[home.name]["id"], f"{home.name}: identity")
         home("config", "check")
