@@ -17,20 +17,49 @@ UNCHECKED_TRAITS = re.compile(r"\b(_|Freeze|StructuralPartialEq|TrivialClone|\w*
 TYPE_KINDS = ("struct", "enum", "trait", "type_alias")
 
 
-def exports(crate: Json, module: Json, prefix: str) -> Iterator[tuple[str, str, Json | None]]:
-    """Yields module, name and item. The item is None if another crate defines it."""
-    for child in module["inner"]["module"]["items"]:
-        item = crate["index"][str(child)]
-        name = item["name"]
-        if use := item["inner"].get("use"):
-            name, item = use["name"], crate["index"].get(str(use["id"]))
-            if use["is_glob"]:
-                yield from exports(crate, item, prefix)
+def is_hidden(item: Json | None) -> bool:
+    """Hidden items are not recorded. The JSON has them because a public item may be defined in a hidden module."""
+    return item is not None and "doc(hidden)" in str(item["attrs"])
+
+
+class Workspace:
+    """Follows re-exports from one crate into another."""
+
+    def __init__(self, crates: list[Json]) -> None:
+        self.definitions = {
+            (it["kind"], *it["path"]): (crate, crate["index"][item_id])
+            for crate in crates
+            for item_id, it in crate["paths"].items()
+            if it["crate_id"] == 0 and item_id in crate["index"]
+        }
+
+    def resolve(self, crate: Json, item_id: int) -> tuple[Json, Json | None]:
+        if item := crate["index"].get(str(item_id)):
+            return crate, item
+        summary = crate["paths"][str(item_id)]
+        return self.definitions.get((summary["kind"], *summary["path"]), (crate, None))
+
+    def exports(self, crate: Json, module: Json, prefix: str) -> Iterator[tuple[str, str, Json, Json | None]]:
+        """Yields module, name, defining crate and item. The item is None if it is not followed."""
+        for child in module["inner"]["module"]["items"]:
+            owner, item = self.resolve(crate, child)
+            if not item or is_hidden(item):
                 continue
-        if item and "module" in item["inner"]:
-            yield from exports(crate, item, f"{prefix}::{name}")
-        else:
-            yield prefix, name, item
+            name = item["name"]
+            if use := item["inner"].get("use"):
+                name, (owner, item) = use["name"], self.resolve(crate, use["id"])
+                if is_hidden(item):
+                    continue
+                if use["is_glob"]:
+                    assert item, f"{use['source']} is outside the workspace"
+                    yield from self.exports(owner, item, prefix)
+                    continue
+                if item and item["id"] == owner["root"] and item["name"] == name:
+                    item = None  # A whole crate under its own name.
+            if item and "module" in item["inner"]:
+                yield from self.exports(owner, item, f"{prefix}::{name}")
+            else:
+                yield prefix, name, owner, item
 
 
 def type_parameters(generics: Json) -> list[str]:
@@ -45,7 +74,8 @@ class Checks:
         self.exact, self.erased = Printer(crate, names), Printer(crate, names, name, erase=True)
 
     def items(self, ids: list[int | None]) -> list[Json]:
-        return [self.crate["index"][str(it)] for it in ids if it is not None]
+        items = (self.crate["index"][str(it)] for it in ids if it is not None)
+        return [item for item in items if not is_hidden(item)]
 
     def all(self, item: Json) -> Iterator[str]:
         kind, inner = tagged(item["inner"])
@@ -63,7 +93,7 @@ class Checks:
         """The public fields, and whether a struct literal can list them all."""
         kind, inner = tagged(tagged(item["inner"])[1]["kind"])
         ids = inner if kind == "tuple" else inner["fields"] if inner else []
-        private = None in ids if kind == "tuple" else bool(inner and inner["has_stripped_fields"])
+        private = len(self.items(ids)) < len(ids) or bool(kind != "tuple" and inner and inner["has_stripped_fields"])
         fields = (f"{it['name']}: {self.erased.type(it['inner']['struct_field'])}" for it in self.items(ids))
         return ", ".join(fields), not private and "non_exhaustive" not in item["attrs"]
 
@@ -77,8 +107,9 @@ class Checks:
                 return
             check = f"{'literal' if complete else 'fields'}!({own}, {self.name} {{{fields}}});"
         else:
-            variants = ", ".join(f"{it['name']} {{{self.fields(it)[0]}}}" for it in self.items(inner["variants"]))
-            is_open = "non_exhaustive" in item["attrs"] or inner["has_stripped_variants"]
+            shown = self.items(inner["variants"])
+            variants = ", ".join(f"{it['name']} {{{self.fields(it)[0]}}}" for it in shown)
+            is_open = "non_exhaustive" in item["attrs"] or len(shown) < len(inner["variants"])
             check = f"variants!({own}, {self.name}: {variants}{'; _' * is_open});"
         declared, where = self.exact.generics(inner["generics"])
         yield f"{{ fn f{declared}(){where} {{ {check} }} }}" if parameters else check
@@ -166,13 +197,14 @@ def generate(crates: list[Json]) -> Iterator[str]:
     taken = PRELUDE | {"Mine", "This", "any", "f"}
     imports: dict[str, list[str]] = defaultdict(list)
     defined: dict[str, list[tuple[Json, str, Json]]] = defaultdict(list)
-    for crate in crates:
-        root, seen = crate["index"][str(crate["root"])], set()
-        for module, name, item in exports(crate, root, root["name"]):
-            if not item or item["id"] in seen:
+    workspace, seen = Workspace(crates), set()
+    for exporter in crates:
+        root = exporter["index"][str(exporter["root"])]
+        for module, name, crate, item in workspace.exports(exporter, root, root["name"]):
+            if not item or (id(crate), item["id"]) in seen:
                 imports[module].append(f"{name} as _")
                 continue
-            seen.add(item["id"])
+            seen.add((id(crate), item["id"]))
             alias, number = name, 1
             while alias in taken:
                 number += 1

@@ -51,3 +51,12 @@ mod v0_1_0 {
 
     include!("../../../compat/0.1.0/api.rs");
 }
+
+#[allow(warnings, clippy::all, reason = "generated code that never runs")]
+mod v0_2_0 {
+    fn any<T>() -> T {
+        unreachable!()
+    }
+
+    include!("../../../compat/0.2.0/api.rs");
+}
