@@ -309,6 +309,9 @@ impl Driver {
                 }
                 () = sleep_until(deadline) => {
                     let now = self.read_clock();
+                    for (&link, _) in self.handles.iter().filter(|it| it.1.is_backlogged()) {
+                        self.peer.handle_link_backlog(link, now);
+                    }
                     self.peer.handle_timeout(now);
                 }
             }
