@@ -325,6 +325,7 @@ impl Node {
     /// and closes the stores. Messages that are buffered in memory can still be read. Calling it
     /// again does nothing.
     pub async fn shutdown(&self) {
+        self.parts().queues.mail_acks().await;
         self.parts.stop();
         let (reply, done) = oneshot::channel();
         if self

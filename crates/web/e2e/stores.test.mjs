@@ -24,6 +24,23 @@ export default [
     },
   },
   {
+    name: "stores: expired messages are retried, and a destination's are cancelled",
+    async run(world) {
+      const [daemon, tab] = await Promise.all([world.daemon(), world.page()]);
+      await tab.open("tab");
+      const { state, retried, cancelled } = await tab.run(async (node, to) => {
+        await node.send(to, "cancelled", { fileName: "a.txt" });
+        const cancelled = await node.cancelAll(to);
+        const { id } = await node.send(to, "again", { fileName: "b.txt", ttlMs: 50 });
+        const { state } = await node.outcome(id);
+        const retried = await node.retryAll(to);
+        return { state, retried, cancelled };
+      }, daemon.did);
+      assert.deepEqual(cancelled, { messages: 1, unconfirmed: 0 });
+      assert.deepEqual([state, retried], ["expired", { messages: 1, unconfirmed: 0 }]);
+    },
+  },
+  {
     name: "stores: a fetch after a reload, and across a restart of its owner",
     async run(world) {
       const [daemon, tab] = await Promise.all([world.daemon(), world.tab()]);

@@ -29,6 +29,9 @@ export interface WebNode {
   send(to: string, messages: Outgoing[]): Promise<SendStatus[]>;
   sendStatus(id: string, until: "now" | "settled" | "final", signal?: AbortSignal): Promise<SendStatus>;
   cancel(id: string): Promise<SendStatus>;
+  cancelAll(to: string): Promise<{ messages: number; unconfirmed: number }>;
+  retry(id: string): Promise<SendStatus>;
+  retryAll(to: string, options: { unconfirmed?: boolean }): Promise<{ messages: number; unconfirmed: number }>;
   outbox(options: { to?: string; failed?: boolean; after?: string; limit?: number }): Promise<SendStatus[]>;
   receipt(id: string, signal?: AbortSignal): Promise<Bytes>;
   receive(options: Selection & { consumer: number; limit?: number }, signal?: AbortSignal): Promise<Received[]>;

@@ -143,6 +143,31 @@ export class OverlaneNode {
   }
 
   /**
+   * Cancels every pending message to a destination. `unconfirmed` counts those that may still arrive.
+   * @param {string} to
+   */
+  cancelAll(to) {
+    return call(() => this.#node.cancelAll(to));
+  }
+
+  /**
+   * Sends the body of an expired message as a new message. If it was `expired_unconfirmed`, both may arrive.
+   * @param {string} id
+   */
+  retry(id) {
+    return call(() => this.#node.retry(id));
+  }
+
+  /**
+   * Retries the expired messages to a destination, in order. Those that may have arrived need `unconfirmed`.
+   * @param {string} to
+   * @param {{ unconfirmed?: boolean }} [options]
+   */
+  retryAll(to, options = {}) {
+    return call(() => this.#node.retryAll(to, options));
+  }
+
+  /**
    * Lists pending messages or, with `failed`, those that ended undelivered. `after` takes the last id of a page.
    * @param {{ to?: string, failed?: boolean, after?: string, limit?: number }} [options]
    */

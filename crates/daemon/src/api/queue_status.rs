@@ -55,6 +55,9 @@ pub struct DeliveryReport {
     /// Whether a lack of disk space holds senders back or would refuse a send.
     #[serde(default)]
     pub disk_full: bool,
+    /// Bytes of expired and unconfirmed messages that can be retried.
+    #[serde(default)]
+    pub expired_bytes: u64,
     /// Event counts since the node started.
     pub counters: BTreeMap<String, u64>,
 }
@@ -130,6 +133,7 @@ impl From<QueueStats> for DeliveryReport {
             parked: stats.parked,
             blocked_senders: stats.blocked_senders.iter().map(Did::to_string).collect(),
             disk_full: stats.disk_full,
+            expired_bytes: stats.expired_bytes,
             counters: counters
                 .map(|(name, count)| (name.to_owned(), count))
                 .into(),

@@ -241,6 +241,11 @@ impl Conversation {
             None if bytes > SINGLE_MAX_BYTES => {
                 return self.finish_one(cx, first, SendState::Rejected);
             }
+            // The signed transaction is a second copy of the body.
+            None if bytes as u64 > cx.rows.room() => {
+                self.tx.go_offline(cx, "delivery/outbox_full");
+                return Ok(());
+            }
             None => Action::Sign {
                 to,
                 token,

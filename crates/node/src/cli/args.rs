@@ -175,7 +175,7 @@ pub(super) enum Command {
     /// If the node is stopped, checks that it can start. Exit code 1 if a check fails.
     #[command(after_help = "Example: overlane doctor")]
     Doctor(Doctor),
-    /// List, inspect and cancel sent messages
+    /// List, inspect, cancel and retry sent messages
     #[command(subcommand, after_help = "Example: overlane outbox list")]
     Outbox(Outbox),
     /// List received messages, and retry parked ones

@@ -6,11 +6,12 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
     ConsumerId, DeliveryError, Disposition, MessageId, NewMessage, QueueStats, QueuedMessage,
-    Request, RequestId, Response, SendStatus,
+    Request, RequestId, Response, SendStatus, Tally,
 };
 use tokio::sync::{Semaphore, oneshot};
 
@@ -21,6 +22,9 @@ const SUBMITTED_MAX_BYTES: u32 = 32 << 20;
 
 /// What a message counts towards that beyond its body.
 const MESSAGE_BYTES: usize = 256;
+
+/// How long a shutdown waits for holders to take the acknowledgements that are owed.
+const MAIL_ACKS_WAIT: Duration = Duration::from_secs(3);
 
 type Answer<T> = Result<T, DeliveryError>;
 
@@ -42,7 +46,13 @@ macro_rules! from_response {
     )*};
 }
 
-from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>);
+from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally);
+
+impl FromResponse for () {
+    fn from_response(response: Response) -> Option<Self> {
+        matches!(response, Response::Done).then_some(())
+    }
+}
 
 /// Does not keep the node alive.
 #[derive(Clone)]
@@ -169,6 +179,15 @@ impl QueueClient {
         };
         let answer = self.ask_with(Request::Send(to, messages), accepted).await;
         answer.inspect_err(|error| *self.refused().entry(error.code()).or_default() += 1)
+    }
+
+    /// Mails the acknowledgements that are owed to offline senders. They are durable, so those that
+    /// do not leave now do so after the next start.
+    pub(crate) async fn mail_acks(&self) {
+        let mailed = tokio::time::timeout(MAIL_ACKS_WAIT, self.ask::<()>(Request::MailAcks));
+        if mailed.await.is_err() {
+            tracing::info!("acknowledgements are still owed; they are mailed after the next start");
+        }
     }
 
     /// Sends that the outbox refused, by error code.

@@ -22,7 +22,7 @@ pub use overlane_delivery::{
     Depth, DestinationStats, Disposition, Filter, Hold, KEY_MAX_BYTES, LEASES_MAX, MailInfo,
     MessageId, MessageInfo, NewMessage, QueueCounters, QueueLimits, QueueStats, QueueStore,
     QueuedMessage, REFUSED, REMEMBERED_MS, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS,
-    TTL_MAX_MS, Until, mark_restored,
+    TTL_MAX_MS, Tally, Until, mark_restored,
 };
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};

@@ -1,7 +1,7 @@
 //! The sending side of delivery.
 
 use overlane_core::Did;
-use overlane_delivery::{DeliveryError, MessageId, NewMessage, Request, SendStatus, Until};
+use overlane_delivery::{DeliveryError, MessageId, NewMessage, Request, SendStatus, Tally, Until};
 
 use super::QueueClient;
 use crate::Node;
@@ -65,6 +65,29 @@ impl Outbox {
         only(self.0.ask(Request::Cancel(id)).await?)
     }
 
+    /// Cancels every pending message to a destination.
+    pub async fn cancel_all(&self, to: Did) -> Result<Tally, DeliveryError> {
+        self.0.ask(Request::CancelAll(to)).await
+    }
+
+    /// Sends the body of an expired or unconfirmed message as a new message, and returns that. If the
+    /// old one was unconfirmed, both may arrive. A repeat returns the same new message.
+    ///
+    /// # Errors
+    /// The message is in another state, its body was evicted, or the outbox is full.
+    pub async fn retry(&self, id: MessageId) -> Result<SendStatus, DeliveryError> {
+        only(self.0.ask(Request::Retry(id)).await?)
+    }
+
+    /// Retries the expired messages to a destination, in their order. `unconfirmed` includes those
+    /// that may have arrived.
+    ///
+    /// # Errors
+    /// The outbox became full. A repeat continues with the rest.
+    pub async fn retry_all(&self, to: Did, unconfirmed: bool) -> Result<Tally, DeliveryError> {
+        self.0.ask(Request::RetryAll { to, unconfirmed }).await
+    }
+
     /// Pending messages in order of their ids, starting after `after`.
     pub async fn pending(
         &self,
@@ -82,7 +105,7 @@ impl Outbox {
             .await
     }
 
-    /// Messages that expired, were cancelled or were rejected in the last 7 days.
+    /// Messages that ended without a confirmed delivery in the last 7 days.
     pub async fn failed(
         &self,
         to: Option<Did>,

@@ -22,6 +22,7 @@ mod references;
 mod roles;
 mod stores;
 mod supervisor;
+mod suspends;
 mod verify;
 mod worker;
 

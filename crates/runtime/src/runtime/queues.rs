@@ -1,6 +1,6 @@
 //! The outbox and the receive queue on their store worker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::store::StoreError;
@@ -12,6 +12,7 @@ use overlane_delivery::{
 use overlane_peer::Now;
 
 use super::recovery::{Failure, refusing};
+use super::suspends::Suspends;
 use super::worker::{BoxMachine, Machine, Output};
 use crate::error::NodeError;
 
@@ -48,12 +49,23 @@ impl Backlog {
     }
 }
 
+/// The linked nodes, which the machine of a reopened store must learn again.
+#[derive(Clone, Default)]
+struct Linked(Arc<Mutex<BTreeSet<Did>>>);
+
+impl Linked {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<Did>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// What the successive machines of one queue store share.
 #[derive(Clone)]
 pub(super) struct QueueSetup {
     own: Did,
     limits: QueueLimits,
     backlog: Backlog,
+    linked: Linked,
 }
 
 impl QueueSetup {
@@ -63,6 +75,7 @@ impl QueueSetup {
             own,
             limits,
             backlog,
+            linked: Linked::default(),
         }
     }
 
@@ -74,7 +87,10 @@ impl QueueSetup {
     ) -> Result<Opened, NodeError> {
         let mut queues = Queues::open(store, self.own, self.limits, seed, now)?;
         let stored = queues.receiptable()?;
-        let mut machine = self.machine(queues);
+        let mut machine = self.machine(queues, now);
+        for &peer in self.linked.lock().iter() {
+            machine.queues.handle(Input::Linked(peer), now);
+        }
         for (&ticket, arrival) in self.backlog.lock().iter() {
             match arrival {
                 Some(arrival) => machine.queues.handle(arrival.clone(), now),
@@ -92,14 +108,16 @@ impl QueueSetup {
             return refusing(|_| None);
         };
         queues.maintain();
-        Box::new(self.machine(queues))
+        Box::new(self.machine(queues, now))
     }
 
-    fn machine(&self, mut queues: Queues) -> QueueMachine {
+    fn machine(&self, mut queues: Queues, now: Now) -> QueueMachine {
         queues.use_allowance();
         QueueMachine {
             queues,
             backlog: self.backlog.clone(),
+            linked: self.linked.clone(),
+            suspends: Suspends::new(now),
             actions: Vec::new(),
             replies: BTreeMap::new(),
             answers: Vec::new(),
@@ -129,6 +147,8 @@ impl QueueStore for Closed {
 struct QueueMachine {
     queues: Queues,
     backlog: Backlog,
+    linked: Linked,
+    suspends: Suspends,
     actions: Vec<Action>,
     replies: BTreeMap<RequestId, Reply>,
     answers: Vec<(Reply, Result<Response, DeliveryError>)>,
@@ -142,12 +162,17 @@ impl Machine for QueueMachine {
     type Input = QueueInput;
 
     fn handle(&mut self, input: QueueInput, now: Now) {
+        self.queues.count_suspend(self.suspends.take_ms(now));
         match input {
             QueueInput::Peer(input) => {
-                if let Input::Arrival(arrival) | Input::Refused(arrival) = &input {
-                    self.backlog
-                        .lock()
-                        .insert(arrival.ticket, Some(input.clone()));
+                match &input {
+                    Input::Arrival(arrival) | Input::Refused(arrival) => {
+                        let mut backlog = self.backlog.lock();
+                        backlog.insert(arrival.ticket, Some(input.clone()));
+                    }
+                    Input::Linked(peer) => _ = self.linked.lock().insert(*peer),
+                    Input::Unlinked(peer) => _ = self.linked.lock().remove(peer),
+                    _ => {}
                 }
                 self.queues.handle(input, now);
             }
@@ -163,6 +188,7 @@ impl Machine for QueueMachine {
     }
 
     fn flush(&mut self, now: Now) {
+        self.queues.count_suspend(self.suspends.take_ms(now));
         self.queues.flush(now);
     }
 

@@ -26,7 +26,10 @@ impl WebNode {
             node.check_open()?;
             let request = request?;
             let is_receive = matches!(request, Request::Receive { .. });
-            let is_single = matches!(request, Request::Status(..) | Request::Cancel(_));
+            let is_single = matches!(
+                request,
+                Request::Status(..) | Request::Cancel(_) | Request::Retry(_)
+            );
             Ok(match abortable(signal, node.request(request)).await? {
                 Response::Statuses(mut statuses) if is_single => {
                     values::send_status(statuses.pop().ok_or_else(Error::closed)?)
@@ -73,6 +76,32 @@ impl WebNode {
     pub fn cancel(&self, id: JsValue) -> Promise {
         let request = Arg("id", id).parsed().map(Request::Cancel);
         self.request(request, JsValue::UNDEFINED)
+    }
+
+    /// Cancels every pending message to a destination.
+    #[wasm_bindgen(js_name = cancelAll)]
+    pub fn cancel_all(&self, to: JsValue) -> Promise {
+        let request = Arg("to", to).did().map(Request::CancelAll);
+        self.request(request, JsValue::UNDEFINED)
+    }
+
+    /// Sends the body of an expired message as a new message.
+    pub fn retry(&self, id: JsValue) -> Promise {
+        let request = Arg("id", id).parsed().map(Request::Retry);
+        self.request(request, JsValue::UNDEFINED)
+    }
+
+    /// Retries the expired messages to a destination.
+    #[wasm_bindgen(js_name = retryAll)]
+    pub fn retry_all(&self, to: JsValue, options: JsValue) -> Promise {
+        let request = || {
+            let unconfirmed = Arg("options", options).get("unconfirmed");
+            Ok(Request::RetryAll {
+                to: Arg("to", to).did()?,
+                unconfirmed: unconfirmed.optional(Arg::flag)? == Some(true),
+            })
+        };
+        self.request(request(), JsValue::UNDEFINED)
     }
 
     /// Lists pending messages, or those that ended without delivery.

@@ -179,6 +179,9 @@ pub(super) async fn response(node: &Node, response: Response, is_leased: bool) -
         Response::Statuses(statuses) => list(statuses, send_status),
         Response::Messages(messages) => self::messages(node, messages, is_leased).await?,
         Response::Ids(ids) => list(ids, text),
+        Response::Tally(it) => {
+            object! {"messages": number(it.messages), "unconfirmed": number(it.unconfirmed)}
+        }
         Response::Stats(stats) => {
             let depth =
                 |it: Depth| object! {"messages": number(it.messages), "bytes": number(it.bytes)};

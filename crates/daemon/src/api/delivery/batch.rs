@@ -5,7 +5,7 @@ use std::io::BufRead;
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
-use overlane_runtime::delivery::NewMessage;
+use overlane_runtime::delivery::{NewMessage, SendState, SendStatus};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -131,9 +131,12 @@ pub(super) async fn send_batch(
         .rfind(|it| !it.duplicate)
         .or(statuses.last());
     let newest = newest.cloned().ok_or(ApiError::Stopping)?;
+    let ended_unconfirmed =
+        |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
     Ok(Json(BatchAccepted {
         accepted: statuses.len() as u64,
         duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
+        unconfirmed: statuses.iter().filter(ended_unconfirmed).count() as u64,
         ids: statuses.into_iter().map(|it| it.id.to_string()).collect(),
         state: Some(
             daemon

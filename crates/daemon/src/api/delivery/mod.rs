@@ -22,15 +22,17 @@ pub(super) use consumers::Consumers;
 pub use input::parse_duration;
 pub(super) use input::{Params, idempotency_key};
 pub use types::{
-    BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, PendingMessage,
-    ReceivedMessage, Settled,
+    BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
+    PendingMessage, ReceivedMessage, Settled,
 };
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
     OpenApiRouter::new()
         .routes(routes!(outbox::send_message))
         .routes(routes!(batch::send_batch))
-        .routes(routes!(outbox::list_outbox))
+        .routes(routes!(outbox::list_outbox, outbox::cancel_all))
+        .routes(routes!(outbox::retry_all))
+        .routes(routes!(outbox::retry_message))
         .routes(routes!(outbox::show_message, outbox::cancel_message))
         .routes(routes!(consumers::open_consumer))
         .routes(routes!(queue::receive))

@@ -1,17 +1,17 @@
-//! Sends one message through the outbox, and lists, shows and cancels sent messages.
+//! Sends one message through the outbox, and lists, shows, cancels and retries sent messages.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use overlane_core::Did;
-use overlane_runtime::delivery::{NewMessage, SendStatus, Until};
+use overlane_runtime::delivery::{NewMessage, SendStatus, Tally, Until};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::input::{
     Goal, LISTED_DEFAULT, Params, Period, RawBody, count, idempotency_key, new_message,
 };
-use super::{MessageStatus, OutboxList};
+use super::{MessageStatus, OutboxList, OutboxTally};
 use crate::api::ApiError;
 use crate::api::json::Json;
 use crate::api::openapi::Refused;
@@ -47,7 +47,7 @@ pub(super) struct SendParams {
 
 /// Sends the request body as one message through the durable outbox.
 #[utoipa::path(post, path = "/v1/messages",
-    params(SendParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first message.")),
+    params(SendParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first message, unless that never arrives.")),
     request_body(content = String, content_type = "application/octet-stream"),
     responses((status = 200, description = "the message is accepted", body = MessageStatus), Refused))]
 pub(super) async fn send_message(
@@ -89,7 +89,7 @@ pub(super) async fn accept(
 pub(super) struct ListParams {
     /// Only messages to this destination.
     to: Option<String>,
-    /// List the expired, cancelled and rejected messages of the last 7 days instead.
+    /// List those that ended without a confirmed delivery in the last 7 days instead.
     failed: Option<bool>,
     /// Continue after this message id.
     after: Option<String>,
@@ -167,4 +167,62 @@ pub(super) async fn cancel_message(State(daemon): Shared, id: IdInPath) -> Answe
     let id = id?.parse()?;
     let status = daemon.node.outbox().cancel(id).await?;
     Ok(Json(daemon.message_status(status)))
+}
+
+fn tally(tally: Tally) -> Answer<OutboxTally> {
+    Ok(Json(OutboxTally {
+        messages: tally.messages,
+        unconfirmed: tally.unconfirmed,
+    }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct CancelParams {
+    /// The destination.
+    to: String,
+}
+
+/// Cancels every pending message to one destination.
+#[utoipa::path(delete, path = "/v1/outbox", params(CancelParams),
+    responses((status = 200, description = "how many were cancelled", body = OutboxTally), Refused))]
+pub(super) async fn cancel_all(
+    State(daemon): Shared,
+    params: Params<CancelParams>,
+) -> Answer<OutboxTally> {
+    let to = daemon.resolve(&params?.0.to)?;
+    tally(daemon.node.outbox().cancel_all(to).await?)
+}
+
+/// Sends the body of an expired or unconfirmed message as a new message. A repeat returns the same one.
+#[utoipa::path(post, path = "/v1/outbox/{id}/retry",
+    params(("id" = String, Path, description = "The message id.")),
+    responses((status = 200, description = "the new message", body = MessageStatus), Refused))]
+pub(super) async fn retry_message(State(daemon): Shared, id: IdInPath) -> Answer<MessageStatus> {
+    let id = id?.parse()?;
+    let status = daemon.node.outbox().retry(id).await?;
+    Ok(Json(daemon.message_status(status)))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct RetryParams {
+    /// The destination.
+    to: String,
+    /// Also retry the messages that may have arrived, and so may arrive twice.
+    unconfirmed: Option<bool>,
+}
+
+/// Sends the expired messages to one destination as new messages, in their order.
+#[utoipa::path(post, path = "/v1/outbox/retry", params(RetryParams),
+    responses((status = 200, description = "how many were retried", body = OutboxTally), Refused))]
+pub(super) async fn retry_all(
+    State(daemon): Shared,
+    params: Params<RetryParams>,
+) -> Answer<OutboxTally> {
+    let Query(RetryParams { to, unconfirmed }) = params?;
+    let (outbox, to) = (daemon.node.outbox(), daemon.resolve(&to)?);
+    tally(outbox.retry_all(to, unconfirmed == Some(true)).await?)
 }

@@ -19,8 +19,8 @@ pub struct MessageStatus {
     /// The destination's name, if it is a contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_name: Option<String>,
-    /// `queued`, `held`, `delivered`, `cancelled`, `expired`, `rejected`, `cancelled_unconfirmed`
-    /// or `expired_unconfirmed`.
+    /// `queued`, `held`, `delivered`, `cancelled`, `expired`, `rejected`, `cancelled_unconfirmed`,
+    /// `expired_unconfirmed` or `unconfirmed`.
     pub state: String,
     /// Whether this send repeated an earlier one with the same idempotency key.
     pub duplicate: bool,
@@ -42,6 +42,9 @@ pub struct MessageStatus {
     /// The destination's signed receipt in hexadecimal, if one was requested and came.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<String>,
+    /// The id of the new message that this one was sent again as.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried_as: Option<String>,
 }
 
 impl MessageStatus {
@@ -84,6 +87,16 @@ pub struct OutboxList {
     pub messages: Vec<MessageStatus>,
 }
 
+/// The messages that a cancel or a retry for a whole destination found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct OutboxTally {
+    /// Messages that were cancelled or retried.
+    pub messages: u64,
+    /// Messages that may have arrived. A retry leaves them out unless `unconfirmed` is set.
+    pub unconfirmed: u64,
+}
+
 /// A batch that is durable in the outbox.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -92,6 +105,9 @@ pub struct BatchAccepted {
     pub accepted: u64,
     /// How many repeated an earlier message with the same idempotency key.
     pub duplicates: u64,
+    /// How many of those ended unconfirmed. They may not have arrived, and were not sent again.
+    #[serde(default)]
+    pub unconfirmed: u64,
     /// The message ids, in the order of the request.
     pub ids: Vec<String>,
     /// The state of the last new message, or of the last message if all are duplicates.

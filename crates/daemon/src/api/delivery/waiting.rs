@@ -176,6 +176,7 @@ impl Daemon {
                 expires_ms: info.expires_ms,
             }),
             receipt: None,
+            retried_as: status.retried_as.map(|id| id.to_string()),
         }
     }
 }

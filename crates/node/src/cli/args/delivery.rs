@@ -67,7 +67,7 @@ pub(in crate::cli) enum Outbox {
     /// List the messages that are not delivered yet
     #[command(after_help = "Example: overlane outbox list --json")]
     List {
-        /// List the expired, cancelled and rejected messages of the last 7 days instead
+        /// List those that ended without a confirmed delivery in the last 7 days instead
         #[arg(long)]
         failed: bool,
         /// Only messages to this node
@@ -90,10 +90,31 @@ pub(in crate::cli) enum Outbox {
         wait: Option<Duration>,
     },
     /// Stop retransmitting a message, and say whether a copy may still arrive
-    #[command(after_help = "Example: overlane outbox cancel ID")]
+    #[command(after_help = "Example: overlane outbox cancel ID
+         overlane outbox cancel --to ben")]
     Cancel {
         /// The id that `overlane send` printed
-        id: String,
+        #[arg(required_unless_present = "to")]
+        id: Option<String>,
+        /// Every pending message to this node
+        #[arg(long, value_name = "PEER", conflicts_with = "id")]
+        to: Option<String>,
+    },
+    /// Send expired or unconfirmed messages again, as new messages
+    #[command(after_help = "Example: overlane outbox retry ID
+         overlane outbox retry --to ben
+
+Exit code 1 if --to left out messages that may have arrived.")]
+    Retry {
+        /// An id from `overlane outbox list --failed`
+        #[arg(required_unless_present = "to")]
+        id: Option<String>,
+        /// Every expired message to this node, in order
+        #[arg(long, value_name = "PEER", conflicts_with = "id")]
+        to: Option<String>,
+        /// With --to, also those that may have arrived, and so may arrive twice
+        #[arg(long)]
+        unconfirmed: bool,
     },
 }
 

@@ -28,6 +28,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(20);
 struct Totals {
     accepted: u64,
     duplicates: u64,
+    unconfirmed: u64,
     last_id: Option<String>,
 }
 
@@ -81,7 +82,16 @@ pub(in crate::cli) fn send_lines(
         );
         text
     })?;
-    Ok(Done::Yes)
+    if sender.totals.unconfirmed == 0 {
+        return Ok(Done::Yes);
+    }
+    notice(format_args!(
+        "{} sent before ended unconfirmed, and may not have arrived; `{} outbox retry --to {} --unconfirmed` sends expired ones again, at the risk of duplicates",
+        counted(sender.totals.unconfirmed, "line"),
+        output.overlane,
+        args.did.as_deref().unwrap_or("PEER"),
+    ));
+    Ok(Done::No)
 }
 
 impl Sender<'_> {
@@ -118,6 +128,7 @@ impl Sender<'_> {
         let mut batch: BatchAccepted = self.connection.send(call.body(lines)).await?;
         self.totals.accepted += batch.accepted;
         self.totals.duplicates += batch.duplicates;
+        self.totals.unconfirmed += batch.unconfirmed;
         self.totals.last_id = batch.ids.pop();
         self.progress.set_message(format!(
             "accepted {}",

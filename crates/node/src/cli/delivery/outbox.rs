@@ -1,8 +1,12 @@
-//! `outbox list | show | cancel`.
+//! `outbox list | show | cancel | retry`.
+
+use std::io::IsTerminal;
+use std::time::Duration;
 
 use axum::http::Method;
-use overlane_node::api::delivery::{MessageStatus, OutboxList};
-use overlane_node::api::{Call, Client, counted, instant};
+use indicatif::ProgressBar;
+use overlane_node::api::delivery::{MessageStatus, OutboxList, OutboxTally};
+use overlane_node::api::{Call, Client, Connection, counted, instant};
 use overlane_node::delivery::{MessageId, REFUSED};
 use overlane_node::home::Home;
 
@@ -11,6 +15,8 @@ use super::{failed, notice};
 use crate::cli::args::Outbox;
 use crate::cli::ask;
 use crate::cli::output::{Done, Failure, Output, Text};
+
+const NO_ANSWER: &str = "delivery/no_answer";
 
 pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Result<Done, Failure> {
     let mut connection = Client::of(home).connection();
@@ -56,13 +62,69 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                     return Ok(Done::No);
                 }
             }
-            Outbox::Cancel { id } => {
+            Outbox::Cancel { id: Some(id), .. } => {
                 let call = Call::new(Method::DELETE, path(id)?);
                 output.answer(&connection.send(call).await.map_err(failed)?, summary)?;
+            }
+            Outbox::Cancel { to, .. } => {
+                let call = Call::new(Method::DELETE, "/v1/outbox").optional("to", to.as_ref());
+                let tally = tally(&mut connection, call, "cancelling", output).await?;
+                output.answer(&tally, |tally| {
+                    let text = format!("cancelled {}", counted(tally.messages, "message"));
+                    match tally.unconfirmed {
+                        0 => text,
+                        count => format!("{text}; {count} may have arrived or may still arrive"),
+                    }
+                })?;
+            }
+            Outbox::Retry { id: Some(id), .. } => {
+                let call = Call::post(format!("{}/retry", path(id)?));
+                let status: MessageStatus = connection.send(call).await.map_err(failed)?;
+                output.answer(&status, |status| match status.duplicate {
+                    true => format!("{} {}; it was retried before", status.state, status.id),
+                    false => summary(status),
+                })?;
+            }
+            Outbox::Retry {
+                to, unconfirmed, ..
+            } => {
+                let call = Call::post("/v1/outbox/retry").param("unconfirmed", unconfirmed);
+                let call = call.optional("to", to.as_ref());
+                let tally = tally(&mut connection, call, "retrying", output).await?;
+                output.answer(&tally, |tally| {
+                    let text = format!("retried {}", counted(tally.messages, "message"));
+                    match (tally.unconfirmed, *unconfirmed) {
+                        (0, _) => text,
+                        (count, true) => format!("{text}; {count} may arrive twice"),
+                        (count, false) => format!(
+                            "{text}; left out {count} that may have arrived: add --unconfirmed to risk duplicates"
+                        ),
+                    }
+                })?;
+                if tally.unconfirmed > 0 && !unconfirmed {
+                    return Ok(Done::No);
+                }
             }
         }
         Ok(Done::Yes)
     })
+}
+
+/// Makes a call for a whole destination, which can take seconds.
+async fn tally(
+    connection: &mut Connection,
+    call: Call,
+    doing: &'static str,
+    output: &Output,
+) -> Result<OutboxTally, Failure> {
+    let spinner = (!output.json && std::io::stderr().is_terminal()).then(|| {
+        let spinner = ProgressBar::new_spinner().with_message(doing);
+        spinner.enable_steady_tick(Duration::from_millis(200));
+        spinner
+    });
+    let tally = connection.send(call).await;
+    spinner.iter().for_each(ProgressBar::finish_and_clear);
+    tally.map_err(failed)
 }
 
 /// The state, the id and the reason in one line.
@@ -71,6 +133,12 @@ pub(super) fn summary(status: &MessageStatus) -> String {
     if let Some(reason) = reason(status) {
         line += &format!(" ({reason})");
     }
+    line.extend(
+        status
+            .retried_as
+            .iter()
+            .map(|id| format!("; retried as {id}")),
+    );
     if status.duplicate {
         line += "; this --id was sent before, so no new message was created";
     }
@@ -84,6 +152,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "held" | "queued" if code.starts_with("overlay/") => {
             format!("{}: {code}; it stays in the outbox", problem(code))
         }
+        "held" if code == NO_ANSWER => format!("{}; it stays in the outbox", problem(code)),
         "held" if others == 0 => {
             "the destination is offline and only this node has a copy: keep it running".to_owned()
         }
@@ -102,6 +171,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "cancelled_unconfirmed" | "expired_unconfirmed" => {
             "it was sent or stored as mail, so it may have arrived or may still arrive".to_owned()
         }
+        "unconfirmed" => "this node cannot tell whether it arrived".to_owned(),
         "rejected" if status.problem.as_deref() == Some(REFUSED) => {
             format!(
                 "{}; ask its operator to add you as a contact",
@@ -117,6 +187,8 @@ fn problem(code: &str) -> &str {
     match code {
         REFUSED => "the destination does not accept messages from this account",
         "delivery/offline" => "the destination is offline or unreachable",
+        NO_ANSWER => "the destination is linked but has not answered yet",
+        "delivery/clock_unconfirmed" => "it has expired if this machine's clock is right",
         "delivery/receiver_full" => "the destination's queue is full",
         "delivery/receiver_conversations" => "the destination has too many senders",
         "delivery/receiver_failed" => "the destination's store has failed",
@@ -147,6 +219,12 @@ fn row(status: &MessageStatus) -> String {
             .problem
             .iter()
             .map(|code| format!("  {}", problem(code))),
+    );
+    row.extend(
+        status
+            .retried_as
+            .iter()
+            .map(|id| format!("  retried as {id}")),
     );
     row
 }

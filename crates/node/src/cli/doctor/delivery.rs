@@ -68,6 +68,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     }
     let mut steps = vec![outbox(&report.outbox, overlane)];
     steps.extend(problems(&report.destinations, overlane));
+    steps.extend(expired(report, overlane));
     steps.push(queue(report, overlane));
     steps.extend(disk_full(report, overlane));
     steps.extend(blocked(report, overlane));
@@ -132,6 +133,20 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
         )
     };
     by_code.into_iter().map(step).collect()
+}
+
+fn expired(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    (report.expired_bytes > 0).then(|| {
+        let bytes = counted(report.expired_bytes, "byte");
+        let found = format!("{bytes} of sent messages expired or stayed unconfirmed");
+        let meaning = "they may not have arrived; their bodies are kept for up to 7 days";
+        let next = format!("`{overlane} outbox list --failed`, then `outbox retry --to PEER`");
+        Step::good("expired", "look for expired messages", found).but(
+            Finding::Warning,
+            meaning,
+            next,
+        )
+    })
 }
 
 fn disk_full(report: &DeliveryReport, overlane: &str) -> Option<Step> {

@@ -26,6 +26,12 @@ pub(super) const ENTRIES: &[Entry] = &[
         "choose a time in that range, for example `--ttl 12h`",
     ),
     entry(
+        "delivery/clock_unconfirmed",
+        "By this machine's clock, the message expired while the node was not running. No peer has \
+         confirmed that clock yet, so the message is neither sent nor expired.",
+        "check the clock, and link to any node; the message then expires or is sent",
+    ),
+    entry(
         "delivery/diverged",
         "The destination acknowledged messages that this outbox has no record of sending. Either \
          this home was rolled back without `restore`, or the destination is faulty. The affected \
@@ -40,6 +46,12 @@ pub(super) const ENTRIES: &[Entry] = &[
         "to retry, send the original body and namespace; for a new message, use a new key",
     ),
     entry(
+        "delivery/no_answer",
+        "The destination has a link to this node but has not acknowledged the message yet. The line \
+         is slow, or the destination is busy or paused. The message stays in the outbox.",
+        "do not resend; if this persists, run `{overlane} doctor peer DID`",
+    ),
+    entry(
         "delivery/no_store",
         "The node was built without a queue store, so it has no outbox and no receive queue.",
         "start it with `Node::open`, or call `NodeBuilder::queue_store`",
@@ -48,6 +60,12 @@ pub(super) const ENTRIES: &[Entry] = &[
         "delivery/not_pending",
         "The message cannot be cancelled because it has reached a final state.",
         "`{overlane} outbox show ID` shows that state; a delivered message cannot be recalled",
+    ),
+    entry(
+        "delivery/not_retryable",
+        "The outbox has no body to send again. It keeps those of expired and unconfirmed messages \
+         for 7 days, unless pending messages or the disk need the room.",
+        "`{overlane} outbox show ID` shows the state; if the message did not arrive, send it again",
     ),
     entry(
         "delivery/offline",
@@ -59,7 +77,7 @@ pub(super) const ENTRIES: &[Entry] = &[
         "delivery/outbox_full",
         "The outbox, this destination's share of it, or its disk is full. Nothing was sent, so a \
          retry is safe.",
-        "wait for deliveries, cancel messages (`{overlane} outbox list`), free disk space, or raise \
+        "wait for deliveries, cancel messages (`{overlane} outbox cancel --to PEER`), free disk space, or raise \
          `outbox.max_bytes` and restart the node",
     ),
     entry(

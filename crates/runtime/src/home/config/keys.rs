@@ -389,8 +389,8 @@ pub const KEYS: &[KeySpec] = &[
         name: "outbox.max_bytes",
         kind: QUEUE_BUDGET,
         unit: "bytes",
-        what: "Disk budget for sent messages that their destination has not confirmed. One destination \
-               may use 15/16 of it. When it is full, sends fail with `delivery/outbox_full`.",
+        what: "Disk budget for sent messages that their destination has not confirmed. Its last sixteenth \
+               is a reserve that offline destinations cannot use up. When it is full, sends fail with `delivery/outbox_full`.",
     },
     KeySpec {
         key: Key::QueueMaxBytes,

@@ -1,0 +1,75 @@
+//! Tells a suspend of the machine from a step of its wall clock. The monotonic clock sees neither.
+
+use overlane_peer::Now;
+
+/// The wall clock has jumped if it gains this much on the monotonic clock.
+const JUMP_MIN_MS: i128 = 1_000;
+
+/// Measures the time that the machine spends suspended.
+pub(super) struct Suspends {
+    /// How far the wall clock and the uptime are ahead of the monotonic clock.
+    wall_lead_ms: i128,
+    uptime_lead_ms: Option<i128>,
+    uptime_ms: fn() -> Option<u64>,
+}
+
+/// The time since the boot, suspends included. Only Linux has it; elsewhere no suspend is counted.
+fn uptime_ms() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/uptime").ok()?;
+    let seconds: f64 = text.split_whitespace().next()?.parse().ok()?;
+    Some((seconds * 1e3) as u64)
+}
+
+fn lead_ms(ms: u64, now: Now) -> i128 {
+    i128::from(ms) - i128::from(now.steady_ms)
+}
+
+impl Suspends {
+    pub(super) fn new(now: Now) -> Self {
+        Self::with_uptime(uptime_ms, now)
+    }
+
+    fn with_uptime(uptime_ms: fn() -> Option<u64>, now: Now) -> Self {
+        Self {
+            wall_lead_ms: lead_ms(now.wall_ms, now),
+            uptime_lead_ms: uptime_ms().map(|it| lead_ms(it, now)),
+            uptime_ms,
+        }
+    }
+
+    /// The time spent suspended since the last call. The uptime is read only if the wall clock jumped.
+    pub(super) fn take_ms(&mut self, now: Now) -> u64 {
+        let jump_ms = lead_ms(now.wall_ms, now) - self.wall_lead_ms;
+        if jump_ms.abs() < JUMP_MIN_MS {
+            return 0;
+        }
+        let before = std::mem::replace(self, Self::with_uptime(self.uptime_ms, now));
+        let leads = self.uptime_lead_ms.zip(before.uptime_lead_ms);
+        let slept_ms = leads.map_or(0, |(after, before)| jump_ms.min(after - before));
+        u64::try_from(slept_ms).unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    thread_local! {
+        static UPTIME_MS: Cell<u64> = const { Cell::new(500) };
+    }
+
+    #[test]
+    fn a_suspend_counts_and_a_step_does_not() {
+        let at = |wall_ms, steady_ms| Now { wall_ms, steady_ms };
+        let mut suspends = Suspends::with_uptime(|| Some(UPTIME_MS.get()), at(1_000_000, 0));
+        UPTIME_MS.set(600);
+        assert_eq!(suspends.take_ms(at(9_000_100, 100)), 0);
+        UPTIME_MS.set(60_700);
+        assert_eq!(suspends.take_ms(at(9_060_200, 200)), 60_000);
+        assert_eq!(suspends.take_ms(at(9_060_200, 200)), 0);
+        assert_eq!(suspends.take_ms(at(200, 200)), 0);
+        assert_eq!(uptime_ms().is_some(), cfg!(target_os = "linux"));
+    }
+}
