@@ -242,12 +242,21 @@ impl World<'_> {
     }
 
     pub(super) fn wake_end(&mut self, at: EndId) {
-        let Some(node) = self.links.get(&at.0).map(|link| link.node(at.1)) else {
+        let Some((node, far)) = self
+            .links
+            .get(&at.0)
+            .map(|link| (link.node(at.1), link.node(1 - at.1)))
+        else {
             return;
         };
         let steady_ms = self.now_at(node).steady_ms;
+        let progress_ms = self.net.since_progress_ms(node, far, self.now_ms);
         if let Some(end) = self.end(at) {
             end.wake_ms = None;
+            if let Some(ago_ms) = progress_ms {
+                end.session
+                    .handle_progress(steady_ms.saturating_sub(ago_ms));
+            }
             if end
                 .session
                 .poll_timeout()

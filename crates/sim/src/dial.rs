@@ -2,16 +2,18 @@
 //! simulated twin of `link::handshake` and `runtime::supervisor`.
 
 use overlane_core::identity::{Life as Lifetime, Verified, VerifyContext};
+use overlane_core::lane::{LaneMutant, SessionConfig};
 use overlane_core::signal::{Answer, Offer, OfferDigest, SIGNAL_TTL_DEFAULT_MS, Source};
 use overlane_core::{Class, Did};
-use overlane_peer::LinkId;
 use overlane_peer::driver::SIGNAL_DEADLINE_MS;
+use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::registry::Direction;
 use overlane_peer::driver::registry::HandshakeError;
 use overlane_peer::driver::rule::Mark;
+use overlane_peer::{LinkId, Quota};
 
 use super::link::{End, SimLink};
-use super::names::{Broken, Topology};
+use super::names::{Broken, BrokenDelivery, Topology};
 use super::node::{EndId, NETWORK, SimHandle, Wanted, seed_of};
 use super::world::{Answered, Event, Life, Offered, World};
 
@@ -75,6 +77,17 @@ impl World<'_> {
             let wait_ms = self.between(0, 500);
             self.dial_after(node, to, wait_ms);
         }
+    }
+
+    /// Ends the redial backoffs of a node.
+    pub(super) fn redial_all(&mut self, node: usize) {
+        if let Some(state) = self.nodes.get_mut(node) {
+            state
+                .wanted
+                .values_mut()
+                .for_each(|it| *it = Wanted::default());
+        }
+        self.dial_all(node);
     }
 
     fn dial_after(&mut self, node: usize, to: usize, wait_ms: u64) {
@@ -206,7 +219,16 @@ impl World<'_> {
                 };
                 self.after(back_ms, Event::Answered(Box::new(answered)));
             }
-            Err(_) => self.after(back_ms, Event::DialFails(from, id, to)),
+            Err(code) => {
+                let dialler = self.nodes.get_mut(from.node);
+                if let Some(wanted) = dialler.and_then(|it| it.wanted.get_mut(&to)) {
+                    let (url, message, code) = (String::new(), String::new(), code.to_owned());
+                    wanted
+                        .backoff
+                        .failed(&LinkError::RefusedByPeer { url, code, message });
+                }
+                self.after(back_ms, Event::DialFails(from, id, to));
+            }
         }
     }
 
@@ -276,7 +298,7 @@ impl World<'_> {
         };
         self.heed_registry(to);
         self.next_link += 1;
-        let end = End::new(id, jitter, now.steady_ms, self.limits_of(to).quota);
+        let end = End::new(id, self.session_config(to, jitter), now.steady_ms);
         let state = SimLink {
             ends: [None, Some(end)],
             ways: Default::default(),
@@ -329,16 +351,26 @@ impl World<'_> {
         answer: &Verified<Answer>,
     ) -> bool {
         let (now, jitter) = (self.now_at(node), self.chance.next_u64());
-        let quota = self.limits_of(node).quota;
+        let config = self.session_config(node, jitter);
         let Some(state) = self.links.get_mut(&link).filter(|it| it.node(0) == node) else {
             return false;
         };
-        let mut end = End::new(id, jitter, now.steady_ms, quota);
+        let mut end = End::new(id, config, now.steady_ms);
         end.witness = Some((answer.life().issued_ms, now.steady_ms));
         state.ends = [Some(end), state.ends.get_mut(1).and_then(Option::take)];
         self.attach((link, 0), node, id, answer.signer());
         self.open_channels((link, 0));
         true
+    }
+
+    fn session_config(&self, node: usize, jitter_seed: u64) -> SessionConfig {
+        let old = self.delivery.config.broken == Some(BrokenDelivery::OldCredit);
+        let mutant = old.then_some(LaneMutant::AmbiguousEarlySignal);
+        let mut config = SessionConfig::new(NETWORK).with_mutant(mutant);
+        let quota = self.limits_of(node).quota;
+        config.quota = quota.map_or(config.quota, Quota::direct_hint);
+        config.jitter_seed = jitter_seed;
+        config
     }
 
     fn attach(&mut self, at: EndId, node: usize, id: LinkId, peer: Did) {

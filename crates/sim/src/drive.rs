@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use overlane_core::replay::Refusal::Fenced;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::{Payload, RelayFields};
 use overlane_core::{Class, Coded};
 use overlane_peer::LinkId;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::{
-    DISPATCH_QUEUE_MAX, Delivery, Effect, Event as Told, LaneAnswer, Peer, PlaceId, Receipt,
+    DISPATCH_QUEUE_MAX, Delivery, Effect, Event as Told, LaneAnswer, Now, Peer, PlaceId, Receipt,
     Refusal, SendError, SendId, VerifyTicket,
 };
 
@@ -17,6 +18,9 @@ use super::check::{Seen, Signed};
 use super::names::Broken;
 use super::node::Asked;
 use super::world::{Event, Life, World};
+
+/// How long a link counts as backlogged after its line's last progress, as in a daemon.
+const BACKLOGGED_FOR_MS: u64 = 7_000;
 
 impl World<'_> {
     /// Does what a peer wants done.
@@ -354,6 +358,11 @@ impl World<'_> {
                     };
                     self.checks.see(self.now_ms, &seen);
                 }
+                if let (Refusal::QueueFull | Refusal::Replay(Fenced { .. }), Some(state)) =
+                    (&refusal, self.nodes.get(node))
+                {
+                    self.checks.turned_away(state.did);
+                }
                 self.maybe_open_window(node, &refusal);
             }
             Told::SessionLost { .. } => {}
@@ -460,8 +469,12 @@ impl World<'_> {
 
     /// A peer is due.
     pub(super) fn wake_node(&mut self, life: Life) {
-        let now = self.now_at(life.node);
-        let Some(running) = self.living(life) else {
+        if self.living(life).is_none() {
+            return;
+        }
+        let now = self.read_clock(life.node);
+        self.report_backlogs(life.node, now);
+        let Some(running) = self.running(life.node) else {
             return;
         };
         running.wake_ms = None;
@@ -473,6 +486,39 @@ impl World<'_> {
             running.peer.handle_timeout(now);
         }
         self.dirty_nodes.insert(life.node);
+    }
+
+    /// Reads a node's clocks. After a step, the node signs and dials by the new date.
+    pub(super) fn read_clock(&mut self, node: usize) -> Now {
+        let now = self.now_at(node);
+        if self
+            .running(node)
+            .is_some_and(|it| it.peer.has_clock_stepped(now))
+        {
+            if let Some(state) = self.nodes.get_mut(node) {
+                state.rotate(self.now_ms, &mut self.chance);
+            }
+            self.redial_all(node);
+            self.dirty_nodes.insert(node);
+        }
+        if let Some(running) = self.running(node) {
+            running.peer.handle_clock(now);
+        }
+        now
+    }
+
+    /// Tells a peer which of its links are moving a backlog.
+    fn report_backlogs(&mut self, node: usize, now: Now) {
+        let Some(running) = self.nodes.get_mut(node).and_then(|it| it.running.as_mut()) else {
+            return;
+        };
+        for &link in running.links.keys() {
+            let far = running.far.get(&link);
+            let ago_ms = far.and_then(|&far| self.net.since_progress_ms(node, far, self.now_ms));
+            if ago_ms.is_some_and(|it| it < BACKLOGGED_FOR_MS) {
+                running.peer.handle_link_backlog(link, now);
+            }
+        }
     }
 
     fn schedule_node(&mut self, node: usize) {

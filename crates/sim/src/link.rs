@@ -5,9 +5,7 @@ use std::collections::VecDeque;
 use overlane_core::Class;
 use overlane_core::lane::{ControlFrame, Numbered, PerLane, Session, SessionConfig};
 use overlane_core::wire::frame::CONTROL_MARKER;
-use overlane_peer::{LinkId, Quota};
-
-use super::node::NETWORK;
+use overlane_peer::LinkId;
 
 /// Messages that a channel's send buffer takes.
 const SEND_BUFFER: usize = 64;
@@ -59,10 +57,7 @@ pub(super) struct Channel {
 }
 
 impl End {
-    pub(super) fn new(id: LinkId, jitter_seed: u64, steady_ms: u64, quota: Option<Quota>) -> Self {
-        let mut config = SessionConfig::new(NETWORK);
-        config.quota = quota.map_or(config.quota, Quota::direct_hint);
-        config.jitter_seed = jitter_seed;
+    pub(super) fn new(id: LinkId, config: SessionConfig, steady_ms: u64) -> Self {
         Self {
             id,
             session: Session::new(config, steady_ms),

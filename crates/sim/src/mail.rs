@@ -67,7 +67,10 @@ impl World<'_> {
         self.look_at_store(number, true);
         // What is known is told before anybody can ask for it.
         let room = self.running(number).and_then(|it| it.mail.as_mut());
-        let told = room.map(|room| room.keeper.flush(now.wall_ms));
+        let told = room.map(|room| {
+            room.keeper.handle_clock(now);
+            room.keeper.flush(now.wall_ms)
+        });
         self.hear_keeper(life, told.unwrap_or_default());
     }
 
@@ -224,11 +227,12 @@ impl World<'_> {
             return;
         }
         self.withhold_mail(node);
-        let forgetful = self.is_broken(Broken::ForgetfulInbox);
+        let (forgetful, now) = (self.is_broken(Broken::ForgetfulInbox), self.now_at(node));
         let Some(room) = self.living(life).and_then(|it| it.mail.as_mut()) else {
             return;
         };
         room.due = false;
+        room.keeper.handle_clock(now);
         let told = room.work(GATHERED_MAX);
         if !room.work.is_empty() {
             room.due = true;

@@ -234,6 +234,10 @@ named! {
         NoExpiry = "no-expiry",
         /// A restored outbox is not told of the restore.
         UnmarkedRestore = "unmarked-restore",
+        /// The queue store does not report how much room its volume has.
+        BlindDisk = "blind-disk",
+        /// Links take an early acknowledgement for a promise of early credit, as version 0.2.0 did.
+        OldCredit = "old-credit",
     }
 }
 

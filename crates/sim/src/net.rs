@@ -14,6 +14,9 @@ const RESEND_MS: u64 = 200;
 /// Losses in a row at which a transport gives up.
 const LOSSES_MAX: u32 = 8;
 
+/// A line has a backlog if a message takes longer than this.
+const BACKLOG_MS: u64 = 1_000;
+
 /// Every path of the network.
 #[derive(Debug)]
 pub(super) struct Net {
@@ -36,6 +39,8 @@ pub(super) struct Net {
 struct Line {
     bytes_per_second: u64,
     busy_until_ms: u64,
+    /// When the last message arrives that took longer than [`BACKLOG_MS`].
+    backlog_until_ms: Option<u64>,
 }
 
 /// What becomes of a message that is sent.
@@ -83,6 +88,7 @@ impl Net {
             let line = self.lines.entry(direction).or_insert(Line {
                 bytes_per_second,
                 busy_until_ms: 0,
+                backlog_until_ms: None,
             });
             line.bytes_per_second = bytes_per_second;
         }
@@ -102,8 +108,21 @@ impl Net {
         self.lines.get_mut(&(from, to)).map_or(0, |line| {
             let takes_ms = (bytes as u64 * 1_000).div_ceil(line.bytes_per_second);
             line.busy_until_ms = line.busy_until_ms.max(now_ms) + takes_ms;
+            if line.busy_until_ms > now_ms + BACKLOG_MS {
+                line.backlog_until_ms = Some(line.busy_until_ms);
+            }
             line.busy_until_ms - now_ms
         })
+    }
+
+    /// How long ago a slow line between two nodes last moved a backlog, in either direction.
+    pub(super) fn since_progress_ms(&self, one: usize, other: usize, now_ms: u64) -> Option<u64> {
+        let backlog = |from, to| self.lines.get(&(from, to))?.backlog_until_ms;
+        let until_ms = backlog(one, other).max(backlog(other, one))?;
+        let blocked = self
+            .blocked(one, other, now_ms)
+            .or(self.blocked(other, one, now_ms));
+        blocked.is_none().then(|| now_ms.saturating_sub(until_ms))
     }
 
     /// A message leaves now.

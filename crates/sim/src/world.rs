@@ -61,6 +61,8 @@ pub(super) enum Event {
     Silent(EndId),
     /// A peer is due.
     WakeNode(Life),
+    /// A node looks whether its wall clock has stepped.
+    ReadClock(usize),
     /// A worker is done.
     Verified(Life, VerifyTicket),
     /// The store's thread is done.
@@ -301,6 +303,9 @@ impl<'t> World<'t> {
             Event::TransportOver(end, words) => self.transport_over(end, words),
             Event::Silent(end) => self.silent(end),
             Event::WakeNode(life) => self.wake_node(life),
+            Event::ReadClock(node) => {
+                self.read_clock(node);
+            }
             Event::Verified(life, ticket) => self.verified(life, ticket),
             Event::Written(life) => self.written(life),
             Event::Take(life, class) => self.take(life, class),

@@ -1,10 +1,11 @@
 //! Law **delivery after healing**: once nothing goes wrong any more, what a node answered its
 //! application to be signed and in a lane is handed to the application it is for; or its sender is told that the
-//! way was congested, and sends it again.
+//! way was congested, and sends it again. A destination may also refuse it by name, because its receive queue is
+//! full or it was restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_core::TransactionDigest;
+use overlane_core::{Did, TransactionDigest};
 
 use super::{Checker, Seen, Signed};
 
@@ -14,6 +15,8 @@ pub(super) struct Delivery {
     due: BTreeMap<TransactionDigest, Signed>,
     /// Handed over before the answer that they are signed.
     early: BTreeSet<TransactionDigest>,
+    /// How many transactions each destination has refused by name since healing.
+    turned_away: BTreeMap<Did, usize>,
 }
 
 impl Delivery {
@@ -26,8 +29,23 @@ impl Delivery {
         self.due.remove(&digest).is_some()
     }
 
+    pub(super) fn turned_away(&mut self, by: Did) {
+        *self.turned_away.entry(by).or_default() += usize::from(self.healed_ms.is_some());
+    }
+
+    /// The messages that are due, less one for each refusal by their destination.
+    fn missing(&self) -> impl Iterator<Item = &Signed> {
+        let mut refusals = self.turned_away.clone();
+        self.due.values().filter(move |it| {
+            let left = refusals.entry(it.stream.destination).or_default();
+            let unexplained = *left == 0;
+            *left = left.saturating_sub(1);
+            unexplained
+        })
+    }
+
     pub(super) fn undelivered(&self) -> usize {
-        self.due.len()
+        self.missing().count()
     }
 }
 
@@ -53,10 +71,10 @@ impl Checker for Delivery {
     }
 
     fn end(&mut self) -> Result<(), String> {
-        let Some((_, first)) = self.due.first_key_value() else {
+        let Some(first) = self.missing().next() else {
             return Ok(());
         };
-        let (count, stream, sequence) = (self.due.len(), first.stream, first.sequence);
+        let (count, stream, sequence) = (self.undelivered(), first.stream, first.sequence);
         Err(format!(
             "{count} messages that were sent after everything had healed never arrived, one of \
              them sequence {sequence} of {stream}"

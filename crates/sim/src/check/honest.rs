@@ -152,6 +152,8 @@ impl Honest {
             }
             // What a link that went brought whole, beyond what is kept of it.
             Refusal::Orphaned => false,
+            // A sender of single transactions cannot be told to wait.
+            Refusal::QueueFull => false,
             _ => true,
         }
     }

@@ -180,6 +180,11 @@ impl Checks {
         self.delivery.told(digest)
     }
 
+    /// A node refused one transaction by name, because of its fence or its full receive queue.
+    pub(super) fn turned_away(&mut self, by: Did) {
+        self.delivery.turned_away(by);
+    }
+
     /// Messages signed after the healing that were not dispatched.
     pub(super) fn undelivered(&self) -> usize {
         self.delivery.undelivered()

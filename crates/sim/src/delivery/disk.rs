@@ -25,6 +25,8 @@ pub(super) struct Contents {
     size_bytes: Option<u64>,
     /// The space that other programs have taken.
     pub(super) foreign_bytes: u64,
+    /// It does not report its room.
+    pub(super) blind: bool,
     /// The durable values of the rows that changed since the last sync.
     undo: Changes,
     /// Commits report an error. The next start decides whether they took effect.
@@ -119,6 +121,11 @@ impl QueueStore for Disk {
         let contents = self.lock();
         let row = contents.rows.range(from.to_vec()..=to.to_vec()).next();
         Ok(row.map(|(key, value)| (key.clone(), value.clone())))
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        let contents = self.lock();
+        contents.free_bytes().filter(|_| !contents.blind)
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {

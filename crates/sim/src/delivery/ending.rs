@@ -301,7 +301,8 @@ impl World<'_> {
         }
         let mut bodies = self.delivery.disks.get(&node)?.lock().bodies().into_iter();
         let sent = &self.delivery.checks.sent;
-        let serial = bodies.find(|serial| sent.get(serial).is_some_and(|it| it.ended.is_some()))?;
+        let is_over = |it: &Sent| it.ended.is_some() && !(it.retryable && it.from == node);
+        let serial = bodies.find(|serial| sent.get(serial).is_some_and(is_over))?;
         Some(format!(
             "node {node} still stores the body of message {serial}"
         ))

@@ -96,6 +96,11 @@ fn each_broken_variant_is_caught_by_its_checker() {
             BrokenDelivery::FalseRefusal => "a refusal is final",
             BrokenDelivery::UnboundedQueue | BrokenDelivery::FullBlocksAll => "full means wait",
             BrokenDelivery::LostResult => "queues drain and fall silent",
+            BrokenDelivery::EarlyExpiry | BrokenDelivery::NoExpiry => "expiry follows real time",
+            // These need conditions.
+            BrokenDelivery::UnmarkedRestore
+            | BrokenDelivery::BlindDisk
+            | BrokenDelivery::OldCredit => continue,
         };
         assert!(
             [2, 26]

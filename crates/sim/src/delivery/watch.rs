@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use overlane_peer::CLOCK_CHECK_MS;
+
 use crate::Phase;
 use crate::check::queues::{DOWNTIME_TRUSTED_MS, EXPIRY, Flow, STALL, Sent};
-use crate::world::World;
+use crate::world::{Event, World};
 
 impl World<'_> {
     /// Runs at every look.
@@ -85,6 +87,9 @@ impl World<'_> {
         let before_ms = std::mem::replace(&mut state.clock.wrong_by_ms, wrong_by_ms);
         self.clocks_wrong |= wrong_by_ms != 0;
         let step_ms = wrong_by_ms.abs_diff(before_ms);
+        if step_ms > 0 {
+            self.after(CLOCK_CHECK_MS, Event::ReadClock(node));
+        }
         if wrong_by_ms > before_ms && step_ms <= DOWNTIME_TRUSTED_MS {
             for sent in self.delivery.checks.sent_by(node) {
                 sent.stepped_ms += step_ms;

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use overlane_core::store::StoreError;
 use overlane_delivery::{
     DeliveryError, Input, MessageId, Output, QueueLimits, QueueStats, Queues, Request, RequestId,
     Response,
 };
 
 use super::Step;
-use crate::check::queues::{Observed, PROGRESS, Serial};
+use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, Serial};
 use crate::node::seed_of;
 use crate::world::World;
 use crate::{BrokenDelivery, Fault, Phase};
@@ -87,6 +88,7 @@ impl World<'_> {
         }
         let disk = self.disk_of(node);
         disk.lock().failing = false;
+        disk.lock().blind = self.delivery.is_broken(BrokenDelivery::BlindDisk);
         self.delivery.counts.interrupted_commits += u64::from(disk.lock().is_dirty());
         if self.permille(500) {
             self.sync_queues(node);
@@ -100,7 +102,7 @@ impl World<'_> {
         let now = self.now_at(node);
         let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.chance), now)
             .and_then(|mut queues| Ok((queues.receiptable()?, queues)));
-        let (stored, queues) = opened
+        let (stored, mut queues) = opened
             .map_err(|error| {
                 self.broke(
                     "a store opens after any crash",
@@ -108,6 +110,7 @@ impl World<'_> {
                 )
             })
             .ok()?;
+        queues.use_allowance();
         let (seed, now_ms) = (*seed_of(&mut self.chance), self.now_ms);
         let running = self.running(node)?;
         running.peer.attach_queues(stored, seed, now);
@@ -210,8 +213,9 @@ impl World<'_> {
             self.note_delivery(node, "the store failed");
             self.mend_later(self.life(node));
             if !fails {
+                let full = matches!(error, StoreError::Full { .. });
                 self.broke(
-                    PROGRESS,
+                    if full { FULL_MEANS_WAIT } else { PROGRESS },
                     format!("node {node} failed on a healthy disk: {error}"),
                 );
             }
@@ -253,6 +257,15 @@ impl World<'_> {
         if !worker.failed {
             worker.working_since_ms.get_or_insert(now_ms);
             self.sync_queues(node);
+        }
+        let now = self.read_clock(node);
+        if let Some(running) = self.running(node)
+            && let Some(worker) = &running.queues
+        {
+            running
+                .peer
+                .handle_queue_allowance(worker.queues.allowance(), now);
+            self.dirty_nodes.insert(node);
         }
         while let Some(output) = self.worker(node).and_then(|it| it.queues.poll_output()) {
             match output {

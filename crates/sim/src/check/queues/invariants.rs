@@ -54,6 +54,7 @@ impl Invariant for Durable {
                     SendState::Expired | SendState::ExpiredUnconfirmed => {
                         sent.ttl_ms.is_some() || sent.outlived
                     }
+                    SendState::Unconfirmed => sent.restores > 0 || !sent.queued,
                     _ => true,
                 };
                 match sent.ended {
@@ -118,7 +119,7 @@ struct Ordered {
     /// The latest request and message that arrived, by sender and destination.
     latest: BTreeMap<(usize, usize), (u64, Option<Serial>)>,
     acked: BTreeSet<MessageId>,
-    dispatched: BTreeSet<Serial>,
+    dispatched: BTreeMap<Serial, u32>,
 }
 
 impl Invariant for Ordered {
@@ -133,7 +134,10 @@ impl Invariant for Ordered {
                 None
             }
             Observed::Dispatched(serial) => {
-                (!self.dispatched.insert(serial)).then(|| "it arrived twice".into())
+                // A restored sender signs it anew, and a node without queues cannot recognise that.
+                let count = self.dispatched.entry(serial).or_default();
+                *count += 1;
+                (*count > 1 + sent?.1.restores).then(|| "it arrived twice".into())
             }
             Observed::Leased(_, message) if self.acked.contains(&message.id) => Some(format!(
                 "{} came back after its acknowledgement",

@@ -70,6 +70,10 @@ pub(crate) struct Sent {
     pub(crate) outlived: bool,
     /// Whether its sender was restored from a backup that is older.
     pub(crate) forgotten: bool,
+    /// How often its sender was restored from a backup in which it is pending.
+    pub(crate) restores: u32,
+    /// Whether it has ended in a state in which the outbox keeps its body for a retry.
+    pub(crate) retryable: bool,
     /// Numbers the send requests in their order.
     pub(crate) request: u64,
     /// A retry of its request may have found it expired, and then sent it after the others.
@@ -234,6 +238,7 @@ impl QueueChecks {
         if let Some(sent) = self.sent.get_mut(&serial) {
             *sent = Sent {
                 keyed: true,
+                retryable: sent.retryable,
                 request,
                 submitted_ms,
                 ..Sent::new(sent.from, sent.to, sent.queued, sent.bytes)
@@ -260,6 +265,7 @@ impl QueueChecks {
                 (sent.forgotten, sent.keyed) = (true, false);
             }
             sent.ended.take_if(|_| undone.ended.contains(serial));
+            sent.restores += u32::from(sent.ended.is_none());
         }
     }
 
@@ -334,6 +340,10 @@ impl QueueChecks {
             }
             _ => {}
         }
+        sent.retryable |= matches!(
+            sent.ended,
+            Some(SendState::Expired | SendState::ExpiredUnconfirmed | SendState::Unconfirmed)
+        );
         // Giving a message up is no progress.
         let gave_up = sent
             .ended
