@@ -7,6 +7,8 @@
     reason = "a test that cannot go on has failed, helpers' parts too"
 )]
 
+#[cfg(target_os = "linux")]
+mod request_memory;
 mod support;
 
 use std::collections::BTreeSet;

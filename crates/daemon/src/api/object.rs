@@ -1,19 +1,28 @@
-//! What a request's body is written as.
+//! Deserializes the objects and lists of a request in bounded memory.
+//!
+//! A list is counted while it is parsed. An error never quotes more than a short field name: serde
+//! would quote an unexpected string in full, at up to six times its size.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{MapAccess, Visitor};
+use serde::de::value::{MapAccessDeserializer, StrDeserializer};
+use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// A value that was written as an object. By itself a derived form takes a list of its fields' values as well,
-/// which the API's document does not say, and nothing at all for what has no fields.
+/// Longer than the name of any field.
+const FIELD_NAME_MAX_CHARS: usize = 64;
+
+/// Starts the error of a [`List`] that is too long.
+pub(super) const TOO_MANY: &str = "too many entries";
+
+/// A value that must be written as an object. A derived implementation also accepts an array of
+/// field values, which the API does not document.
 pub(super) struct Object<T>(pub(super) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Fields(PhantomData))
+        deserializer.deserialize_any(Fields(PhantomData))
     }
 }
 
@@ -26,8 +35,83 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Fields<T> {
         f.write_str("an object")
     }
 
+    fn visit_str<E: Error>(self, _: &str) -> Result<Object<T>, E> {
+        Err(E::invalid_type(Unexpected::Other("string"), &self))
+    }
+
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Object<T>, A::Error> {
-        T::deserialize(MapAccessDeserializer::new(map)).map(Object)
+        T::deserialize(MapAccessDeserializer::new(ShortNames(map))).map(Object)
+    }
+}
+
+/// Wraps a map, or the seed of one key, and truncates field names.
+struct ShortNames<T>(T);
+
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for ShortNames<A> {
+    type Error = A::Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, A::Error> {
+        self.0.next_key_seed(ShortNames(seed))
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
+        self.0.next_value_seed(seed)
+    }
+}
+
+impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for ShortNames<K> {
+    type Value = K::Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<K::Value, D::Error> {
+        deserializer.deserialize_str(self)
+    }
+}
+
+impl<'de, K: DeserializeSeed<'de>> Visitor<'de> for ShortNames<K> {
+    type Value = K::Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a field name")
+    }
+
+    fn visit_str<E: Error>(self, name: &str) -> Result<K::Value, E> {
+        let end = name.char_indices().nth(FIELD_NAME_MAX_CHARS);
+        let name = end.and_then(|(end, _)| name.get(..end)).unwrap_or(name);
+        self.0.deserialize(StrDeserializer::new(name))
+    }
+}
+
+/// A list of at most `MAX` entries. Parsing stops at the first entry beyond that.
+pub(super) struct List<T, const MAX: usize>(pub(super) Vec<T>);
+
+impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for List<T, MAX> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self(Vec::new()))
+    }
+}
+
+impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for List<T, MAX> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_str<E: Error>(self, _: &str) -> Result<Self, E> {
+        Err(E::invalid_type(Unexpected::Other("string"), &self))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut entries: A) -> Result<Self, A::Error> {
+        while let Some(entry) = entries.next_element()? {
+            if self.0.len() == MAX {
+                return Err(A::Error::custom(TOO_MANY));
+            }
+            self.0.push(entry);
+        }
+        Ok(self)
     }
 }
 

@@ -45,7 +45,7 @@ use crate::home::{Home, Stillness, backup};
 use crate::logs::Logs;
 
 /// The longest body of a request: the longest signed frame in hexadecimal, and what surrounds it.
-const REQUEST_MAX_BYTES: usize = 256 << 10;
+pub(super) const REQUEST_MAX_BYTES: usize = 256 << 10;
 
 /// The longest upload: the largest message, and its line.
 const UPLOAD_MAX_BYTES: usize = MESSAGE_MAX_BYTES + 4 * 1024;

@@ -18,7 +18,7 @@ use super::delivery::{idempotency_key, keyed};
 use super::error::ApiError;
 use super::object::Object;
 use super::openapi::Refused;
-use super::server::{Daemon, sealing};
+use super::server::{Daemon, REQUEST_MAX_BYTES, sealing};
 use super::streams::{line, lines};
 use super::types::{Refusal, UploadLine, UploadRequest};
 
@@ -36,8 +36,12 @@ pub(super) async fn upload(
     request: Bytes,
 ) -> Result<Response, ApiError> {
     let bad = |cause: String| ApiError::BadRequest { cause };
-    let end = request.iter().position(|&byte| byte == b'\n');
-    let end = end.ok_or_else(|| bad("the body must be preceded by one line of JSON".to_owned()))?;
+    let mut head = request.iter().take(REQUEST_MAX_BYTES);
+    let end = head.position(|&byte| byte == b'\n').ok_or_else(|| {
+        bad(format!(
+            "the body must be preceded by one line of JSON, of at most {REQUEST_MAX_BYTES} bytes"
+        ))
+    })?;
     let asked = request.slice(..end);
     let asked: Object<UploadRequest> =
         serde_json::from_slice(&asked).map_err(|cause| bad(cause.to_string()))?;

@@ -25,8 +25,8 @@ use super::files;
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::shell_word;
 
-/// Bytes of the posts of one request.
-const REQUEST_BYTES: usize = 96 * 1024;
+/// A request ends with the post that reaches this size. In hexadecimal, it then still fits the API's limit.
+const REQUEST_BYTES: usize = 56 * 1024;
 
 /// Does what was asked about groups.
 pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
@@ -350,6 +350,9 @@ struct Posted {
     last_seq: Option<u64>,
 }
 
+/// The longest post and one more byte, so that the node refuses a longer one.
+const POST_READ_MAX_BYTES: u64 = overlane_node::groups::POST_BODY_MAX_BYTES as u64 + 1;
+
 /// What is to be posted.
 enum Bodies {
     One(Option<Vec<u8>>),
@@ -366,8 +369,10 @@ impl Bodies {
             return Ok(Self::Lines(reader));
         }
         let mut body = Vec::new();
-        let most = overlane_node::groups::POST_BODY_MAX_BYTES as u64 + 1;
-        let read = reader.by_ref().take(most).read_to_end(&mut body);
+        let read = reader
+            .by_ref()
+            .take(POST_READ_MAX_BYTES)
+            .read_to_end(&mut body);
         read.map_err(|cause| unreadable(&cause))?;
         Ok(Self::One(Some(body)))
     }
@@ -377,7 +382,9 @@ impl Bodies {
             Self::One(body) => Ok(body.take()),
             Self::Lines(reader) => {
                 let mut line = Vec::new();
-                let read = reader.read_until(b'\n', &mut line);
+                let read = reader
+                    .take(POST_READ_MAX_BYTES)
+                    .read_until(b'\n', &mut line);
                 if read.map_err(|cause| unreadable(&cause))? == 0 {
                     return Ok(None);
                 }

@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::BatchAccepted;
 use super::input::{
-    Goal, Params, Period, RawBody, bad_request, batch_of, idempotency_key, is_json, json,
+    Batch, Goal, Params, Period, RawBody, bad_request, batch_of, idempotency_key, is_json, json,
     new_message,
 };
 use crate::api::ApiError;
@@ -44,7 +44,7 @@ pub(super) struct BatchParams {
 struct BatchRequest {
     /// At most 8,192 messages, in order.
     #[schema(value_type = Vec<BatchMessage>)]
-    messages: Vec<Object<BatchMessage>>,
+    messages: Batch<Object<BatchMessage>>,
 }
 
 /// One message of a batch, with either `text` or `hex`.
@@ -103,6 +103,7 @@ pub(super) async fn send_batch(
         let BatchRequest { messages } = json(&body?)?;
         batch_of(
             messages
+                .0
                 .into_iter()
                 .map(|Object(it)| it.into_message(template.clone())),
         )?

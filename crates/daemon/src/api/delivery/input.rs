@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
 use crate::api::ApiError;
-use crate::api::object::Object;
+use crate::api::object::{List, Object, TOO_MANY};
 use crate::api::server::Daemon;
 
 /// The largest message, and a line ending.
@@ -124,10 +124,22 @@ pub(super) fn is_json(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
 }
 
+/// A list in a JSON body. A `Vec` would be parsed in full before it could be counted.
+pub(super) type Batch<T> = List<T, BATCH_MAX>;
+
+const BATCH_TOO_LARGE: ApiError = ApiError::TooLarge {
+    limit: BATCH_MAX,
+    unit: "messages",
+};
+
+/// Parses a body that can be as large as a message. To bound memory, `T` denies unknown fields, and
+/// each of its fields is a string, an [`Object`] or a [`Batch`] of those.
 pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    serde_json::from_slice(body)
-        .map(|Object(value)| value)
-        .map_err(bad_request)
+    match serde_json::from_slice(body).map_err(|error| error.to_string()) {
+        Ok(Object(value)) => Ok(value),
+        Err(cause) if cause.starts_with(TOO_MANY) => Err(BATCH_TOO_LARGE),
+        Err(cause) => Err(bad_request(cause)),
+    }
 }
 
 /// Collects at most one batch of items.
@@ -137,10 +149,7 @@ pub(super) fn batch_of<T>(
     let items: Vec<T> = items.take(BATCH_MAX + 1).collect::<Result<_, _>>()?;
     match items.len() {
         ..=BATCH_MAX => Ok(items),
-        _ => Err(ApiError::TooLarge {
-            limit: BATCH_MAX,
-            unit: "messages",
-        }),
+        _ => Err(BATCH_TOO_LARGE),
     }
 }
 

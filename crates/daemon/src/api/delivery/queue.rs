@@ -12,7 +12,8 @@ use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::{
-    LISTED_DEFAULT, Params, Period, RawBody, bad_request, batch_of, count, filter, is_json, json,
+    Batch, LISTED_DEFAULT, Params, Period, RawBody, bad_request, batch_of, count, filter, is_json,
+    json,
 };
 use super::{MessageList, ReceivedMessage, Settled};
 use crate::api::client::ESCAPED;
@@ -181,7 +182,8 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
 #[serde(deny_unknown_fields)]
 struct MessageIds {
     /// At most 8,192.
-    ids: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    ids: Batch<String>,
 }
 
 async fn settle(
@@ -195,7 +197,7 @@ async fn settle(
     let ids = match body.trim_ascii() {
         [] => return Err(bad_request("the request body must list the message ids")),
         body if is_json(headers) || body.starts_with(b"{") => {
-            batch_of(json::<MessageIds>(body)?.ids.iter().map(|id| parse(id)))?
+            batch_of(json::<MessageIds>(body)?.ids.0.iter().map(|id| parse(id)))?
         }
         body => batch_of(
             str::from_utf8(body)

@@ -31,12 +31,13 @@ impl Settlement {
     }
 
     async fn add(&mut self, ids: &str) -> Result<(), Failure> {
-        let ids: Vec<_> = ids.split_whitespace().collect();
-        for id in &ids {
+        for id in ids.split_whitespace() {
             id.parse::<MessageId>()?;
         }
-        for ids in ids.chunks(BATCH_MAX) {
-            let call = Call::post(self.path).body(ids.join("\n"));
+        let mut ids = ids.split_whitespace().peekable();
+        while ids.peek().is_some() {
+            let batch: Vec<_> = ids.by_ref().take(BATCH_MAX).collect();
+            let call = Call::post(self.path).body(batch.join("\n"));
             let settled: Settled = self.connection.send(call).await.map_err(failed)?;
             self.total.settled += settled.settled;
             self.total.unknown.extend(settled.unknown);
@@ -73,7 +74,10 @@ pub(in crate::cli) fn ack(home: &Home, ids: &[String], output: &Output) -> Resul
         }
         let mut stdin = StdinLines::start();
         while let Some(lines) = stdin.next().await? {
-            acks.add(&String::from_utf8_lossy(&lines)).await?;
+            // Input that is not UTF-8 is no id. Converting only its start is enough to report that.
+            let valid = str::from_utf8(&lines).map_or_else(|it| it.valid_up_to(), str::len);
+            let start = lines.slice(..lines.len().min(valid + 4));
+            acks.add(&String::from_utf8_lossy(&start)).await?;
         }
         Ok(())
     })?;
