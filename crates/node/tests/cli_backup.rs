@@ -7,6 +7,7 @@
     reason = "a test that cannot go on has failed, helpers' parts too"
 )]
 
+mod paths;
 mod postgres;
 mod rollback;
 mod support;

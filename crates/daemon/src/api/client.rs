@@ -6,9 +6,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::http::{Method, Request, StatusCode, header, request};
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use overlane_core::Fault;
@@ -21,7 +21,7 @@ use crate::home::Home;
 pub(super) use connection::ESCAPED;
 pub use connection::{Call, Connection};
 
-type Sender = hyper::client::conn::http1::SendRequest<Full<Bytes>>;
+type Sender = hyper::client::conn::http1::SendRequest<Body>;
 
 /// The longest line a stream of answers may have: a message of the largest frame as text, with
 /// every byte escaped, and what surrounds it.
@@ -72,6 +72,22 @@ impl Client {
     ) -> Result<T, ClientError> {
         let body = serde_json::to_vec(body).map_err(|cause| self.broken(&cause))?;
         let answer = self.ask(method, path, body.into()).await?;
+        self.whole(answer).await
+    }
+
+    /// Sends a `POST` request with a streaming body and decodes the JSON response.
+    ///
+    /// # Errors
+    /// [`ClientError`]
+    pub async fn post_stream<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Body,
+    ) -> Result<T, ClientError> {
+        let request = Request::post(path);
+        let answer = self
+            .exchange(&mut self.open().await?, request, body)
+            .await?;
         self.whole(answer).await
     }
 
@@ -150,11 +166,11 @@ impl Client {
         &self,
         sender: &mut Sender,
         request: request::Builder,
-        body: Bytes,
+        body: impl Into<Body>,
     ) -> Result<Incoming, ClientError> {
         let request = request
             .header(header::HOST, "overlane")
-            .body(Full::new(body))
+            .body(body.into())
             .map_err(|cause| self.broken(&cause))?;
         let answer = sender
             .send_request(request)

@@ -92,6 +92,14 @@ pub enum ApiError {
         /// The path.
         path: String,
     },
+    /// The daemon and its caller see different files at the path.
+    #[error(
+        "the node cannot reach {path} as the caller sees it: it runs in a sandbox, or as another user"
+    )]
+    PrivatePath {
+        /// The path.
+        path: String,
+    },
     /// The running process cannot decrypt the key file.
     #[error("the running node cannot decrypt its key file: {cause}")]
     KeyNotOpened {
@@ -205,6 +213,7 @@ impl Coded for ApiError {
             Self::Standby { .. } => "api/standby",
             Self::BadLogFilter { .. } => "api/bad_log_filter",
             Self::RelativePath { .. } => "api/relative_path",
+            Self::PrivatePath { .. } => "api/private_path",
             Self::KeyNotOpened { .. } => "api/key_not_opened",
             Self::Backup(error) => error.code(),
             Self::Home(error) => error.code(),
@@ -243,6 +252,7 @@ impl Coded for ApiError {
             | Self::GroupOfOtherNetwork { .. }
             | Self::BadLogFilter { .. }
             | Self::RelativePath { .. }
+            | Self::PrivatePath { .. }
             | Self::KeyNotOpened { .. }
             | Self::HostNotAllowed
             | Self::OriginNotAllowed

@@ -21,9 +21,9 @@ use super::role::FullPeersReport;
 use super::server::{Answer, Asked, Daemon, Edit, Shared, bytes, sealing};
 use super::standby::{FullHealthReport, ModeName};
 use super::types::{
-    BackupReport, BackupRequest, BoundsReport, DelegateeReport, DestinationRequest, LinksReport,
-    LogReport, LogRequest, Nothing, OfferAgainRequest, PeerChanged, PeerRequest, PeersReport,
-    PingReport, RouteReport, SendReceipt, SendRequest, StreamsReport, UploadRequest,
+    BoundsReport, DelegateeReport, DestinationRequest, LinksReport, LogReport, LogRequest, Nothing,
+    OfferAgainRequest, PeerChanged, PeerRequest, PeersReport, PingReport, RouteReport, SendReceipt,
+    SendRequest, StreamsReport, UploadRequest,
 };
 use super::{inbox, report};
 use crate::home::{StoreName, peer_url};
@@ -77,21 +77,6 @@ pub(super) async fn set_log(state: Shared, asked: Asked<LogRequest>) -> Answer<L
         .map_err(|cause| ApiError::BadLogFilter { cause })?;
     state.logs.set(filter);
     log(state).await
-}
-
-/// Takes a consistent backup of the running node's home directory.
-#[utoipa::path(post, path = "/v1/backup", request_body = BackupRequest,
-    responses((status = 200, description = "success", body = BackupReport), Refused))]
-pub(super) async fn backup(
-    State(daemon): Shared,
-    asked: Asked<BackupRequest>,
-) -> Answer<BackupReport> {
-    let Json(Object(BackupRequest { path })) = asked?;
-    let to = std::path::PathBuf::from(&path);
-    if !to.is_absolute() {
-        return Err(ApiError::RelativePath { path });
-    }
-    daemon.backup(to).await.map(Json)
 }
 
 /// Replaces the signing key (delegatee) with a new one.

@@ -24,6 +24,7 @@
 //! | `GET /v1/links` | [`LinksReport`] |
 //! | `GET /v1/log`, `PUT /v1/log` with [`LogRequest`] | [`LogReport`] |
 //! | `POST /v1/backup` with [`BackupRequest`] | [`BackupReport`], once the copy is whole |
+//! | `POST /v1/backup/stream` with [`Nothing`] | the home's files at one instant |
 //! | `POST /v1/key/rotate` with [`Nothing`] | [`DelegateeReport`] of the key that signs from then on |
 //! | `POST /v1/key/renew` with [`Nothing`] | [`DelegateeReport`] of the key that an account kept elsewhere signed for |
 //! | `GET /v1/streams` | [`StreamsReport`] |
@@ -36,6 +37,7 @@
 //! | `POST /v1/refs/revoke` with [`RevokeRequest`] | [`ReferenceReport`] as it is then |
 //! | `DELETE /v1/refs` with [`DropRequest`] | [`ReferenceReport`] as it was |
 //! | `POST /v1/share` with [`ShareRequest`] | [`SharedReport`] |
+//! | `POST /v1/share/copy` with the content | [`SharedContent`] |
 //! | `POST /v1/fetch` with [`FetchRequest`] | a [`FetchLine`] a line, the file's parts in order among them |
 //! | `GET /v1/groups` | [`GroupsReport`] |
 //! | `POST /v1/groups` with [`CreateGroupRequest`] | [`GroupReport`] |
@@ -60,6 +62,8 @@
 
 mod admissions;
 mod advertised;
+mod backup;
+mod caller;
 mod client;
 mod contact_names;
 mod contacts;
@@ -82,6 +86,7 @@ mod references;
 mod report;
 mod role;
 mod server;
+mod share_copies;
 mod socket;
 mod sql_status;
 mod standby;
@@ -95,6 +100,8 @@ pub use crate::home::ALLOWED_MAX;
 pub use crate::words::{counted, instant};
 pub use admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
 pub use advertised::AdvertisedReport;
+#[doc(hidden)]
+pub use backup::BackupLine;
 pub use client::{Call, Client, ClientError, Connection, Lines};
 #[doc(hidden)]
 pub use contact_names::{annotate, annotates};

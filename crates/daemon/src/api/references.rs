@@ -1,6 +1,7 @@
 //! References on the local API, and files by reference.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use axum::extract::{Query, State};
 use axum::http::HeaderValue;
@@ -11,16 +12,18 @@ use overlane_runtime::Node;
 use overlane_runtime::refs::{
     KeptView, Reason, RefState, ReferenceCounters, ReferenceError, ReferenceStatus, Ticket, Token,
 };
-use overlane_runtime::share::{self, About, Fetch, Note};
+use overlane_runtime::share::{self, About, Fetch, Note, ShareError};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::caller::Caller;
 use super::delivery::Params;
 use super::error::ApiError;
 use super::json::Json;
 use super::object::Object;
 use super::openapi::Refused;
 use super::server::{Answer, Asked, Shared};
+use super::share_copies::sweep;
 use super::streams::{line, lines};
 use super::types::Refusal;
 
@@ -132,6 +135,17 @@ pub struct SharedContent {
     /// The number of symbolic links and special files in a folder, which are not shared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skipped: Option<usize>,
+    /// Whether the node serves a copy in its home. Absent if the request had no `identity`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copied: Option<bool>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ShareParams {
+    /// Set by `overlane share`: a digest of the inodes that it finds at the path. The node shares only those.
+    #[param(nullable = false)]
+    identity: Option<String>,
 }
 
 /// A request for the ticket of a share.
@@ -240,7 +254,9 @@ pub(super) async fn revoke(
     } else {
         of.revoke_soft(Reason::FIRST_FREE, &asked.reason).await?;
     }
-    Ok(Json(one(&daemon.node, asked.number).await?))
+    let revoked = one(&daemon.node, asked.number).await;
+    sweep(daemon).await;
+    revoked.map(Json)
 }
 
 /// Drops a stored reference.
@@ -253,19 +269,43 @@ pub(super) async fn drop(
     let Json(Object(DropRequest { number })) = asked?;
     let was = one(&daemon.node, number).await?;
     daemon.node.forget(Token(number)).await?;
+    sweep(daemon).await;
     Ok(Json(was))
 }
 
 /// Shares a file or folder and returns its ticket.
-#[utoipa::path(post, path = "/v1/share", request_body = ShareRequest,
+#[utoipa::path(post, path = "/v1/share", params(ShareParams), request_body = ShareRequest,
     responses((status = 200, description = "success", body = SharedContent), Refused))]
 pub(super) async fn share(
     State(daemon): Shared,
+    caller: Caller,
+    params: Params<ShareParams>,
     asked: Asked<ShareRequest>,
 ) -> Answer<SharedContent> {
+    let Query(ShareParams { identity }) = params?;
     let Json(Object(ShareRequest { path })) = asked?;
-    let (offer, folder) = share::share_with_summary(&daemon.node, path.as_ref()).await?;
-    Ok(Json(SharedContent {
+    let (copied, text) = (identity.is_some().then_some(false), path.clone());
+    let checked = tokio::task::spawn_blocking(move || match identity {
+        None => caller.check_path(Path::new(&text)),
+        Some(theirs) if share::identity(Path::new(&text)).is_ok_and(|it| it == theirs) => Ok(()),
+        Some(_) => Err(ApiError::PrivatePath { path: text }),
+    });
+    checked.await.map_err(|_| ApiError::Stopping)??;
+    match offer(&daemon.node, path.clone(), copied).await {
+        Err(ApiError::Share(ShareError::Unreadable { .. })) if copied.is_some() => {
+            Err(ApiError::PrivatePath { path })
+        }
+        offered => offered.map(Json),
+    }
+}
+
+pub(super) async fn offer(
+    node: &Node,
+    path: String,
+    copied: Option<bool>,
+) -> Result<SharedContent, ApiError> {
+    let (offer, folder) = share::share_with_summary(node, path.as_ref()).await?;
+    Ok(SharedContent {
         shared: SharedReport {
             number: offer.token.0,
             ticket: offer.ticket.to_string(),
@@ -273,7 +313,8 @@ pub(super) async fn share(
         },
         files: folder.map(|it| it.files),
         skipped: folder.map(|it| it.skipped),
-    }))
+        copied,
+    })
 }
 
 /// Returns the ticket of a file or folder that this node shares.

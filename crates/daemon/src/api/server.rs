@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -29,6 +28,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::admissions::{self, Admissions};
+use super::caller::Caller;
 use super::dashboard;
 use super::delivery::{self, Consumers};
 use super::error::ApiError;
@@ -37,11 +37,12 @@ use super::json::Json;
 use super::object::Object;
 use super::openapi::ApiDoc;
 use super::socket::LocalListener;
-use super::types::{BackupReport, BoundReport, SendReceipt, StatusReport, StoreReport};
+use super::types::{BoundReport, SendReceipt, StatusReport, StoreReport};
 use super::{
-    contact_names, contacts, groups, handlers, inbox, references, report, story, streams, upload,
+    backup, contact_names, contacts, groups, handlers, inbox, references, report, share_copies,
+    story, streams, upload,
 };
-use crate::home::{Home, Stillness, backup};
+use crate::home::{Home, Stillness};
 use crate::logs::Logs;
 
 /// The longest body of a request: the longest signed frame in hexadecimal, and what surrounds it.
@@ -91,6 +92,7 @@ impl LocalApi {
             stopping: stopping.clone(),
             watching: streams::Watching::new(),
             consumers: Consumers::default(),
+            uploads: Default::default(),
             dashboard: Default::default(),
             editing: Mutex::new(()),
             tcp: OnceLock::new(),
@@ -100,7 +102,9 @@ impl LocalApi {
         };
         let daemon = Arc::new(daemon);
         tokio::spawn(Admissions::follow(Arc::clone(&daemon)));
-        let server = axum::serve(listener, router(Arc::clone(&daemon)));
+        tokio::spawn(share_copies::sweep(Arc::clone(&daemon)));
+        let service = router(Arc::clone(&daemon)).into_make_service_with_connect_info::<Caller>();
+        let server = axum::serve(listener, service);
         let server = server.with_graceful_shutdown(stopped(stopping));
         let server = tokio::spawn(async move {
             if let Err(error) = server.await {
@@ -191,11 +195,12 @@ impl OpenedStore {
 pub(super) struct Daemon {
     pub(super) node: Node,
     pub(super) home: Home,
-    store: OpenedStore,
+    pub(super) store: OpenedStore,
     pub(super) logs: Logs,
     pub(super) stopping: watch::Receiver<bool>,
     pub(super) watching: streams::Watching,
     pub(super) consumers: Consumers,
+    pub(super) uploads: share_copies::Uploads,
     pub(super) dashboard: dashboard::routes::Dashboard,
     /// Held while the configured peers are read, changed and written.
     pub(super) editing: Mutex<()>,
@@ -231,7 +236,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::sign))
         .routes(routes!(handlers::offer_again))
         .routes(routes!(handlers::log, handlers::set_log))
-        .routes(routes!(handlers::backup))
+        .routes(routes!(backup::backup))
+        .routes(routes!(backup::stream_backup))
         .routes(routes!(handlers::rotate))
         .routes(routes!(handlers::renew))
         .routes(routes!(handlers::ping))
@@ -258,6 +264,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(references::list, references::drop))
         .routes(routes!(references::revoke))
         .routes(routes!(references::share))
+        .routes(routes!(share_copies::share_copy))
         .routes(routes!(references::share_ticket))
         .routes(routes!(references::fetch))
         .routes(routes!(groups::list, groups::create))
@@ -457,16 +464,6 @@ impl Daemon {
             receipt: received.map(|receipt| hex::encode(to_vec(&*receipt))),
             ..self.receipt(sent, outcome)
         })
-    }
-
-    /// Copies the home, off the asynchronous workers.
-    pub(super) async fn backup(&self, to: PathBuf) -> Result<BackupReport, ApiError> {
-        let (home, still) = (self.home.clone(), self.store.still.clone());
-        let copied = spawn_blocking(move || {
-            let copy = backup(&home, &to, &still)?;
-            Ok(BackupReport::of(&copy, &to))
-        });
-        copied.await.map_err(|_| ApiError::Stopping)?
     }
 
     /// Signs with what the home holds since, read off the asynchronous workers.

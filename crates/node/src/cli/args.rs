@@ -143,7 +143,8 @@ pub(super) enum Command {
     ///
     /// The node serves it from its current path, also after a restart, until you run
     /// `overlane ref revoke`. Anyone with the ticket can fetch it. Only the ticket goes to standard
-    /// output. Symbolic links inside a folder are skipped.
+    /// output. Symbolic links inside a folder are skipped. A node that cannot read the path, such as
+    /// the system service, gets a copy.
     #[command(
         after_help = "Example: overlane share notes.txt\n         TICKET=$(overlane share photos)"
     )]

@@ -1,43 +1,124 @@
 //! `backup` and `restore`.
+//!
+//! This process writes the backup, because the daemon may have another user and another view of the
+//! file system.
 
-use std::path::Path;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{BackupReport, BackupRequest, Client};
-use overlane_node::home::{self, Home, Stillness};
-use serde_json::json;
+use overlane_node::api::{BackupLine, BackupReport, BackupRequest, Client, Nothing};
+use overlane_node::home::{self, Backup, BackupError, BackupWriter, Home, Piece};
+use serde_json::{Value, json};
 
+use super::ask;
 use super::output::{Done, Failure, Output, Text};
-use super::{ask, only_if_running};
+use super::progress::Progress;
 
-/// Asks the running node for a backup, or takes it here if the node is stopped.
+/// The directory in the home where a daemon without `/v1/backup/stream` writes its backup first.
+const STAGING: &str = "backup.tmp";
+
 pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Failure> {
     let to = std::path::absolute(to).map_err(|cause| {
         let message = format!("{}: {cause}", to.display());
         Failure::new("cli/read", Fault::Usage, message)
     })?;
-    let asked = BackupRequest {
-        path: to.display().to_string(),
-    };
     let client = Client::of(home);
-    let answer =
-        ask(async { only_if_running(client.call(Method::POST, "/v1/backup", &asked).await) })?;
-    let report = match answer {
-        Some(report) => report,
-        None => {
-            home.require_account()?;
-            let _lock = home.lock()?;
-            BackupReport::of(&home::backup(home, &to, &Stillness::default())?, &to)
-        }
+    let streamed = home::backup_with(home, &to, |writer| ask(receive(&client, writer, output)));
+    let backup = match streamed {
+        Err(failure) if failure.code() == "api/not_running" => home::backup_stopped(home, &to)?,
+        Err(failure) if failure.code() == "api/no_such_request" => from_older(home, &client, &to)?,
+        streamed => streamed?,
     };
-    output.answer(&report, |report| {
+    output.answer(&BackupReport::of(&backup, &to), |report| {
         Text::page(&format!(
             "Backed up {} to {}\n{}\nTo restore it: overlane --home DIR restore {}",
             report.did, report.path, report.cost, report.path
         ))
     })?;
     Ok(Done::Yes)
+}
+
+/// Writes the running node's snapshot.
+async fn receive(
+    client: &Client,
+    writer: &mut BackupWriter,
+    output: &Output,
+) -> Result<(), Failure> {
+    let lines = client.call_lines("/v1/backup/stream", &Nothing {}).await;
+    let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
+    let progress = Progress::new(None, 0, output);
+    loop {
+        let line = lines.next().await.ok().flatten();
+        let line: BackupLine = line.ok_or(BackupError::Interrupted)?;
+        writer.write(match &line {
+            BackupLine::Begin {
+                version: BackupLine::VERSION,
+                did,
+                taken_ms,
+            } => Piece::Begin {
+                did: did.as_deref(),
+                taken_ms: *taken_ms,
+            },
+            BackupLine::Directory { path } => Piece::Directory(path),
+            BackupLine::File { path } => Piece::File(path),
+            BackupLine::Data { length } => {
+                progress.advance(*length);
+                let data = lines.next_bytes(*length).await.ok().flatten();
+                Piece::Data(data.ok_or(BackupError::Interrupted)?)
+            }
+            BackupLine::End => return Ok(()),
+            BackupLine::Failed(refusal) => return Err(Failure::of_refusal(refusal)),
+            _ => {
+                let message = "the running node is newer than this program; use its program";
+                return Err(Failure::new("api/broken", Fault::Unreachable, message));
+            }
+        })?;
+    }
+}
+
+/// An older daemon writes backups itself. Its home is the one place that both processes surely share.
+fn from_older(home: &Home, client: &Client, to: &Path) -> Result<Backup, Failure> {
+    let take = |path: &Path| -> Result<BackupReport, Failure> {
+        let path = path.display().to_string();
+        let asked = BackupRequest { path };
+        let taken = async { client.call(Method::POST, "/v1/backup", &asked).await };
+        ask(async { taken.await.map_err(|error| Failure::of_daemon(&error)) })
+    };
+    if home::backup_bytes(home) > home.spare_bytes() {
+        let report = take(to)?;
+        let found = home::confirm_backup(to).ok();
+        let found = found.filter(|it| (&it.did, it.taken_ms) == (&report.did, report.taken_ms));
+        return found.ok_or_else(|| {
+            let message = format!(
+                "the running node wrote {} where this process cannot see it, and its home has no room for a copy",
+                to.display()
+            );
+            let failure = Failure::new("api/private_path", Fault::Usage, message);
+            failure.with_remedy("stop the node, then back it up")
+        });
+    }
+    // Concurrent backups take turns. On a file system without locks, one of them may fail instead.
+    let _turn = File::open(home.dir()).and_then(|dir| dir.lock().map(|()| dir));
+    let staging = home.dir().join(STAGING);
+    let _ = fs::remove_dir_all(&staging);
+    let copied = take(&home_of_daemon(home, client)?.join(STAGING))
+        .and_then(|_| Ok(home::copy_backup(home, &staging, to)?));
+    let _ = fs::remove_dir_all(&staging);
+    copied
+}
+
+/// A daemon in a container has another path for the home.
+fn home_of_daemon(home: &Home, client: &Client) -> Result<PathBuf, Failure> {
+    let status = async { client.get::<Value>("/v1/status").await };
+    let status = ask(async { status.await.map_err(|error| Failure::of_daemon(&error)) })?;
+    let own = std::path::absolute(home.dir()).unwrap_or_default();
+    let theirs = status
+        .get("home")
+        .and_then(Value::as_str)
+        .map(PathBuf::from);
+    Ok(theirs.filter(|it| it.is_absolute()).unwrap_or(own))
 }
 
 pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done, Failure> {

@@ -31,6 +31,7 @@ mod output;
 mod overlay;
 mod pages;
 mod peers;
+mod progress;
 mod receipts;
 mod refs;
 mod replay;
@@ -150,7 +151,7 @@ fn run(
         Command::Log { filter, lines } => log::log(&home, filter, lines, &output),
         Command::SupportBundle { file } => support::bundle(&home, &file, &output),
         Command::Key(asked) => keys::key(&home, &asked, &output),
-        Command::Run(run) => run::run(&home, run, &output),
+        Command::Run(run) => run::run(&home, run, &output).map_err(service::mention_sandbox),
         Command::Stop { wait } => stop::stop(&home, wait, &output),
         Command::Status => status::status(&home, &output),
         Command::Peer(peer) => peers::peer(&home, peer, &output),

@@ -7,6 +7,8 @@ use std::time::Duration;
 use overlane_node::Node;
 use sd_notify::NotifyState;
 
+use super::output::Failure;
+
 /// What is said to the manager while the node runs; says that the node ends when dropped.
 pub(super) struct Told;
 
@@ -48,6 +50,18 @@ pub(super) fn standing_by() {
 /// Whether a manager asked to hear of this process.
 pub(super) fn is_managed() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
+/// A file that the configuration names may exist for the operator, and be hidden from the service.
+pub(super) fn mention_sandbox(failure: Failure) -> Failure {
+    let is_about_a_file = matches!(failure.code(), "cli/read" | "home/config" | "home/setting")
+        && failure.message().contains("(os error");
+    match is_managed() && is_about_a_file {
+        true => failure.with_remedy(
+            "put the file where the service's user can read it, such as /etc/overlane; the packaged unit hides /home, /root and /tmp",
+        ),
+        false => failure,
+    }
 }
 
 /// One that is late once is still in time.

@@ -1,16 +1,16 @@
 //! `share` and `fetch`.
 
+mod offer;
+
 use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use overlane_core::Fault;
 use overlane_node::api::{
     Client, DropRequest, FetchLine, FetchRequest, FileReport, Lines, RawPart, ReferenceReport,
-    ShareRequest, SharedContent, counted,
+    counted,
 };
 use overlane_node::home::Home;
 use overlane_node::share::{About, Download, ShareError};
@@ -19,9 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::args::{Fetch, Share};
 use super::ask;
 use super::output::{Done, Failure, Output, Text, notice, size};
-
-/// Progress is shown only for work that takes longer than this.
-const QUICK: Duration = Duration::from_secs(1);
+use super::progress::Progress;
 
 /// Prints the ticket alone on standard output, and everything else on standard error.
 pub(super) fn share(home: &Home, share: &Share, output: &Output) -> Result<Done, Failure> {
@@ -32,21 +30,8 @@ pub(super) fn share(home: &Home, share: &Share, output: &Output) -> Result<Done,
     let path =
         std::path::absolute(&share.file).map_err(|_| unusable("its absolute path is unknown"))?;
     let path = path.into_os_string().into_string();
-    let asked = ShareRequest {
-        path: path.map_err(|_| unusable("its path is not valid UTF-8"))?,
-    };
-    let client = Client::of(home);
-    let content: SharedContent = ask(async {
-        let mut answer = std::pin::pin!(client.call(Method::POST, "/v1/share", &asked));
-        let answer = match tokio::time::timeout(QUICK, &mut answer).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                notice(format_args!("Hashing {} ...", asked.path));
-                answer.await
-            }
-        };
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })?;
+    let path = path.map_err(|_| unusable("its path is not valid UTF-8"))?;
+    let content = ask(offer::offer(home, path, output))?;
     let (shared, overlane) = (&content.shared, &output.overlane);
     output.answer(&content, |_| Text::new(&shared.ticket))?;
     if !output.json {
@@ -56,6 +41,11 @@ pub(super) fn share(home: &Home, share: &Share, output: &Output) -> Result<Done,
         notice(format_args!(
             "Shared {name} ({files}{bytes}) as reference {number}. Anyone with the ticket can fetch it."
         ));
+        if content.copied == Some(true) {
+            notice(
+                "  The node cannot read the original, so it serves a copy until you stop sharing.",
+            );
+        }
         notice("  Download it:      overlane fetch TICKET");
         notice(format_args!(
             "  Print the ticket: {overlane} ref ticket {number}"
@@ -105,7 +95,7 @@ pub(super) fn fetch(home: &Home, fetch: &Fetch, output: &Output) -> Result<Done,
             client: &client,
             ticket: &fetch.ticket,
             about: &about,
-            quiet: output.json || !io::stderr().is_terminal(),
+            output,
         };
         let resumed_at = match to_stdout {
             true => transfer.print().await.map(|()| 0)?,
@@ -156,7 +146,7 @@ struct Transfer<'a> {
     client: &'a Client,
     ticket: &'a str,
     about: &'a About,
-    quiet: bool,
+    output: &'a Output,
 }
 
 impl Transfer<'_> {
@@ -196,19 +186,15 @@ impl Transfer<'_> {
         mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (mut lines, ..) = begin(self.client, self.ticket, Some(position)).await?;
-        let (began, bar) = (Instant::now(), bar(self.about.size, position));
+        let progress = Progress::new(Some(self.about.size), position, self.output);
         while let Some((at, bytes)) = next_part(&mut lines).await? {
             if at != position {
                 return Err(interrupted());
             }
             write(&bytes)?;
             position += bytes.len() as u64;
-            bar.set_position(position);
-            if !self.quiet && bar.is_hidden() && began.elapsed() >= QUICK {
-                bar.set_draw_target(ProgressDrawTarget::stderr());
-            }
+            progress.advance(bytes.len());
         }
-        bar.finish_and_clear();
         Ok(())
     }
 }
@@ -291,16 +277,6 @@ fn default_target(about: &About) -> PathBuf {
         true => "fetched".into(),
         false => name.into(),
     }
-}
-
-fn bar(whole: u64, already: u64) -> ProgressBar {
-    let bar = ProgressBar::with_draw_target(Some(whole), ProgressDrawTarget::hidden());
-    let form = "{bar:32} {percent:>3}%  {bytes} of {total_bytes}  {bytes_per_sec}  {eta}";
-    let bar = match ProgressStyle::with_template(form) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    };
-    bar.with_position(already)
 }
 
 #[cfg(test)]

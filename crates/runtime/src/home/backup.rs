@@ -5,8 +5,11 @@
 //! A restore fences the replay store, so the node neither admits a transaction nor signs a
 //! sequence twice. A backup itself has no such fence, so no node starts in it.
 
+mod tree;
+mod writer;
+
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::{BufReader, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -18,13 +21,15 @@ use overlane_delivery::{Changes, QueueStore};
 use overlane_relay::log::{Change as LogChange, Entry, EnvelopeId, LogId, LogStore};
 use overlane_relay::refs::store::{Row, Store};
 use overlane_relay::refs::table::Change as RowChange;
-use overlane_storage_native::vfs::{RESERVE_FILE, RealVfs};
-use overlane_storage_native::{StoreAdmin, kind_of};
+use overlane_storage_native::StoreAdmin;
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 use super::recovery::{Loss, recover_locked};
-use super::{Home, HomeError, HomeLock, StoreName, files, store};
+use super::{Home, HomeError, HomeLock, StoreName, files};
 use crate::words::instant;
+pub use tree::Piece;
+pub use writer::BackupWriter;
 
 /// The list of files; there once the copy is whole.
 const LIST: &str = "backup.json";
@@ -45,6 +50,9 @@ const COPIED: &[&str] = &[
     "inbox",
     "queues",
 ];
+
+/// The files among them that let a node start.
+const KEYS: &[&str] = &["account.key", "delegated.key"];
 
 /// How often a copy that does not restore is taken again: a store may write its next snapshot meanwhile.
 const TRIES: u32 = 3;
@@ -229,6 +237,12 @@ pub enum BackupError {
         /// The operating system's error.
         cause: String,
     },
+    /// The running node ended its snapshot early.
+    #[error("the node ended the backup early: it stopped, or the destination stalled")]
+    Interrupted,
+    /// This user may not read the backup.
+    #[error("cannot read the backup {}: permission denied", .0.display())]
+    Denied(PathBuf),
     /// The backup is incomplete or was modified.
     #[error("{} is not a complete backup: {cause}", path.display())]
     NotWhole {
@@ -273,6 +287,8 @@ impl Coded for BackupError {
             Self::There(_) => "backup/there",
             Self::IsCopy(_) => "backup/is_copy",
             Self::NoPlace { .. } => "backup/no_place",
+            Self::Interrupted => "backup/interrupted",
+            Self::Denied(_) => "backup/denied",
             Self::NotWhole { .. } => "backup/not_whole",
             Self::NotRipe { .. } => "backup/not_ripe",
             Self::ClockBehind { .. } => "backup/clock_behind",
@@ -286,6 +302,8 @@ impl Coded for BackupError {
             Self::There(_) | Self::IsCopy(_) | Self::NoPlace { .. } | Self::ClockBehind { .. } => {
                 Fault::Usage
             }
+            Self::Denied(_) => Fault::Usage,
+            Self::Interrupted => Fault::Unreachable,
             Self::NotWhole { .. } => Fault::StoreFailedClosed,
             Self::NotRipe { .. } => Fault::RefusedByBound,
             Self::Home(error) => error.fault(),
@@ -316,75 +334,99 @@ impl Backup {
 /// Backs up the home to the new directory `to`. `still` pauses the stores of a running node.
 ///
 /// # Errors
-/// [`BackupError`]. An incomplete backup is left in place, and cannot be restored.
+/// [`BackupError`]. An incomplete backup is removed; one that a crash leaves cannot be restored.
 pub fn backup(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupError> {
+    backup_with(home, to, |writer| {
+        snapshot(home, still, &mut |piece| writer.write(piece))
+    })
+}
+
+/// Locks and backs up a stopped home. Root may back up another user's, and writes nothing to it.
+#[doc(hidden)]
+pub fn backup_stopped(home: &Home, to: &Path) -> Result<Backup, BackupError> {
+    home.require_account()?;
+    let _lock = match files::other_owner(home.dir()) {
+        Some(_) if files::exists(&home.lock_path())? => {
+            HomeLock::take_existing(&home.lock_path(), home.dir())?
+        }
+        _ => home.lock()?,
+    };
+    backup(home, to, &Stillness::default())
+}
+
+/// Like [`backup`], from a [`snapshot`] that `fill` gets elsewhere.
+#[doc(hidden)]
+pub fn backup_with<E: From<BackupError>>(
+    home: &Home,
+    to: &Path,
+    mut fill: impl FnMut(&mut BackupWriter) -> Result<(), E>,
+) -> Result<Backup, E> {
+    home.require_embedded("a backup")
+        .map_err(BackupError::from)?;
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        let mut writer = BackupWriter::create(home, to)?;
+        fill(&mut writer)?;
+        match writer.finish() {
+            Err(BackupError::Store(_)) if tries < TRIES => {}
+            finished => return Ok(finished?),
+        }
+    }
+}
+
+/// Passes the files of the home to `sink` while the stores are paused.
+#[doc(hidden)]
+pub fn snapshot(
+    home: &Home,
+    still: &Stillness,
+    sink: &mut dyn FnMut(Piece<'_>) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
     home.require_embedded("a backup")?;
     for store in StoreName::ALL {
         home.check_present(*store)?;
     }
-    if files::exists(to).map_err(no_place(to))? {
-        return Err(BackupError::There(to.to_owned()));
-    }
-    let mut tries = 0;
-    loop {
-        tries += 1;
-        match copied(home, to, still) {
-            Ok(backup) => return Ok(backup),
-            Err(BackupError::Store(_)) if tries < TRIES => {
-                fs::remove_dir_all(to).map_err(HomeError::io("remove", to))?;
-            }
-            Err(error) => return Err(error),
-        }
-    }
+    let owner = files::other_owner(home.dir()).map(|(user, _)| user);
+    let did = match home.account_key() {
+        Err(HomeError::KeyOwner { .. }) if owner.is_some() => None,
+        key => Some(key?.0.did().to_string()),
+    };
+    let _paused = still.0.write().unwrap_or_else(PoisonError::into_inner);
+    let (did, taken_ms) = (did.as_deref(), wall_ms());
+    sink(Piece::Begin { did, taken_ms })?;
+    COPIED
+        .iter()
+        .try_for_each(|name| tree::read(home.dir(), Path::new(name), owner, sink))
 }
 
-/// Where to is the asker's to say: what is wrong with it is no fault of the home.
-fn no_place(to: &Path) -> impl FnOnce(HomeError) -> BackupError {
-    let path = to.to_owned();
-    move |error| BackupError::NoPlace {
-        path,
-        cause: error.to_string(),
-    }
-}
-
-fn copied(home: &Home, to: &Path, still: &Stillness) -> Result<Backup, BackupError> {
-    let did = home.account_key()?.0.did().to_string();
-    files::private_dir(to).map_err(no_place(to))?;
-    let held = still.0.write().unwrap_or_else(PoisonError::into_inner);
-    let taken_ms = wall_ms();
-    for name in COPIED {
-        copy(&home.dir().join(name), &to.join(name))?;
-    }
-    drop(held);
-    // Opening it reads every record: what would not restore is no copy.
-    let records = match kind_of(&RealVfs, &Home::at(to).store_path())? {
-        None => 0,
-        Some(kind) => store::open(&Home::at(to).store_path(), kind)?
-            .scan()?
-            .records
-            .len(),
-    };
-    for store in StoreName::ALL {
-        let path = store.path(&Home::at(to));
-        if let Some(kind) = store.database_kind()
-            && files::exists(&path)?
-        {
-            overlane_storage_native::repair::verify(Arc::new(RealVfs), &path, kind)?;
+/// The size that a backup of the home would have now.
+#[doc(hidden)]
+pub fn backup_bytes(home: &Home) -> u64 {
+    fn bytes(path: &Path) -> u64 {
+        match entries(path) {
+            Ok(entries) => entries.iter().map(|it| bytes(it)).sum(),
+            Err(_) => fs::metadata(path).map_or(0, |it| it.len()),
         }
     }
-    let mut listed = Vec::new();
-    for name in COPIED {
-        list(to, Path::new(name), &mut listed)?;
+    COPIED.iter().map(|it| bytes(&home.dir().join(it))).sum()
+}
+
+/// Copies the home's backup at `from` to the new directory `to`, and checks the copy.
+#[doc(hidden)]
+pub fn copy_backup(home: &Home, from: &Path, to: &Path) -> Result<Backup, BackupError> {
+    BackupWriter::create(home, to)?.copy_from(from)
+}
+
+/// Checks and flushes a backup that another process wrote.
+#[doc(hidden)]
+pub fn confirm_backup(path: &Path) -> Result<Backup, BackupError> {
+    let backup = checked(path)?;
+    tree::flush(path)?;
+    files::flush_entry(path)?;
+    // The writer may have created these too. Read-only file systems further up refuse a flush.
+    for dir in path.ancestors().skip(2) {
+        let _ = files::flush(dir);
     }
-    let backup = Backup {
-        form: FORM,
-        did,
-        taken_ms,
-        records,
-        files: listed,
-    };
-    let text = serde_json::to_vec_pretty(&backup).unwrap_or_default();
-    files::replace(&to.join(LIST), &text, 0o600)?;
     Ok(backup)
 }
 
@@ -407,12 +449,23 @@ pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
             return Err(BackupError::There(there));
         }
     }
-    // The account comes last, or what signs for it: without them nothing starts here.
-    for name in COPIED.iter().rev() {
-        if *name == "account.key" {
-            recover_locked(home, Loss::WholeHome, wall_ms().max(taken_ms))?;
+    let mut writer = tree::Writer::new(home.dir());
+    for name in COPIED.iter().filter(|name| !KEYS.contains(name)) {
+        let path = home.dir().join(name);
+        tree::read(from, Path::new(name), None, &mut |piece| {
+            Ok(writer.write(piece).map_err(HomeError::io("write", &path))?)
+        })?;
+        tree::flush(&path)?;
+    }
+    recover_locked(home, Loss::WholeHome, wall_ms().max(taken_ms))?;
+    // A node starts only with a key, so that appears last, and atomically.
+    files::flush(home.dir())?;
+    for name in KEYS {
+        let path = from.join(name);
+        if files::exists(&path)? {
+            let key = Zeroizing::new(fs::read(&path).map_err(HomeError::io("read", &path))?);
+            files::replace(&home.dir().join(name), &key, files::PRIVATE)?;
         }
-        copy(&from.join(name), &home.dir().join(name))?;
     }
     Ok(backup)
 }
@@ -471,8 +524,11 @@ fn checked(from: &Path) -> Result<Backup, BackupError> {
         path: from.to_owned(),
         cause,
     };
-    let text = fs::read(&path).map_err(|cause| not_whole(format!("{LIST}: {cause}")))?;
-    let backup = serde_json::from_slice::<Backup>(&text);
+    let file = File::open(&path).map_err(|cause| match cause.kind() {
+        ErrorKind::PermissionDenied => BackupError::Denied(from.to_owned()),
+        _ => not_whole(format!("{LIST}: {cause}")),
+    })?;
+    let backup = serde_json::from_reader::<_, Backup>(BufReader::new(file));
     let backup = backup.map_err(|cause| not_whole(format!("{LIST}: {cause}")))?;
     if backup.form != FORM {
         return Err(not_whole(format!(
@@ -494,31 +550,6 @@ fn checked(from: &Path) -> Result<Backup, BackupError> {
         Some(path) => Err(not_whole(format!("{path} does not match {LIST}"))),
         None => Ok(backup),
     }
-}
-
-/// Copies a file or a folder with all in it, durably; nothing where there is nothing. Links and sockets are
-/// nobody's state.
-fn copy(from: &Path, to: &Path) -> Result<(), HomeError> {
-    if !files::exists(from)? {
-        return Ok(());
-    }
-    let about = fs::symlink_metadata(from).map_err(HomeError::io("inspect", from))?;
-    if about.is_dir() {
-        files::private_dir(to)?;
-        for entry in entries(from)? {
-            if let Some(name) = entry.file_name().filter(|name| *name != RESERVE_FILE) {
-                copy(&entry, &to.join(name))?;
-            }
-        }
-        let flushed = File::open(to).and_then(|dir| dir.sync_all());
-        return flushed.map_err(HomeError::io("flush", to));
-    }
-    if !about.is_file() {
-        return Ok(());
-    }
-    fs::copy(from, to).map_err(HomeError::io("copy", from))?;
-    let flushed = File::open(to).and_then(|file| file.sync_all());
-    flushed.map_err(HomeError::io("flush", to))
 }
 
 fn entries(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {

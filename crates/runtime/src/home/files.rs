@@ -13,14 +13,51 @@ pub(super) const OTHERS: u32 = 0o077;
 /// The mode of a file for its owner's eyes only.
 pub(super) const PRIVATE: u32 = 0o600;
 
-/// Makes `dir` and what leads to it, readable by its owner alone. A folder that is there stays
-/// as it is.
+/// Durably creates `dir` and its missing parents, readable only by their owner. An existing
+/// directory keeps its mode.
 pub(super) fn private_dir(dir: &Path) -> Result<(), HomeError> {
+    let created = missing(dir);
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(dir)
-        .map_err(HomeError::io("create the directory", dir))
+        .map_err(HomeError::io("create the directory", dir))?;
+    if created.is_empty() {
+        // It may be new too, but its parent may be on a file system that refuses a flush.
+        let _ = flush(&dir.join(".."));
+    }
+    created.into_iter().try_for_each(flush_entry)
+}
+
+/// `path` and its parents as far as they do not exist, innermost first.
+pub(super) fn missing(path: &Path) -> Vec<&Path> {
+    let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
+    path.ancestors().take_while(is_missing).collect()
+}
+
+/// Flushes a file, or the entries of a directory.
+pub(super) fn flush(path: &Path) -> Result<(), HomeError> {
+    let flushed = File::open(path).and_then(|file| file.sync_all());
+    flushed.map_err(HomeError::io("flush", path))
+}
+
+/// Makes the directory entry of `path` durable.
+pub(super) fn flush_entry(path: &Path) -> Result<(), HomeError> {
+    let flushed = match File::open(folder_of(path)) {
+        // A directory can be writable without being readable.
+        #[cfg(target_os = "linux")]
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            File::open(path).and_then(|file| Ok(rustix::fs::syncfs(file)?))
+        }
+        opened => opened.and_then(|dir| dir.sync_all()),
+    };
+    flushed.map_err(HomeError::io("flush", folder_of(path)))
+}
+
+/// The user and group of `dir`, if this process is root and the directory is another user's.
+pub(super) fn other_owner(dir: &Path) -> Option<(u32, u32)> {
+    let about = fs::metadata(dir).ok()?;
+    (rustix::process::geteuid().is_root() && about.uid() != 0).then(|| (about.uid(), about.gid()))
 }
 
 /// Everybody's permission to write, beside that of the owner and its group.
@@ -77,11 +114,36 @@ fn folder_of(path: &Path) -> &Path {
 }
 
 impl super::Home {
+    /// Durably creates a directory that only its owner can read.
+    #[doc(hidden)]
+    pub fn create_directory(dir: &Path) -> Result<(), HomeError> {
+        private_dir(dir)
+    }
+
+    /// The most that a copy may take in the home: half of the free space, so the stores keep room.
+    #[doc(hidden)]
+    pub fn spare_bytes(&self) -> u64 {
+        let volume = rustix::fs::statvfs(self.dir());
+        volume.map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize) / 2)
+    }
+
     /// Atomically and durably replaces a file that only its owner can read.
     #[cfg(feature = "postgres")]
     pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
         replace(path, bytes, PRIVATE)
     }
+}
+
+/// Durably writes a new private file. Unlike [`replace`], it uses no other name in the directory.
+pub(super) fn create(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true).mode(PRIVATE);
+    let mut file = options.open(path).map_err(HomeError::io("write", path))?;
+    if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
+        let _ = fs::remove_file(path);
+        return Err(HomeError::io("write", path)(error));
+    }
+    flush_entry(path)
 }
 
 /// Puts `bytes` at `path` in one step: a temporary file with its final mode from its first

@@ -29,18 +29,27 @@ impl HomeLock {
             .mode(0o600)
             .open(path)
             .map_err(HomeError::io("open", path))?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(Errno::WOULDBLOCK) => {
-                return Err(HomeError::InUse {
-                    path: home.to_owned(),
-                    pid: holder(&mut file),
-                });
-            }
-            Err(errno) => return Err(HomeError::io("lock", path)(errno.into())),
-        }
+        lock(&mut file, path, home)?;
         name_holder(&mut file).map_err(HomeError::io("write", path))?;
         Ok(Self { _file: file })
+    }
+
+    /// Locks another user's home without writing to it.
+    pub(super) fn take_existing(path: &Path, home: &Path) -> Result<Self, HomeError> {
+        let mut file = File::open(path).map_err(HomeError::io("open", path))?;
+        lock(&mut file, path, home)?;
+        Ok(Self { _file: file })
+    }
+}
+
+fn lock(file: &mut File, path: &Path, home: &Path) -> Result<(), HomeError> {
+    match flock(&*file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(()),
+        Err(Errno::WOULDBLOCK) => Err(HomeError::InUse {
+            path: home.to_owned(),
+            pid: holder(file),
+        }),
+        Err(errno) => Err(HomeError::io("lock", path)(errno.into())),
     }
 }
 

@@ -19,6 +19,7 @@
 //!   replay/                  the authoritative replay store; never deleted by the node
 //!   replay.marker            detects a replay store that was lost or rolled back
 //!   *.marker                 the others are empty, and detect a deleted database
+//!   shares/                  copies of shared files that the node cannot read in place
 //! ```
 //!
 //! A home with `postgres.url` has none of these stores, and its small files are copies.
@@ -55,6 +56,11 @@ use overlane_core::store::StoreError;
 use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, StoreKind};
 
 pub use backup::{Backup, BackupError, Kept, Stillness, backup, check_ripe, check_start, restore};
+#[doc(hidden)]
+pub use backup::{
+    BackupWriter, Piece, backup_bytes, backup_stopped, backup_with, confirm_backup, copy_backup,
+    snapshot,
+};
 pub use config::{
     ALLOWED_MAX, ApiConfig, Config, ExtendedConfig, GroupsConfig, HttpConfig, KEYS, KeyConfig,
     KeySpec, Kind, LinksConfig, LogFilter, LogsConfig, Origin, Profile, Setting, Settings, Sources,
@@ -148,6 +154,11 @@ impl Home {
     /// The path of the store of the outbox and the receive queue.
     pub fn queues_path(&self) -> PathBuf {
         self.dir.join("queues")
+    }
+
+    /// The path of the copies that the daemon shares.
+    pub fn shares_path(&self) -> PathBuf {
+        self.dir.join("shares")
     }
 
     /// The path of the local API's socket.
@@ -345,7 +356,8 @@ impl Home {
             let path = path.to_owned();
             return Err(HomeError::KeyThere { path });
         }
-        key::write(path, account, key_lock)
+        let bytes = sealed::seal(account, key_lock).map_err(HomeError::key(path))?;
+        files::create(path, &bytes)
     }
 
     /// Reads a key pair from an exported file.

@@ -36,6 +36,14 @@ pub enum ShareError {
         /// The limit.
         cause: ManifestError,
     },
+    /// The node cannot read the content in place, and its home has no room for a copy.
+    #[error("the node needs a copy of {bytes} bytes, but its home can spare only {spare_bytes}")]
+    NoRoom {
+        /// The size of the content.
+        bytes: u64,
+        /// Half of the free space.
+        spare_bytes: u64,
+    },
     /// The reference is not to a file or folder of this node.
     #[error("reference {number} is not a file or folder that this node shares")]
     NotShared {
@@ -109,6 +117,7 @@ impl Coded for ShareError {
             Self::Unreadable { .. } => "share/unreadable",
             Self::NoFile { .. } => "share/no_file",
             Self::FolderTooLarge { .. } => "share/folder_too_large",
+            Self::NoRoom { .. } => "share/no_room",
             Self::NotShared { .. } => "share/not_shared",
             Self::NotAFile { .. } => "share/not_a_file",
             Self::BadManifest(_) => "share/bad_manifest",
@@ -128,7 +137,7 @@ impl Coded for ShareError {
             | Self::NotShared { .. }
             | Self::Exists { .. }
             | Self::Unwritable { .. } => Fault::Usage,
-            Self::FolderTooLarge { .. } => Fault::RefusedByBound,
+            Self::FolderTooLarge { .. } | Self::NoRoom { .. } => Fault::RefusedByBound,
             Self::NotAFile { .. } | Self::BadManifest(_) | Self::WrongHash { .. } => {
                 Fault::PeerMisbehaved
             }

@@ -78,6 +78,15 @@ impl Listing {
             .map_or(self.head.len() as u64, |(.., end)| *end)
     }
 
+    /// Hashes the names, and the inodes behind them.
+    pub(super) fn identify(&self, hasher: &mut blake3::Hasher) {
+        hasher.update(&self.head);
+        for (_, Stamp { inode, .. }, _) in &self.files {
+            hasher.update(&inode.0.to_be_bytes());
+            hasher.update(&inode.1.to_be_bytes());
+        }
+    }
+
     /// Hashes the whole stream.
     pub(super) fn hash(&self) -> Result<[u8; 32], ShareError> {
         let mut hasher = blake3::Hasher::new();

@@ -8,6 +8,7 @@
 //! folder travels as one stream of a manifest and its files, which [`Download`] unpacks.
 
 mod ahead;
+mod content;
 mod download;
 mod error;
 mod fetch;
@@ -17,6 +18,8 @@ mod parts;
 mod source;
 mod unpack;
 
+#[doc(hidden)]
+pub use content::{Content, check_room, identity};
 pub use download::Download;
 pub use error::ShareError;
 pub use fetch::Fetch;

@@ -53,7 +53,7 @@ pub(super) struct Stamp {
     pub(super) size: u64,
     pub(super) modified_ns: u64,
     /// Tells it from a file that a link put in its place later.
-    inode: (u64, u64),
+    pub(super) inode: (u64, u64),
 }
 
 impl Stamp {

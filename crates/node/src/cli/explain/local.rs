@@ -135,8 +135,9 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "backup/no_place",
-        "The backup directory cannot be created.",
-        "choose a new path inside a writable directory",
+        "The backup cannot be created or written. Nothing was kept.",
+        "choose a new path inside a writable directory with enough free space; unlike the HTTP API, \
+         `{overlane} backup DIR` also writes outside the node's sandbox",
     ),
     entry(
         "backup/not_ripe",
@@ -344,8 +345,8 @@ pub(super) const ENTRIES: &[Entry] = &[
         "home/folder_open",
         "The home directory belongs to another user or is world-writable, so others could replace \
          its files.",
-        "if nobody has tampered with it, run `chmod 700` on it as its owner; otherwise choose \
-         another directory with --home",
+        "run the command as its owner, which for the system service is `sudo -u overlane`; if it is \
+         world-writable and nobody has tampered with it, run `chmod 700` on it",
     ),
     entry(
         "home/in_use",

@@ -365,7 +365,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "share/unreadable",
         "The node cannot read the file to share.",
-        "check that the file exists and that the node's user can read it",
+        "check that the file exists and is readable; unlike the HTTP API, `{overlane} share PATH` \
+         also reads outside the node's sandbox",
     ),
     entry(
         "share/wrong_hash",

@@ -1,0 +1,162 @@
+//! Shares content that the daemon cannot read, from a copy that the caller uploads into the home.
+//!
+//! Each copy is in a directory of its own below `HOME/shares`, and is deleted once no live
+//! reference points into that.
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::body::Body;
+use axum::extract::{Query, State};
+use futures_util::StreamExt;
+use overlane_runtime::refs::RefState;
+use overlane_runtime::share::{self, About, Download, NAME_MAX_BYTES, Note, ShareError};
+use serde::Deserialize;
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
+use utoipa::IntoParams;
+
+use super::delivery::Params;
+use super::error::ApiError;
+use super::json::Json;
+use super::openapi::Refused;
+use super::references::{SharedContent, offer};
+use super::server::{Answer, Daemon, Shared};
+use crate::home::{Home, HomeError};
+
+/// The directories of copies that have no reference yet.
+#[derive(Default)]
+pub(super) struct Uploads(Mutex<BTreeSet<OsString>>);
+
+impl Uploads {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<OsString>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct CopyParams {
+    /// The name, without a directory. A folder's ends with `/`.
+    name: String,
+    /// The size of the body in bytes.
+    size: u64,
+    /// The BLAKE3 hash of the body, in hexadecimal.
+    hash: String,
+}
+
+fn bad_request(cause: &str) -> ApiError {
+    let cause = cause.to_owned();
+    ApiError::BadRequest { cause }
+}
+
+impl CopyParams {
+    fn into_about(self) -> Result<About, ApiError> {
+        let Self { name, size, .. } = self;
+        let stem = name.strip_suffix('/').unwrap_or(&name);
+        if Path::new(stem).file_name() != Some(OsStr::new(stem)) || name.len() > NAME_MAX_BYTES {
+            return Err(bad_request("name must be a file name, without a directory"));
+        }
+        let mut hash = [0; 32];
+        hex::decode_to_slice(self.hash, &mut hash)
+            .map_err(|_| bad_request("hash must be 64 hexadecimal digits"))?;
+        Ok(About { name, size, hash })
+    }
+}
+
+/// Stores the request body in the home and shares it, until its reference is revoked or dropped.
+#[utoipa::path(post, path = "/v1/share/copy", params(CopyParams),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "success", body = SharedContent), Refused))]
+pub(super) async fn share_copy(
+    State(daemon): Shared,
+    params: Params<CopyParams>,
+    body: Body,
+) -> Answer<SharedContent> {
+    let Query(params) = params?;
+    let about = params.into_about()?;
+    share::check_room(&daemon.home, about.size)?;
+    let mut id = [0; 16];
+    getrandom::fill(&mut id).map_err(|cause| HomeError::Random {
+        cause: cause.to_string(),
+    })?;
+    let id = OsString::from(hex::encode(id));
+    // A task of its own cleans up even if the caller disconnects.
+    let task = tokio::spawn(async move {
+        daemon.uploads.lock().insert(id.clone());
+        let shared = async {
+            let path = receive(daemon.home.shares_path().join(&id), about, body).await?;
+            offer(&daemon.node, path.display().to_string(), Some(true)).await
+        };
+        let shared = shared.await;
+        daemon.uploads.lock().remove(&id);
+        if shared.is_err() {
+            sweep(daemon).await;
+        }
+        shared
+    });
+    task.await.map_err(|_| ApiError::Stopping)?.map(Json)
+}
+
+/// Writes the body durably into `dir`, and returns its path.
+async fn receive(dir: PathBuf, about: About, body: Body) -> Result<PathBuf, ApiError> {
+    let runtime = Handle::current();
+    let written = spawn_blocking(move || {
+        let mut body = body.into_data_stream();
+        let mut chunks = std::iter::from_fn(|| runtime.block_on(body.next())?.ok()).fuse();
+        let mut write = || -> Result<PathBuf, ApiError> {
+            Home::create_directory(&dir)?;
+            let path: PathBuf = dir.join(&about.name).components().collect();
+            let mut download = Download::open(&path, &about)?;
+            chunks.try_for_each(|chunk| download.write(&chunk))?;
+            download.finish()?;
+            Ok(path)
+        };
+        let written = write();
+        // A caller that is cut off while it sends may miss the error.
+        chunks.for_each(drop);
+        written
+    });
+    match written.await.map_err(|_| ApiError::Stopping)? {
+        Err(ApiError::Share(ShareError::WrongHash { .. } | ShareError::NotAFile { .. })) => {
+            Err(bad_request("the body does not match its size and hash"))
+        }
+        Err(ApiError::Share(ShareError::BadManifest(cause))) => {
+            Err(bad_request(&format!("the body is not a folder: {cause}")))
+        }
+        written => written,
+    }
+}
+
+/// Deletes the copies that are neither shared nor being uploaded.
+pub(super) async fn sweep(daemon: Arc<Daemon>) {
+    let root = daemon.home.shares_path();
+    let listed = spawn_blocking(move || fs::read_dir(root).map(|it| it.flatten().collect()));
+    let mut copies: Vec<fs::DirEntry> = match listed.await {
+        Ok(Ok(copies)) => copies,
+        _ => return,
+    };
+    // In this order, an upload that ends meanwhile is seen as an upload or as a reference.
+    let mut used = daemon.uploads.lock().clone();
+    let Ok(kept) = daemon.node.kept().await else {
+        return;
+    };
+    for kept in kept.iter().filter(|it| it.state == RefState::Live) {
+        if let Some(Note::Shared { path, .. }) = Note::read(&kept.note) {
+            used.extend(path.iter().map(OsStr::to_owned));
+        }
+    }
+    copies.retain(|it| !used.contains(&it.file_name()));
+    let removed = spawn_blocking(move || {
+        for path in copies.iter().map(fs::DirEntry::path) {
+            if let Err(error) = fs::remove_dir_all(&path) {
+                tracing::warn!(path = %path.display(), %error, "cannot delete a shared copy");
+            }
+        }
+    });
+    let _ = removed.await;
+}

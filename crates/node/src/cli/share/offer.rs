@@ -1,0 +1,106 @@
+//! Has the node share the file or folder that a path names in this process.
+//!
+//! The daemon may be unable to read the path, or find other files there. It then gets a copy.
+
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use axum::body::Body;
+use axum::http::Method;
+use overlane_core::Fault;
+use overlane_node::api::{
+    Call, Client, ClientError, DropRequest, ReferenceReport, ShareRequest, SharedContent,
+};
+use overlane_node::home::Home;
+use overlane_node::share::{self, Content};
+
+use crate::cli::output::{Failure, Output, notice};
+use crate::cli::progress::{Progress, QUICK};
+
+const UPLOAD_PART_BYTES: usize = 256 << 10;
+
+const OLDER_REMEDY: &str = "restart the node with this version, or move the content to a directory \
+                            that the node can read, such as /srv";
+
+pub(super) async fn offer(
+    home: &Home,
+    path: String,
+    output: &Output,
+) -> Result<SharedContent, Failure> {
+    let (client, asked) = (Client::of(home), ShareRequest { path });
+    let path = Path::new(&asked.path);
+    let call = Call::post("/v1/share").param("identity", share::identity(path)?);
+    let mut answer = std::pin::pin!(client.call(Method::POST, call.target(), &asked));
+    let answer: Result<SharedContent, _> = match tokio::time::timeout(QUICK, &mut answer).await {
+        Ok(answer) => answer,
+        Err(_) => {
+            notice(format_args!("Hashing {} ...", asked.path));
+            answer.await
+        }
+    };
+    match answer {
+        Ok(shared) if shared.copied.is_some() => Ok(shared),
+        Err(error) if error.code() == "api/private_path" => {
+            upload(home, &client, Content::open(path)?, output).await
+        }
+        // An older daemon ignores the identity, and takes no copies.
+        Ok(shared) => confirm(&client, path, shared).await,
+        Err(error) if error.code() == "share/unreadable" => {
+            Err(Failure::of_daemon(&error).with_remedy(OLDER_REMEDY))
+        }
+        Err(error) => Err(Failure::of_daemon(&error)),
+    }
+}
+
+async fn upload(
+    home: &Home,
+    client: &Client,
+    content: Content,
+    output: &Output,
+) -> Result<SharedContent, Failure> {
+    let about = content.about().clone();
+    share::check_room(home, about.size)?;
+    let call = Call::post("/v1/share/copy")
+        .param("name", &about.name)
+        .param("size", about.size)
+        .param("hash", hex::encode(about.hash));
+    let progress = Progress::new(Some(about.size), 0, output);
+    // The connection reports a failed read only as a broken request.
+    let unreadable = Arc::new(OnceLock::new());
+    let failed = Arc::clone(&unreadable);
+    let parts = (0..about.size).step_by(UPLOAD_PART_BYTES).map(move |at| {
+        let part = content.read(at, UPLOAD_PART_BYTES);
+        let part = part.inspect(|part| progress.advance(part.len()));
+        part.map_err(|error| io::Error::other(failed.get_or_init(|| error).clone()))
+    });
+    let body = Body::from_stream(futures_util::stream::iter(parts));
+    let shared = client.post_stream(call.target(), body).await;
+    shared.map_err(|error| match unreadable.get() {
+        Some(error) => error.clone().into(),
+        None => Failure::of_daemon(&error),
+    })
+}
+
+/// Withdraws a share that differs from what is at `path`, before anyone has its ticket.
+async fn confirm(
+    client: &Client,
+    path: &Path,
+    content: SharedContent,
+) -> Result<SharedContent, Failure> {
+    let own = Content::open(path).map(|it| hex::encode(it.about().hash));
+    if matches!(&own, Ok(hash) if *hash == content.shared.file.hash) {
+        return Ok(content);
+    }
+    let number = content.shared.number;
+    let dropped: Result<ReferenceReport, ClientError> = client
+        .call(Method::DELETE, "/v1/refs", &DropRequest { number })
+        .await;
+    dropped.map_err(|error| Failure::of_daemon(&error))?;
+    own?;
+    let message = format!(
+        "the node finds other content at {}; nothing was shared",
+        path.display()
+    );
+    Err(Failure::new("api/private_path", Fault::Usage, message).with_remedy(OLDER_REMEDY))
+}
