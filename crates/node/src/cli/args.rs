@@ -130,7 +130,7 @@ pub(super) enum Command {
     /// Prints delivered, held or queued, and the message id.
     #[command(after_help = SEND_HELP)]
     Send(Send),
-    /// Receive messages, and acknowledge each once it is printed, saved or processed
+    /// Receive messages, and acknowledge each once it is handled
     ///
     /// Prints each body on a line of its own: unchanged into a pipe or file, and with control
     /// characters escaped on a terminal. Several consumers share the queue.
@@ -199,12 +199,16 @@ pub(super) enum Command {
     Receipt(Receipt),
     /// Print incoming messages with their senders, and optionally node events
     ///
+    /// To process messages, use `overlane recv`, which acknowledges each only once it is handled.
+    ///
     /// Reads and acknowledges messages from the same queue as `overlane recv`. Only one watcher runs at
     /// a time, and it never prints a message twice. If it is killed, the message in flight stays queued
     /// for `overlane recv`. Exit code 5 if the node stops, or 1 if it shuts down before --count is reached.
     #[command(after_help = "Example: overlane watch --count 1 --json")]
     Watch(Watch),
     /// Inspect mail that other nodes stored while this node was offline
+    ///
+    /// To process messages, use `overlane recv`, which receives mail too.
     #[command(subcommand, after_help = "Example: overlane inbox take --all")]
     Inbox(Inbox),
     /// List and revoke shared files and other references
@@ -496,7 +500,7 @@ pub(super) enum Inbox {
     /// Print a message that arrived as mail, and acknowledge it
     ///
     /// Takes the oldest unless a digest is given. Exit code 1 if there is none, or fewer than --count.
-    /// With --json, prints {} if there is none. `overlane recv` receives these messages too.
+    /// With --json, prints {} if there is none. Prefer `overlane recv`, which receives these messages too.
     #[command(after_help = "Example: overlane inbox take --count 10 --wait 60 --json")]
     Take {
         /// The digest of the message to take

@@ -18,6 +18,7 @@ mod doctor;
 mod explain;
 mod files;
 mod groups;
+mod help;
 mod identity;
 mod inbox;
 mod join;
@@ -80,7 +81,7 @@ pub(crate) fn main() -> ExitCode {
             };
             let hidden: Vec<_> = typed.iter().map(hide).collect();
             match Cli::try_parse_from(&hidden) {
-                Err(error) => not_understood(&error, &hidden),
+                Err(error) => not_understood(&help::requested(&hidden).unwrap_or(error), &hidden),
                 Ok(_) => not_understood(&clap::Error::new(error.kind()), &hidden),
             }
         }

@@ -171,6 +171,31 @@ fn cli_help_is_a_command() {
 }
 
 #[test]
+fn cli_help_fits_one_screen_and_all_lists_every_command() {
+    let place = Place::new();
+    let short = succeeds(place.overlane(["help"])).out;
+    assert!(short.lines().count() <= 24, "{short}");
+    assert!(short.lines().all(|it| it.len() <= 80), "{short}");
+    assert!(short.contains("help --all"), "{short}");
+    assert_eq!(short, succeeds(place.overlane(["-h"])).out);
+
+    let all = succeeds(place.overlane(["help", "--all"])).out;
+    assert_eq!(all, succeeds(place.overlane(["--help"])).out, "in a pipe");
+    let (_, section) = all.split_once("\nCommands:\n").expect("a section");
+    let lines = section.lines().take_while(|it| !it.is_empty());
+    let names = lines.filter_map(|it| it.strip_prefix("  ")?.split(' ').next());
+    let mut listed: Vec<_> = names.filter(|it| *it != "help").collect();
+    listed.sort_unstable();
+    let fish = succeeds(place.overlane(["completions", "fish"])).out;
+    let top = fish.lines().filter(|it| it.contains("needs_command"));
+    let names = top.filter_map(|it| it.split_once(" -a \"")?.1.split('"').next());
+    let mut known: Vec<_> = names.filter(|it| *it != "help").collect();
+    known.sort_unstable();
+    assert!(known.len() > 30, "{fish}");
+    assert_eq!(listed, known);
+}
+
+#[test]
 fn cli_a_misplaced_database_url_is_refused_without_its_password() {
     let (place, url) = (Place::with_node(), "postgres://ann:s3cret@127.0.0.1:1/db");
     for command in [

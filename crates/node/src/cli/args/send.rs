@@ -13,7 +13,7 @@ pub(super) const SEND_HELP: &str = "\
 Without TEXT or --file, the body is read from standard input.
 Messages are end-to-end encrypted, except with --plain or --class e2e, control or storage.
 --plain, --class, --no-hold, --keep and --signed bypass the outbox: the message is sent once and
-not retransmitted.
+not retransmitted. Omit them for durable delivery.
 
 Example: overlane send 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c \"hello\"
          overlane send DID \"pay 100\" --id order-7       safe to repeat: it arrives once
