@@ -1,4 +1,4 @@
-//! Errors are values with an address: who is at fault is part of the type.
+//! Error categories and stable error codes.
 
 /// The category of an error. It tells the caller whether to blame the peer, retry later, fix the
 /// request or stop the node.

@@ -1,4 +1,4 @@
-//! The small values everything else is named by.
+//! Identifiers: networks, accounts, transactions, classes and streams.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -139,8 +139,8 @@ pub struct StreamKey {
     pub class: Class,
 }
 
-/// By origin, then destination, network and class. Keys of a table differ in an account as a rule,
-/// and accounts are hashes: their first bytes, as one number, decide nearly every comparison.
+/// Orders by origin, then destination, network and class. Origins are hashes and usually differ, so
+/// comparing their first eight bytes as one integer decides nearly every comparison.
 impl Ord for StreamKey {
     fn cmp(&self, other: &Self) -> Ordering {
         let rest = |key: &Self| (key.origin, key.destination, key.network, key.class);
@@ -155,7 +155,7 @@ impl PartialOrd for StreamKey {
     }
 }
 
-/// The first eight bytes, as the number whose order is theirs.
+/// The first eight bytes as a big-endian integer, which preserves their order.
 fn head(did: &Did) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = did.0;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])

@@ -1,9 +1,8 @@
 //! The Overlane protocol as values and state machines.
 //!
-//! Nothing here does I/O, reads a clock, draws randomness or spawns a task. Time comes in as
-//! milliseconds, bytes come in as frames, durable results come in as events; what a state
-//! machine wants done goes out as values. The same code is driven natively, in a simulator and
-//! in a browser.
+//! The crate does no I/O, reads no clock, uses no randomness and spawns no task. Callers pass in
+//! the time in milliseconds, frames as bytes and storage results as events, and the state machines
+//! return their outputs as values. The same code runs natively, in the simulator and in browsers.
 
 mod backoff;
 pub mod e2e;

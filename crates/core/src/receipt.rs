@@ -1,9 +1,11 @@
-//! Admission receipts: a destination's signed word that it admitted a transaction.
+//! Admission receipts: a destination's signed statement that it admitted a transaction.
 //!
-//! Law (durable first): a destination signs a receipt only of what its store keeps, so whoever has one knows
-//! that no crash makes the transaction be admitted again. Whoever has a receipt can check it, also long
-//! after: it names the stream, the sequence and the digest, and carries the delegation it is signed under.
-//! It says nothing of what the application did.
+//! Invariant: a destination signs a receipt only once the admission is durable, so no crash can
+//! cause the transaction to be admitted again.
+//!
+//! Anyone can verify a receipt, even years later. It names the stream, sequence and digest, and
+//! includes the delegation that it is signed under. It does not show that the application processed
+//! the message.
 
 use crate::fault::{Coded, Fault};
 use crate::identity::{Statement, StatementError, Subject, Verified, VerifyContext, sealed};
@@ -11,28 +13,28 @@ use crate::ids::{Did, StreamKey, TransactionDigest};
 use crate::replay::Verdict;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// The longest that a receipt counts: ten years of 365 days.
+/// A receipt's maximum lifetime: ten years of 365 days.
 pub const RECEIPT_TTL_MAX_MS: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 
-/// The most bytes that a receipt takes.
+/// The largest encoded receipt.
 pub const RECEIPT_MAX_BYTES: usize = 1_024;
 
-/// How a transaction was admitted, as far as its destination remembers.
+/// The admission verdict, as far as the destination remembers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Entered {
     /// It started its stream.
     First = 0,
-    /// It moved the window up.
+    /// It advanced the replay window.
     Advance = 1,
-    /// It filled an empty place of the window.
+    /// It filled a gap in the replay window.
     Late = 2,
-    /// Before the destination last started: its window says so, and no more.
+    /// It was admitted before the destination's last restart, so the verdict is no longer known.
     Before = 3,
 }
 
 impl Entered {
-    /// What a verdict that admits says; `None` for one that does not.
+    /// Converts a verdict. Returns `None` if the verdict does not admit.
     pub const fn of(verdict: Verdict) -> Option<Self> {
         match verdict {
             Verdict::First => Some(Self::First),
@@ -42,7 +44,7 @@ impl Entered {
         }
     }
 
-    /// Its word.
+    /// Its display name.
     pub const fn word(self) -> &'static str {
         match self {
             Self::First => "First",
@@ -64,26 +66,25 @@ pub struct AdmissionSubject {
     pub digest: TransactionDigest,
     /// How it was admitted.
     pub entered: Entered,
-    /// When it was durable at the latest, by the destination's clock, in milliseconds since the Unix
-    /// epoch.
+    /// A time by which the admission was durable, in Unix milliseconds on the destination's clock.
     pub durable_ms: u64,
 }
 
-/// A destination's word that it admitted a transaction.
+/// A destination's signed receipt for an admitted transaction.
 pub type AdmissionReceipt = Statement<AdmissionSubject>;
 
-/// Why a receipt is none.
+/// Why a receipt is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ReceiptError {
-    /// The statement does not count.
+    /// The signed statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
-    /// It is signed by somebody else than the stream's destination.
+    /// The signer is not the stream's destination.
     #[error("the receipt is signed by {signer}, not by the destination {destination}")]
     NotTheDestination {
-        /// Who signed.
+        /// The signer.
         signer: Did,
-        /// Who should have.
+        /// The stream's destination.
         destination: Did,
     },
 }
@@ -104,8 +105,8 @@ impl Coded for ReceiptError {
     }
 }
 
-/// Checks a receipt at this instant: signatures, life, and that the stream's destination signed it. The network
-/// is the stream's.
+/// Verifies a receipt's signatures and lifetime at `now_ms`, and that the stream's destination
+/// signed it. The network is taken from the stream.
 ///
 /// # Errors
 /// [`ReceiptError`]

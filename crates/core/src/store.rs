@@ -1,10 +1,20 @@
-//! What the replay engine and a record store say to each other.
+//! The interface between the replay engine and a record store.
 //!
-//! A **record** is a named value that any crash leaves whole, at its previous or its new value.
-//! The engine stages records into batches; a store makes a batch durable; only then does the
-//! engine release what the batch decided. Laws of a store (each has a conformance test of its
-//! name): release, atomicity, order, removals-last, fail-closed, isolation, never-delete,
-//! missing, own-key, one-scan, budget, clear-one.
+//! A **record** is a named value that is written atomically: after any crash, it has its previous
+//! or its new value. The engine stages records into batches, the store makes each batch durable,
+//! and only then does the engine release the batch's results.
+//!
+//! Each invariant of a store has a conformance test of the same name:
+//!
+//! - **release**: a write that returned survives a crash.
+//! - **atomicity**, **order**: each record is written atomically, and batches take effect in order.
+//! - **removals-last**: a batch's removals become durable no earlier than its writes.
+//! - **fail-closed**: after a failed write, every call fails until the store is reopened.
+//! - **isolation**, **never-delete**: a corrupt record affects no other, and is never overwritten.
+//! - **missing**, **own-key**: a lost record, or one stored under the wrong name, is detected.
+//! - **one-scan**: writes read nothing after the initial scan.
+//! - **budget**: a batch that exceeds the budget is refused, and nothing is evicted.
+//! - **clear-one**: clearing a record resets only that record, and preserves a copy.
 
 pub mod envelope;
 pub mod queue;
@@ -18,13 +28,13 @@ use std::sync::Arc;
 use crate::fault::{Coded, Fault};
 use crate::ids::{NotHex, parse_hex};
 
-/// A record's name in a store: the first 20 bytes of the BLAKE3 hash of its record key, printed
-/// as 40 hex digits. Source: protocol decision 5 (durable records).
+/// A record's name in a store: the first 20 bytes of the BLAKE3 hash of its record key, printed as
+/// 40 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordName(pub [u8; 20]);
 
 impl RecordName {
-    /// The name of the record that is kept under `record_key`.
+    /// The name of the record with this key.
     pub fn of(record_key: &[u8]) -> Self {
         let mut name = [0; 20];
         let hash = blake3::hash(record_key);
@@ -50,7 +60,7 @@ impl fmt::Debug for RecordName {
 impl FromStr for RecordName {
     type Err = NotHex;
 
-    /// Lower-case digits only: a name in upper case names no record.
+    /// Accepts lower-case digits only, so that each name has one spelling.
     fn from_str(text: &str) -> Result<Self, NotHex> {
         let lower = !text.bytes().any(|byte| byte.is_ascii_uppercase());
         lower
@@ -60,26 +70,25 @@ impl FromStr for RecordName {
     }
 }
 
-/// A record's new value, encoded by the store's writer and not under the engine's lock.
+/// A record's new value. The store's writer encodes it, outside the engine's lock.
 pub trait Image: fmt::Debug + Send + Sync {
-    /// The whole record.
+    /// Encodes the whole record.
     fn whole(&self) -> Vec<u8>;
 
-    /// How many batches have written the record, this one included, since it was last created;
-    /// 0 for a value that does not count.
+    /// The number of batches that have written the record since it was created, including this one.
+    /// Zero if the value is not versioned.
     fn version(&self) -> u64 {
         0
     }
 
-    /// Appends what changed since the value that the last batch left under the same name, and
-    /// tells which versions the change leads between; `None`, and nothing appended, where there
-    /// was none, or where the whole record is the shorter way to say it. The owner of the
-    /// records brings a delta and a whole record together (`replay::record::apply`).
+    /// Appends a delta from the record's value in the previous batch, and returns the two versions.
+    /// Returns `None`, appending nothing, if there is no previous value or the whole record is
+    /// shorter. The records' owner applies deltas (`replay::record::apply`).
     fn delta_into(&self, _into: &mut Vec<u8>) -> Option<Step> {
         None
     }
 
-    /// The same in bytes of its own.
+    /// Like `delta_into`, but allocates its own buffer.
     fn delta(&self) -> Option<Delta> {
         let mut bytes = Vec::new();
         let Step { from, to } = self.delta_into(&mut bytes)?;
@@ -87,23 +96,23 @@ pub trait Image: fmt::Debug + Send + Sync {
     }
 }
 
-/// The versions that a change leads between.
+/// The versions before and after a delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
-    /// The version it applies to, and to no other.
+    /// The only version that the delta applies to.
     pub from: u64,
-    /// The version it leads to.
+    /// The resulting version.
     pub to: u64,
 }
 
 /// A record's change from one version to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delta {
-    /// The version it applies to, and to no other.
+    /// The only version that the delta applies to.
     pub from: u64,
-    /// The version it leads to.
+    /// The resulting version.
     pub to: u64,
-    /// The change. It names `from` itself, so that it cannot be applied elsewhere.
+    /// The encoded change. It includes `from`, so it cannot be applied to another version.
     pub bytes: Vec<u8>,
 }
 
@@ -113,13 +122,13 @@ impl Image for Vec<u8> {
     }
 }
 
-/// What happens to one record in a batch.
+/// A batch's effect on one record.
 #[derive(Debug)]
 pub enum Effect {
-    /// The record takes this value. Shared, so that a store may keep the newest image of a
-    /// record and encode it whole when it compacts itself.
+    /// Writes this value. It is shared, so that a store can keep a record's newest image and encode
+    /// it in full when it compacts.
     Write(Arc<dyn Image>),
-    /// The record leaves the store.
+    /// Deletes the record.
     Remove,
 }
 
@@ -128,63 +137,64 @@ pub enum Effect {
 pub struct Change {
     /// The record.
     pub name: RecordName,
-    /// What happens to it.
+    /// The effect on it.
     pub effect: Effect,
 }
 
-/// What a scan found under one name.
+/// The result of scanning one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
-    /// The bytes, whole as far as the store can tell; whether they decode, and belong under
-    /// this name, is the engine's to judge.
+    /// The bytes, intact as far as the store can tell. The engine checks that they decode and
+    /// belong under this name.
     Bytes(Vec<u8>),
-    /// The store knows the bytes are not what it wrote.
+    /// The bytes are corrupt.
     Torn(String),
-    /// The bytes are whole, and are those of the record named here: only something outside the
-    /// store can have put them under this name.
+    /// The bytes are intact, but belong to the record named here. Only something other than the
+    /// store can have moved them.
     Foreign(RecordName),
-    /// The entry is there and cannot be read: any read error but absence.
+    /// The entry exists, but reading it failed.
     Unreadable(String),
-    /// The store made this record durable and no longer holds it.
+    /// The record was once durable, but is gone.
     Missing,
 }
 
-/// The longest record a store takes: room for the longest replay record (5,089 bytes, seed 1)
-/// twelve times over, and short enough that one damaged length makes nothing read without end.
+/// The largest record that a store accepts. It is twelve times the largest replay record (5,089
+/// bytes), yet small enough to bound a read with a corrupt length.
 pub const RECORD_BYTES_MAX: usize = 64 * 1024;
 
-/// Everything a store holds or has witnessed, read once.
+/// All records of a store, including missing ones, from a single scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scan {
-    /// One entry a name, ascending.
+    /// One entry per name, ascending.
     pub records: Vec<(RecordName, Found)>,
 }
 
-/// A store of named records. One owner at a time; a call blocks until it is durable, so it is
-/// never made on an asynchronous worker.
+/// A store of named records, with one owner at a time. Calls block until their changes are durable,
+/// so never make them on an async worker.
 pub trait RecordStore: Send {
-    /// Reads everything once.
+    /// Reads all records.
     ///
     /// # Errors
     /// [`StoreError`] when the store as a whole cannot be listed.
     fn scan(&mut self) -> Result<Scan, StoreError>;
 
-    /// Makes every change of the batch durable, each name at most once in a batch, and returns
-    /// only then. After an error the store is poisoned: every later call fails until it is
-    /// opened again. The refusals [`StoreError::BudgetExhausted`],
-    /// [`StoreError::CapacityExhausted`], [`StoreError::BadRecord`] and
-    /// [`StoreError::RecordTooLarge`] are the exception: they come before anything is written
-    /// and leave the store as it was. No removal is durable before every write of its batch: what
-    /// outlives a record, such as the floors of retired streams, is never lost with it.
+    /// Applies a batch, and returns once it is durable. Each name may appear at most once.
+    ///
+    /// No removal becomes durable before all of its batch's writes. State that must outlive a
+    /// record, such as the floors of retired streams, is therefore never lost with it.
+    ///
+    /// An error poisons the store: every later call fails until it is reopened. The exceptions are
+    /// [`StoreError::BudgetExhausted`], [`StoreError::CapacityExhausted`],
+    /// [`StoreError::BadRecord`] and [`StoreError::RecordTooLarge`], which are detected before
+    /// anything is written.
     ///
     /// # Errors
-    /// [`StoreError`]; what the batch held is then at its previous or its new value, record by
-    /// record, and nothing of it may be released.
+    /// [`StoreError`]. Each of the batch's records then has its previous or its new value, and none
+    /// of its results may be released.
     fn write(&mut self, batch: &[Change]) -> Result<(), StoreError>;
 
-    /// Work that can wait: marks the end of what was written, so that a later loss of its tail
-    /// is noticed. Called by the writer after a few idle milliseconds and before it closes the
-    /// store.
+    /// Marks the end of the written data, so that a later loss of its tail can be detected. The
+    /// writer calls it after a few idle milliseconds, and before closing the store.
     ///
     /// # Errors
     /// [`StoreError`]; the store is then poisoned, as after [`write`](Self::write).
@@ -193,18 +203,18 @@ pub trait RecordStore: Send {
     }
 }
 
-/// Why a store refused, or failed closed.
+/// Why a store refused an operation, or failed closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The platform refused a call.
+    /// An I/O call failed.
     #[error("{action} {path}: {cause}")]
     Io {
-        /// What was being done: "open", "write", "flush", …
+        /// The operation, such as "open", "write" or "flush".
         action: &'static str,
         /// The file or folder.
         path: String,
-        /// The platform's words.
+        /// The platform's error message.
         cause: String,
     },
     /// The disk or a quota is full.
@@ -213,37 +223,37 @@ pub enum StoreError {
         /// The file or folder.
         path: String,
     },
-    /// A write would pass the store's budget. Nothing is evicted to make room.
+    /// A write would exceed the store's budget. Nothing is evicted to make room.
     #[error("store budget exceeded: {needed_bytes} bytes needed (limit {budget_bytes})")]
     BudgetExhausted {
         /// The budget.
         budget_bytes: u64,
-        /// What the store would hold after the write, or holds at open.
+        /// The store's size after the write, or on opening.
         needed_bytes: u64,
     },
-    /// A batch would make more records than the store takes. Nothing is evicted to make room.
+    /// A batch would exceed the store's record capacity. Nothing is evicted to make room.
     #[error("store capacity exceeded: {needed} records needed (limit {capacity})")]
     CapacityExhausted {
-        /// How many records it takes.
+        /// The record capacity.
         capacity: u64,
-        /// How many it would hold after the write, or holds at open.
+        /// The number of records after the write, or on opening.
         needed: u64,
     },
-    /// The platform keeps nothing here, or nothing for long.
+    /// The platform offers no persistent storage here.
     #[error("no persistent storage for {path}: {cause}")]
     NoStorage {
         /// The store.
         path: String,
-        /// The platform's words.
+        /// The platform's error message.
         cause: String,
     },
-    /// The platform commits when it likes: it was asked for a strict commit and did not take it.
+    /// The platform ignored a request for strict durability.
     #[error("cannot use {path}: this platform does not support durable commits")]
     NotStrict {
         /// The store.
         path: String,
     },
-    /// A page of an older version has the store open, and does not let go of it.
+    /// A page with an older version is keeping the store open.
     #[error("{path} is open in a page with an older version: close that page")]
     Blocked {
         /// The store.
@@ -254,10 +264,10 @@ pub enum StoreError {
     Locked {
         /// The store's folder.
         path: String,
-        /// The process that holds it, where the lock file tells.
+        /// The process that holds it, if the lock file records one.
         pid: Option<u32>,
     },
-    /// An earlier write did not become durable; the store must be opened again.
+    /// An earlier write failed, so the store must be reopened.
     #[error("the store is closed after a failure: {cause}")]
     Poisoned {
         /// The first failure.
@@ -271,28 +281,28 @@ pub enum StoreError {
         /// What was found instead.
         cause: String,
     },
-    /// A batch would overwrite a record that is kept as bad.
+    /// A batch would overwrite a record that is marked as corrupt.
     #[error("record {name} is marked as damaged: stop the node and clear it to unblock its stream")]
     BadRecord {
         /// The record.
         name: RecordName,
     },
-    /// A record is longer than any store takes.
+    /// A record exceeds the size limit.
     #[error("record {name} is too large: {bytes} bytes (limit {bytes_max})")]
     RecordTooLarge {
         /// The record.
         name: RecordName,
         /// Its length.
         bytes: usize,
-        /// The bound.
+        /// The limit.
         bytes_max: usize,
     },
-    /// So much of the store is damaged that the records it concerns cannot be named.
+    /// The store is so damaged that the affected records cannot be identified.
     #[error("{path} is damaged: {cause}")]
     Damaged {
         /// The file or folder.
         path: String,
-        /// What is lost.
+        /// A description of the damage.
         cause: String,
     },
     /// The store holds no record of this name.
@@ -308,7 +318,7 @@ pub enum StoreError {
     RolledBack {
         /// The store's directory.
         path: String,
-        /// What the rollback marker shows.
+        /// The evidence from the rollback marker.
         cause: String,
     },
     /// A database server failed or refused, or must not be used.

@@ -1,46 +1,47 @@
-//! The numbers of E2E sessions.
+//! Limits and timers of E2E sessions.
 
 use crate::wire::bounds::DATA_MAX_BYTES;
 
-/// The longest body that is sent in a session: with what is around it, it fits one frame.
+/// The largest body that can be sent in a session. With its framing, it fits in one frame.
 pub const BODY_MAX_BYTES: usize = 61_440;
 
-/// The longest message of a session, its marker aside.
+/// The largest session message, excluding its marker.
 pub(super) const SAID_MAX_BYTES: usize = BODY_MAX_BYTES + 64;
 
-/// Nodes with which this one has sessions at once. The one that was heard of or spoken to longest ago
-/// gives way, those that this node has said nothing to before the others, and its sessions end.
+/// The most peers with sessions at once. At the limit, the least recently used peer is evicted and
+/// its sessions end. Peers that this node has sent nothing to are evicted first.
 pub const SESSION_PEERS_MAX: usize = 256;
 
-/// Sessions kept with one node: one that is new and not confirmed, the one in use, the one before it.
+/// The most sessions kept per peer: a new unconfirmed one, the current one and the previous one.
 pub const SESSIONS_KEPT: usize = 3;
 
-/// Bodies to one node that wait for a session. One more is refused with `e2e/waiting_full`.
+/// The most bodies that may wait for a session with one peer. More are refused with
+/// `e2e/waiting_full`.
 pub const SESSION_WAITING_MAX: usize = 64;
 
-/// Bytes of them.
+/// The most bytes of bodies that may wait for a session with one peer.
 pub const SESSION_WAITING_MAX_BYTES: usize = 1024 * 1024;
 
-/// How long an answer to the handshake's first message is waited for, before it is sent again.
+/// How long to wait for a handshake response before retransmitting the first message.
 pub const SESSION_ANSWER_MS: u64 = 5_000;
 
-/// How often it is sent.
+/// The most times that the first handshake message is sent.
 pub const SESSION_TRIES: u8 = 3;
 
-/// Messages in one direction after which another session is asked for.
+/// A new session is started after this many messages in one direction.
 pub const REKEY_MESSAGES: u64 = 1 << 16;
 
-/// The time after which another one is.
+/// A new session is started once the current one is this old.
 pub const REKEY_MS: u64 = 600_000;
 
-/// How long a session lives at most: its keys are wiped then, whatever came of another.
+/// A session's maximum lifetime. Its keys are then wiped, even if no new session has replaced it.
 pub const SESSION_LIFE_MS: u64 = 1_200_000;
 
-/// Handshakes that one node may begin here at once, and in a minute. Each costs four
-/// Diffie-Hellman operations.
+/// The most handshakes that one peer may start per minute. Each costs four Diffie-Hellman
+/// operations.
 pub const SESSION_OPENS: u64 = 8;
 
-/// Words that a session is not known here, to one node in a minute.
+/// The most unknown-session notices sent to one peer per minute.
 pub const SESSION_LOSTS: u64 = 8;
 
 const _: () = assert!(

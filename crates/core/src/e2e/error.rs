@@ -1,4 +1,4 @@
-//! Why a message of a session is refused, and why a body is not sent in one.
+//! Errors in receiving and sending session messages.
 
 use super::bounds::{
     BODY_MAX_BYTES, SESSION_ANSWER_MS, SESSION_TRIES, SESSION_WAITING_MAX,
@@ -8,28 +8,28 @@ use super::frame::SessionId;
 use crate::fault::{Coded, Fault};
 use crate::wire::cbor::CborError;
 
-/// Why a message of a session is refused.
+/// Why an incoming session message was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionRefusal {
-    /// Not the one form of a message of a session.
+    /// The bytes are not a canonical session message.
     #[error("malformed session message: {0}")]
     Malformed(#[from] CborError),
-    /// The handshake does not hold: other keys, another network or account, or changed on the way.
+    /// The handshake failed: it has the wrong keys, network or account, or was modified in transit.
     #[error("session handshake does not match its signer")]
     Handshake,
-    /// It began more handshakes than it may.
+    /// The peer exceeded the handshake rate limit.
     #[error("session handshake rate limit exceeded")]
     Paced,
-    /// An answer to no handshake of this node's.
+    /// The response matches no pending handshake.
     #[error("handshake response matches no pending handshake ({0:?})")]
     Unasked(SessionId),
-    /// A session that is not known here; its node is told.
+    /// The session is unknown here. The peer is notified.
     #[error("unknown session {0:?}: it has ended, or this node restarted")]
     Unknown(SessionId),
-    /// It does not open under its session.
+    /// The message cannot be decrypted with its session's keys.
     #[error("cannot decrypt session message")]
     DoesNotOpen,
-    /// It was taken before.
+    /// The message is a duplicate.
     #[error("duplicate session message {number}")]
     Again {
         /// Its number.
@@ -58,28 +58,29 @@ impl Coded for SessionRefusal {
     }
 }
 
-/// Why a body is not sent in a session.
+/// Why a body could not be sent in a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    /// Larger than a session's messages may be.
+    /// The body exceeds the size limit.
     #[error("body too large for a session: {bytes} bytes (limit {BODY_MAX_BYTES})")]
     TooLarge {
-        /// How large.
+        /// Its size.
         bytes: usize,
     },
-    /// As many bodies to this node as may be wait for a session.
+    /// Too many bodies are already waiting for a session with this peer.
     #[error(
         "too many messages are waiting for a session with this peer (limit {SESSION_WAITING_MAX} \
          messages or {SESSION_WAITING_MAX_BYTES} bytes)"
     )]
     WaitingFull,
-    /// The other node does not answer the handshake.
+    /// The peer did not answer the handshake.
     #[error("session handshake timed out after {SESSION_TRIES} attempts of {SESSION_ANSWER_MS} ms")]
     NoAnswer,
-    /// The session was ended meanwhile.
+    /// The session ended before the body was sent.
     #[error("the session ended before the message was sent")]
     Ended,
-    /// The other node's key gives every secret the same answer.
+    /// The peer's key is a low-order point, which gives the same shared secret for every private
+    /// key.
     #[error("the peer's public key is a low-order point and cannot secure a session")]
     WeakKey,
 }

@@ -1,14 +1,14 @@
-//! What two nodes say to each other in an E2E session: bodies of E2E messages.
+//! The wire messages of an E2E session, which travel as the bodies of E2E messages.
 
 use super::bounds::{BODY_MAX_BYTES, SAID_MAX_BYTES};
 use super::noise::{FIRST_BYTES, SECOND_BYTES, TAG_BYTES};
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer, from_slice};
 use std::fmt;
 
-/// What an E2E message of a session begins with. Any other is the application's.
+/// The prefix of a session message. E2E messages without it belong to the application.
 pub const E2E_MARKER: [u8; 4] = *b"OvEs";
 
-/// Names a session, by the hash of the message that asked for it.
+/// Identifies a session, by the hash of its first handshake message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub [u8; 16]);
 
@@ -20,18 +20,18 @@ impl fmt::Debug for SessionId {
     }
 }
 
-/// One message of a session.
+/// A session's wire message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Said<'a> {
-    /// Let us have one: the handshake's first message, which names it.
+    /// The first handshake message, which determines the session's ID.
     Open(&'a [u8; FIRST_BYTES]),
-    /// So be it: the second.
+    /// The second handshake message.
     Accept(SessionId, &'a [u8; SECOND_BYTES]),
-    /// This, under this number.
+    /// An encrypted body and its number.
     Data(SessionId, u64, &'a [u8]),
-    /// I have no such session.
+    /// The sender does not know this session.
     Lost(SessionId),
-    /// I have no use for it any more.
+    /// The sender has closed this session.
     Close(SessionId),
 }
 

@@ -1,17 +1,24 @@
-//! E2E sessions: what two nodes say to each other under keys that nobody has any more afterwards.
+//! End-to-end (E2E) sessions: encrypted channels between two nodes, with forward secrecy.
 //!
-//! Law (forward secrecy): the keys of a session are of fresh ones on both sides and are wiped when it ends;
-//! [`REKEY_MS`](bounds::REKEY_MS) after it began another takes its place, and none lives longer than
-//! [`SESSION_LIFE_MS`](bounds::SESSION_LIFE_MS). Whoever learns an account's secret later reads nothing that
-//! was said in a session before. Law (who it is): a session is with the account that signed the messages
-//! around it, and with its own static key. Law (taken once): a body is taken once in its session. Law (a lost
-//! session ends): a node that does not know a session says so, and the next body is sent in another.
+//! Invariants:
 //!
-//! The handshake is Noise IK (`Noise_IK_25519_ChaChaPoly_SHA256`), without payloads: what is sealed under
-//! its first message alone has no forward secrecy. The static keys are those that messages are sealed to
-//! ([`SealingKey`](crate::seal::SealingKey)). Messages of a session are bodies of E2E messages: signed,
-//! admitted at most once, in their class's lane. Each side uses the newest session that the other has shown to
-//! have the keys of, so two that are asked for at once do no harm. Source: protocol decision 8.
+//! - **Forward secrecy.** Session keys derive from ephemeral keys on both sides, and are wiped when
+//!   the session ends. A session is replaced after [`REKEY_MS`](bounds::REKEY_MS), and never
+//!   outlives [`SESSION_LIFE_MS`](bounds::SESSION_LIFE_MS). An account secret that leaks later
+//!   reveals no earlier session traffic.
+//! - **Authentication.** A session's peer is the account that signed the enclosing messages, and
+//!   the handshake must prove that account's static key.
+//! - **At most once.** A body is accepted only once in its session.
+//! - **Lost sessions end.** A node that does not know a session tells the sender, whose next body
+//!   uses a new one.
+//!
+//! The handshake is Noise IK (`Noise_IK_25519_ChaChaPoly_SHA256`). It carries no payloads, because
+//! data in its first message would have no forward secrecy. The static keys are the accounts'
+//! sealing keys ([`SealingKey`](crate::seal::SealingKey)).
+//!
+//! Session messages travel as the bodies of E2E messages, so they are signed, admitted at most
+//! once, and use that class's lane. Each side sends in the newest session whose keys the peer has
+//! proved that it has, so simultaneous handshakes are harmless.
 
 pub mod bounds;
 mod error;

@@ -1,7 +1,7 @@
-//! Deliberately broken variants of sessions, for their laws to catch; outside this crate's own test build
-//! `mutant!` is the constant `false`.
+//! Deliberate faults in sessions, for mutation testing. Outside this crate's own tests, `mutant!`
+//! is the constant `false`.
 
-/// Whether this broken variant is on.
+/// Whether this fault is injected.
 macro_rules! mutant {
     ($name:ident) => {{
         #[cfg(test)]
@@ -20,20 +20,20 @@ mod variants {
     use std::cell::Cell;
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
-    /// What is broken.
+    /// A deliberate fault.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub(in crate::e2e) enum Mutant {
-        /// A handshake counts whoever's static key it proves.
+        /// Accepts a handshake with any static key.
         TakesAnyKey,
-        /// A body is taken as often as it comes.
+        /// Accepts duplicate bodies.
         TakesAgain,
-        /// Sessions are kept without a bound.
+        /// Keeps an unlimited number of sessions.
         KeepsAll,
-        /// No session is followed by another.
+        /// Never rekeys.
         NeverRekeys,
-        /// A session has no last instant.
+        /// Never expires a session.
         NeverEnds,
-        /// Every ephemeral key is the same.
+        /// Uses the same ephemeral key every time.
         DrawsTheSame,
     }
 
@@ -45,7 +45,7 @@ mod variants {
         ON.get() == Some(mutant)
     }
 
-    /// Whether the law's test fails for sessions broken so.
+    /// Whether the test `law` fails with this fault injected.
     pub(in crate::e2e) fn caught(mutant: Mutant, law: fn()) -> bool {
         ON.set(Some(mutant));
         let failed = catch_unwind(AssertUnwindSafe(law)).is_err();

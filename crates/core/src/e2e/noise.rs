@@ -1,4 +1,4 @@
-//! The primitives of the Noise handshake, from the crates that this one uses already.
+//! The Noise handshake's primitives, implemented with this crate's existing dependencies.
 
 use crate::seal::SealingSecret;
 use chacha20poly1305::aead::{Aead, Payload};
@@ -11,23 +11,25 @@ use snow::{Builder, Error, HandshakeState};
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 use zeroize::Zeroizing;
 
-/// The handshake: IK, as the initiator knows whom it speaks to and says who it is.
+/// The handshake pattern is IK, because the initiator knows the responder's key and identifies
+/// itself.
 const PROTOCOL: &str = "Noise_IK_25519_ChaChaPoly_SHA256";
 
-/// Bytes of a key, public or secret.
+/// The size of a public or secret key.
 pub(crate) const KEY_BYTES: usize = 32;
 
-/// Bytes of an authentication tag.
+/// The size of an authentication tag.
 pub(crate) const TAG_BYTES: usize = 16;
 
-/// The first message of the handshake, without a payload: an ephemeral key, the initiator's own key and
-/// two tags.
+/// The size of the first handshake message without a payload: an ephemeral key, the initiator's
+/// static key and two tags.
 pub(super) const FIRST_BYTES: usize = KEY_BYTES + KEY_BYTES + TAG_BYTES + TAG_BYTES;
 
-/// The second: an ephemeral key and a tag.
+/// The size of the second handshake message: an ephemeral key and a tag.
 pub(super) const SECOND_BYTES: usize = KEY_BYTES + TAG_BYTES;
 
-/// Begins a handshake with the node whose static key is `remote`. `ephemeral` are fresh random bytes.
+/// Starts a handshake with the node whose static key is `remote`. `ephemeral` must be fresh random
+/// bytes.
 pub(super) fn initiator(
     own: &SealingSecret,
     remote: &[u8; KEY_BYTES],
@@ -41,7 +43,7 @@ pub(super) fn initiator(
         .build_initiator()
 }
 
-/// Answers one.
+/// Prepares to respond to a handshake.
 pub(super) fn responder(
     own: &SealingSecret,
     prologue: &[u8],
@@ -63,7 +65,7 @@ pub(crate) fn builder<'a>(
     Builder::with_resolver(params, Box::new(Primitives(ephemeral))).prologue(prologue)
 }
 
-/// What the handshake draws on: the caller's random bytes, and the primitives.
+/// Supplies the handshake with the primitives and the caller's random bytes.
 struct Primitives(Zeroizing<[u8; KEY_BYTES]>);
 
 impl CryptoResolver for Primitives {
@@ -87,7 +89,7 @@ impl CryptoResolver for Primitives {
     }
 }
 
-/// The caller's random bytes, given out once: a handshake draws one ephemeral key.
+/// Yields the caller's random bytes once, since a handshake generates one ephemeral key.
 struct Given(Option<Zeroizing<[u8; KEY_BYTES]>>);
 
 impl Random for Given {
@@ -147,7 +149,7 @@ impl Dh for X25519 {
         self.secret.as_slice()
     }
 
-    /// A key of small order gives every secret the same answer, and is refused.
+    /// Rejects a low-order key, which would give the same shared secret for every private key.
     fn dh(&self, key: &[u8], out: &mut [u8]) -> Result<(), Error> {
         let key = key.first_chunk::<KEY_BYTES>().ok_or(Error::Dh)?;
         let shared = Zeroizing::new(x25519(*self.secret, *key));
@@ -247,7 +249,7 @@ impl Cipher for ChaChaPoly {
 
 #[cfg(test)]
 mod tests {
-    //! The vector of cacophony, an implementation of Noise in Haskell, as snow ships it.
+    //! The test vector from cacophony, a Haskell implementation of Noise, as distributed with snow.
 
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

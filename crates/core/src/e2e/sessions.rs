@@ -1,4 +1,4 @@
-//! The E2E sessions of one node: handshakes, keys, what is sealed and opened under them.
+//! One node's E2E sessions: handshakes, keys, encryption and decryption.
 
 use super::bounds::{
     BODY_MAX_BYTES, REKEY_MESSAGES, REKEY_MS, SESSION_ANSWER_MS, SESSION_LIFE_MS, SESSION_LOSTS,
@@ -17,75 +17,75 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Context of the handshake's prologue.
+/// The hash context for the handshake's prologue.
 const PROLOGUE_CONTEXT: &str = "overlane session";
 
-/// Context of a session's name.
+/// The hash context for a session's ID.
 const NAME_CONTEXT: &str = "overlane session name";
 
-/// Context of one ephemeral key's bytes.
+/// The hash context for deriving an ephemeral key.
 const EPHEMERAL_CONTEXT: &str = "overlane session ephemeral";
 
-/// Context of the bytes that the next ones are drawn of.
+/// The hash context for advancing the random state.
 const RATCHET_CONTEXT: &str = "overlane session ratchet";
 
-/// Something to do.
+/// An output for the driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionAction {
-    /// Sign this as the body of an E2E message, and send it.
+    /// Sign and send this as the body of an E2E message.
     Say {
-        /// Whom it is for.
+        /// The destination.
         to: Did,
         /// The body.
         body: Vec<u8>,
-        /// Whose body it holds, if it holds one.
+        /// The caller's token, if the message carries one of its bodies.
         token: Option<u64>,
     },
-    /// A body came in a session.
+    /// A body was received in a session.
     Received {
-        /// Who sent it.
+        /// The sender.
         from: Did,
-        /// What it says.
+        /// The plaintext.
         body: Zeroizing<Vec<u8>>,
     },
-    /// A session is there: what waited for it was sent.
+    /// A session is established, and the bodies that waited for it were sent.
     Established {
-        /// With whom.
+        /// The peer.
         with: Did,
     },
-    /// The other node does not know a session that this one had; it was restarted, or let go of it. What was
-    /// sent in the session lately may be lost; the next body is sent in another session.
+    /// The peer does not know a session, because it restarted or evicted it. Recently sent bodies
+    /// may be lost. The next body uses a new session.
     Lost {
-        /// With whom.
+        /// The peer.
         with: Did,
         /// How many bodies were sent in it.
         sent: u64,
     },
-    /// Bodies that waited for a session are not sent.
+    /// Bodies that waited for a session could not be sent.
     Failed {
-        /// To whom.
+        /// The destination.
         to: Did,
-        /// Which.
+        /// The bodies' tokens.
         tokens: Vec<u64>,
-        /// Why.
+        /// The cause.
         error: SessionError,
     },
 }
 
-/// Counts since the start.
+/// Counters since startup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SessionCounters {
-    /// Sessions that came about, asked for by this node.
+    /// Established sessions that this node initiated.
     pub opened: u64,
-    /// Sessions that came about, asked for by others.
+    /// Established sessions that peers initiated.
     pub accepted: u64,
-    /// Sessions that the other node did not know any more.
+    /// Sessions that the peer reported as unknown.
     pub lost: u64,
     /// Bodies sent.
     pub sent: u64,
-    /// Bodies that came.
+    /// Bodies received.
     pub received: u64,
-    /// Nodes that gave way to others.
+    /// Peers evicted to make room for others.
     pub given_way: u64,
 }
 
@@ -102,7 +102,7 @@ pub struct Sessions {
     actions: VecDeque<SessionAction>,
 }
 
-/// What there is with one node.
+/// The state for one peer.
 #[derive(Debug)]
 struct With {
     used: u64,
@@ -130,24 +130,24 @@ struct Session {
     id: SessionId,
     keys: StatelessTransportState,
     since_ms: u64,
-    /// Whether the other side has shown that it has the keys.
+    /// Whether the peer has proved that it has the keys.
     confirmed: bool,
-    /// The answer to the handshake, until then: asked again, it is said again.
+    /// The handshake response, kept for retransmission until the session is confirmed.
     accept: Option<[u8; SECOND_BYTES]>,
     sent: u64,
     taken: Taken,
 }
 
-/// The numbers that came lately.
+/// A replay window of recently received numbers.
 #[derive(Debug, Default)]
 struct Taken {
-    /// The highest and one.
+    /// One more than the highest number received.
     next: u64,
-    /// Bit `a` says that `next - 1 - a` came.
+    /// Bit `a` is set if `next - 1 - a` was received.
     lately: u64,
 }
 
-/// At most so many at once, and so many in a minute.
+/// A rate limiter that allows `most` events per one-minute window.
 #[derive(Debug)]
 struct Pacer {
     most: u64,
@@ -156,8 +156,9 @@ struct Pacer {
 }
 
 impl Sessions {
-    /// No session yet. `secret` is what opens what is sealed to the account `own`; `seed` are fresh random
-    /// bytes, from which ephemeral keys are drawn, each so that no later state gives it again.
+    /// Creates the state, with no sessions. `secret` is the sealing secret of the account `own`.
+    /// `seed` must be fresh random bytes. Ephemeral keys are derived from it with a ratchet, so
+    /// later state cannot reproduce them.
     pub fn new(
         network: NetworkId,
         own: Did,
@@ -176,14 +177,14 @@ impl Sessions {
         }
     }
 
-    // What it is.
+    // Queries.
 
-    /// Counts since the start.
+    /// Counters since startup.
     pub fn counters(&self) -> &SessionCounters {
         &self.counters
     }
 
-    /// How many nodes it has sessions with, or is asking for one.
+    /// The number of peers with a session or a handshake in progress.
     pub fn peers(&self) -> usize {
         self.peers.len()
     }
@@ -194,24 +195,24 @@ impl Sessions {
         self.peers.values().map(|with| with.sessions.len()).sum()
     }
 
-    /// Whether a body to this node would be sent at once.
+    /// Whether a body to this node would be sent immediately.
     pub fn is_established(&self, with: Did, now_ms: u64) -> bool {
         let with = self.peers.get(&with);
         with.is_some_and(|with| with.sessions.iter().any(|it| it.is_usable(now_ms)))
     }
 
-    /// Whether an E2E message's body is of a session.
+    /// Whether an E2E message's body is a session message.
     pub fn is_session(body: &[u8]) -> bool {
         body.starts_with(&E2E_MARKER)
     }
 
-    // What its user wants.
+    // Requests.
 
-    /// Sends a body in a session with `to`, whose static key is `key`; one is asked for where there is
-    /// none. `token` comes back with what becomes of it.
+    /// Sends a body in a session with `to`, whose static key is `key`, starting a handshake if
+    /// necessary. `token` identifies the body in later actions.
     ///
     /// # Errors
-    /// [`SessionError`]; nothing of it is sent.
+    /// [`SessionError`]; the body is not sent.
     pub fn send(
         &mut self,
         to: Did,
@@ -249,7 +250,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Takes a body back that waits for a session; whether it did.
+    /// Cancels a body that is waiting for a session. Returns whether it was found.
     pub fn take_back(&mut self, token: u64) -> bool {
         for with in self.peers.values_mut() {
             let at = with.waiting.iter().position(|(of, _)| *of == token);
@@ -261,7 +262,7 @@ impl Sessions {
         false
     }
 
-    /// Ends the sessions with a node: their keys are wiped here, and it is told.
+    /// Ends all sessions with a peer: wipes their keys and notifies the peer.
     pub fn end(&mut self, with: Did) {
         let Some(gone) = self.peers.remove(&with) else {
             return;
@@ -272,12 +273,12 @@ impl Sessions {
         self.fail(with, gone.waiting, SessionError::Ended);
     }
 
-    // What happened.
+    // Inputs.
 
-    /// An admitted E2E message of `from`, whose static key is `key`.
+    /// Processes an admitted E2E message from `from`, whose static key is `key`.
     ///
     /// # Errors
-    /// [`SessionRefusal`]; nothing of it was taken.
+    /// [`SessionRefusal`]; no body is delivered.
     pub fn handle_body(
         &mut self,
         from: Did,
@@ -302,7 +303,7 @@ impl Sessions {
         }
     }
 
-    /// Time passed.
+    /// Retransmits or fails overdue handshakes, and removes expired sessions.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         let mut again = Vec::new();
         let mut given_up = Vec::new();
@@ -332,9 +333,9 @@ impl Sessions {
         self.peers.retain(|_, with| !bare(with));
     }
 
-    // What it wants done.
+    // Outputs.
 
-    /// The next thing to do.
+    /// Returns the next output.
     pub fn poll_action(&mut self) -> Option<SessionAction> {
         self.actions.pop_front()
     }
@@ -350,7 +351,7 @@ impl Sessions {
         due.min()
     }
 
-    /// The node asks for a session.
+    /// Handles a peer's first handshake message.
     fn opened(
         &mut self,
         from: Did,
@@ -362,7 +363,7 @@ impl Sessions {
         let known = self.peers.get(&from).into_iter();
         let mut known = known.flat_map(|with| &with.sessions);
         if let Some(session) = known.find(|session| session.id == id) {
-            // Asked again, as the answer did not come in time.
+            // A retransmission, because our response did not arrive in time.
             if let Some(second) = session.accept {
                 self.say(from, Said::Accept(id, &second).to_body());
             }
@@ -377,7 +378,7 @@ impl Sessions {
         let handshake = noise::responder(&self.secret, &prologue, ephemeral);
         let mut handshake = handshake.map_err(wrong)?;
         handshake.read_message(first, &mut []).map_err(wrong)?;
-        // Who signed the message around it has this key and no other.
+        // The static key must belong to the account that signed the enclosing message.
         let proved = handshake.get_remote_static();
         if proved != Some(key.as_bytes().as_slice()) && !mutant!(TakesAnyKey) {
             return Err(SessionRefusal::Handshake);
@@ -392,7 +393,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// The node answers a handshake.
+    /// Handles a peer's handshake response.
     fn accepted(
         &mut self,
         from: Did,
@@ -404,7 +405,7 @@ impl Sessions {
         let with = with.ok_or(SessionRefusal::Unasked(id))?;
         let opening = with.opening.take_if(|opening| opening.id == id);
         let Some(mut opening) = opening else {
-            // The answer to one that was sent again came twice.
+            // A retransmitted handshake may be answered twice.
             let known = with.sessions.iter().any(|session| session.id == id);
             return if known {
                 Ok(())
@@ -412,7 +413,7 @@ impl Sessions {
                 Err(SessionRefusal::Unasked(id))
             };
         };
-        // What does not hold ends the handshake: the next body begins another.
+        // An invalid response ends the handshake. The next body starts a new one.
         let read = opening.handshake.read_message(second, &mut []);
         let keys = read.and_then(|_| opening.handshake.into_stateless_transport_mode());
         let Ok(keys) = keys else {
@@ -472,8 +473,8 @@ impl Sessions {
         Ok(())
     }
 
-    /// The other side has shown that it has a session's keys: what waits is sent in it, and the ones before
-    /// the last are let go.
+    /// Called when the peer proves that it has a session's keys. Sends the waiting bodies in that
+    /// session.
     fn confirmed(&mut self, from: Did, id: SessionId, now_ms: u64) {
         let with = self.with(from, now_ms);
         with.waiting_bytes = 0;
@@ -485,7 +486,7 @@ impl Sessions {
             .push_back(SessionAction::Established { with: from });
     }
 
-    /// The other node does not know a session.
+    /// Handles a peer's notice that it does not know a session.
     fn lost(&mut self, from: Did, id: SessionId) {
         let Some(with) = self.peers.get_mut(&from) else {
             return;
@@ -519,10 +520,10 @@ impl Sessions {
         Ok(())
     }
 
-    /// What there is with a node, which is used now.
+    /// Returns a peer's state, creating it if necessary, and marks it as recently used.
     fn with(&mut self, peer: Did, now_ms: u64) -> &mut With {
         if !self.peers.contains_key(&peer) && self.peers.len() >= SESSION_PEERS_MAX {
-            // Whom this node speaks to gives way last: strangers make room for each other.
+            // Evict peers that this node sends to last, so that strangers only displace each other.
             let order = |with: &With| (with.is_spoken_to(), with.used);
             let longest_ago = self.peers.iter().min_by_key(|(_, with)| order(with));
             if let Some((&gone, _)) = longest_ago {
@@ -568,7 +569,8 @@ impl Sessions {
         }
     }
 
-    /// Bytes for one ephemeral key. What is kept gives none of those that were drawn.
+    /// Derives an ephemeral key and advances the ratchet, so the state cannot reproduce earlier
+    /// keys.
     fn draw(&mut self) -> Zeroizing<[u8; 32]> {
         let mut of = self.random.clone();
         if mutant!(DrawsTheSame) {
@@ -588,18 +590,18 @@ impl Sessions {
 }
 
 impl With {
-    /// Keeps a session, and lets go of what is too many.
+    /// Adds a session, and evicts one if there are too many.
     fn keep(&mut self, session: Session) {
         self.sessions.push_front(session);
         if self.sessions.len() > SESSIONS_KEPT && !mutant!(KeepsAll) {
-            // The one in use stays: of several that nobody confirmed the oldest goes.
+            // Keep the current session: evict the oldest unconfirmed one first.
             let idle = self.sessions.iter().skip(1).rposition(|it| !it.confirmed);
             let at = idle.map_or(self.sessions.len().saturating_sub(1), |at| at + 1);
             self.sessions.remove(at);
         }
     }
 
-    /// Whether this node said something to it, or is about to.
+    /// Whether this node has sent to the peer, or is about to.
     fn is_spoken_to(&self) -> bool {
         self.opening.is_some() || self.sessions.iter().any(|it| it.sent > 0)
     }
@@ -624,7 +626,7 @@ impl Session {
             id,
             keys,
             since_ms,
-            // Whoever reads an answer knows that the other side has the keys.
+            // For the initiator, the response already proves that the peer has the keys.
             confirmed: accept.is_none(),
             accept,
             sent: 0,
@@ -636,7 +638,7 @@ impl Session {
         self.confirmed && !self.is_over(now_ms)
     }
 
-    /// Whether another one is to follow.
+    /// Whether the session is due for rekeying.
     fn is_old(&self, now_ms: u64) -> bool {
         let old = self.sent >= REKEY_MESSAGES || now_ms.saturating_sub(self.since_ms) >= REKEY_MS;
         old && !mutant!(NeverRekeys)
@@ -655,12 +657,12 @@ impl Session {
         bodies.iter().map(seal).collect()
     }
 
-    /// The message that says this body.
+    /// Encrypts a body into a data message.
     fn seal(&mut self, body: &[u8]) -> Vec<u8> {
         let number = self.sent;
         self.sent += 1;
         let mut sealed = vec![0; body.len().saturating_add(TAG_BYTES)];
-        // The bodies are bounded far below what a message of Noise may hold.
+        // This cannot fail: bodies are limited to less than the maximum Noise message.
         let written = self.keys.write_message(number, body, &mut sealed);
         sealed.truncate(written.unwrap_or(0));
         Said::Data(self.id, number, &sealed).to_body()
@@ -668,7 +670,7 @@ impl Session {
 }
 
 impl Taken {
-    /// Whether this number came, or is too old to say.
+    /// Whether this number was received, or is older than the window.
     fn has(&self, number: u64) -> bool {
         match self
             .next
@@ -720,14 +722,14 @@ impl Pacer {
     }
 }
 
-/// The name of the session that this message asks for.
+/// The ID of the session that this handshake message starts.
 fn name(first: &[u8; FIRST_BYTES]) -> SessionId {
     let [id @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] =
         blake3::derive_key(NAME_CONTEXT, first);
     SessionId(id)
 }
 
-/// What both sides must agree on.
+/// The handshake's prologue: the network, the initiator and the responder.
 struct Prologue(NetworkId, Did, Did);
 
 impl Encode for Prologue {

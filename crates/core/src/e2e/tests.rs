@@ -1,4 +1,4 @@
-//! Two nodes' sessions on virtual time, over a way that loses, repeats and reorders.
+//! Sessions between two nodes in virtual time, over a channel that loses, duplicates and reorders.
 
 #![allow(
     clippy::expect_used,
@@ -45,11 +45,11 @@ fn sessions(number: u8, seed: u8) -> Sessions {
     )
 }
 
-/// Two nodes, 1 and 2, and what is on its way between them.
+/// Nodes 1 and 2, and the messages in flight between them.
 struct Pair {
     nodes: [Sessions; 2],
     way: VecDeque<(usize, Vec<u8>)>,
-    /// Everything that ever was on its way: from whom, and what.
+    /// Every message ever sent, with its sender.
     wire: Vec<(usize, Vec<u8>)>,
     received: [Vec<Vec<u8>>; 2],
     told: [Vec<SessionAction>; 2],
@@ -124,7 +124,7 @@ fn arrive_once_both_ways() {
     let (mut expected, mut crossed) = ([Vec::new(), Vec::new()], 0);
     for number in 0..100_u32 {
         for from in [0, 1] {
-            // Both ask at once, with nothing delivered between.
+            // Both start a handshake before anything is delivered.
             pair.send(from, &number.to_be_bytes()).unwrap();
             expected[1 - from].push(number.to_be_bytes().to_vec());
         }
@@ -136,7 +136,7 @@ fn arrive_once_both_ways() {
     assert_eq!(crossed, 20);
     assert_eq!(pair.received, expected);
     assert!(pair.refused.iter().all(Vec::is_empty), "{:?}", pair.refused);
-    // What came comes again, in other messages.
+    // Replay every message.
     let wire = pair.wire.clone();
     for (from, body) in &wire {
         pair.deliver(*from, body);
@@ -144,7 +144,7 @@ fn arrive_once_both_ways() {
     pair.settle();
     assert_eq!(pair.received, expected, "taken twice");
     assert!(pair.refused[0].contains(&"e2e/again"));
-    // The order may be another: each body is taken once all the same.
+    // With reordering, each body is still accepted once.
     let mut pair = Pair::new();
     pair.send(0, b"first").unwrap();
     pair.settle();
@@ -165,8 +165,8 @@ fn law_session_bodies_are_taken_once_also_where_both_ask_at_once() {
 }
 
 fn is_with_whom_it_says() {
-    // The third asks for a session in the first's name: its signature would be missing, but the
-    // handshake alone says so too.
+    // Node 3 starts a session in node 1's name. The signature check would catch this, but so does
+    // the handshake alone.
     let mut third = sessions(3, 13);
     third
         .send(did(2), &key(2), 7, Zeroizing::new(b"x".to_vec()), 0)
@@ -177,7 +177,7 @@ fn is_with_whom_it_says() {
     let mut second = sessions(2, 12);
     let refused = second.handle_body(did(1), &key(1), &body, 0);
     assert_eq!(refused, Err(SessionRefusal::Handshake));
-    // Its key in its own name, and another's key with the right name.
+    // Under its own name, it fails with another account's key and succeeds with its own.
     let refused = second.handle_body(did(3), &key(1), &body, 0);
     assert_eq!(refused, Err(SessionRefusal::Handshake));
     assert_eq!(second.handle_body(did(3), &key(3), &body, 0), Ok(()));
@@ -211,7 +211,7 @@ fn keys_are_followed_by_others_and_end() {
         pair.received[1],
         [b"one".to_vec(), b"two".to_vec(), b"three".to_vec()]
     );
-    // Many, one after another: old ones are let go.
+    // Over many rekeys, old sessions are evicted.
     for _ in 0..5 {
         pair.pass(REKEY_MS);
         pair.send(0, b"on").unwrap();
@@ -219,7 +219,7 @@ fn keys_are_followed_by_others_and_end() {
         let kept = pair.nodes.iter().map(|node| node.kept()).max().unwrap();
         assert!(kept <= SESSIONS_KEPT, "{kept} sessions are kept");
     }
-    // Nothing is said any more: the keys go.
+    // Without traffic, the keys expire.
     assert!(pair.nodes[0].is_established(did(2), pair.now_ms));
     pair.pass(SESSION_LIFE_MS);
     assert!(!pair.nodes[0].is_established(did(2), pair.now_ms));
@@ -257,7 +257,7 @@ fn many_handshakes_keep_few_sessions() {
 fn law_handshakes_of_one_node_are_bounded() {
     many_handshakes_keep_few_sessions();
     assert!(caught(Mutant::KeepsAll, many_handshakes_keep_few_sessions));
-    // And paced.
+    // Handshakes are rate limited too.
     let mut node = sessions(2, 12);
     let mut refused = 0;
     for seed in 0..SESSION_OPENS + 3 {
@@ -282,7 +282,7 @@ fn nothing_opens_later() {
     }
     let sings = |body: &Vec<u8>| body.windows(6).any(|it| it == b"canary");
     assert!(!pair.wire.iter().any(|(_, body)| sings(body)));
-    // Whoever has the account's secret now, and all that was on its way, opens nothing of it.
+    // An attacker with the account's secret and all recorded traffic can decrypt nothing.
     let mut thief = sessions(2, 99);
     let mut refused = Vec::new();
     for (from, body) in &pair.wire {
@@ -310,7 +310,7 @@ fn law_a_lost_session_is_told_and_followed_by_another() {
     pair.send(0, b"before").unwrap();
     pair.send(0, b"before").unwrap();
     pair.settle();
-    // The second is started again.
+    // Node 2 restarts.
     pair.nodes[1] = sessions(2, 55);
     pair.send(0, b"into nothing").unwrap();
     pair.settle();
@@ -323,12 +323,12 @@ fn law_a_lost_session_is_told_and_followed_by_another() {
     pair.send(0, b"after").unwrap();
     pair.settle();
     assert_eq!(pair.received[1].last().unwrap(), b"after");
-    // One that is ended here is ended there.
+    // Ending a session at one side ends it at the other.
     pair.nodes[0].end(did(2));
     pair.drain(0);
     pair.settle();
     assert_eq!([pair.nodes[0].kept(), pair.nodes[1].kept()], [0, 0]);
-    // The word that a session is not known is paced.
+    // Unknown-session notices are rate limited.
     pair.refused[1].clear();
     let data = pair.wire.iter().rev();
     let is_data = |body: &[u8]| matches!(Said::from_body(body), Ok(Said::Data(..)));
@@ -373,7 +373,7 @@ fn law_what_waits_for_a_session_is_bounded_and_fails_in_time() {
         error: SessionError::NoAnswer,
     };
     assert_eq!(pair.told[0], [failed]);
-    // A first message that was lost is said again, and an answer that was lost too.
+    // A lost first message is retransmitted, and so is a lost response.
     pair.send(0, b"y").unwrap();
     pair.way.clear();
     pair.pass(SESSION_ANSWER_MS);
@@ -407,11 +407,11 @@ fn law_nodes_with_sessions_are_bounded_and_the_one_used_longest_ago_gives_way() 
         _ => None,
     });
     assert_eq!(failed.flatten().collect::<Vec<_>>(), [0, 1, 2, 3, 4]);
-    // One that waits can be taken back, once.
+    // A waiting body can be cancelled, but only once.
     assert!(node.take_back(9) && !node.take_back(9));
 }
 
-/// Accounts cost nothing: a flood of them takes no session from those that the node speaks to.
+/// Accounts are free to create, so a flood of them must not evict peers that this node sends to.
 #[test]
 fn law_strangers_give_way_before_those_that_are_spoken_to() {
     let mut pair = Pair::new();
@@ -442,7 +442,7 @@ proptest! {
         pair.settle();
         let marked = [E2E_MARKER.as_slice(), &bytes].concat();
         prop_assert!(pair.nodes[1].handle_body(did(1), &key(1), &marked, 5_000).is_err());
-        // A changed byte of what was said before.
+        // Flip one bit in each earlier message.
         for (from, mut body) in pair.wire.clone() {
             let place = at % body.len();
             body[place] ^= 1;

@@ -1,4 +1,4 @@
-//! Why something of a group does not count.
+//! Errors in validating, encrypting and decrypting group posts and rosters.
 
 use super::roster::GroupId;
 use crate::fault::{Coded, Fault};
@@ -7,38 +7,38 @@ use crate::ids::Did;
 use crate::seal::SealError;
 use crate::wire::cbor::CborError;
 
-/// Why something of a group does not count.
+/// Why a group's post, roster or key was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// Not the one form of a post or roster.
+    /// The bytes are not a canonical post or roster.
     #[error("malformed group post or roster: {0}")]
     Malformed(#[from] CborError),
-    /// Its statement does not count.
+    /// Its signed statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
-    /// Of another group.
+    /// It belongs to another group.
     #[error("wrong group: expected {wanted}, found {found}")]
     OtherGroup {
-        /// The group asked about.
+        /// The expected group.
         wanted: GroupId,
-        /// The group it is of.
+        /// The group that it belongs to.
         found: GroupId,
     },
-    /// By someone who is no member.
+    /// Its author is not a member.
     #[error("{author} is not a member of group {group}: ask its owner for an invitation")]
     NotAMember {
         /// The group.
         group: GroupId,
-        /// Who wrote.
+        /// The author.
         author: Did,
     },
-    /// Sealed under a key this member does not have.
+    /// It is encrypted with a key that this member does not have.
     #[error("this member has no group key for epoch {epoch}")]
     NoKey {
         /// The epoch.
         epoch: u64,
     },
-    /// It does not open under its epoch's key.
+    /// It cannot be decrypted with its epoch's key.
     #[error("cannot decrypt the post with the group key of epoch {epoch}")]
     DoesNotOpen {
         /// The epoch.
@@ -49,25 +49,25 @@ pub enum GroupError {
     Key {
         /// The member.
         member: Did,
-        /// Why.
+        /// The cause.
         error: SealError,
     },
-    /// Too many members or hosts, or a post too long.
+    /// There are too many members or hosts, or a post is too long.
     #[error("too many {what}: {found} (limit {bound})")]
     OverBound {
-        /// What there is too much of.
+        /// The limited resource.
         what: &'static str,
-        /// How much.
+        /// The actual amount.
         found: usize,
-        /// The bound.
+        /// The limit.
         bound: usize,
     },
-    /// A roster that is not newer than the one in force.
+    /// The roster is not newer than the current one.
     #[error("roster revision {found} is not newer than the current revision {current}")]
     OldRevision {
-        /// The revision in force.
+        /// The current revision.
         current: u64,
-        /// The one offered.
+        /// The offered revision.
         found: u64,
     },
 }

@@ -1,4 +1,4 @@
-//! The key of one epoch, and how members get it.
+//! An epoch's group key, and its distribution to members.
 
 use super::error::GroupError;
 use super::roster::GroupId;
@@ -14,10 +14,10 @@ use zeroize::Zeroizing;
 /// The most bytes of a group key sealed to a member.
 pub const WRAPPED_KEY_MAX_BYTES: usize = 96;
 
-/// Context of what a wrapped key is bound to.
+/// The hash context for the data that a wrapped key is bound to.
 const KEY_CONTEXT: &str = "overlane group key";
 
-/// Context of what a sealed post is bound to.
+/// The hash context for the data that a sealed post is bound to.
 const SEAL_CONTEXT: &str = "overlane group seal";
 
 /// The key under which the posts of one epoch are sealed. Wiped when dropped.
@@ -28,12 +28,12 @@ pub struct GroupKey {
 }
 
 impl GroupKey {
-    /// The key of `epoch` that 32 fresh random bytes make.
+    /// Creates the key of `epoch` from 32 fresh random bytes.
     pub fn new(epoch: u64, key: Zeroizing<[u8; 32]>) -> Self {
         Self { epoch, key }
     }
 
-    /// The epoch it is of.
+    /// The key's epoch.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
@@ -43,7 +43,7 @@ impl GroupKey {
         self.key.clone()
     }
 
-    /// The key sealed to one member. `seed` are fresh random bytes, used once.
+    /// Seals the key to one member. `seed` must be fresh random bytes, used only once.
     ///
     /// # Errors
     /// The member's sealing key is weak.
@@ -59,10 +59,10 @@ impl GroupKey {
             .map_err(|error| GroupError::Key { member, error })
     }
 
-    /// The key of `epoch` that was sealed to this member.
+    /// Opens the key of `epoch` that was sealed to this member.
     ///
     /// # Errors
-    /// It does not open.
+    /// It cannot be decrypted.
     pub fn unwrap(
         group: GroupId,
         epoch: u64,
@@ -123,7 +123,7 @@ impl fmt::Debug for GroupKey {
     }
 }
 
-/// What is sealed is bound to its group, its epoch, and one account.
+/// The associated data that binds a ciphertext to its group, its epoch and one account.
 struct Bound(GroupId, u64, Did);
 
 impl Encode for Bound {

@@ -1,23 +1,22 @@
 //! Groups: a log that several accounts write and read, and that its hosts cannot read.
 //!
-//! A group is named by a hash of its owner and a nonce, so its name says who may change it. The owner
-//! signs the **roster**: who is a member, who hosts, and for each member the group key of the current
-//! **epoch**, sealed to it. A member's **post** is signed by its author and sealed under the epoch's
-//! key, once for all members.
+//! A group's ID is a hash of its owner and a nonce, so the ID determines who may change the group.
+//! The owner signs the **roster**, which lists the members and hosts, with the current **epoch**'s
+//! group key sealed to each member. A **post** is sealed once under the epoch's key and signed by
+//! its author, so its size does not depend on the number of members. Removing a member starts a new
+//! epoch with a fresh key.
 //!
-//! One key for all members and not one sealing for each: a post to 256 members is as large as a post
-//! to one. Every change of membership that takes someone away begins a new epoch with a fresh key.
+//! Invariants:
 //!
-//! Law (gone is gone): a key of an epoch tells nothing of the keys of others. **What a removed member
-//! can still read:** every post of the epochs it had keys for, including those it has not fetched yet
-//! and those that members who had not seen the new roster wrote under the old key; hosts do not serve
-//! it any more, so it needs someone to hand them to it. It reads no post of an epoch that began
-//! without it. A member who joins reads from its first epoch on.
+//! - Epoch keys are independent, so a removed member cannot read posts of later epochs. A new
+//!   member reads from its first epoch on.
+//! - A post is valid only with its author's signature over the ciphertext. All members share the
+//!   key, but none can post in another's name.
 //!
-//! Law (authored): a post counts only with the signature of its author over the sealed bytes, so no
-//! member, who all have the key, writes in another's name.
-//!
-//! Source: protocol decision 8 (groups).
+//! **A removed member can still decrypt** every post of the epochs that it had keys for. That
+//! includes posts that it has not fetched yet, and posts written under the old key by members that
+//! had not seen the new roster. Hosts no longer serve it, so someone else would have to give it
+//! those posts.
 
 mod error;
 mod key;

@@ -10,10 +10,10 @@ use crate::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
 };
 
-/// The most bytes of a post: an envelope of a log, with room for the frame around it.
+/// The largest encoded post. It fits in a log envelope, with room for the enclosing frame.
 pub const POST_MAX_BYTES: usize = DATA_MAX_BYTES - 1024;
 
-/// The most bytes of what a post says.
+/// The largest plaintext of a post.
 pub const POST_BODY_MAX_BYTES: usize = POST_MAX_BYTES - 1024;
 
 /// `[group, epoch, nonce, ciphertext]`.
@@ -41,7 +41,7 @@ impl PostSubject {
 }
 
 impl Post {
-    /// Writes `body` to the group. `nonce` are fresh random bytes.
+    /// Encrypts and signs a post to the group. `nonce` must be fresh random bytes.
     ///
     /// # Errors
     /// The body is too long.
@@ -71,15 +71,16 @@ impl Post {
         Ok(Self::sign(subject, author, life)?)
     }
 
-    /// Its one form, whose hash names it in a log.
+    /// The canonical encoding, whose hash is the post's ID in a log.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The post in `bytes`, if its author once signed it: a post counts whatever the time.
+    /// Decodes a post and verifies it as of the time that it was signed. Posts do not expire.
     ///
     /// # Errors
-    /// Another form, of another network or group, or not signed by the author it claims.
+    /// The post is malformed, belongs to another network or group, or is not signed by its stated
+    /// author.
     pub fn read(
         bytes: &[u8],
         network: NetworkId,
@@ -101,10 +102,10 @@ impl Post {
 }
 
 impl Verified<Post> {
-    /// What it says, to one who has its epoch's key.
+    /// Decrypts the post with its epoch's key.
     ///
     /// # Errors
-    /// Another epoch's key, or it does not open.
+    /// The key is for another epoch, or decryption fails.
     pub fn open(&self, key: &GroupKey) -> Result<Vec<u8>, GroupError> {
         let subject = self.subject();
         let epoch = subject.epoch;

@@ -1,4 +1,4 @@
-//! The roster: who is a member, who hosts, and the sealed keys of the current epoch.
+//! The roster: a group's members and hosts, and the sealed keys of the current epoch.
 
 use super::error::GroupError;
 use super::key::{GroupKey, WRAPPED_KEY_MAX_BYTES};
@@ -18,10 +18,10 @@ pub const GROUP_MEMBERS_MAX: usize = 256;
 /// The most hosts of a group.
 pub const GROUP_HOSTS_MAX: usize = 8;
 
-/// The longest a roster counts: a year. The owner signs another before.
+/// A roster's maximum lifetime: one year. The owner must sign a new one before then.
 pub const ROSTER_TTL_MAX_MS: u64 = DELEGATION_TTL_MAX_MS;
 
-/// Context of a group's name.
+/// The hash context for a group's ID.
 const GROUP_CONTEXT: &str = "overlane group";
 
 /// The most bytes of a roster.
@@ -30,7 +30,7 @@ const ROSTER_MAX_BYTES: usize =
 
 const _: () = assert!(ROSTER_MAX_BYTES < crate::wire::bounds::DATA_MAX_BYTES);
 
-/// A group's name: the hash of its network, its owner and a nonce.
+/// A group's ID: the hash of its network, its owner and a nonce.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub [u8; 32]);
 
@@ -57,14 +57,14 @@ pub struct RosterSubject {
 pub type Roster = Statement<RosterSubject>;
 
 impl GroupId {
-    /// The group that `owner` makes with this nonce.
+    /// The ID of the group that `owner` creates with this nonce.
     pub fn of(network: NetworkId, owner: Did, nonce: &[u8; 16]) -> Self {
         Self(transcript(GROUP_CONTEXT, &Named(network, owner, nonce)))
     }
 }
 
 impl RosterSubject {
-    /// A roster of these members and hosts, sorted here.
+    /// Creates a roster, sorting and deduplicating the members and hosts.
     ///
     /// # Errors
     /// Too many members or hosts.
@@ -96,12 +96,12 @@ impl RosterSubject {
         })
     }
 
-    /// Which of the owner's groups it is.
+    /// The nonce that distinguishes this group from its owner's other groups.
     pub fn nonce(&self) -> &[u8; 16] {
         &self.nonce
     }
 
-    /// Its place among the group's rosters; the highest is in force.
+    /// The revision number. The roster with the highest is the current one.
     pub fn revision(&self) -> u64 {
         self.revision
     }
@@ -134,15 +134,15 @@ impl RosterSubject {
 }
 
 impl Roster {
-    /// Its one form.
+    /// The canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The roster in `bytes`, if it counts now.
+    /// Decodes a roster and verifies that it is currently valid.
     ///
     /// # Errors
-    /// Another form, or it does not count.
+    /// The roster is malformed or invalid.
     pub fn read(bytes: &[u8], context: &VerifyContext) -> Result<Verified<Self>, GroupError> {
         if bytes.len() > ROSTER_MAX_BYTES {
             let (bound, found) = (ROSTER_MAX_BYTES, bytes.len());
@@ -153,7 +153,7 @@ impl Roster {
         Ok(Verified::verify(roster, context)?)
     }
 
-    /// The group it is of.
+    /// The roster's group.
     pub fn group(&self) -> GroupId {
         let network = self.delegation().network();
         GroupId::of(network, self.signer(), self.subject().nonce())
@@ -161,10 +161,10 @@ impl Roster {
 }
 
 impl Verified<Roster> {
-    /// The current epoch's key, as this member opens it.
+    /// Decrypts the current epoch's key for this member.
     ///
     /// # Errors
-    /// The account is no member, or the key sealed to it does not open.
+    /// The account is not a member, or its key cannot be decrypted.
     pub fn key(&self, member: Did, secret: &SealingSecret) -> Result<GroupKey, GroupError> {
         let group = self.group();
         let none = GroupError::NotAMember {
@@ -175,10 +175,10 @@ impl Verified<Roster> {
         GroupKey::unwrap(group, self.subject().epoch(), member, secret, wrapped)
     }
 
-    /// Whether it takes the place of `current`: of the same group, and newer.
+    /// Checks that this roster can replace `current`.
     ///
     /// # Errors
-    /// It does not.
+    /// It belongs to another group, or is not newer.
     pub fn check_follows(&self, current: &Self) -> Result<(), GroupError> {
         let (wanted, found) = (current.group(), self.group());
         if wanted != found {

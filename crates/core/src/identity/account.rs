@@ -11,10 +11,10 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use zeroize::Zeroizing;
 
-/// Domain of the hash that places an account on the ring.
+/// The hash domain that derives an account's ring ID.
 const DID_DOMAIN: &str = "overlane did";
 
-/// Domain of the secret that an account which is not Ed25519 opens sealed messages with.
+/// The hash domain that derives the sealing secret of an account that is not Ed25519.
 const SEALING_DOMAIN: &str = "overlane sealing secret";
 
 /// The longest account signature: a secp256k1 signature in DER.
@@ -113,7 +113,7 @@ impl Account {
         self.key.did()
     }
 
-    /// The X25519 scalar of an Ed25519 account: what opens what is sealed to its key.
+    /// The X25519 scalar of an Ed25519 account, which opens messages sealed to its key.
     pub(crate) fn x25519_scalar(&self) -> Option<Zeroizing<[u8; 32]>> {
         let keypair = self.keypair.clone().try_into_ed25519().ok()?;
         let secret = keypair.secret();
@@ -122,7 +122,7 @@ impl Account {
         Some(Zeroizing::new(key.to_scalar_bytes()))
     }
 
-    /// Of what an account of another kind makes its sealing key: bytes that its secret alone gives.
+    /// The seed of the sealing key of any other kind of account, derived from its secret.
     pub(crate) fn sealing_seed(&self) -> Result<Zeroizing<[u8; 32]>, KeyError> {
         let secret = self.to_protobuf()?;
         Ok(Zeroizing::new(blake3::derive_key(SEALING_DOMAIN, &secret)))

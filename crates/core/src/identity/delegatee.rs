@@ -6,7 +6,7 @@ use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// The field's prime as bytes, least significant first: `2^255 − 19`. A key's `y` must be below it.
+/// The low byte of the field prime `2^255 − 19`. A key's `y` must be below that prime.
 const FIELD_PRIME_LOW_BYTE: u8 = 0xed;
 
 /// An Ed25519 signature over a 32-byte transcript.
@@ -38,7 +38,7 @@ impl<'a> Decode<'a> for Signature {
 pub struct Delegatee(SigningKey);
 
 impl Delegatee {
-    /// The key of 32 random bytes, which are wiped.
+    /// Creates a key from 32 random bytes, which are zeroised.
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Self {
         Self(SigningKey::from_bytes(&seed))
     }
@@ -64,12 +64,12 @@ impl fmt::Debug for Delegatee {
     }
 }
 
-/// A delegatee's public key, checked: canonical and not of small order.
+/// A delegatee's validated public key: canonical and not of small order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct DelegateeKey(VerifyingKey);
 
 impl DelegateeKey {
-    /// The key `bytes` encode; `None` if they are no canonical key, or a weak one.
+    /// Decodes a key. Returns `None` if it is weak or not canonical.
     pub fn from_bytes(bytes: &[u8; 32]) -> Option<Self> {
         strict_key(bytes).map(Self)
     }
@@ -124,7 +124,7 @@ impl<'a> Decode<'a> for DelegateeKey {
     }
 }
 
-/// The key, if its point is encoded in its one form and is not of small order.
+/// Decodes a key, if its encoding is canonical and its point is not of small order.
 pub(super) fn strict_key(bytes: &[u8; 32]) -> Option<VerifyingKey> {
     let [low, middle @ .., high] = bytes;
     let reduced = *low < FIELD_PRIME_LOW_BYTE

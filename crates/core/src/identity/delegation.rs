@@ -1,4 +1,4 @@
-//! An account's word that a delegatee signs for it, on one network, for a while.
+//! Delegations: an account authorises a delegatee to sign for it on one network for a limited time.
 
 use super::account::{ACCOUNT_SIGNATURE_MAX_BYTES, Account, AccountKey, KeyError};
 use super::delegatee::{Delegatee, DelegateeKey, Signature};
@@ -9,24 +9,25 @@ use crate::ids::{Did, NetworkId};
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer, to_vec};
 use std::fmt;
 
-/// How long a delegation counts unless asked otherwise: 30 days.
+/// The default lifetime of a delegation: 30 days.
 pub const DELEGATION_TTL_DEFAULT_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
-/// The longest a delegation may count: a year. A lost delegatee is harmful no longer than this.
+/// The maximum lifetime of a delegation: one year. It bounds the harm of a leaked delegatee key.
 pub const DELEGATION_TTL_MAX_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 const _: () = assert!(DELEGATION_TTL_DEFAULT_MS <= DELEGATION_TTL_MAX_MS);
 
-/// Domain of the digest that names a whole delegation.
+/// The hash domain of a delegation's digest.
 const DIGEST_DOMAIN: &str = "overlane delegation digest";
 
-/// Domain of what the account signs.
+/// The hash domain of the account's signature.
 const DELEGATION_DOMAIN: &str = "overlane delegation";
 
-/// Domain of the delegatee's proof that it holds its key.
+/// The hash domain of the delegatee's proof of possession.
 const POSSESSION_DOMAIN: &str = "overlane delegation possession";
 
-/// The first 20 bytes of the BLAKE3 of a delegation: how a frame names one the receiver knows.
+/// The first 20 bytes of a delegation's BLAKE3 hash. A frame uses it to refer to a delegation that
+/// the receiver already has.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DelegationDigest(pub [u8; 20]);
 
@@ -63,7 +64,7 @@ impl<'a> Decode<'a> for DelegationDigest {
     }
 }
 
-/// A delegation. Whether it counts, [`Delegation::verify`] says.
+/// An unverified delegation. Check it with [`Delegation::verify`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delegation {
     terms: Terms,
@@ -73,7 +74,7 @@ pub struct Delegation {
     did: Did,
 }
 
-/// What both keys sign.
+/// The fields that both keys sign.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Terms {
     pub(super) delegatee: DelegateeKey,
@@ -82,7 +83,7 @@ pub(super) struct Terms {
     pub(super) life: Life,
 }
 
-/// The delegatee's proof that it holds its key, under these terms.
+/// Signs the terms to prove that the delegatee holds its key.
 pub(super) fn possession(terms: &Terms, delegatee: &Delegatee) -> Signature {
     delegatee.sign(&transcript(POSSESSION_DOMAIN, terms))
 }
@@ -91,7 +92,7 @@ impl Delegation {
     /// Delegates from `account` to `delegatee`.
     ///
     /// # Errors
-    /// The account's key cannot sign, which no account made by this crate answers.
+    /// The account's key cannot sign. This does not happen with accounts created by this crate.
     pub fn issue(
         account: &Account,
         delegatee: &Delegatee,
@@ -108,7 +109,7 @@ impl Delegation {
         Self::grant(terms, possession, account)
     }
 
-    /// Has the account sign what the delegatee did, whatever both are.
+    /// Signs the terms and the proof of possession with the account, without validating either.
     pub(super) fn grant(
         terms: Terms,
         possession: Signature,
@@ -131,7 +132,7 @@ impl Delegation {
         delegation
     }
 
-    /// The account's place on the ring: whose streams the delegatee's signatures feed.
+    /// The account's DID. Everything that the delegatee signs belongs to this DID's streams.
     pub fn did(&self) -> Did {
         self.did
     }
@@ -141,38 +142,38 @@ impl Delegation {
         &self.terms.account
     }
 
-    /// The key delegated to.
+    /// The delegatee's public key.
     pub fn delegatee(&self) -> &DelegateeKey {
         &self.terms.delegatee
     }
 
-    /// The network it counts on.
+    /// The network on which it is valid.
     pub fn network(&self) -> NetworkId {
         self.terms.network
     }
 
-    /// When it counts.
+    /// Its validity period.
     pub fn life(&self) -> Life {
         self.terms.life
     }
 
-    /// How frames name it.
+    /// The digest by which frames refer to it.
     pub fn digest(&self) -> DelegationDigest {
         self.digest
     }
 
-    /// Checks network, life, proof of possession and the account's signature.
+    /// Checks the network, validity period, proof of possession and account signature.
     ///
     /// # Errors
-    /// The first of them that fails.
+    /// The first check that fails.
     pub fn verify(self, context: &VerifyContext) -> Result<Verified<Self>, DelegationError> {
         Verified::verify(self, context)
     }
 
-    /// Checks network and life alone: what must be asked again of a delegation verified earlier.
+    /// Checks only the network and validity period, for a delegation that was verified earlier.
     ///
     /// # Errors
-    /// Another network, or not live.
+    /// The delegation is for another network, or is outside its validity period.
     pub fn check_live(&self, context: &VerifyContext) -> Result<(), DelegationError> {
         let found = self.terms.network;
         if found != context.network {
@@ -182,13 +183,13 @@ impl Delegation {
         self.check_life(context.now_ms)
     }
 
-    /// Checks life alone.
+    /// Checks only the validity period.
     pub(crate) fn check_life(&self, now_ms: u64) -> Result<(), DelegationError> {
         let live = self.terms.life.check(now_ms, DELEGATION_TTL_MAX_MS);
         live.map_err(|error| self.refuse(error.into()))
     }
 
-    /// Checks both signatures, whatever the time and the network.
+    /// Checks both signatures, ignoring the time and the network.
     pub(crate) fn check_signatures(&self) -> Result<(), DelegationError> {
         self.check_signatures_by(&Strict)
     }
@@ -268,7 +269,7 @@ impl Encode for Terms {
     }
 }
 
-/// The terms with the proof of possession: what the account signs.
+/// The input of the account's signature: the terms and the proof of possession.
 struct Possessed<'a>(&'a Terms, &'a Signature);
 
 impl Encode for Possessed<'_> {
@@ -307,28 +308,28 @@ impl<'a> Decode<'a> for Delegation {
     }
 }
 
-/// A delegation that does not count, and the account it claims.
+/// An invalid delegation, with the account that it claims to be from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid delegation from {account}: {reason}")]
 pub struct DelegationError {
     /// The account the delegation claims.
     pub account: Did,
-    /// Why it does not count.
+    /// Why it is invalid.
     pub reason: DelegationReason,
 }
 
-/// Why a delegation does not count.
+/// Why a delegation is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DelegationReason {
-    /// For another network.
+    /// It was issued for another network.
     #[error("issued for network {found}, but this node is on network {wanted}")]
     WrongNetwork {
         /// This node's network.
         wanted: NetworkId,
-        /// The delegation's.
+        /// The delegation's network.
         found: NetworkId,
     },
-    /// Not live.
+    /// Its validity period is too long, has not begun or has ended.
     #[error(transparent)]
     Life(#[from] LifeError),
     /// The delegatee did not prove that it holds its key.

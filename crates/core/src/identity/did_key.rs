@@ -1,5 +1,5 @@
-//! `did:key:z…`: how an account is shown and typed. Multibase base58btc over the multicodec of the
-//! key's kind and its bytes (the W3C `did:key` method).
+//! The text form of an account key, `did:key:z…` (the W3C `did:key` method): multibase base58btc
+//! over the key type's multicodec prefix and the key bytes.
 
 use super::account::{AccountKey, KeyError, KeyKind};
 use std::fmt;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 const PREFIX: &str = "did:key:z";
 
-/// The longest text taken, before anything is decoded: a secp256k1 key's is 57 characters.
+/// The maximum text length, checked before decoding. A secp256k1 key has 57 characters.
 const TEXT_MAX_BYTES: usize = 64;
 
 /// Multicodec `ed25519-pub`, as a varint.

@@ -1,8 +1,8 @@
-//! When something signed counts.
+//! Validity periods of signed values.
 
 use crate::wire::cbor::{CborError, Reader, Writer};
 
-/// σ: how far two honest clocks may be apart, in milliseconds.
+/// σ: the maximum difference between two honest clocks, in milliseconds.
 pub const CLOCK_SKEW_MS: u64 = 300_000;
 
 /// The clock offset that every release accepts, in milliseconds.
@@ -11,25 +11,25 @@ pub const CLOCK_SKEW_MS: u64 = 300_000;
 /// Their dates would otherwise use up the skew that its peers allow.
 pub const CLOCK_SLACK_MS: u64 = 3_000;
 
-/// The life of something signed: live iff `issued − σ ≤ now ≤ issued + ttl`.
+/// The validity period of a signed value. It is valid iff `issued − σ ≤ now ≤ issued + ttl`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Life {
     /// When it was issued, in milliseconds of Unix time.
     pub issued_ms: u64,
-    /// How long it counts.
+    /// Its lifetime, in milliseconds.
     pub ttl_ms: u64,
 }
 
 impl Life {
-    /// The last instant at which it counts.
+    /// The last instant at which it is valid.
     pub fn last_ms(self) -> u64 {
         self.issued_ms.saturating_add(self.ttl_ms)
     }
 
-    /// Whether it counts at `now_ms`, with a life of at most `ttl_max_ms`.
+    /// Checks that it is valid at `now_ms` and that its lifetime is at most `ttl_max_ms`.
     ///
     /// # Errors
-    /// Its life is too long, or has not begun, or is over.
+    /// The lifetime is too long, or the period has not begun or has ended.
     pub fn check(self, now_ms: u64, ttl_max_ms: u64) -> Result<(), LifeError> {
         let Self { issued_ms, ttl_ms } = self;
         if ttl_ms > ttl_max_ms {
@@ -45,7 +45,7 @@ impl Life {
         Ok(())
     }
 
-    /// Writes both fields; they stand in their structure's own array.
+    /// Writes both fields directly into the enclosing structure's array.
     pub(crate) fn encode_fields<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
         writer.uint(self.issued_ms).uint(self.ttl_ms)
     }
@@ -59,34 +59,34 @@ impl Life {
     }
 }
 
-/// Why something signed does not count now.
+/// Why a signed value is not valid now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LifeError {
-    /// Issued more than σ after now.
+    /// Its issue time is more than σ in the future.
     #[error(
         "dated {} s in the future (issued at {issued_ms}, local time {now_ms}): check both clocks",
         issued_ms.abs_diff(*now_ms).div_ceil(1_000)
     )]
     FromTheFuture {
-        /// When it says it was issued.
+        /// The stated issue time.
         issued_ms: u64,
-        /// The instant it was judged at.
+        /// The time of the check.
         now_ms: u64,
     },
-    /// Its last instant has passed.
+    /// It has expired.
     #[error("expired at {last_ms}, before {now_ms}")]
     Expired {
-        /// Its last instant.
+        /// Its last valid instant.
         last_ms: u64,
-        /// The instant it was judged at.
+        /// The time of the check.
         now_ms: u64,
     },
-    /// It asks for a longer life than such things may have.
+    /// Its lifetime exceeds the maximum for its kind.
     #[error("lifetime too long: {ttl_ms} ms (limit {ttl_max_ms} ms)")]
     TooLong {
-        /// The life it asks for.
+        /// The stated lifetime.
         ttl_ms: u64,
-        /// The most there is.
+        /// The maximum lifetime.
         ttl_max_ms: u64,
     },
 }

@@ -1,16 +1,15 @@
-//! Who signs: accounts, the keys they delegate to, and the delegations between them.
+//! Signing identities: accounts, delegatee keys, and the delegations between them.
 //!
-//! An **account** is long-lived and signs only delegations. A **delegatee** is a key the node makes
-//! and rotates; it signs everything else. A **delegation** binds the two on one network, and both sign
-//! it: the delegatee proves that it holds its key, so nobody attaches an account to a key of
-//! another's.
+//! An **account** is long-lived and signs only delegations. A **delegatee** is a key that the node
+//! generates and rotates; it signs everything else. A **delegation** binds the two on one network.
+//! Both keys sign it: the delegatee's signature proves possession, so nobody can attach their
+//! account to someone else's key.
 //!
-//! Law (rotation keeps the stream): what a delegatee signs belongs to its account's
-//! [`Did`](crate::Did), so any number of delegations over one account feed the same streams.
+//! Invariant (rotation keeps the stream): everything that a delegatee signs belongs to its
+//! account's [`Did`](crate::Did), so all delegations of one account share the same streams.
 //!
-//! Law (one verifier): [`Verified`] is made in one place, by its value's own checks.
-//!
-//! Source: protocol decision 1 (identity), threats 18 and 20.
+//! Invariant (one verifier): a [`Verified`] value is constructed in one place, after the value's
+//! own checks have passed.
 
 mod account;
 #[cfg(feature = "sim")]
@@ -47,8 +46,8 @@ pub(crate) use verified::sealed;
 
 use crate::wire::cbor::{Encode, to_vec};
 
-/// The 32-byte hash of `fields` in a domain of their own: what is signed is always one of these, so
-/// a signature made for one purpose never verifies for another.
+/// Hashes `fields` under a domain. Every signature is over such a hash, so a signature made for one
+/// purpose never verifies for another.
 pub(crate) fn transcript(domain: &str, fields: &impl Encode) -> [u8; 32] {
     blake3::derive_key(domain, &to_vec(fields))
 }

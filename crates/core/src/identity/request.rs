@@ -1,7 +1,9 @@
-//! Asking an account that is kept elsewhere for a delegation, and both as text to carry there and back.
+//! Requesting a delegation from an account whose key is stored elsewhere, and the text forms of the
+//! request and the delegation.
 //!
-//! The delegatee signs the terms first, its life among them, so that an account signs what it was shown and
-//! nobody puts an account to a key of another's. Neither text holds a secret.
+//! The delegatee signs the terms first, including the validity period. The account therefore signs
+//! exactly what it was shown, and nobody can attach an account to someone else's key. Neither text
+//! contains a secret.
 
 use super::account::{Account, AccountKey, KeyError};
 use super::delegatee::{Delegatee, DelegateeKey, Signature};
@@ -17,32 +19,31 @@ use std::str::FromStr;
 const REQUEST_PREFIX: &str = "delegate:";
 const DELEGATION_PREFIX: &str = "delegation:";
 
-/// The longest request or delegation as text: no longer one is decoded.
+/// The maximum text length of a request or delegation. Longer text is not decoded.
 const TEXT_MAX_BYTES: usize = 512;
 
-/// What an account is asked to sign: the terms of a delegation, and the delegatee's proof that it holds its
-/// key.
+/// A request for a delegation: its terms, and the delegatee's proof of possession.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DelegationRequest {
     terms: Terms,
     possession: Signature,
 }
 
-/// Why an account does not grant what it is asked for.
+/// Why a request was not granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GrantError {
-    /// Another account is asked.
+    /// The request is addressed to another account.
     #[error(
         "the request is addressed to account {asked}, but this is {own}: grant it where that \
          account's key is"
     )]
     OtherAccount {
-        /// Whose word is asked for.
+        /// The account that the request names.
         asked: Did,
-        /// Who was given the request.
+        /// The account that tried to grant it.
         own: Did,
     },
-    /// What would be granted does not count.
+    /// The resulting delegation would be invalid.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
     /// The account's key cannot sign.
@@ -50,21 +51,21 @@ pub enum GrantError {
     Key(#[from] KeyError),
 }
 
-/// Text that is no request for a delegation, or no delegation.
+/// An error parsing a delegation request or a delegation from text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotDelegationText {
-    /// It is no request.
+    /// The text is not a request.
     #[error(
         "invalid or incomplete delegation request: copy the whole output of `overlane key request`"
     )]
     Request,
-    /// It is no delegation.
+    /// The text is not a delegation.
     #[error("invalid or incomplete delegation: copy the whole output of `overlane key delegate`")]
     Delegation,
 }
 
 impl DelegationRequest {
-    /// Asks `account` to let `delegatee` sign for it.
+    /// Creates a request for `account` to let `delegatee` sign for it.
     pub fn new(
         account: &AccountKey,
         delegatee: &Delegatee,
@@ -81,7 +82,7 @@ impl DelegationRequest {
         Self { terms, possession }
     }
 
-    /// The account that is asked.
+    /// The account that the request is addressed to.
     pub fn account(&self) -> &AccountKey {
         &self.terms.account
     }
@@ -91,17 +92,17 @@ impl DelegationRequest {
         &self.terms.delegatee
     }
 
-    /// The network it would count on.
+    /// The network on which the delegation would be valid.
     pub fn network(&self) -> NetworkId {
         self.terms.network
     }
 
-    /// When it would count.
+    /// The requested validity period.
     pub fn life(&self) -> Life {
         self.terms.life
     }
 
-    /// The delegation, signed by the account, if it would count at `now_ms`.
+    /// Signs the delegation with `account`, provided that it would be valid at `now_ms`.
     ///
     /// # Errors
     /// [`GrantError`]
@@ -173,7 +174,7 @@ impl FromStr for Delegation {
     }
 }
 
-/// What the account signs: the terms and the proof of possession.
+/// Encodes the input of the account's signature: the terms and the proof of possession.
 impl Encode for DelegationRequest {
     fn encode(&self, writer: &mut Writer) {
         self.terms
@@ -255,7 +256,7 @@ mod tests {
             refused.reason,
             DelegationReason::Life(LifeError::TooLong { .. })
         ));
-        // Another's key under the terms, or terms that its holder did not sign.
+        // Substitute another delegatee key, or change terms that the delegatee has signed.
         let (_, honest) = request(&own, 60_000);
         let other = Delegatee::from_seed(Zeroizing::new([8; 32]));
         for change in [0, 1] {
@@ -285,7 +286,7 @@ mod tests {
                 assert!(changed.parse::<Delegation>().is_err(), "{changed}");
             }
         }
-        // One is not the other.
+        // Neither text parses as the other type.
         assert!(texts[0].parse::<Delegation>().is_err());
         assert!(texts[1].parse::<DelegationRequest>().is_err());
         let refused = "delegation:".parse::<Delegation>().expect_err("empty");

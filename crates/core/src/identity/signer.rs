@@ -6,7 +6,7 @@ use super::verified::Verified;
 use crate::ids::{Did, NetworkId};
 use std::sync::Arc;
 
-/// What signs transactions, hops and offers: a delegatee and a verified delegation to it.
+/// Signs transactions, hops and offers. It holds a delegatee and a verified delegation to it.
 #[derive(Debug, Clone)]
 pub struct Signer {
     delegatee: Delegatee,
@@ -15,7 +15,7 @@ pub struct Signer {
     cache: Option<super::SignatureCache>,
 }
 
-/// A delegation to another key than the delegatee's.
+/// The delegation was issued to a key other than the delegatee's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the delegation was issued to a different key")]
 pub struct OtherDelegatee;
@@ -49,17 +49,17 @@ impl Signer {
         self
     }
 
-    /// The account signed for.
+    /// The DID of the account that it signs for.
     pub fn did(&self) -> Did {
         self.delegation.did()
     }
 
-    /// The network signed for.
+    /// The network that it signs for.
     pub fn network(&self) -> NetworkId {
         self.delegation.network()
     }
 
-    /// The delegation signed under.
+    /// The delegation that it signs under.
     pub fn delegation(&self) -> &Arc<Verified<Delegation>> {
         &self.delegation
     }

@@ -1,10 +1,11 @@
-//! Small things a delegatee signs: the thing, the delegation it is signed under, when it counts.
+//! Statements: small values that a delegatee signs, with its delegation and a validity period.
 //!
-//! Law (its own domain): what is signed is the hash of the statement's fields in the context of its
-//! kind, so a statement of one kind never verifies as one of another.
+//! Invariant (domain separation): the signature is over a hash whose domain depends on the kind of
+//! statement, so a statement of one kind never verifies as another.
 //!
-//! A statement counts while its own life lasts; the delegation must have counted when it was issued.
-//! It is then checked by anyone who has it, also after the signer rotated its key.
+//! A statement is valid for its own validity period, provided that the delegation was valid when
+//! the statement was issued. Anyone can therefore verify it, even after the signer has rotated its
+//! key.
 
 use super::{Checked, Delegation, DelegationError, DelegationReason, Life, LifeError};
 use super::{Signature, Signer, VerifyContext, sealed, transcript};
@@ -12,17 +13,17 @@ use crate::fault::{Coded, Fault};
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// A kind of statement. Only this crate says which there are.
+/// A kind of statement. Only this crate can implement it.
 pub trait Subject: Encode + sealed::Sealed {
-    /// What a statement of this kind is called in an error.
+    /// The name of this kind in error messages.
     const NAME: &'static str;
-    /// The context its signature is over.
+    /// The hash domain of its signature.
     const CONTEXT: &'static str;
-    /// The longest life a statement of this kind may have, in milliseconds.
+    /// The maximum lifetime of a statement of this kind, in milliseconds.
     const TTL_MAX_MS: u64;
 }
 
-/// `[subject, issued_ms, ttl_ms, delegation, signature]`.
+/// A signed statement: `[subject, issued_ms, ttl_ms, delegation, signature]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Statement<T> {
     subject: T,
@@ -31,25 +32,25 @@ pub struct Statement<T> {
     signature: Signature,
 }
 
-/// A statement that does not count, and the account that would have made it.
+/// An invalid statement, with the account that it claims to be from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid {kind} from {signer}: {reason}")]
 pub struct StatementError {
-    /// What was stated.
+    /// The kind of statement.
     pub kind: &'static str,
     /// The account it claims.
     pub signer: Did,
-    /// Why it does not count.
+    /// Why it is invalid.
     pub reason: StatementReason,
 }
 
-/// Why a statement does not count.
+/// Why a statement is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StatementReason {
-    /// Its own life.
+    /// Its validity period is too long, has not begun or has ended.
     #[error(transparent)]
     Life(#[from] LifeError),
-    /// The delegation it was signed under.
+    /// The delegation that it was signed under is invalid.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
     /// The signature does not verify.
@@ -58,10 +59,10 @@ pub enum StatementReason {
 }
 
 impl<T: Subject> Statement<T> {
-    /// States `subject` for the signer's account.
+    /// Signs `subject` for the signer's account.
     ///
     /// # Errors
-    /// The life is longer than such a statement may have.
+    /// The lifetime exceeds the maximum for this kind of statement.
     pub fn sign(subject: T, signer: &Signer, life: Life) -> Result<Self, StatementError> {
         let delegation = Delegation::clone(signer.delegation());
         if life.ttl_ms > T::TTL_MAX_MS {
@@ -81,17 +82,17 @@ impl<T: Subject> Statement<T> {
         })
     }
 
-    /// What is stated.
+    /// The signed content.
     pub fn subject(&self) -> &T {
         &self.subject
     }
 
-    /// When it counts.
+    /// Its validity period.
     pub fn life(&self) -> Life {
         self.life
     }
 
-    /// The account it claims to be of; true of a verified one.
+    /// The account that it claims to be from. Trust it only after verification.
     pub fn signer(&self) -> Did {
         self.delegation.did()
     }
@@ -168,7 +169,7 @@ impl<'a, T: Decode<'a>> Decode<'a> for Statement<T> {
     }
 }
 
-/// What a statement's signature covers.
+/// The fields that a statement's signature covers.
 struct Signed<'a, T>(&'a T, Life, &'a Delegation);
 
 impl<T: Encode> Encode for Signed<'_, T> {

@@ -1,4 +1,4 @@
-//! Project Wycheproof's vectors on the verifiers that accounts and delegatees use.
+//! Runs Project Wycheproof's test vectors against the account and delegatee verifiers.
 
 use super::account::{AccountKey, KeyKind};
 
@@ -38,8 +38,8 @@ fn golden_secp256k1_with_low_s_of_wycheproof() {
     assert_eq!(check(vectors, KeyKind::Secp256k1, compress), (162, 301));
 }
 
-/// Whoever holds a key can make this: `R` is the neutral point and `s` the challenge times the secret,
-/// so it satisfies the equation of RFC 8032, and one signature more than its key needs exists.
+/// A key's owner can produce this extra signature: `R` is the identity point and `s` is the
+/// challenge times the secret, which satisfies the equation of RFC 8032.
 #[test]
 fn law_a_signature_whose_r_is_of_small_order_is_refused() {
     let key = "8139770ea87d175f56a35466c34c7ecccb8d8a91b4ee37a25df60f5b8fc9b394";

@@ -1,41 +1,41 @@
-//! The proof that a value passed its checks.
+//! A type-level proof that a value passed verification.
 
 use crate::ids::NetworkId;
 use crate::wire::cbor::{Encode, Writer};
 use std::ops::Deref;
 
-/// What every check needs to know.
+/// The inputs that every verification needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VerifyContext {
     /// The network this node is on.
     pub network: NetworkId,
-    /// The instant to judge at, in milliseconds of Unix time.
+    /// The time to verify at, in milliseconds of Unix time.
     pub now_ms: u64,
 }
 
 pub(crate) mod sealed {
-    /// Only this crate says what its values' checks are.
+    /// Prevents other crates from defining checks.
     pub trait Sealed {}
 }
 
-/// A value that carries what is needed to check it.
+/// A value that can be verified.
 pub trait Checked: Sized + sealed::Sealed {
-    /// What the check needs.
+    /// The inputs of the check.
     type Context<'c>;
-    /// What the check establishes.
+    /// The facts that a successful check establishes.
     type Facts;
-    /// Why it is refused.
+    /// The error of a failed check.
     type Error;
 
-    /// The whole check: the value's life, its network and every signature in it.
+    /// Checks the value's validity period, its network and every signature in it.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first check that fails.
     fn check(&self, context: Self::Context<'_>) -> Result<Self::Facts, Self::Error>;
 }
 
-/// A value whose checks passed, with what they established. Only those checks can make one:
-/// see [`Verified::verify`].
+/// A value that passed its checks, with the facts that they established. It can only be constructed
+/// by running them; see [`Verified::verify`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified<T: Checked> {
     value: T,
@@ -60,17 +60,17 @@ impl<T: Checked> Verified<T> {
         Ok(Self { value, facts })
     }
 
-    /// What the checks established.
+    /// The facts that the checks established.
     pub fn facts(&self) -> &T::Facts {
         &self.facts
     }
 
-    /// The same, for what is learnt later of a value that passed.
+    /// Mutable access to the facts, to record what is learnt after verification.
     pub(crate) fn facts_mut(&mut self) -> &mut T::Facts {
         &mut self.facts
     }
 
-    /// The value, no longer proven.
+    /// Unwraps the value, discarding the proof.
     pub fn into_inner(self) -> T {
         self.value
     }
@@ -84,7 +84,7 @@ impl<T: Checked> Deref for Verified<T> {
     }
 }
 
-/// As the value alone: that it was verified here is nobody else's proof.
+/// Encodes only the value, because local verification proves nothing to another node.
 impl<T: Checked + Encode> Encode for Verified<T> {
     fn encode(&self, writer: &mut Writer) {
         self.value.encode(writer);

@@ -1,4 +1,4 @@
-//! Why mail is not held, or not taken from a holder.
+//! Errors from holding mail or accepting it from a holder.
 
 use crate::fault::{Coded, Fault};
 use crate::identity::StatementError;
@@ -6,10 +6,10 @@ use crate::ids::{Class, Did};
 use crate::transaction::VerifyError;
 use crate::wire::cbor::CborError;
 
-/// Why mail is not held, or not taken from a holder.
+/// Why mail cannot be held, or cannot be accepted from a holder.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MailError {
-    /// Not the one form of held mail.
+    /// The bytes are not the canonical encoding of held mail.
     #[error("malformed mail: {0}")]
     Malformed(#[from] CborError),
     /// Only application mail is held.
@@ -18,32 +18,32 @@ pub enum MailError {
         /// Its class.
         class: Class,
     },
-    /// Its holders could read it.
+    /// The message is not sealed, so its holders could read it.
     #[error("unencrypted messages cannot be held as mail")]
     NotSealed,
     /// Too large to be held.
     #[error("too large to hold as mail: {size_bytes} bytes (limit {bound_bytes})")]
     TooLarge {
-        /// Its data.
+        /// The size of its data.
         size_bytes: usize,
-        /// The bound.
+        /// The limit.
         bound_bytes: usize,
     },
-    /// For another destination than the inbox's owner.
+    /// The destination is not the inbox's owner.
     #[error("mail for {found} was deposited in the inbox of {wanted}")]
     WrongDestination {
         /// The inbox's owner.
         wanted: Did,
-        /// Whom it is for.
+        /// The mail's destination.
         found: Did,
     },
-    /// The hold proof is of another transaction.
+    /// The hold proof belongs to another transaction.
     #[error("the hold proof belongs to a different transaction")]
     OtherTransaction,
-    /// The hold proof does not count.
+    /// The hold proof is invalid.
     #[error(transparent)]
     Hold(#[from] StatementError),
-    /// The payload does not verify as of the hold instant.
+    /// The payload does not verify as of the hold time.
     #[error("the mail was invalid when it was deposited: {0}")]
     Payload(#[from] VerifyError),
 }

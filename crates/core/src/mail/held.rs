@@ -1,4 +1,4 @@
-//! What a holder keeps, and what the destination makes of it.
+//! Mail as a holder stores it, and its verification by the destination.
 
 use super::error::MailError;
 use super::hold::{HoldProof, HoldSubject};
@@ -11,33 +11,34 @@ use crate::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
 };
 
-/// The most signed data of one mail. Source: protocol decision 8.
+/// The maximum size of one mail's signed data.
 pub const MAIL_DATA_MAX_BYTES: usize = 32 * 1024;
 
-/// The most bytes of held mail: its data, what a payload adds, and the hold proof.
+/// The maximum size of held mail: the data, the payload overhead and the hold proof.
 pub const HELD_MAIL_MAX_BYTES: usize = MAIL_DATA_MAX_BYTES + PAYLOAD_OVERHEAD_MAX_BYTES + 1024;
 
 const _: () = assert!(HELD_MAIL_MAX_BYTES < FRAME_MAX_BYTES);
 
-/// `[payload, hold proof]`, not verified yet.
+/// Unverified mail: `[payload, hold proof]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeldMail {
     payload: Payload,
     hold: HoldProof,
 }
 
-/// Mail that verified as of its hold instant. It is made by [`HeldMail::verify`] and by
-/// [`Mail::hold`] alone.
+/// Mail that verified as of its hold time. Only [`HeldMail::verify`] and [`Mail::hold`] construct
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mail {
     payload: Verified<Payload>,
     hold: HoldProof,
 }
 
-/// Whether a payload may be held at all: a sealed application message within its bound.
+/// Checks that a payload may be held: it must be a sealed application message within the size
+/// limit.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The first condition that it fails.
 pub fn check_holdable(payload: &Verified<Payload>) -> Result<(), MailError> {
     let class = payload.class();
     if class != Class::Application {
@@ -57,15 +58,15 @@ pub fn check_holdable(payload: &Verified<Payload>) -> Result<(), MailError> {
 }
 
 impl HeldMail {
-    /// Its one form.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The held mail that `bytes` are the one form of.
+    /// Decodes held mail.
     ///
     /// # Errors
-    /// Over [`HELD_MAIL_MAX_BYTES`], or another form.
+    /// The input exceeds [`HELD_MAIL_MAX_BYTES`] or is not a canonical encoding.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         if bytes.len() > HELD_MAIL_MAX_BYTES {
             let (bound, found) = (HELD_MAIL_MAX_BYTES, bytes.len());
@@ -75,7 +76,7 @@ impl HeldMail {
         from_slice(bytes)
     }
 
-    /// Whom it claims to be for.
+    /// Its claimed destination.
     pub fn destination(&self) -> Did {
         self.payload.transaction().destination()
     }
@@ -85,10 +86,10 @@ impl HeldMail {
         &self.hold
     }
 
-    /// Checks the hold proof now, and the payload as of the hold instant.
+    /// Verifies the hold proof at the current time, and the payload as of the hold time.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first check that fails.
     pub fn verify(self, context: &VerifyContext) -> Result<Mail, MailError> {
         let Self { payload, hold } = self;
         let hold = Verified::verify(hold, context)?;
@@ -107,10 +108,11 @@ impl HeldMail {
 }
 
 impl Mail {
-    /// Holds a payload that verified now, from `now_ms` for `keep_ms`.
+    /// Signs a hold proof for a payload that has just been verified, valid from `now_ms` for
+    /// `keep_ms`.
     ///
     /// # Errors
-    /// It is not to be held, or not for that long.
+    /// The payload may not be held, or `keep_ms` is too long.
     pub fn hold(
         payload: Verified<Payload>,
         holder: &Signer,
@@ -126,17 +128,17 @@ impl Mail {
         Ok(Self { payload, hold })
     }
 
-    /// The transaction's digest, by which holders name the mail.
+    /// The transaction's digest, by which holders identify the mail.
     pub fn digest(&self) -> TransactionDigest {
         self.payload.digest()
     }
 
-    /// Whose mail it is.
+    /// The recipient.
     pub fn destination(&self) -> Did {
         self.payload.stream().destination
     }
 
-    /// Who sent it.
+    /// The sender.
     pub fn origin(&self) -> Did {
         self.payload.origin()
     }
@@ -151,12 +153,12 @@ impl Mail {
         &self.payload
     }
 
-    /// The payload, for the one admission path.
+    /// Unwraps the payload, which is then admitted like any other.
     pub fn into_payload(self) -> Verified<Payload> {
         self.payload
     }
 
-    /// What a holder keeps and hands on.
+    /// The form that a holder stores and forwards.
     pub fn to_held(&self) -> HeldMail {
         HeldMail {
             payload: self.payload.clone().into_payload(),

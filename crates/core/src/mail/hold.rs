@@ -1,11 +1,11 @@
-//! A holder's word that it keeps a mail: when it took it and for how long.
+//! Hold proofs: a holder's signed statement of when it accepted a mail and how long it keeps it.
 
 use super::MAIL_LIFE_MAX_MS;
 use crate::identity::{Statement, Subject, sealed};
 use crate::ids::TransactionDigest;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// How long a holder keeps a mail unless asked otherwise: a day.
+/// The default retention time of a mail: one day.
 pub const MAIL_LIFE_DEFAULT_MS: u64 = 24 * 3_600 * 1_000;
 
 const _: () = assert!(MAIL_LIFE_DEFAULT_MS <= MAIL_LIFE_MAX_MS);
@@ -14,9 +14,11 @@ const _: () = assert!(MAIL_LIFE_DEFAULT_MS <= MAIL_LIFE_MAX_MS);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct HoldSubject(pub TransactionDigest);
 
-/// The holder states that it holds a transaction: `issued_ms` is the hold instant, and it keeps the
-/// mail until its last instant. Beside the payload it is what the destination judges by; alone it is
-/// the sender's holding receipt.
+/// A holder's signed statement that it holds a transaction.
+///
+/// `issued_ms` is the hold time, and the holder keeps the mail until the statement expires. The
+/// destination uses the proof to verify the payload. The sender gets it without the payload, as a
+/// receipt.
 pub type HoldProof = Statement<HoldSubject>;
 
 impl HoldProof {
@@ -25,12 +27,12 @@ impl HoldProof {
         self.subject().0
     }
 
-    /// The hold instant, by the holder's clock.
+    /// The hold time: when the holder accepted the mail, by its own clock.
     pub fn held_ms(&self) -> u64 {
         self.life().issued_ms
     }
 
-    /// The last instant at which it is kept.
+    /// The last instant at which the holder keeps the mail.
     pub fn until_ms(&self) -> u64 {
         self.life().last_ms()
     }

@@ -1,19 +1,18 @@
-//! Mail: a transaction that waits with others for a destination that is away.
+//! Mail: transactions that other nodes store for an offline destination.
 //!
-//! A holder keeps the payload with its own word on when it took it, the **hold instant**, and
-//! everything inside is judged as of that instant ([`HeldMail`]). The same word, without the payload,
-//! is the sender's receipt ([`HoldProof`]). The destination alone removes what it took ([`Removal`]).
+//! A holder stores the payload with a signed statement of when it accepted it, the **hold time**.
+//! The payload is verified as of that time ([`HeldMail`]). The same statement without the payload
+//! is the sender's receipt ([`HoldProof`]). Only the destination can remove mail that it has
+//! received ([`Removal`]).
 //!
-//! Law (bounded delay): whatever instant a holder states, mail verifies only while its stream is
-//! remembered. The stated instant lies within the sender's proof, so it is no later than the proof's
-//! last instant; mail counts at most [`MAIL_LIFE_MAX_MS`] after it; and an application stream is
-//! retained longer than both together ([`spent_ms`](crate::replay::spent_ms)). So a holder that back-dates
-//! or keeps its clock wrong delays what was signed, and replays nothing.
+//! Invariant (bounded delay): whatever hold time a holder states, mail verifies only while its
+//! stream's replay record exists. The hold time must fall within the validity of the sender's
+//! proof, the mail expires at most [`MAIL_LIFE_MAX_MS`] later, and an application stream is
+//! retained for longer than both together ([`spent_ms`](crate::replay::spent_ms)). A holder that
+//! backdates mail or has a wrong clock can therefore delay a message, but cannot replay it.
 //!
-//! Law (sealed only): mail is a sealed application message of at most [`MAIL_DATA_MAX_BYTES`]; what a
-//! holder keeps, it cannot read.
-//!
-//! Source: protocol decision 8, seed 1 (relay inbox).
+//! Invariant (sealed only): mail is a sealed application message of at most
+//! [`MAIL_DATA_MAX_BYTES`], so a holder cannot read it.
 
 mod error;
 mod held;

@@ -1,24 +1,26 @@
-//! The destination's word that it took mail, which is what removes it.
+//! Removals: the destination's signed acknowledgement, which deletes mail from its holders.
 
 use super::MAIL_LIFE_MAX_MS;
 use crate::identity::{Statement, Subject, sealed};
 use crate::ids::TransactionDigest;
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer};
 
-/// The most mails one removal names.
+/// The maximum number of mails in one removal.
 pub const REMOVAL_DIGESTS_MAX: usize = 64;
 
-/// The transactions that were taken: strictly ascending, at least one.
+/// The digests of the received transactions: at least one, strictly ascending.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RemovalSubject(Vec<TransactionDigest>);
 
-/// The signer took these transactions and wants its holders to let go of them. Who signed it says
-/// whose inbox it is about; holders hand it on to each other, so that a mail that was taken does not
-/// come back from one that had not heard.
+/// A statement that the signer has received these transactions and that holders should delete them.
+///
+/// The signer identifies the inbox. Holders forward removals to each other, so that a holder that
+/// missed one does not bring the mail back.
 pub type Removal = Statement<RemovalSubject>;
 
 impl RemovalSubject {
-    /// Names these transactions; `None` for none, or for more than [`REMOVAL_DIGESTS_MAX`].
+    /// Sorts and deduplicates `digests`. Returns `None` if there are none, or more than
+    /// [`REMOVAL_DIGESTS_MAX`].
     pub fn of(digests: impl IntoIterator<Item = TransactionDigest>) -> Option<Self> {
         let mut digests: Vec<_> = digests.into_iter().collect();
         digests.sort_unstable();

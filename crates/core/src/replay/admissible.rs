@@ -1,4 +1,4 @@
-//! What a node admits: payloads whose two signatures were verified, and nothing else.
+//! Makes verified payloads, and nothing else, admissible by a node's replay engine.
 
 use super::outcome::Candidate;
 use crate::identity::Verified;

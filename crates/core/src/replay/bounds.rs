@@ -1,5 +1,5 @@
-//! The bound sheet: every bound of replay protection, how full it is, how full it has been, and
-//! what happens at it.
+//! A report of every replay-protection limit: its usage, its peak usage, and what happens when it
+//! is reached.
 
 use super::custody::CUSTODY_CAPACITY;
 use super::forks::{FORK_LOG_CAPACITY, HEADER_RING_CAPACITY};
@@ -8,24 +8,24 @@ use super::refusal::PENDING_MAX;
 use super::slots::{INBOX_SHARE, OWN_SHARE, SLOT_FLOOR, SLOT_POOL, STREAM_CAPACITY};
 use super::volatile::{DELEGATING_NAMESPACES, VOLATILE_STREAMS};
 
-/// One line of the bound sheet.
+/// One limit and its usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bound {
-    /// The bound's one name.
+    /// The limit's stable name.
     pub name: &'static str,
-    /// The bound.
+    /// The limit.
     pub limit: u64,
-    /// How full it is.
+    /// The current usage.
     pub current: u64,
-    /// How full it has been since the process started.
+    /// The peak usage since the process started.
     pub high_water: u64,
-    /// What is counted.
+    /// The unit of the figures.
     pub unit: &'static str,
-    /// What happens at the bound.
+    /// What happens when the limit is reached.
     pub at_limit: &'static str,
 }
 
-/// Which bound a level is of; also the order of the sheet.
+/// Identifies a limit. The variants are in report order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(usize)]
 pub(super) enum Level {
@@ -50,7 +50,7 @@ pub(super) enum Level {
 
 pub(super) const LEVELS: usize = Level::Pending as usize + 1;
 
-/// How full each bound is, or has been.
+/// The current or peak usage of each limit.
 pub(super) type Levels = [usize; LEVELS];
 
 struct Line {
@@ -96,7 +96,7 @@ const SHEET: [Line; LEVELS] = {
             "streams",
             "new streams are refused with replay/sender_streams_full",
         ),
-        // The limit depends on the successors; it is filled in.
+        // This limit depends on the successor count, so `sheet` fills it in.
         line(
             Slots,
             "replay_slots",
@@ -199,7 +199,7 @@ const SHEET: [Line; LEVELS] = {
     ]
 };
 
-/// The sheet, from how full each bound is and has been.
+/// Builds the report from the current and peak usage.
 pub(super) fn sheet(
     slots: usize,
     current: Levels,

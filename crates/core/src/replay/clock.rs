@@ -1,9 +1,9 @@
-//! The two clocks, and who confirms the one that can be set.
+//! The wall and monotonic clocks, and confirmation of the wall clock by peers.
 //!
-//! The wall clock decides nothing that forgets: a stream retires only while fresh proofs of peers
-//! place the wall clock within about σ. A wrong clock together with a peer that lies the same way
-//! is the residual; then the steady clock and the mail floor still hold. Source: protocol
-//! decision 4 (two-clock retirement).
+//! The wall clock alone never causes state to be deleted. A stream is retired only while a
+//! **witness**, a fresh proof from a peer, agrees with the wall clock to within about σ. The
+//! remaining risk is a wrong clock together with a peer that lies in the same direction. The
+//! monotonic clock and the mail floor still apply in that case.
 
 use crate::identity::CLOCK_SKEW_MS;
 
@@ -13,7 +13,7 @@ pub const WITNESS_WITHIN_MS: u64 = CLOCK_SKEW_MS + 9_000;
 /// How far the wall clock may move against the monotonic clock before it needs a new witness.
 pub(super) const WITNESS_DRIFT_MS: u64 = 12_000;
 
-/// How long a witness confirms the wall clock, by the steady one.
+/// How long a witness confirms the wall clock, measured on the monotonic clock.
 pub const WITNESS_LIFE_MS: u64 = 600_000;
 
 /// How long a forward step of the wall clock must last, in running time, before it retires anything.
@@ -22,12 +22,12 @@ pub const STEP_PROBATION_MS: u64 = 12 * 3_600_000;
 /// How long after a start nothing retires, because the wall clock may have stepped while the node was down.
 pub const START_PROBATION_MS: u64 = 600_000;
 
-/// The two clocks, read together inside the boundary of one call.
+/// A reading of both clocks, taken together for one engine call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Now {
     /// Milliseconds since the Unix epoch, by a clock that may be set.
     pub wall_ms: u64,
-    /// Milliseconds of a clock that only runs forward, from any start.
+    /// Milliseconds on a monotonic clock with an arbitrary origin.
     pub steady_ms: u64,
 }
 
@@ -38,15 +38,15 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// A fresh proof was issued at `issued_ms` by its signer's clock.
+    /// Records a fresh proof that was issued at `issued_ms` on its signer's clock.
     pub(super) fn hear(&mut self, issued_ms: u64, now: Now) {
         if now.wall_ms.abs_diff(issued_ms) <= WITNESS_WITHIN_MS {
             self.last = Some(now);
         }
     }
 
-    /// Whether the wall clock is confirmed: a witness agreed with it not long ago, and it has
-    /// not been set since.
+    /// Whether the wall clock is confirmed: a witness agreed with it recently, and it has not been
+    /// set since.
     pub(super) fn confirms(&self, now: Now) -> bool {
         let Some(last) = self.last else { return false };
         let Some(steady) = now.steady_ms.checked_sub(last.steady_ms) else {

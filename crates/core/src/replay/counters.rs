@@ -1,4 +1,4 @@
-//! What the engine counts. Every counter stops at its end instead of wrapping.
+//! The engine's counters. They saturate instead of wrapping.
 
 use super::outcome::Staged;
 use super::quota::QuotaRefusal;
@@ -7,20 +7,20 @@ use super::window::Verdict;
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// How often each thing has happened since the process started. Everything is counted
-        /// when it is durable, so nothing of a batch that failed.
+        /// Event counts since the process started. An event is counted once it is durable, so the
+        /// effects of a failed batch are not counted.
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
         pub struct Counters {
             $($(#[$doc])* pub $name: u64,)*
         }
 
         impl Counters {
-            /// Every counter with its one name, in declared order.
+            /// Every counter with its stable name, in declaration order.
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
                 [$((stringify!($name), self.$name),)*].into_iter()
             }
 
-            /// All counters at their ends.
+            /// All counters at their maximum.
             #[cfg(test)]
             pub(super) const fn full() -> Self {
                 Self { $($name: u64::MAX,)* }
@@ -36,15 +36,15 @@ counters! {
     advance,
     /// Transactions that filled a slot inside a window, and mail that filled a gap below one.
     late,
-    /// Of the admitted: those judged by a link-local window.
+    /// Admitted transactions that used a link-local window.
     link_local,
-    /// Of the admitted: mails that entered custody.
+    /// Admitted mails that entered custody.
     held,
-    /// Mails that came again while in custody.
+    /// Duplicate mails that arrived while the original was in custody.
     held_again,
     /// Mails taken out of custody.
     taken,
-    /// Mails that were spent before they were taken.
+    /// Mails that expired in custody.
     custody_expired,
     /// Transactions refused because they were admitted before.
     replay,
@@ -52,7 +52,7 @@ counters! {
     fork,
     /// Transactions refused because their sequence is below the window.
     stale,
-    /// Calls refused because the stream's record does not restore.
+    /// Calls refused because the stream's record is damaged.
     unavailable_stream,
     /// Transactions refused for the message quota.
     quota_messages,
@@ -64,41 +64,41 @@ counters! {
     stream_share_full,
     /// New sender streams refused: the table is full.
     sender_streams_full,
-    /// Mail refused because custody is full.
+    /// Mails refused because custody is full.
     relay_custody_full,
-    /// Takes of mail that is not in custody.
+    /// Attempts to take a mail that is not in custody.
     not_in_custody,
-    /// Mail refused because it is spent.
+    /// Mails refused because they are too old to check for replay.
     spent_mail,
-    /// Transactions refused because their proofs ended while they waited.
+    /// Transactions refused because their proofs expired while they waited.
     expired,
     /// Transactions refused because the clock is suspect.
     clock_suspect,
-    /// New link-local streams refused: the connection has as many as it may.
+    /// New link-local streams refused: the connection is at its limit.
     link_local_streams_full,
     /// Reservations refused because no sequence is left.
     sequences_exhausted,
-    /// Evidences refused because the fork log is full.
+    /// Fork evidence refused because the fork log is full.
     fork_log_full,
-    /// Calls refused because too many wait for the store.
+    /// Calls refused because too many are waiting for the store.
     pending_full,
-    /// Calls refused because there is no store, or it failed, or they were asked wrongly.
+    /// Calls refused for any other reason: a missing, failed or fenced store, or invalid arguments.
     other_refusal,
     /// Reservations released.
     reserved,
-    /// Evidences kept.
+    /// Fork evidence stored.
     evidence_kept,
     /// Batches that became durable.
     batches,
-    /// Records written or removed by them.
+    /// Records that those batches wrote or removed.
     changes,
-    /// Batches, and scans, that failed.
+    /// Failed batches and scans.
     persistence_failure,
     /// Receiver streams retired.
     retired_receiver,
     /// Sender streams retired.
     retired_sender,
-    /// Records that did not restore, at the last scan.
+    /// Damaged records found by the last scan.
     unrestorable_record,
 }
 
@@ -111,7 +111,7 @@ pub(super) fn add(counter: &mut u64, count: u64) {
 }
 
 impl Counters {
-    /// Counts an answer as it is released.
+    /// Counts an outcome when it is released.
     pub(super) fn count<T>(&mut self, staged: &Staged<T>) {
         match staged {
             Staged::Admit { verdict, local, .. } => {

@@ -1,14 +1,16 @@
-//! Custody: mail that was admitted and that its application has not taken.
+//! Custody: mail that has been admitted but that the application has not yet taken.
 //!
-//! Law (custody): a mail is dispatched only by being taken, and it is taken at most once. What
-//! comes out of a relay inbox enters the window and custody in one batch; until it is taken it may
-//! come again, by any carrier, across restarts and however far the window has moved, and is the
-//! same mail; taking it is its own durable step, after which window and gaps refuse it. An entry
-//! leaves only so, or once its transaction is spent; no carrier's silence removes it. Source: seed 1, "Receiver streams by connection slot".
+//! Invariant (custody): a mail is dispatched only by being taken, and is taken at most once.
+//!
+//! Mail from a relay inbox enters the replay window and custody in one batch. Until it is taken, a
+//! duplicate is recognised as the same mail, by any route, across restarts and however far the
+//! window has moved. Taking it is a separate durable step, after which the window and the gaps
+//! refuse duplicates. An entry is removed only by being taken or by expiring, never because holders
+//! stop offering the mail.
 
 use crate::ids::TransactionDigest;
 
-/// How many mails are in custody at most, in the whole store.
+/// The maximum number of mails in custody, across all streams.
 pub const CUSTODY_CAPACITY: usize = 64;
 
 /// One mail in custody.
@@ -18,6 +20,6 @@ pub struct CustodyEntry {
     pub sequence: u64,
     /// Its digest.
     pub digest: TransactionDigest,
-    /// When no carrier can deliver it any more.
+    /// Its recorded expiry time, after which no holder can deliver it.
     pub spent_ms: u64,
 }

@@ -1,20 +1,20 @@
-//! The engine: group commit over every window and lease of a node.
+//! The replay engine: group commit over all of a node's windows and leases.
 //!
-//! A transition is judged, takes effect in memory and joins the one open batch; a writer takes the
-//! batch, makes it durable and says so; only then do its answers come out. Transitions that run
-//! meanwhile gather in the next. The laws, each with a test of its name:
+//! Each call is a **transition**: it is checked, applied in memory and added to the open batch. A
+//! writer takes the batch, makes it durable and reports back. Only then are the batch's outcomes
+//! released. Transitions that run in the meantime join the next batch. Each invariant has a test of
+//! the same name:
 //!
-//! - **Release.** No answer comes out before every batch it depends on is durable; that holds for
-//!   a refusal, and for a reservation inside its lease that writes nothing.
-//! - **Atomicity.** A batch is one snapshot of each record it changes, and a record is one change.
+//! - **Release.** No outcome is released before every batch that it depends on is durable. This
+//!   includes refusals, and reservations that fit their lease and write nothing.
+//! - **Atomicity.** A batch contains exactly one snapshot of each record that it changes.
 //! - **Order.** Each record's values become durable in the order of the transitions.
-//! - **Fail closed.** A failed batch fails, and undoes exactly, every pending transition: its own
-//!   and those that gathered on top of it. It is counted once.
+//! - **Fail closed.** A failed batch fails and rolls back every pending transition, both its own
+//!   and those staged after it. The failure is counted once.
 //! - **Latency.** A transition waits for at most two batch writes: the one in flight, and its own.
-//! - **Cancellation.** A caller that goes away abandons its wait, never its effect.
+//! - **Cancellation.** Abandoning a call drops its outcome but keeps its effect.
 //!
-//! There is no I/O in here. One owner serialises the calls; the writer runs outside. Sources: seed 1,
-//! "Persistence and bounds"; paper `durable-records`, group commit.
+//! The engine does no I/O. Its owner serialises the calls and runs the writer.
 
 mod batch;
 #[cfg(test)]
@@ -55,10 +55,10 @@ use crate::store::{Change, Scan, StoreError};
 use crate::transaction::{Fork, ForkEvidence};
 use crate::wire::cbor::to_vec;
 
-/// What an operator may set.
+/// The operator's settings for the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EngineConfig {
-    /// Successors the node keeps: they decide how many slots it has.
+    /// The length of the node's successor list, which determines the number of slots.
     pub successors: u16,
     /// The origin quota.
     pub quota: QuotaLimits,
@@ -73,25 +73,25 @@ impl Default for EngineConfig {
     }
 }
 
-/// One batch's place among all batches of an engine.
+/// Identifies a batch within one engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(u64);
 
-/// What a writer is to make durable at once.
+/// Changes that a writer must make durable together.
 #[derive(Debug)]
 pub struct Batch {
-    /// To say which batch is done.
+    /// The ID with which the writer reports the result.
     pub id: BatchId,
-    /// One change a record.
+    /// One change per record.
     pub changes: Vec<Change>,
 }
 
-/// A batch was reported that is not in flight: its engine has scanned the store since.
+/// The reported batch is no longer in flight, because the engine has rescanned the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("batch {} is not in flight", .0.0)]
 pub struct NotInFlight(pub BatchId);
 
-/// Whether there is a store behind the engine that may be believed.
+/// Whether the engine has a store that it can trust.
 #[derive(Debug, Clone)]
 enum Authority {
     Absent,
@@ -114,16 +114,17 @@ struct InFlight<T> {
     waiting: Vec<Waiter<T>>,
 }
 
-/// Every window and lease of a node. `T` is what is admitted: a node's is a verified payload.
+/// All replay windows and leases of a node. `T` is the admitted item; a node uses verified
+/// payloads.
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone))]
 pub struct Engine<T> {
     state: State,
     authority: Authority,
-    /// Those whose effects are in the open batch, by ticket.
+    /// The calls in the open batch, in ticket order.
     waiting: Vec<Waiter<T>>,
     in_flight: Option<InFlight<T>>,
-    /// Answers whose batch is durable, and those of failed ones.
+    /// Outcomes whose batch is durable or has failed.
     ready: VecDeque<(Ticket, Staged<T>)>,
     headers: HeaderRing,
     counters: Counters,
@@ -161,15 +162,15 @@ impl<T: Candidate> Engine<T> {
         }
     }
 
-    /// An engine over the store that was scanned.
+    /// Creates an engine from a scan of its store.
     pub fn restore(config: EngineConfig, scan: Scan, now: Now) -> Self {
         let mut engine = Self::new(config);
         engine.handle_scan(Ok(scan), now);
         engine
     }
 
-    /// A scan of the store, opened or opened again, is done. Whatever was pending fails; what the
-    /// scan found is what there is.
+    /// Handles the scan of a store that was opened or reopened. All pending calls fail, and the
+    /// scan replaces the state in memory.
     pub fn handle_scan(&mut self, scan: Result<Scan, StoreError>, now: Now) {
         match scan {
             Ok(scan) => {
@@ -186,12 +187,13 @@ impl<T: Candidate> Engine<T> {
         }
     }
 
-    /// Gives an admitted connection of `peer` the cleanest free slot; `None` where all are taken.
+    /// Gives an admitted connection of `peer` the free slot with the fewest streams. Returns `None`
+    /// if all slots are taken.
     pub fn claim_slot(&mut self, peer: Did) -> Option<Slot> {
         self.state.tables.slots.claim(peer)
     }
 
-    /// The connection in this slot is gone, and its link-local windows with it. The streams it
+    /// Frees the slot of a closed connection and drops its link-local windows. The streams that it
     /// introduced stay charged to the slot.
     pub fn release_slot(&mut self, slot: Slot) {
         self.state.tables.slots.release(slot);
@@ -202,8 +204,8 @@ impl<T: Candidate> Engine<T> {
         }
     }
 
-    /// Registers a namespace that acts on each of its payloads at most once by its own durable
-    /// key; `false` where as many as allowed are registered.
+    /// Registers a namespace that deduplicates its payloads by its own durable key. Returns `false`
+    /// if the limit on such namespaces is reached.
     pub fn delegate_replay(&mut self, namespace: &str) -> bool {
         self.state.volatile.register(namespace)
     }
@@ -213,7 +215,7 @@ impl<T: Candidate> Engine<T> {
         self.state.quota.set_relayed(limits);
     }
 
-    /// A peer proved, freshly (over a nonce of ours), that it signed at `issued_ms` by its clock.
+    /// Records that a peer signed one of this node's nonces at `issued_ms` on the peer's clock.
     pub fn handle_witness(&mut self, issued_ms: u64, now: Now) {
         self.state.witness.hear(issued_ms, now);
     }
@@ -224,7 +226,7 @@ impl<T: Candidate> Engine<T> {
         self.state.probation = Some(Probation::new(now));
     }
 
-    /// What the store refuses because it has lost history.
+    /// The fence, which refuses transactions that the store may have admitted in lost history.
     pub const fn fence(&self) -> &Fence {
         &self.state.tables.fence
     }
@@ -282,7 +284,7 @@ impl<T: Candidate> Engine<T> {
         self.stage(staged)
     }
 
-    /// Stages the taking of a mail by its application: the step after which it is dispatched.
+    /// Stages the removal of a mail from custody. It is dispatched once that is durable.
     pub fn stage_take(&mut self, mail: Custodial<T>, now: Now) -> Ticket {
         let Custodial { item, verdict } = mail;
         let taken = self.check_open().and_then(|()| {
@@ -313,7 +315,7 @@ impl<T: Candidate> Engine<T> {
         })
     }
 
-    /// Stages a signed evidence of a fork for the fork log. The log keeps a stream's first.
+    /// Stages fork evidence for the fork log, which keeps only the first for each stream.
     pub fn stage_evidence(&mut self, evidence: &Verified<ForkEvidence>) -> Ticket {
         let Fork {
             stream, sequence, ..
@@ -337,7 +339,7 @@ impl<T: Candidate> Engine<T> {
         self.stage(kept.map_or_else(refuse, |()| Staged::Keep(stream)))
     }
 
-    /// The caller of this ticket has gone away. Its effect stays; its answer is dropped.
+    /// Drops the outcome of a call that nobody waits for any more. The call still takes effect.
     pub fn abandon(&mut self, ticket: Ticket) {
         self.ready.retain(|(ready, _)| *ready != ticket);
         let in_flight = self.in_flight.iter_mut().map(|batch| &mut batch.waiting);
@@ -353,8 +355,8 @@ impl<T: Candidate> Engine<T> {
         }
     }
 
-    /// The open batch, for a writer to make durable; `None` while one is in flight or nothing is
-    /// to be written.
+    /// Takes the open batch for a writer to make durable. Returns `None` if a batch is in flight or
+    /// there is nothing to write.
     pub fn take_batch(&mut self) -> Option<Batch> {
         if self.in_flight.is_some() || !self.state.open.writes() {
             return None;
@@ -372,10 +374,10 @@ impl<T: Candidate> Engine<T> {
         Some(Batch { id, changes })
     }
 
-    /// The writer is done with a batch.
+    /// Reports the result of writing a batch.
     ///
     /// # Errors
-    /// [`NotInFlight`] for any batch but the one in flight; nothing happens.
+    /// [`NotInFlight`] for any batch but the one in flight. Nothing changes.
     pub fn batch_done(
         &mut self,
         id: BatchId,
@@ -403,7 +405,7 @@ impl<T: Candidate> Engine<T> {
         Ok(())
     }
 
-    /// The next answer, in the order of the calls.
+    /// Returns the next outcome, in call order.
     pub fn poll_outcome(&mut self) -> Option<(Ticket, Outcome<T>)> {
         let (ticket, staged) = self.ready.pop_front()?;
         Some((ticket, staged.release()))
@@ -437,8 +439,7 @@ impl<T: Candidate> Engine<T> {
         ticket
     }
 
-    /// Releases the open batch where nothing has to be written for it and nothing it depends on
-    /// is in flight.
+    /// Releases the open batch at once if it writes nothing and no earlier batch is in flight.
     fn settle(&mut self) {
         let depends = self.in_flight.is_some() && !mutant!(ForgetsTheBatchInFlight);
         if !depends && !self.state.open.writes() {
@@ -459,7 +460,7 @@ impl<T: Candidate> Engine<T> {
         }
     }
 
-    /// Holds the header of what was admitted, and gives out that of what was forked.
+    /// Remembers the header of an admitted transaction, or attaches a remembered header to a fork.
     fn trade_headers(&mut self, staged: &mut Staged<T>) {
         match staged {
             Staged::Admit { item, .. } | Staged::Hold { item, .. } => {
@@ -473,8 +474,8 @@ impl<T: Candidate> Engine<T> {
         }
     }
 
-    /// A batch or a scan failed. What the store says it refused before it wrote leaves the store
-    /// as it was, so the engine goes on; after anything else only a scan knows what is durable.
+    /// Handles a failed batch or scan. If the store refused before writing, it is unchanged and the
+    /// engine continues. After any other failure, only a new scan can tell what is durable.
     fn fail(&mut self, cause: StoreError) {
         bump(&mut self.counters.persistence_failure);
         let cause = Arc::new(cause);

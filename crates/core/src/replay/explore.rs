@@ -1,10 +1,9 @@
-//! An explorer: every state that a small world of the production engine can reach.
+//! A model checker that visits every state that the real engine can reach in a small model.
 //!
-//! Breadth first, so a violation comes with a shortest way to it; a state is visited once, by a
-//! hash of everything that decides what may follow. Worlds: [`commit`] (a writer that fails,
-//! callers that go away, crashes, reopened stores) and [`clocks`] (clocks that are set, witnesses that
-//! lie, mail that comes late). For each law a world has broken variants that it must catch.
-//! `OVERLANE_EXPLORE=2` in the environment of the tests goes two actions deeper.
+//! The search is breadth first, so a violation comes with a shortest trace. States are deduplicated
+//! by hash. There are two models: [`commit`] (failed writes, abandoned calls, crashes, reopened
+//! stores) and [`clocks`] (clock steps, lying witnesses, late mail). Each must catch deliberately
+//! broken variants of the engine. Set `OVERLANE_EXPLORE=2` to search two actions deeper.
 
 mod clocks;
 mod commit;
@@ -16,19 +15,19 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use super::mutant::{Mutant, with};
 
-/// A world: what may happen next, and what must never.
+/// A model: its possible actions and its invariants.
 trait World: Clone {
     type Action: fmt::Debug + Copy;
 
     fn actions(&self) -> Vec<Self::Action>;
 
-    /// Lets it happen.
+    /// Applies an action.
     ///
     /// # Errors
-    /// The law that broke.
+    /// The invariant that was violated.
     fn act(&mut self, action: Self::Action) -> Result<(), String>;
 
-    /// Everything that decides what may follow.
+    /// A hash of all state that affects future behaviour.
     fn fingerprint(&self) -> u64;
 }
 
@@ -67,7 +66,7 @@ fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
-/// Explores the engine as it is, and wants no violation; then each broken variant, and wants one.
+/// Asserts that the real engine violates no invariant, and that each broken variant violates one.
 fn check<W: World>(name: &str, world: impl Fn() -> W, depth: usize, broken: &[Mutant]) {
     let deeper = std::env::var("OVERLANE_EXPLORE").ok();
     let depth = depth + deeper.map_or(0, |deeper| deeper.parse().unwrap());

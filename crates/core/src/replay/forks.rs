@@ -1,32 +1,31 @@
-//! What is kept so that a fork can be shown to others.
+//! Retains what is needed to prove a fork to other nodes.
 //!
-//! The headers of recently admitted transactions are held in memory, so that a fork of one of
-//! them is evidenced by both signatures. Signed evidences are records: one a stream, the first,
-//! so that a flood of forks writes no more than the log holds, and evicts nothing. Source: protocol
-//! decision 2 (fork evidence).
+//! The headers of recently admitted transactions stay in memory, so that evidence of a fork can
+//! include both signatures. The store keeps only the first evidence for each stream and never
+//! evicts any, so a flood of forks causes a bounded number of writes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::ids::TransactionDigest;
 
-/// Headers of admitted transactions that are held.
+/// The number of admitted transactions whose headers are kept in memory.
 pub const HEADER_RING_CAPACITY: usize = 4_096;
 
-/// The largest header that is held, in bytes.
+/// The maximum size of a header that is kept.
 pub const HEADER_MAX_BYTES: usize = 1_024;
 
-/// Evidences the store keeps.
+/// The maximum number of fork evidence records in the store.
 pub const FORK_LOG_CAPACITY: usize = 128;
 
-/// The headers of the last admitted transactions, the oldest first.
+/// The headers of the most recently admitted transactions, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(super) struct HeaderRing {
     headers: VecDeque<(TransactionDigest, Vec<u8>)>,
 }
 
 impl HeaderRing {
-    /// Holds one header, and lets the oldest go where the ring is full.
+    /// Adds a header, evicting the oldest if the ring is full.
     pub(super) fn hold(&mut self, digest: TransactionDigest, header: Vec<u8>) {
         if header.len() > HEADER_MAX_BYTES {
             return;
@@ -37,8 +36,8 @@ impl HeaderRing {
         self.headers.push_back((digest, header));
     }
 
-    /// The header of this digest. Every admission holds one and few are asked for, so they are
-    /// not indexed.
+    /// Finds a header by linear search. Inserts are frequent and lookups rare, so there is no
+    /// index.
     pub(super) fn header(&self, digest: &TransactionDigest) -> Option<Arc<[u8]>> {
         let mut newest_first = self.headers.iter().rev();
         let (_, header) = newest_first.find(|(held, _)| held == digest)?;

@@ -1,42 +1,45 @@
-//! Gaps: the sequences that an application stream passed over, under which mail may still come.
+//! Gaps: sequences that an application stream skipped and that may still arrive as mail.
 //!
-//! Mail waits for days, and its origin goes on signing: the first live message after a restart of the origin is a
-//! lease ahead, and leaves all mail before it below the window. So the record says what was *not* admitted.
+//! Mail can wait for days while its origin keeps signing. After the origin restarts, its first live
+//! message is a whole lease ahead, which leaves all earlier mail below the window. The record
+//! therefore also lists what was *not* admitted.
 //!
-//! Law (gaps): a sequence in a gap was never admitted by this record; admitting it takes it out, in the same change.
-//! Law (forgetting refuses): at a bound the lowest gap is forgotten, and what lay in it is stale.
-//! Source: `papers/durable-records.tex`, "Mail below the window"; it goes beyond seed 1.
+//! Invariant (gaps): this record has never admitted a sequence in a gap. Admitting one removes it
+//! from the gap in the same change.
+//!
+//! Invariant (forgetting refuses): at a limit the lowest gap is dropped, and its sequences become
+//! stale. See `papers/durable-records.tex`, "Mail below the window".
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
 
-/// Gaps that one stream remembers, each of any length.
+/// The maximum number of gaps per stream. A gap may have any length.
 pub const GAPS_MAX: usize = 128;
 
-/// Bytes of their encoding. A gap takes two to four as a rule, and 18 at most.
+/// The maximum encoded size of a stream's gaps. A gap usually takes 2 to 4 bytes, and at most 18.
 pub const GAPS_MAX_BYTES: usize = 512;
 
 const EDGES_MAX: usize = 1 + 2 * GAPS_MAX;
 
-/// Which sequences below its highest a stream has not admitted. The default knows of none.
+/// The sequences below a stream's highest that it has not admitted. The default has no gaps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Gaps {
-    /// The lowest sequence that is spoken for, then start and end of each gap. Shared between the versions of a
-    /// record, as most admissions change none.
+    /// The lowest tracked sequence, then the start and end of each gap. Versions of a record share
+    /// it, because most admissions leave it unchanged.
     edges: Option<Arc<[u64]>>,
 }
 
 impl Gaps {
-    /// Those of a stream whose baseline is this sequence: all below it.
+    /// The gaps of a stream whose first admitted sequence is `first`: everything below it.
     pub fn below(first: u64) -> Self {
         let mut gaps = Self::default();
         gaps.pass_over(0..first);
         gaps
     }
 
-    /// The lowest sequence of which it is known whether it was admitted; `None` where no gaps are kept.
+    /// The lowest sequence whose admission status is known, or `None` if gaps are not tracked.
     pub fn known_from(&self) -> Option<u64> {
         self.edges().first().copied()
     }
@@ -46,12 +49,12 @@ impl Gaps {
         self.pairs().iter().map(|&[start, end]| start..end)
     }
 
-    /// Whether this sequence was passed over and has not come since.
+    /// Whether this sequence was skipped and has not arrived since.
     pub fn contains(&self, sequence: u64) -> bool {
         self.around(sequence).is_some()
     }
 
-    /// The window advanced over these sequences, which may be none, to the one behind them.
+    /// Records that the window advanced past `passed`, which may be empty.
     pub(super) fn pass_over(&mut self, passed: Range<u64>) {
         if self.edges.is_none() {
             self.keep(&[passed.start]);
@@ -61,7 +64,7 @@ impl Gaps {
         }
     }
 
-    /// This sequence is admitted late.
+    /// Removes a sequence that was admitted late.
     pub(super) fn fill(&mut self, sequence: u64) {
         let Some((place, gap)) = self.around(sequence) else {
             return;
@@ -73,13 +76,13 @@ impl Gaps {
         self.keep(&edges);
     }
 
-    /// Whether all that is said lies at or below this highest sequence.
+    /// Whether every edge is at or below `high`.
     pub(super) fn ends_by(&self, high: u64) -> bool {
         self.edges().last().is_none_or(|&last| last <= high)
     }
 
-    /// Keeps the highest of these edges that are within the bounds. The end of a gap that is forgotten is the lowest
-    /// sequence that is spoken for.
+    /// Stores `edges`, dropping the lowest gaps until they fit the limits. The end of the last
+    /// dropped gap becomes the lowest tracked sequence.
     fn keep(&mut self, mut edges: &[u64]) {
         while let [_, _, rest @ ..] = edges
             && (edges.len() > EDGES_MAX || to_vec(&Distances(edges)).len() > GAPS_MAX_BYTES)
@@ -118,7 +121,7 @@ impl Encode for Distances<'_> {
     }
 }
 
-/// `[known_from, admitted, passed, admitted, passed, …]`: the lengths of the runs from there upward.
+/// `[known_from, admitted, passed, admitted, passed, …]`: run lengths upward from `known_from`.
 impl Encode for Gaps {
     fn encode(&self, writer: &mut Writer) {
         Distances(self.edges()).encode(writer);

@@ -1,17 +1,16 @@
-//! How long an open batch waits for company.
+//! Delays the open batch so that more transactions share its flush.
 //!
-//! A flush costs far more than what it carries, so what is being verified just now had better share
-//! one. A batch therefore waits while payloads are with the verification workers, and goes at the
-//! latest once [`GATHER_RESULTS`] of them have come back since the batch before it. No clock is
-//! asked: a message that is alone never waits, and a flood of bad payloads holds nothing back for
-//! longer than these few results take.
+//! A flush costs far more than the records in it. A batch therefore waits while payloads are being
+//! verified, but only until [`GATHER_RESULTS`] results have arrived since the previous batch. There
+//! is no timer: a lone message never waits, and a flood of invalid payloads delays a batch by only
+//! that many results.
 //!
-//! Law **bounded wait**: a batch is taken at the first call at which nothing is being verified or
-//! [`GATHER_RESULTS`] results came since the last batch. Source: seed 1 (group commit).
+//! Invariant (bounded wait): a batch is taken at the first call at which nothing is being verified,
+//! or [`GATHER_RESULTS`] results have arrived since the last batch.
 
 use super::{Batch, Candidate, Engine};
 
-/// Results of verification after which a batch waits for no more, whatever they were.
+/// The number of verification results, valid or not, after which a batch stops waiting.
 pub const GATHER_RESULTS: u32 = 16;
 
 /// Decides when the open batch of an [`Engine`] is taken.
@@ -22,13 +21,13 @@ pub struct Gather {
 }
 
 impl Gather {
-    /// A verification worker is done with a payload, whatever it found.
+    /// Records that a verification worker finished a payload, whatever the result.
     pub fn handle_verified(&mut self) {
         self.results = self.results.saturating_add(1);
     }
 
-    /// Takes the open batch, unless it is better to wait for some of the `verifying` payloads that
-    /// are with the workers; `None` also where [`Engine::take_batch`] has none.
+    /// Takes the open batch, unless it should wait for the `verifying` payloads that the workers
+    /// still have. Also returns `None` if [`Engine::take_batch`] does.
     pub fn take_batch<T: Candidate>(
         &mut self,
         engine: &mut Engine<T>,

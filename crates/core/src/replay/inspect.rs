@@ -1,5 +1,5 @@
-//! Records, for people and for programs: the words of `overlane replay`, and of a page that looks into
-//! a browser's store.
+//! Text and JSON views of replay records, for `overlane replay` and for pages that inspect a
+//! browser's store.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,25 @@ use crate::store::RecordName;
 use crate::transaction::ForkEvidence;
 use crate::wire::cbor::from_slice;
 
-/// A record in one line.
+/// A one-line summary of a record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RecordLine {
     /// Its name.
     pub record: String,
     /// `restores`, or what is wrong: `torn`, `corrupt`, `unreadable`, `foreign`, `missing`.
     pub state: &'static str,
-    /// Its table, where it restores.
+    /// Its table, if it is intact.
     pub table: Option<&'static str>,
-    /// Its stream, where it restores and has one.
+    /// Its stream, if it is intact and has one.
     pub stream: Option<String>,
     /// How many batches have written it.
     pub version: Option<u64>,
-    /// What is wrong, in words.
+    /// A human-readable description of the damage.
     pub cause: Option<String>,
 }
 
 impl RecordLine {
-    /// The line of what was found under `name`.
+    /// Summarises the record found under `name`.
     pub fn of(name: RecordName, record: &Result<Record, Bad>) -> Self {
         let good = record.as_ref().ok();
         let bad = record.as_ref().err();
@@ -45,7 +45,7 @@ impl RecordLine {
         }
     }
 
-    /// The line, in words.
+    /// Formats the summary for humans.
     pub fn in_words(&self) -> String {
         let Self {
             record,
@@ -66,7 +66,7 @@ impl RecordLine {
     }
 }
 
-/// Everything a record says.
+/// All fields of a record, as JSON.
 pub fn full(name: RecordName, record: &Result<Record, Bad>) -> Value {
     let mut full = match record {
         Err(_) => json!({}),
@@ -110,7 +110,7 @@ pub fn full(name: RecordName, record: &Result<Record, Bad>) -> Value {
     full
 }
 
-/// The fields of an object, one a line.
+/// Formats the fields of a JSON object, one per line.
 pub fn indented(full: &Value) -> String {
     let said = ["record", "state", "table", "stream", "cause"];
     let mut lines = Vec::new();
@@ -141,38 +141,38 @@ fn flat(value: &Value) -> String {
     }
 }
 
-/// Figures of a store, as it tells them.
+/// Statistics that a store reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Figures {
-    /// Which kind of store it is.
+    /// The kind of store.
     pub kind: &'static str,
-    /// Where it is.
+    /// Its location.
     pub path: String,
-    /// How many records it holds or has witnessed, bad ones among them.
+    /// The number of records that it holds or knows it should hold, including damaged ones.
     pub records: usize,
-    /// What it holds and may hold, with its unit: what the store's bound is counted in.
+    /// Its usage and limit.
     #[serde(flatten)]
     pub bound: Bound,
-    /// Entries that are nobody's.
+    /// The number of unrecognised entries.
     pub foreign_entries: usize,
-    /// Records that were cleared and are kept aside.
+    /// The number of cleared records that are archived.
     pub cleared_kept: usize,
 }
 
-/// What a store's bound is counted in.
+/// A store's usage and limit, in the unit that the store uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Bound {
-    /// A folder's, in bytes.
+    /// A directory store, limited in bytes.
     Bytes {
-        /// What counts against the budget.
+        /// The bytes that count against the budget.
         held_bytes: u64,
         /// The budget.
         budget_bytes: u64,
     },
-    /// An object store's, in records.
+    /// A browser object store, limited in records.
     Records {
-        /// How many it takes.
+        /// The maximum number of records.
         records_max: u64,
     },
 }
@@ -212,19 +212,19 @@ impl Figures {
     }
 }
 
-/// What verifying a whole store found.
+/// The result of verifying a whole store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Verified {
     #[serde(flatten)]
     figures: Figures,
-    /// Records that restore, by table.
+    /// The number of intact records, by table.
     restores: BTreeMap<&'static str, usize>,
-    /// Records that do not.
+    /// The damaged records.
     pub bad: Vec<RecordLine>,
 }
 
 impl Verified {
-    /// Nothing is verified yet.
+    /// Creates an empty report.
     pub const fn new(figures: Figures) -> Self {
         Self {
             figures,
@@ -233,7 +233,7 @@ impl Verified {
         }
     }
 
-    /// Counts what was found under `name`.
+    /// Adds the record found under `name` to the report.
     pub fn count(&mut self, name: RecordName, record: &Result<Record, Bad>) {
         match record {
             Ok(record) => match unverified(record) {
@@ -251,7 +251,7 @@ impl Verified {
         }
     }
 
-    /// In words; `clear` is how to let a stream start again.
+    /// Formats the report for humans. `clear` tells the reader how to clear a damaged record.
     pub fn in_words(&self, clear: &str) -> String {
         let Self {
             figures,
@@ -275,7 +275,7 @@ impl Verified {
     }
 }
 
-/// What it costs to let the stream of this record start again.
+/// Describes the risk of clearing this record.
 pub fn cost(record: &Result<Record, Bad>) -> String {
     match record {
         Ok(Record::Receiver(record)) => format!(
@@ -305,7 +305,7 @@ const SENDER: &str = "The stream continues above its old sequence numbers, which
      the clock has been set back, the destination refuses new messages as stale or as forks, and \
      they are lost.";
 
-/// What is wrong with an evidence whose record is whole.
+/// The reason why an intact fork record's evidence fails verification, if it does.
 fn unverified(record: &Record) -> Option<String> {
     let Record::Fork(record) = record else {
         return None;

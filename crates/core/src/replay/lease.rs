@@ -1,31 +1,30 @@
-//! The sender's lease: which sequences its durable record covers.
+//! The sender's lease: the range of sequences that its durable record covers.
 //!
-//! Law (lease): a sequence is handed out at most once, whatever the crash point. The durable
-//! record names an end; a sequence is handed out only below a durable end; a restart resumes at
-//! the durable end. Proof sketch: let `e` be the end last made durable before a crash. Every
-//! sequence handed out before it was below some end that was durable then, and ends only grow,
-//! so it was below `e`; every sequence handed out after it is `e` or above. A crash between the
-//! write of an end and its release leaves `e` larger than anything handed out: a gap of at most
-//! one lease, which a receiver takes as one advance.
-//! Sources: seed 1, "Persistence and bounds"; protocol decision 3.
+//! Invariant (lease): a sequence is handed out at most once, wherever a crash occurs. The record
+//! stores an end. Only sequences below a durable end are handed out, and a restart resumes at the
+//! durable end.
+//!
+//! Proof sketch: let `e` be the last durable end before a crash. Ends only grow, so every sequence
+//! handed out before the crash was below `e`, and every later one is at least `e`. A crash skips at
+//! most one lease of sequences, which a receiver treats as one advance.
 
-/// How many sequences a new lease covers at least.
+/// The minimum number of sequences that a new lease covers.
 pub const LEASE_SEQUENCES: u64 = 64;
 
-/// How many sequences one reservation may ask for.
+/// The maximum number of sequences in one reservation.
 pub const RESERVATION_MAX: u64 = 1_024;
 
-/// A stream without a record starts at its clock's milliseconds shifted left by this many bits:
-/// room for a thousand million signatures a second without two starts ever crossing.
+/// A stream without a record starts at the wall clock's milliseconds, shifted left by this many
+/// bits. A later start stays above earlier sequences at up to 10^9 signatures per second.
 pub const START_SHIFT: u32 = 20;
 
-/// The sequences of a stream ran out, or its clock is beyond what a start can hold. The stream
-/// fails closed; it never wraps.
+/// A stream has run out of sequences, or the clock is too large to derive a start from. The stream
+/// fails closed instead of wrapping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the stream has run out of sequence numbers")]
 pub struct SequencesExhausted;
 
-/// What a sender stream may hand out without a write, and what comes next.
+/// A sender stream's next sequence, and how far it can go without a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Lease {
     next: u64,
@@ -34,9 +33,9 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// The empty lease of a stream without a record. It starts above everything the stream can
-    /// have signed at an earlier instant of the same clock, and above `floor`, which is the end of
-    /// every stream this node has retired.
+    /// Creates the empty lease of a stream without a record. It starts above anything that the
+    /// stream can have signed earlier on the same clock, and not below `floor`, the highest end of
+    /// any stream that this node has retired.
     ///
     /// # Errors
     /// [`SequencesExhausted`] when the clock's milliseconds do not fit.
@@ -48,7 +47,7 @@ impl Lease {
         Ok(Self::resume(start))
     }
 
-    /// The empty lease of a stream whose durable record names this end.
+    /// Creates the empty lease of a stream whose durable record ends at `end`.
     pub const fn resume(end: u64) -> Self {
         Self { next: end, end }
     }
@@ -63,9 +62,10 @@ impl Lease {
         self.next
     }
 
-    /// Takes `count` sequences and returns the first. Where they outrun the lease, the lease
-    /// grows to cover them and [`LEASE_SEQUENCES`] from the first of them at least; the new end
-    /// has to be durable before any of them is used.
+    /// Reserves `count` sequences and returns the first.
+    ///
+    /// If they exceed the lease, it grows to cover them, and at least [`LEASE_SEQUENCES`] from the
+    /// first. The new end must be durable before any of them is used.
     ///
     /// # Errors
     /// [`SequencesExhausted`]; the lease is unchanged.

@@ -1,10 +1,14 @@
 //! Replay protection: every signed transaction is admitted at most once, across restarts and
 //! crashes.
 //!
-//! A **stream** is what one account sends another in one class. Its destination keeps a
-//! [`Window`] of what it admitted, its origin a [`Lease`] on the sequences it may sign. Both are
-//! records of one store, and nothing that depends on a record is released before the batch that
-//! holds it is durable. Sources: seed 1 (transaction replay); protocol decisions 2 to 5.
+//! A **stream** is the traffic from one account to another in one class. The destination keeps a
+//! [`Window`] of admitted sequences, and the origin keeps a [`Lease`] on the sequences that it may
+//! sign. Both are records in one store. Nothing that depends on a record is released before the
+//! batch that contains the record is durable.
+//!
+//! A transaction is **spent**, or expired, once it can no longer be delivered. A stream is
+//! **retired**, which deletes its record, once all its transactions are spent. The **floors**
+//! outlive retired streams and keep their transactions from being admitted or signed again.
 
 #[macro_use]
 mod mutant;

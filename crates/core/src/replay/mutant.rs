@@ -1,7 +1,6 @@
-//! Deliberately broken variants of the engine, for the checker to catch.
+//! Deliberately broken variants of the engine, which prove that the model checker can fail.
 //!
-//! A law is checked by a test, and the test by a variant that breaks the law. The variants exist in
-//! this crate's own test build alone: elsewhere `mutant!` is the constant `false`.
+//! They exist only in this crate's own test build. Elsewhere `mutant!` is the constant `false`.
 
 /// Whether this broken variant is on.
 macro_rules! mutant {
@@ -21,22 +20,22 @@ pub(super) use variants::{Mutant, is_on, with};
 mod variants {
     use std::cell::Cell;
 
-    /// What is broken.
+    /// A deliberate bug.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub(in crate::replay) enum Mutant {
-        /// What writes nothing is answered although a batch it saw is in flight.
+        /// A call that writes nothing completes while a batch that it depends on is in flight.
         ForgetsTheBatchInFlight,
         /// Refusals do not wait for anything.
         RefusesAtOnce,
-        /// A failure leaves the effects that gathered behind the failed batch.
+        /// A failure does not undo the transitions staged after the failed batch.
         UndoesTheBatchInFlightAlone,
-        /// A failure leaves the effects of the failed batch.
+        /// A failure does not undo the failed batch itself.
         UndoesTheOpenBatchAlone,
         /// A store that failed is written to again without a scan.
         GoesOnAfterAFailure,
         /// A batch that nobody waits for is not written.
         DropsABatchOfNobody,
-        /// A lease that grows while a batch is open already is not written again.
+        /// A lease extension is not written if the open batch already has a write.
         RenewsInMemoryAlone,
         /// A restart hands out the last sequence of the lease again.
         ResumesInsideTheLease,
@@ -44,9 +43,9 @@ mod variants {
         TrustsTheWallClock,
         /// Retiring a stream raises no floor.
         RaisesNoFloor,
-        /// A late transaction of a stream that started again is not judged by the floor.
+        /// A late transaction of a recreated stream skips the floor check.
         AsksNoFloorOfLateOnes,
-        /// New streams are taken by a clock that is behind a retirement.
+        /// New streams are accepted while the clock is behind the last retirement.
         BelievesAClockSetBack,
         /// Retirement does not add σ to a recorded instant.
         RetiresAtTheRecordedInstant,
@@ -66,7 +65,7 @@ mod variants {
         ON.get() == Some(mutant)
     }
 
-    /// Runs `check` on the engine, broken so.
+    /// Runs `check` with `mutant` enabled.
     pub(in crate::replay) fn with<R>(mutant: Mutant, check: impl FnOnce() -> R) -> R {
         ON.set(Some(mutant));
         let result = check();

@@ -1,9 +1,9 @@
-//! What the engine answers, and the proofs it answers with.
+//! The engine's outcomes, and the proof types that they carry.
 //!
-//! Law (release): an answer exists only once everything it depends on is durable. [`Admitted`],
-//! [`Custodial`] and [`Reservation`] have no public constructor and cannot be copied; they are made
-//! in `Staged::release` alone, for answers whose batch became durable. The receive queue stores a
-//! released admission and restores it for its reader.
+//! Invariant (release): an outcome exists only once everything that it depends on is durable.
+//! [`Admitted`], [`Custodial`] and [`Reservation`] have no public constructor and cannot be copied.
+//! Only `Staged::release` creates them, once their batch is durable. The one exception is the
+//! receive queue, which stores a released admission and restores it for its reader.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use super::window::Verdict;
 use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::StoreError;
 
-/// What the engine has to know of a transaction. The node's is `Verified<Payload>`, so that only
-/// what passed both signatures can be admitted.
+/// The engine's view of a transaction. A node uses `Verified<Payload>`, so that only payloads with
+/// two valid signatures can be admitted.
 pub trait Candidate {
     /// The transaction's stream.
     fn stream(&self) -> StreamKey;
@@ -22,16 +22,16 @@ pub trait Candidate {
     fn sequence(&self) -> u64;
     /// Its digest.
     fn digest(&self) -> TransactionDigest;
-    /// The length of its signed data, in bytes: what it costs of the quota.
+    /// The length of its signed data in bytes, which is charged to the quota.
     fn data_bytes(&self) -> u64;
     /// When its proof was issued, by its signer's clock.
     fn issued_ms(&self) -> u64;
-    /// The last instant of its proof and of its signer's delegation, the earlier of the two.
+    /// The earlier of the expiry times of its proof and of its signer's delegation.
     fn last_ms(&self) -> u64;
     /// The namespace of an application message.
     fn namespace(&self) -> Option<&str>;
-    /// Everything its signature covers but the data itself, encoded: one half of the evidence,
-    /// should its origin sign another transaction under the same sequence.
+    /// The encoding of everything that its signature covers except the data. It becomes half of the
+    /// fork evidence if the origin signs the same sequence again.
     fn signed_header(&self) -> Vec<u8>;
     /// Whether its origin signed it together with the hop proof that it arrived under. A
     /// transaction that is forwarded or offered again gets a new hop proof.
@@ -40,27 +40,27 @@ pub trait Candidate {
     }
 }
 
-/// One call's place among all calls of an engine.
+/// Identifies a call within one engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub(super) u64);
 
-/// The answer to one call.
+/// The outcome of one call.
 #[derive(Debug)]
 pub enum Outcome<T> {
-    /// The transaction entered its window, durably: it may be dispatched, once.
+    /// The transaction is durably in its window, and may be dispatched once.
     Admitted(Admitted<T>),
-    /// The mail is in its window and in custody, durably: it may be offered to its application,
-    /// and dispatched once taken.
+    /// The mail is durably in its window and in custody. It may be offered to the application, and
+    /// dispatched once taken.
     InCustody(Custodial<T>),
-    /// The sequences are this caller's, durably: they may be signed.
+    /// The sequences are durably reserved for this caller, and may be signed.
     Reserved(Reservation),
-    /// The evidence is in the fork log, durably.
+    /// The evidence is durably in the fork log.
     EvidenceKept(StreamKey),
-    /// Nothing happened, for a stated reason.
+    /// The call was refused and had no effect.
     Refused {
-        /// Why.
+        /// The reason.
         refusal: Refusal,
-        /// What was to be admitted or taken, given back.
+        /// The transaction that the call passed in, if any.
         item: Option<T>,
     },
 }
@@ -78,8 +78,8 @@ impl<T> Admitted<T> {
         Self { item, verdict }
     }
 
-    /// What the window said. For mail, what it said to the copy that was taken: one that came
-    /// again while in custody was a [`Verdict::Replay`].
+    /// The window's verdict. For mail, this is the verdict on the copy that was taken, so it is
+    /// [`Verdict::Replay`] for a duplicate that arrived during custody.
     pub const fn verdict(&self) -> Verdict {
         self.verdict
     }
@@ -89,7 +89,7 @@ impl<T> Admitted<T> {
         &self.item
     }
 
-    /// The transaction, for what is done to it without changing what was admitted.
+    /// Mutable access for changes that do not alter what was admitted.
     pub(crate) const fn item_mut(&mut self) -> &mut T {
         &mut self.item
     }
@@ -113,13 +113,13 @@ impl<T> Custodial<T> {
         &self.item
     }
 
-    /// What the window said; [`Verdict::Replay`] of a copy that came again.
+    /// The window's verdict, which is [`Verdict::Replay`] for a duplicate.
     pub const fn verdict(&self) -> Verdict {
         self.verdict
     }
 }
 
-/// Sequences that a durable record covers and that nobody else was given.
+/// Sequences that a durable record covers and that no other caller was given.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Reservation {
     stream: StreamKey,
@@ -143,7 +143,7 @@ impl Reservation {
     }
 }
 
-/// An answer that waits for its batch.
+/// An outcome that is waiting for its batch.
 #[derive(Debug, Clone)]
 pub(super) enum Staged<T> {
     Admit {
@@ -171,7 +171,7 @@ pub(super) enum Staged<T> {
 }
 
 impl<T> Staged<T> {
-    /// The answer, now that its batch is durable.
+    /// Converts it to an outcome, once its batch is durable.
     pub(super) fn release(self) -> Outcome<T> {
         match self {
             Self::Admit { item, verdict, .. } | Self::Take { item, verdict } => {
@@ -186,7 +186,7 @@ impl<T> Staged<T> {
         }
     }
 
-    /// The same call's answer, now that its batch has failed.
+    /// Converts it to a refusal, because its batch failed.
     pub(super) fn failed(self, cause: Arc<StoreError>) -> Self {
         let item = match self {
             Self::Admit { item, .. } | Self::Take { item, .. } | Self::Hold { item, .. } => {

@@ -1,33 +1,34 @@
-//! The origin quota: how fast one stream may be admitted.
+//! The origin quota: a rate limit on each stream's admissions.
 //!
-//! Law (quota): replays, forks and stale transactions cost nothing; a refusal for quota changes
-//! no window; what a failed batch was charged is given back exactly. The state is this process's
-//! alone and is in no record. Two token buckets a stream key, messages and bytes, both charged or
-//! neither. Levels are counted in thousandths, so that a rate per second is a whole number per
-//! millisecond. Source: protocol decision 4.
+//! Invariant (quota): replays, forks and stale transactions cost nothing, a quota refusal changes
+//! no window, and the charges of a failed batch are refunded exactly.
+//!
+//! Each stream has two token buckets, for messages and for bytes; either both are charged or
+//! neither is. They exist only in memory. Levels are in thousandths, so that a rate per second is a
+//! whole number per millisecond.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{Class, Did, StreamKey};
 
-/// Quota records of one class.
+/// The maximum number of streams per class whose buckets are tracked.
 pub const QUOTA_RECORDS: usize = 1_024;
 
-/// How fast, and how many at once.
+/// The sustained rates and burst sizes of a quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct QuotaLimits {
-    /// Messages a second.
+    /// Messages per second.
     pub messages_per_s: u64,
-    /// Messages at once after a rest.
+    /// The burst size, in messages.
     pub burst_messages: u64,
-    /// Bytes a second.
+    /// Bytes per second.
     pub bytes_per_s: u64,
-    /// Bytes at once after a rest.
+    /// The burst size, in bytes.
     pub burst_bytes: u64,
 }
 
 impl QuotaLimits {
-    /// What a node keeps unless told otherwise, and what senders pace themselves to.
+    /// The default limits, to which senders also pace themselves.
     pub const DEFAULT: Self = Self {
         messages_per_s: 256,
         burst_messages: 2_048,
@@ -42,37 +43,37 @@ impl Default for QuotaLimits {
     }
 }
 
-/// Why the quota refused.
+/// Why the quota refused a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum QuotaRefusal {
     /// Too many messages.
     #[error("message rate limit exceeded: retry in {again_ms} ms")]
     Messages {
-        /// In how long one message is allowed.
+        /// The time until a message is allowed.
         again_ms: u64,
     },
     /// Too many bytes.
     #[error("byte rate limit exceeded: retry in {again_ms} ms")]
     Bytes {
-        /// In how long as many bytes are allowed.
+        /// The time until this many bytes are allowed.
         again_ms: u64,
     },
-    /// More bytes than the quota ever allows at once.
+    /// The transaction is larger than the burst size, so it is never allowed.
     #[error("message of {data_bytes} bytes exceeds the burst limit of {burst_bytes}")]
     OverBurst {
-        /// The transaction's data.
+        /// The size of the transaction's data.
         data_bytes: u64,
-        /// The most it may be.
+        /// The burst size.
         burst_bytes: u64,
     },
-    /// Every quota record of the class is in use by a stream that has not rested.
+    /// The class tracks its maximum number of streams, and none has refilled its buckets.
     #[error("the rate limiter tracks too many streams in this class (limit {QUOTA_RECORDS})")]
     Records,
 }
 
 const MILLI: u64 = 1_000;
 
-/// One stream's two buckets. Also what a sender paces itself by before it signs.
+/// One stream's two token buckets. Senders also use it to pace themselves before signing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Bucket {
     milli_messages: u64,
@@ -90,10 +91,10 @@ impl Bucket {
         }
     }
 
-    /// Takes one message of `data_bytes`, or nothing.
+    /// Charges one message of `data_bytes` to both buckets, or to neither.
     ///
     /// # Errors
-    /// [`QuotaRefusal`] with the time until the same is allowed.
+    /// [`QuotaRefusal`], with the time until the same message is allowed.
     pub fn take(
         &mut self,
         limits: &QuotaLimits,
@@ -124,7 +125,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Gives back what one message of `data_bytes` took, for one that did not leave.
+    /// Refunds the charge for a message of `data_bytes` that was not sent.
     pub fn give_back(&mut self, limits: &QuotaLimits, data_bytes: u64) {
         let back = |level: u64, cost: u64, burst: u64| {
             level
@@ -135,7 +136,7 @@ impl Bucket {
         self.milli_bytes = back(self.milli_bytes, data_bytes, limits.burst_bytes);
     }
 
-    /// From when on the buckets are full if nothing is taken.
+    /// The time at which both buckets are full, if nothing more is charged.
     pub fn full_at_ms(&self, limits: &QuotaLimits) -> u64 {
         let messages = limits
             .burst_messages
@@ -169,7 +170,7 @@ impl Bucket {
     }
 }
 
-/// How long until `milli` thousandths have come in at `per_s` a second.
+/// The time to refill `milli` thousandths at `per_s` per second.
 const fn wait_ms(milli: u64, per_s: u64) -> u64 {
     match per_s {
         0 if milli > 0 => u64::MAX,
@@ -210,21 +211,21 @@ impl Limits {
     }
 }
 
-/// The buckets of every stream that has not rested.
+/// The buckets of every recently charged stream.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Quota {
     limits: Limits,
     classes: [Records; Class::ALL.len()],
 }
 
-/// One class's buckets, by place. A place is short, so that ordering the rested costs little.
+/// One class's buckets, by index. An index is smaller than a key, which keeps `resting` cheap.
 #[derive(Debug, Clone, Default, Hash)]
 struct Records {
     places: BTreeMap<StreamKey, usize>,
     buckets: Vec<(StreamKey, Bucket)>,
-    /// Places that no stream has.
+    /// Unused indexes.
     free: Vec<usize>,
-    /// Every place in use once, at an instant not after the one from which its bucket is full.
+    /// Each used index once, with a lower bound on the time at which its bucket is full.
     resting: BTreeSet<(u64, usize)>,
 }
 
@@ -272,7 +273,7 @@ impl Quota {
         Ok(None)
     }
 
-    /// Puts a stream's bucket back to what it was before a charge.
+    /// Restores a stream's bucket to its value before a charge.
     pub(super) fn restore(&mut self, stream: &StreamKey, before: Option<Bucket>) {
         let limits = self.limits.of(stream);
         let Some(records) = self.classes.get_mut(usize::from(stream.class.index())) else {
@@ -288,7 +289,7 @@ impl Quota {
         }
     }
 
-    /// A stream's bucket; a stream without one is fully rested.
+    /// A stream's bucket. A stream without one has its full quota.
     pub(super) fn bucket(&self, stream: &StreamKey) -> Option<Bucket> {
         let records = self.classes.get(usize::from(stream.class.index()))?;
         let place = records.places.get(stream)?;
@@ -322,13 +323,13 @@ impl Records {
         }
     }
 
-    /// A place no stream has: one given back, or the next new one.
+    /// An unused index: a freed one, or else the next new one.
     fn free_place(&mut self) -> usize {
         self.free.pop().unwrap_or(self.buckets.len())
     }
 
-    /// A free place. Where all are in use, that of a fully rested stream, whose record is a new
-    /// one's equal, so that nothing is forgotten.
+    /// Finds a free index. If all are used, evicts a stream whose buckets are full, which loses
+    /// nothing because a new bucket is full too.
     fn make_room(&mut self, limits: &Limits, steady_ms: u64) -> Result<usize, QuotaRefusal> {
         if self.places.len() < QUOTA_RECORDS {
             return Ok(self.free_place());

@@ -1,11 +1,12 @@
-//! Records: what a store keeps of a stream, as bytes.
-//!
-//! Law (own key): a record carries the key it is filed under, so a record under another's name is
-//! noticed. Law (canonical): two different byte strings are never the same record.
+//! Records: the stored form of a stream's state.
 //!
 //! A record is `[table, key, version, …]` in strict CBOR, and its name is the hash of
-//! `[table, key]`. It is encoded from an immutable snapshot by whoever writes it, never under the
-//! engine's boundary. Sources: seed 1, "Persistence and bounds"; protocol decision 5.
+//! `[table, key]`. The writer encodes it from an immutable snapshot, outside the engine's critical
+//! section.
+//!
+//! Invariant (own key): a record contains its key, so one stored under the wrong name is detected.
+//!
+//! Invariant (canonical): each record has exactly one encoding.
 
 mod codec;
 mod delta;
@@ -20,23 +21,23 @@ use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::RecordName;
 use crate::wire::cbor::{CborError, Encode, Writer, from_slice, to_vec};
 
-/// The largest encoding of a signed fork evidence that is kept.
+/// The maximum encoded size of fork evidence that is stored.
 pub const EVIDENCE_MAX_BYTES: usize = 4 * 1024;
 
-/// The largest stream record: see `sizes` below for the sum.
+/// The maximum size of a stream record. The `sizes` module derives it.
 pub const STREAM_RECORD_MAX_BYTES: usize = sizes::RECEIVER;
 
-/// The largest record of a fork evidence.
+/// The maximum size of a fork evidence record.
 pub const FORK_RECORD_MAX_BYTES: usize = sizes::FORK;
 
-/// The largest record of any kind.
+/// The maximum size of any record.
 pub const RECORD_MAX_BYTES: usize = STREAM_RECORD_MAX_BYTES;
 
 const _: () = assert!(STREAM_RECORD_MAX_BYTES <= 5_089, "the bound of seed 1");
 const _: () =
     assert!(sizes::SENDER <= RECORD_MAX_BYTES && FORK_RECORD_MAX_BYTES <= RECORD_MAX_BYTES);
 
-/// Largest encodings, from the largest heads: 1 byte below 24, then 2, 3, 5 and 9.
+/// Maximum encoded sizes. A CBOR head takes 1 byte for values below 24, and then 2, 3, 5 or 9.
 mod sizes {
     use super::{CUSTODY_CAPACITY, EVIDENCE_MAX_BYTES, GAPS_MAX_BYTES};
     use crate::replay::window::WINDOW_SLOTS;
@@ -59,18 +60,18 @@ mod sizes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Table {
-    /// Windows of streams that end here.
+    /// Windows of incoming streams.
     Receiver = 0,
-    /// Leases of streams that begin here.
+    /// Leases of outgoing streams.
     Sender = 1,
-    /// The one record of the floors.
+    /// The single floor record.
     Floor = 2,
     /// Evidence of forks.
     Fork = 3,
 }
 
 impl Table {
-    /// The table's one name, in logs and on the command line.
+    /// The table's stable name, used in logs and on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Receiver => "receiver",
@@ -86,16 +87,16 @@ impl Table {
     }
 }
 
-/// Which record: a table and, but for the floor, a stream.
+/// Identifies a record: a table and, except for the floor record, a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordId {
-    /// A receiver stream's.
+    /// A receiver stream's record.
     Receiver(StreamKey),
-    /// A sender stream's.
+    /// A sender stream's record.
     Sender(StreamKey),
-    /// The floors'.
+    /// The floor record.
     Floor,
-    /// A fork evidence's, by the forked stream.
+    /// A stream's fork evidence.
     Fork(StreamKey),
 }
 
@@ -127,13 +128,13 @@ impl RecordId {
         }
     }
 
-    /// The name the record is filed under.
+    /// The name under which the record is stored.
     pub fn name(&self) -> RecordName {
         RecordName::of(&to_vec(self))
     }
 }
 
-/// The record key: `[table, key]`, the key being null for the floors.
+/// The record key: `[table, key]`, where the floor record's key is null.
 impl Encode for RecordId {
     fn encode(&self, writer: &mut Writer) {
         writer.array(2).uint(u64::from(self.table() as u8));
@@ -144,27 +145,27 @@ impl Encode for RecordId {
     }
 }
 
-/// A receiver stream: its window, what its application has yet to take, and whose charge it is.
+/// The stored state of a receiver stream.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ReceiverRecord {
     /// The stream.
     pub stream: StreamKey,
     /// How many batches have written the record.
     pub version: u64,
-    /// What was admitted.
+    /// The recently admitted sequences.
     pub window: Window,
     /// Mail that was admitted and that the application has not taken, ascending by sequence.
     pub custody: Vec<CustodyEntry>,
-    /// Who brought the stream's first transaction.
+    /// The introducer that delivered the stream's first transaction and is charged for it.
     pub introducer: Introducer,
-    /// When everything the stream admitted is spent.
+    /// The recorded expiry time of everything that the stream has admitted.
     pub spent_ms: u64,
-    /// What it passed over. Kept of application streams alone, as no others have mail.
+    /// The skipped sequences. Only application streams track them, because only they have mail.
     pub gaps: Gaps,
 }
 
 impl ReceiverRecord {
-    /// Judges a transaction as the window does, and changes nothing; but `mail` in a gap is late however far
+    /// Classifies a transaction as the window does, except that `mail` in a gap is late however far
     /// the window has moved.
     pub fn classify(&self, sequence: u64, digest: TransactionDigest, mail: bool) -> Verdict {
         match self.window.classify(sequence, digest) {
@@ -173,8 +174,8 @@ impl ReceiverRecord {
         }
     }
 
-    /// Whether the gaps tell that a transaction was admitted under this sequence, and it is not in custody.
-    /// Which one, only the window can say.
+    /// Whether the gaps show that this sequence was admitted, and it is not in custody. Only the
+    /// window knows which transaction it was.
     pub fn is_done_with(&self, sequence: u64) -> bool {
         let known = self.gaps.known_from().map(|from| from..=self.window.high());
         known.is_some_and(|known| known.contains(&sequence))
@@ -183,7 +184,7 @@ impl ReceiverRecord {
     }
 }
 
-/// A sender stream: how far its signatures may have got.
+/// The stored state of a sender stream: an upper bound on the sequences that it has signed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SenderRecord {
     /// The stream.
@@ -192,22 +193,22 @@ pub struct SenderRecord {
     pub version: u64,
     /// The first sequence the stream has not leased.
     pub end: u64,
-    /// When everything signed under the lease is spent.
+    /// The recorded expiry time of everything signed under the lease.
     pub spent_ms: u64,
 }
 
-/// What outlives retired streams.
+/// The floors: lower bounds that outlive retired streams.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct FloorRecord {
     /// How many batches have written the record.
     pub version: u64,
-    /// The largest instant at which a receiver stream retired.
+    /// The latest time at which a receiver stream was retired.
     pub mail_ms: u64,
-    /// The largest end of a retired sender stream: no later stream starts below.
+    /// The highest end of a retired sender stream. No later stream starts below it.
     pub sender_end: u64,
 }
 
-/// One signed evidence of a fork.
+/// The stored evidence of a fork.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ForkRecord {
     /// The forked stream.
@@ -229,23 +230,23 @@ pub enum Record {
     Sender(SenderRecord),
     /// The floors.
     Floor(FloorRecord),
-    /// A fork evidence.
+    /// Fork evidence.
     Fork(ForkRecord),
 }
 
 impl Record {
-    /// The record that these bytes are.
+    /// Decodes a record.
     ///
     /// # Errors
-    /// [`RecordError`] for anything but the one encoding of a valid record.
+    /// [`RecordError`] for anything but the canonical encoding of a valid record.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         from_slice(bytes).map_err(RecordError)
     }
 
-    /// The record that these bytes are, found under `name`.
+    /// Decodes a record that was stored under `name`.
     ///
     /// # Errors
-    /// As [`decode`](Self::decode), and [`NotFiled::Foreign`] for another's record.
+    /// As [`decode`](Self::decode), and [`NotFiled::Foreign`] if the record has another name.
     pub fn decode_filed(bytes: &[u8], name: RecordName) -> Result<Self, NotFiled> {
         let record = Self::decode(bytes).map_err(NotFiled::Invalid)?;
         let own = record.id().name();
@@ -277,18 +278,18 @@ impl Record {
     }
 }
 
-/// Bytes that are no record: not strict CBOR, or not a state any engine leaves.
+/// The bytes are not strict CBOR, or describe a state that the engine never produces.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed record: {0}")]
 pub struct RecordError(#[from] pub CborError);
 
-/// Bytes that are not the record their name says.
+/// The bytes are not the record that their name identifies.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotFiled {
-    /// They are no record.
+    /// They are not a valid record.
     #[error(transparent)]
     Invalid(#[from] RecordError),
-    /// They are another's record, which only something outside the store can have put there.
+    /// They are a different record. Only a change from outside the store can cause this.
     #[error("it contains record {own}")]
     Foreign {
         /// The record's own name.

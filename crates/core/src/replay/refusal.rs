@@ -1,4 +1,4 @@
-//! Why the engine refuses, each with a stable code and the stream, record or slot it is about.
+//! The engine's refusals. Each has a stable code and names the stream, record or slot concerned.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::fault::{Coded, Fault};
 use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::{RecordName, StoreError};
 
-/// Transitions that may wait for a batch at once.
+/// The maximum number of transitions that wait for a batch.
 pub const PENDING_MAX: usize = 65_536;
 
 /// Why a call was refused.
@@ -24,14 +24,13 @@ pub enum Refusal {
     /// The node runs without an authoritative store.
     #[error("the node has no replay store, so it cannot send or admit messages")]
     StorageUnavailable,
-    /// A batch did not become durable, or an earlier one did not and the store was not scanned
-    /// since.
+    /// This call's batch failed, or an earlier one failed and the store has not been rescanned.
     #[error("replay store failed; nothing was admitted or reserved: {cause}")]
     StoreFailed {
         /// The store's first failure.
         cause: Arc<StoreError>,
     },
-    /// The stream's record does not restore.
+    /// The stream's record is damaged.
     #[error(
         "the {} record {record} of stream {stream} is damaged ({bad}): stop the node, inspect it \
          with `overlane replay show {record}` and clear it with `overlane replay clear {record}`",
@@ -47,7 +46,7 @@ pub enum Refusal {
         /// What is wrong with it.
         bad: Bad,
     },
-    /// The very transaction was admitted before.
+    /// This exact transaction was admitted before.
     #[error("sequence {sequence} of stream {stream} was already admitted")]
     Replay {
         /// The stream.
@@ -67,7 +66,7 @@ pub enum Refusal {
         stream: StreamKey,
         /// The sequence.
         sequence: u64,
-        /// The lowest sequence the window speaks for.
+        /// The lowest sequence in the window.
         lowest: u64,
     },
     /// The stream's quota is used up.
@@ -86,13 +85,13 @@ pub enum Refusal {
         /// Whose share, and which bound.
         full: ShareFull,
     },
-    /// This node sends on as many streams as it may.
+    /// This node has its maximum number of outgoing streams.
     #[error("cannot open stream {stream}: too many outgoing streams (limit {STREAM_CAPACITY})")]
     SenderStreamsFull {
         /// The stream.
         stream: StreamKey,
     },
-    /// As many mails as allowed wait for their applications.
+    /// The maximum number of mails is waiting for the application.
     #[error(
         "too much unread mail (limit {CUSTODY_CAPACITY}); mail of stream {stream} stays with its \
          holders until some is read or expires at {earliest_ms} ms"
@@ -100,10 +99,10 @@ pub enum Refusal {
     RelayCustodyFull {
         /// The stream.
         stream: StreamKey,
-        /// When the first of them is spent, in Unix milliseconds.
+        /// When the first of them expires, in Unix milliseconds.
         earliest_ms: u64,
     },
-    /// The mail was taken already, or was spent before it was.
+    /// The mail was already taken, or expired first.
     #[error("sequence {sequence} of stream {stream} is not in custody")]
     NotInCustody {
         /// The stream.
@@ -111,7 +110,7 @@ pub enum Refusal {
         /// The sequence.
         sequence: u64,
     },
-    /// The mail is spent as of the mail floor: its stream may have been retired.
+    /// The mail expired before the mail floor, so its stream may have been retired.
     #[error(
         "mail with sequence {sequence} of stream {stream} is too old to check for replays: \
          streams were retired at {floor_ms} ms"
@@ -121,10 +120,10 @@ pub enum Refusal {
         stream: StreamKey,
         /// The sequence.
         sequence: u64,
-        /// What the mail was judged at, in Unix milliseconds.
+        /// The time that the mail was checked against, in Unix milliseconds.
         floor_ms: u64,
     },
-    /// The proof ended while the transaction waited for its turn.
+    /// The proof expired while the transaction waited for admission.
     #[error(
         "the signature of sequence {sequence} of stream {stream} expired at {last_ms} ms while it \
          waited for admission"
@@ -148,7 +147,7 @@ pub enum Refusal {
         /// The mail floor, in Unix milliseconds.
         floor_ms: u64,
     },
-    /// The connection has as many link-local streams as it may.
+    /// The connection has its maximum number of link-local streams.
     #[error(
         "cannot accept link-local stream {stream}: too many on this connection (limit {VOLATILE_STREAMS})"
     )]
@@ -156,28 +155,28 @@ pub enum Refusal {
         /// The stream.
         stream: StreamKey,
     },
-    /// The stream has no sequence left, or the clock is beyond what a start can hold.
+    /// The stream has no sequence left, or the clock is too large to derive a start from.
     #[error("stream {stream} has run out of sequence numbers: check the clock")]
     SequencesExhausted {
         /// The stream.
         stream: StreamKey,
     },
-    /// A reservation of none, or of too many.
+    /// The reservation is empty or too large.
     #[error("cannot reserve {count} sequence numbers at once: the range is 1 to {RESERVATION_MAX}")]
     ReservationSize {
-        /// How many were asked for.
+        /// The requested count.
         count: u64,
     },
     /// The fork log is full. Nothing is evicted from it.
     #[error("the fork log is full (limit {FORK_LOG_CAPACITY} entries): export and clear some")]
     ForkLogFull,
-    /// The evidence is over its bound.
+    /// The evidence is too large.
     #[error("fork evidence too large: {evidence_bytes} bytes (limit {EVIDENCE_MAX_BYTES})")]
     EvidenceTooLarge {
         /// Its size.
         evidence_bytes: usize,
     },
-    /// As many transitions wait for the store as may.
+    /// The maximum number of transitions is waiting for the store.
     #[error("too many operations are waiting for the replay store (limit {PENDING_MAX})")]
     PendingFull,
     /// The store has lost history, so the transaction may have been admitted before.
@@ -210,13 +209,13 @@ pub struct Forked {
     pub accepted: TransactionDigest,
     /// The refused one.
     pub offered: TransactionDigest,
-    /// The admitted one's signed header, where it is still held.
+    /// The admitted transaction's signed header, if it is still in memory.
     pub accepted_header: Option<Arc<[u8]>>,
 }
 
 impl Refusal {
-    /// Whether the same transaction is refused for ever: it was judged, and not only held off by a bound,
-    /// the store or the clock.
+    /// Whether the refusal is permanent for this transaction, as opposed to caused by a limit, the
+    /// store or the clock.
     pub const fn is_final(&self) -> bool {
         matches!(
             self,

@@ -1,35 +1,36 @@
-//! Connection slots: who a new receiver stream is charged to.
+//! Connection slots: accounting for new receiver streams.
 //!
-//! Law (slots): a party with any number of origins and `k` connections can have new streams
-//! refused on those `k` slots only. Origins are free to mint, so no bound is per origin; every
-//! stream is charged to the connection that brought it, and each slot has a floor of its own that
-//! no other slot can use. A stream stays charged to its slot after its connection leaves, so
-//! rotating connections never grows the table. Source: seed 1, "Receiver streams by connection
-//! slot".
+//! Invariant (slots): an attacker with `k` connections and any number of origins can cause new
+//! streams to be refused only on those `k` slots.
+//!
+//! Origins cost nothing to create, so no limit is per origin. Each stream is charged to the
+//! connection that introduced it, and each slot has a reserved floor that no other slot can use. A
+//! stream stays charged to its slot after the connection closes, so reconnecting cannot grow the
+//! table.
 
 use std::fmt;
 
 use crate::ids::Did;
 
-/// Successors a node keeps by default.
+/// The default length of a node's successor list.
 pub const SUCCESSORS: u16 = 3;
 
-/// Slots of a node with the default successors.
+/// The number of slots with the default successor count.
 pub const SLOTS: u16 = slot_count(SUCCESSORS);
 
-/// Streams a slot may be charged whatever the others are.
+/// The number of streams reserved for each slot.
 pub const SLOT_FLOOR: usize = 32;
 
-/// Streams that slots past their floors share.
+/// The number of streams shared by the slots that exceed their floor.
 pub const SLOT_POOL: usize = 3_328;
 
-/// Streams that mail out of this node's own relay inbox may be charged.
+/// The maximum number of streams introduced by mail from this node's relay inbox.
 pub const INBOX_SHARE: usize = 768;
 
-/// Streams that this node's own out-of-band signalling may be charged.
+/// The maximum number of streams introduced by this node's out-of-band signalling.
 pub const OWN_SHARE: usize = 1_024;
 
-/// Streams a table holds at most, and records it keeps as bad among them.
+/// The maximum number of streams in a table, including damaged records.
 pub const STREAM_CAPACITY: usize = 4 * 4_096;
 
 const _: () = assert!(SLOTS == 328);
@@ -38,12 +39,13 @@ const _: () = assert!(
     "the shares fit the table"
 );
 
-/// Slots of a node: connections of a ring with 160 fingers and `successors` successors, both ways.
+/// The number of slots: one for each connection, in either direction, of a ring node with 160
+/// fingers and `successors` successors.
 pub const fn slot_count(successors: u16) -> u16 {
     2 * (160 + successors + 1)
 }
 
-/// A connection's place in this node's accounts. Numbers are this node's own.
+/// The accounting slot of a connection. Slot numbers are local to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(u16);
 
@@ -58,12 +60,12 @@ impl Slot {
     }
 }
 
-/// Who a new stream is charged to.
+/// The source that a new stream is charged to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Introducer {
     /// The connection that delivered its first transaction.
     Slot(Slot),
-    /// Mail out of this node's own relay inbox.
+    /// Mail from this node's relay inbox.
     Inbox,
     /// This node itself: out-of-band connection signalling.
     Own,
@@ -79,7 +81,7 @@ impl fmt::Display for Introducer {
     }
 }
 
-/// Which bound a new stream would pass.
+/// The limit that a new stream would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Share {
     /// The slot's floor and its fair claim on the pool.
@@ -90,26 +92,26 @@ pub enum Share {
     Inbox,
     /// This node's own share.
     Own,
-    /// The table, bad records included.
+    /// The table's capacity, which includes damaged records.
     Table,
 }
 
-/// A new stream refused: its introducer's share is used up.
+/// A new stream was refused because its introducer's share is used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{introducer} holds {held} streams and its {} is {limit}; idle streams expire over time", share.name())]
 pub struct ShareFull {
-    /// Whose share.
+    /// The introducer.
     pub introducer: Introducer,
-    /// Which bound.
+    /// The limit that was reached.
     pub share: Share,
-    /// What the introducer, or what the bound spans, holds already.
+    /// The current usage of that limit.
     pub held: usize,
-    /// The bound.
+    /// The limit's value.
     pub limit: usize,
 }
 
 impl Share {
-    /// The bound's one name.
+    /// The limit's stable name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::FairClaim => "fair claim",
@@ -121,14 +123,14 @@ impl Share {
     }
 }
 
-/// The accounts of every introducer.
+/// The stream counts of every introducer.
 #[derive(Debug, Clone)]
 pub(super) struct Slots {
     /// By slot number: streams charged, and the peer connected there.
     slots: Vec<Account>,
     inbox: usize,
     own: usize,
-    /// Streams charged to slots this node no longer has. They count in the table alone.
+    /// Streams charged to slots that this node no longer has. They count only towards the table.
     beyond: usize,
     over_floor: usize,
     pool: usize,
@@ -159,7 +161,7 @@ impl Slots {
         }
     }
 
-    /// The same connections in the same slots, charged with nothing.
+    /// A copy with the same connections in the same slots, and no charges.
     pub(super) fn without_charges(&self) -> Self {
         let count = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
         let mut fresh = Self::new(count);
@@ -172,7 +174,7 @@ impl Slots {
         fresh
     }
 
-    /// Gives a connection the cleanest free slot: the one that is charged least.
+    /// Gives a connection the free slot with the fewest streams.
     pub(super) fn claim(&mut self, peer: Did) -> Option<Slot> {
         let (number, account) = (0u16..)
             .zip(self.slots.iter_mut())
@@ -183,7 +185,7 @@ impl Slots {
         Some(Slot(number))
     }
 
-    /// Frees a connection's slot. What is charged to it stays.
+    /// Frees a connection's slot. Its streams stay charged to it.
     pub(super) fn release(&mut self, slot: Slot) {
         let held = self.account_mut(slot).and_then(|it| it.peer.take());
         self.connected -= usize::from(held.is_some());
@@ -194,7 +196,7 @@ impl Slots {
         self.slots.get(usize::from(slot.0))?.peer
     }
 
-    /// Whether one more stream may be charged; `used` places of the table are taken.
+    /// Checks that one more stream may be charged, given `used` entries in the table.
     pub(super) fn check(&self, introducer: Introducer, used: usize) -> Result<(), ShareFull> {
         let refuse = |share, held, limit| {
             Err(ShareFull {
@@ -229,7 +231,7 @@ impl Slots {
         Ok(())
     }
 
-    /// What the slot may take of the pool, were it over its floor.
+    /// The slot's fair share of the pool, assuming that it exceeds its floor.
     fn fair_claim(&self, slot: Slot) -> usize {
         let counted = self.charged(Introducer::Slot(slot)) > SLOT_FLOOR;
         SLOT_POOL.div_ceil(self.over_floor + usize::from(!counted))

@@ -1,4 +1,4 @@
-//! Spent instants: when everything a stream admitted, or signed, can no longer be delivered.
+//! Expiry ("spent") times, after which nothing that a stream admitted or signed can be delivered.
 //!
 //! Records and the mail floor hold *recorded* instants ([`spent_ms`]), which do not depend on σ.
 //! Retirement adds σ when it reads them ([`retire_after_ms`]). A store written under a smaller σ
@@ -12,11 +12,11 @@ use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::Class;
 use crate::transaction::PROOF_TTL_MAX_MS;
 
-/// The longest a relay inbox keeps a mail. Source: protocol decision 8.
+/// The maximum time for which a relay inbox keeps a mail.
 pub const MAIL_LIFE_MAX_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
-/// How long a process has run since it loaded a stream or last used it, before it may retire it:
-/// by then every proof the stream ever admitted has expired, whatever the wall clock says.
+/// How long a stream must be unused in this process before it may be retired. By then every proof
+/// that it admitted has expired, whatever the wall clock says.
 ///
 /// One σ covers a signer that was ahead, one a witness that is behind, and one the witness's
 /// tolerance and transit time.
@@ -26,7 +26,7 @@ pub const RIPE_MS: u64 = PROOF_TTL_MAX_MS + 3 * CLOCK_SKEW_MS;
 /// value, mail that an existing floor refuses would be admitted again.
 pub(super) const RECORDED_MARGIN_MS: u64 = 3_000;
 
-/// The spent instant that is recorded for a transaction whose proof lives until `last_ms`.
+/// The expiry time to record for a transaction whose proof is valid until `last_ms`.
 pub const fn spent_ms(class: Class, last_ms: u64) -> u64 {
     let live = last_ms.saturating_add(RECORDED_MARGIN_MS);
     match class {

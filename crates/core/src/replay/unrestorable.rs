@@ -1,10 +1,9 @@
-//! Records that do not restore.
+//! Damaged records.
 //!
-//! Law (isolation): a record restores its stream iff it decodes, holds a valid state and lies
-//! under its own name; any other is kept, refuses its own stream and no other, and holds a place
-//! of both tables' bounds. A stream is unavailable exactly if the name of its record is among
-//! them: so which stream a damaged record belonged to need not be known. Source: seed 1, "Bad
-//! records".
+//! Invariant (isolation): a record restores its stream iff it decodes, holds a valid state and is
+//! stored under its own name. Any other record is kept, blocks only its own stream, and counts
+//! against the capacity of both tables. A stream is unavailable exactly if its record's name is in
+//! the damaged set, so the engine need not know which stream a damaged record belonged to.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,18 +16,18 @@ use crate::store::RecordName;
 pub enum Bad {
     /// The store knows the bytes are not what it wrote.
     Torn(String),
-    /// The bytes are no record, or hold a state that no engine leaves.
+    /// The bytes are malformed, or describe a state that the engine never produces.
     Corrupt(String),
     /// It cannot be read.
     Unreadable(String),
-    /// It is the record of another name.
+    /// The bytes are a record with another name.
     Foreign(RecordName),
     /// It was made durable and is gone.
     Missing,
 }
 
 impl Bad {
-    /// The kind's one name.
+    /// The stable name of this kind of damage.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Torn(_) => "torn",
@@ -61,5 +60,5 @@ impl From<NotFiled> for Bad {
     }
 }
 
-/// The set U of the records that do not restore, by name.
+/// The damaged records, by name.
 pub type Unrestorable = BTreeMap<RecordName, Bad>;

@@ -1,4 +1,4 @@
-//! What windows said of transactions, by class.
+//! Counts of window verdicts, by class.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use super::refusal::Refusal;
 use super::window::Verdict;
 use crate::ids::Class;
 
-/// The verdicts by their one names, those that admit first.
+/// The stable names of the verdicts. Those that admit come first.
 pub const VERDICTS: [&str; 6] = ["first", "advance", "late", "replay", "fork", "stale"];
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct ByClass(BTreeMap<(Class, &'static str), u64>);
 
 impl ByClass {
-    /// Counts an answer as it is released, if a window gave it.
+    /// Counts an outcome when it is released, if it has a window verdict.
     pub(super) fn count<T: Candidate>(&mut self, staged: &Staged<T>) {
         let said = match staged {
             Staged::Admit { item, verdict, .. } => Some((item, of_verdict(*verdict))),
@@ -33,7 +33,7 @@ impl ByClass {
         }
     }
 
-    /// Every class and verdict, with how often it came.
+    /// Every class and verdict, with its count.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Class, &'static str, u64)> {
         let all = Class::ALL.into_iter();
         let all = all.flat_map(|class| VERDICTS.map(|verdict| (class, verdict)));

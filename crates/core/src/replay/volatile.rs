@@ -1,11 +1,9 @@
-//! Link-local windows: streams whose replay their namespace guards itself.
+//! Link-local windows, for namespaces that do their own replay protection.
 //!
-//! A transaction is link-local when all three hold: it is application traffic, it arrived on the
-//! authenticated connection of its own origin, and its namespace was registered in advance as
-//! delegating its replay. Such a transaction is judged by a window that is never written and that
-//! ends with the connection. Only the origin can present it again, to a namespace that acts on
-//! each of its payloads at most once by its own durable key. Source: seed 1, "Persistence and
-//! bounds".
+//! A transaction is link-local if it is application traffic, it arrived on its origin's own
+//! authenticated connection, and its namespace was registered in advance as handling replays. It is
+//! checked against a window that is never written and is dropped with the connection. Only the
+//! origin can then replay it, and the namespace deduplicates its payloads by its own durable key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +11,10 @@ use super::slots::Slot;
 use super::window::Window;
 use crate::ids::StreamKey;
 
-/// Link-local streams of one connection.
+/// The maximum number of link-local streams per connection.
 pub const VOLATILE_STREAMS: usize = 64;
 
-/// Namespaces that may be registered.
+/// The maximum number of registered namespaces.
 pub const DELEGATING_NAMESPACES: usize = 64;
 
 /// The windows of every connection, and the namespaces that may use them.
@@ -28,7 +26,7 @@ pub(super) struct Volatile {
 }
 
 impl Volatile {
-    /// Registers a namespace; `false` where as many as allowed are.
+    /// Registers a namespace. Returns `false` if the limit is reached.
     pub(super) fn register(&mut self, namespace: &str) -> bool {
         let room = self.namespaces.len() < DELEGATING_NAMESPACES;
         if room {
@@ -78,7 +76,7 @@ impl Volatile {
         }
     }
 
-    /// Forgets every window of the connection that leaves this slot.
+    /// Drops every window of the connection in this slot.
     pub(super) fn end(&mut self, slot: Slot) {
         self.windows.remove(&slot);
     }

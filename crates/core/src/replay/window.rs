@@ -1,13 +1,12 @@
-//! The receiver's window: what one stream remembers of what it admitted.
+//! The receiver's sliding replay window for one stream.
 //!
-//! Law (window): a sequence is admitted at most once, and one that the window can no longer
-//! speak for is refused. The window is the highest admitted sequence and the digests admitted in
-//! the [`WINDOW_SLOTS`] sequences that end there; [`Window::classify`] is a function of these
-//! alone. Source: seed 1, "Receiver state machine".
+//! Invariant (window): a sequence is admitted at most once, and a sequence below the window is
+//! refused. The window consists of the highest admitted sequence and the digests admitted in the
+//! [`WINDOW_SLOTS`] sequences that end there. [`Window::classify`] depends on nothing else.
 
 use crate::ids::TransactionDigest;
 
-/// Slots of a window: how far below the highest admitted sequence a late one may arrive.
+/// The window size, which bounds how far below the highest admitted sequence a late one may arrive.
 pub const WINDOW_SLOTS: usize = 32;
 
 const SLOTS: u64 = WINDOW_SLOTS as u64;
@@ -15,19 +14,19 @@ const NO_DIGEST: TransactionDigest = TransactionDigest([0; 32]);
 
 const _: () = assert!(WINDOW_SLOTS == u32::BITS as usize, "one bit a slot");
 
-/// What a window says of one transaction.
+/// A window's verdict on one transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing is retained of the stream; this transaction is its baseline.
+    /// The stream has no window yet, so this transaction starts one.
     First,
-    /// The sequence is above every admitted one. A gap is no evidence of omission.
+    /// The sequence is above every admitted one. A gap does not imply that messages were lost.
     Advance {
-        /// How many sequences were passed over.
+        /// The number of skipped sequences.
         gap: u64,
     },
-    /// The sequence fills an empty slot inside the window or, of mail, a place in a [gap](super::Gaps) below it.
+    /// The sequence fills an empty slot in the window or, for mail, a [gap](super::Gaps) below it.
     Late,
-    /// The very transaction was admitted before.
+    /// This exact transaction was admitted before.
     Replay,
     /// Another transaction was admitted under this sequence: its origin signed both.
     Fork {
@@ -38,18 +37,18 @@ pub enum Verdict {
     },
     /// The sequence is below the window.
     Stale {
-        /// The lowest sequence the window still speaks for.
+        /// The lowest sequence in the window.
         lowest: u64,
     },
 }
 
 impl Verdict {
-    /// Whether the window admits what it judged so.
+    /// Whether this verdict admits the transaction.
     pub const fn admits(self) -> bool {
         matches!(self, Self::First | Self::Advance { .. } | Self::Late)
     }
 
-    /// The verdict's one name, in logs, metrics and on the command line.
+    /// The verdict's stable name, used in logs, metrics and on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::First => "first",
@@ -64,19 +63,18 @@ impl Verdict {
 
 /// The digests admitted in the last [`WINDOW_SLOTS`] sequences of one stream.
 ///
-/// A sequence keeps its place (`sequence mod 32`) while the window moves, so a move costs what
-/// it passes over and no more.
+/// Digests are stored in a ring buffer at `sequence mod 32`, so an advance touches only the slots
+/// that it passes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Window {
     high: u64,
     /// Bit `age` is set when the sequence `high - age` was admitted. Bit 0 always is.
     occupied: u32,
-    /// By place. [`NO_DIGEST`] where no sequence of the window was admitted, so that equal
-    /// windows are equal values.
+    /// Indexed by `place`. Empty slots hold [`NO_DIGEST`], so that equal windows compare equal.
     digests: [TransactionDigest; WINDOW_SLOTS],
 }
 
-/// What [`Window::from_parts`] refuses: parts that no sequence of admissions leads to.
+/// The parts given to [`Window::from_parts`] cannot result from any series of admissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidWindow {
     /// The highest sequence is not among the admitted ones.
@@ -85,7 +83,7 @@ pub enum InvalidWindow {
     /// An admitted slot lies below sequence zero.
     #[error("a negative sequence number is marked as admitted")]
     BelowZero,
-    /// The digests are not as many as the admitted slots.
+    /// The number of digests differs from the number of admitted slots.
     #[error("{digests} digests for {slots} admitted slots")]
     DigestCount {
         /// How many digests there are.
@@ -96,7 +94,7 @@ pub enum InvalidWindow {
 }
 
 impl Window {
-    /// The window of a stream whose baseline is this transaction.
+    /// Creates the window of a stream's first transaction.
     pub fn first(sequence: u64, digest: TransactionDigest) -> Self {
         let mut window = Self {
             high: sequence,
@@ -107,7 +105,7 @@ impl Window {
         window
     }
 
-    /// Judges a transaction and changes nothing.
+    /// Classifies a transaction without changing the window.
     pub fn classify(&self, sequence: u64, digest: TransactionDigest) -> Verdict {
         if let Some(above) = sequence.checked_sub(self.high).filter(|above| *above > 0) {
             return Verdict::Advance { gap: above - 1 };
@@ -127,7 +125,7 @@ impl Window {
         }
     }
 
-    /// Judges a transaction, and admits it if the verdict does.
+    /// Classifies a transaction, and records it if the verdict admits it.
     pub fn observe(&mut self, sequence: u64, digest: TransactionDigest) -> Verdict {
         let verdict = self.classify(sequence, digest);
         match verdict {
@@ -146,12 +144,12 @@ impl Window {
         self.high
     }
 
-    /// The lowest sequence the window speaks for.
+    /// The lowest sequence in the window.
     pub const fn lowest(&self) -> u64 {
         self.high.saturating_sub(SLOTS - 1)
     }
 
-    /// What was admitted under this sequence, while the window speaks for it.
+    /// The digest admitted under this sequence, if the sequence is in the window.
     pub fn at(&self, sequence: u64) -> Option<TransactionDigest> {
         (self.occupied & self.bit(sequence) != 0)
             .then(|| self.digests.get(place(sequence)).copied())
@@ -170,11 +168,11 @@ impl Window {
         self.occupied
     }
 
-    /// The window with these parts; `digests` belong to the set bits of `occupied`, the highest
+    /// Builds a window from its parts. `digests` correspond to the set bits of `occupied`, highest
     /// sequence first.
     ///
     /// # Errors
-    /// [`InvalidWindow`] for parts that no admissions lead to.
+    /// [`InvalidWindow`] if the parts are inconsistent.
     pub fn from_parts(
         high: u64,
         occupied: u32,
@@ -216,7 +214,7 @@ impl Window {
         self.put(sequence, digest);
     }
 
-    /// The sequence's bit, or none where the window does not speak for it.
+    /// The sequence's bit in `occupied`, or zero if it is outside the window.
     fn bit(&self, sequence: u64) -> u32 {
         self.high
             .checked_sub(sequence)
@@ -232,8 +230,7 @@ impl Window {
     }
 }
 
-/// Judges a transaction of a stream of which a window may be retained, and admits it if the
-/// verdict does.
+/// Classifies a transaction and records it if it is admitted, creating the window if there is none.
 pub fn observe(window: &mut Option<Window>, sequence: u64, digest: TransactionDigest) -> Verdict {
     match window {
         Some(window) => window.observe(sequence, digest),

@@ -1,4 +1,4 @@
-//! The numbers of the ring. Source: protocol decision 7.
+//! Limits and timers of the ring.
 
 use super::place::PLACE_BITS;
 use crate::replay::{SLOTS, SUCCESSORS};
@@ -10,81 +10,83 @@ pub const SUCCESSORS_KEPT: usize = SUCCESSORS as usize;
 /// Slots of a finger table: one for each power of two.
 pub const FINGER_SLOTS: u8 = PLACE_BITS;
 
-/// Links that a node keeps at most, whatever its profile: R.
+/// The most links that a node keeps, in any profile.
 pub const CONNECTIONS_MAX: usize = SLOTS as usize;
 
-/// Between two rounds of stabilisation of a node at rest.
+/// The interval between stabilisation rounds on a stable node.
 pub const STABILISE_MS: u64 = 15_000;
 
-/// Between two rounds after something changed; doubled by every round that changes nothing.
+/// The interval between rounds after a change. Each round without a change doubles it.
 pub const STABILISE_QUICK_MS: u64 = 1_000;
 
-/// A pause is longer by at most this part of itself, so that nodes do not move in step.
+/// Jitter adds at most `1 / JITTER_PART` to a delay, so that nodes do not act in lockstep.
 pub(super) const JITTER_PART: u64 = 5;
 
-/// How long an answer is waited for.
+/// The request timeout.
 pub const REQUEST_MS: u64 = 5_000;
 
-/// How often a neighbour is asked before it is taken for gone.
+/// Unanswered attempts after which a neighbour is considered failed.
 pub const NEIGHBOUR_TRIES: u8 = 2;
 
-/// Requests without an answer at once. More are refused with `ring/too_many_requests`.
+/// The most outstanding requests. More are refused with `ring/too_many_requests`.
 pub const REQUESTS_MAX: usize = 256;
 
-/// Of them, those that only the ring itself may have.
+/// The outstanding requests reserved for the ring's own maintenance.
 pub const OWN_REQUESTS: usize = 16;
 
-/// Nodes that a lookup asks at most.
+/// The most nodes that one lookup queries.
 pub const LOOKUP_STEPS_MAX: u8 = 64;
 
-/// Nodes nearer than the first successor that are found and asked one after another in a round.
+/// The most candidates for a nearer first successor that one round queries.
 pub const CANDIDATES_PER_ROUND: u8 = 64;
 
-/// Rounds between two lookups of this node's own place by way of another peer.
+/// Rounds between lookups of this node's own ring ID via another peer.
 pub(super) const SELF_CHECK_ROUNDS: u64 = 2;
 
-/// Rounds without a change after which a node is at rest, if it has every link that it needs.
+/// A node counts as stable after this many rounds without a change, if it has every link that it
+/// needs.
 pub(super) const REST_AFTER_ROUNDS: u32 = 6;
 
-/// Rounds between two lookups of a known finger, and of this node's own place, at rest. A stale
-/// finger only lengthens routes, and a new link leads to the second lookup at once.
+/// Rounds between lookups of a known finger, and of this node's own ring ID, on a stable node.
+/// These can be rare: a stale finger only lengthens routes, and a new link triggers the self-lookup
+/// immediately.
 pub(super) const REST_LOOKUP_ROUNDS: u64 = 4;
 
-/// Nodes that were named and did not answer, remembered so that they are not asked again at once.
+/// The most unresponsive nodes that are remembered, so that they are not queried again at once.
 pub const SILENT_MAX: usize = 64;
 
-/// How long such a node is not asked again.
+/// How long an unresponsive node is not queried again.
 pub const SILENT_MS: u64 = 20_000;
 
-/// Nodes found by way of another peer, remembered with it until they are linked.
+/// The most unlinked nodes for which the peer that found them is remembered.
 pub const FOUND_BY_MAX: usize = 64;
 
-/// Links asked for at once.
+/// The most concurrent connection attempts.
 pub const CONNECTS_MAX: usize = 4;
 
-/// Before a link that failed is asked for again; doubled by every failure.
+/// The initial backoff after a failed connection attempt. Each failure doubles it.
 pub const CONNECT_AGAIN_MS: u64 = 2_000;
 
-/// The longest such pause.
+/// The maximum backoff between connection attempts.
 pub const CONNECT_AGAIN_MAX_MS: u64 = 300_000;
 
-/// How long a link that was asked for may take before it counts as failed.
+/// The timeout of a connection attempt.
 pub const CONNECT_MS: u64 = 60_000;
 
-/// Before a node dials its predecessor, which is to dial it first.
+/// How long a node waits before dialling its predecessor, which is expected to dial first.
 pub const PREDECESSOR_DIALS_MS: u64 = 10_000;
 
 /// The longest code of a declined offer, in bytes.
 pub const DECLINE_CODE_MAX_BYTES: usize = 64;
 
-/// The longest account key in an answer about one, in bytes: libp2p's protobuf form.
+/// The longest account key in a key response, in bytes. It is in libp2p's protobuf format.
 pub const ACCOUNT_TOLD_MAX_BYTES: usize = 64;
 
-/// The longest contact card in an answer about an account, in bytes.
+/// The longest contact card in a key response, in bytes.
 pub const CARD_TOLD_MAX_BYTES: usize = 512;
 
-/// Answers that nobody waits for are refused; those to this node's latest requests that were given
-/// up, or put more than once, are only late. So many are told apart.
+/// How many recent timed-out or retransmitted requests are remembered. Responses to these are
+/// counted as late, while other unsolicited responses are refused.
 pub const LATE_MAX: usize = 64;
 
 const _: () = assert!(

@@ -1,8 +1,9 @@
-//! The nodes behind a place: who keeps what waits for a node that is away.
+//! Finds the successors of a ring ID, which hold mail for that node while it is offline.
 //!
-//! The **chain** of a place are the first nodes after it, the node at the place itself left out. So it is the
-//! same while that node is there and while it is away, and never does the lookup depend on that node's
-//! answer. The place's predecessor is asked for its successors, and the last of them for who comes behind.
+//! The **chain** of an ID is the first nodes after it, excluding the node with that ID. It is
+//! therefore the same whether that node is online or not, and the lookup never depends on that
+//! node. The lookup asks the ID's predecessor for its successors, then asks the last of those for
+//! its own.
 
 use super::bounds::SUCCESSORS_KEPT;
 use super::error::{RingError, RingRefusal};
@@ -14,23 +15,23 @@ use super::place::Distance;
 use super::requests::{Purpose, RingAnswer};
 use crate::ids::Did;
 
-/// Nodes that an answer names: those of the chain, and as many behind, which held until those came.
+/// The most nodes in a result: the chain itself, and as many after it, which may be former holders.
 pub const CHAIN_NAMED: usize = 2 * SUCCESSORS_KEPT;
 
-/// A chain whose last member is asked who comes behind it.
+/// A chain lookup that is asking the last node found for its successors.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Behind {
     /// The user's request.
     user: RequestId,
     place: Did,
     found: Vec<Did>,
-    /// The place's predecessor, the last of a ring of few.
+    /// The ID's predecessor. In a small ring, it is also the last node of the chain.
     before: Did,
 }
 
 impl Ring {
-    /// Asks for the first nodes after `place`, without the node at it, nearest first; at most
-    /// [`CHAIN_NAMED`]. The answer is [`RingAnswer::Chain`].
+    /// Looks up the first nodes after the ring ID `place`, nearest first, excluding the node with
+    /// that ID. The result is a [`RingAnswer::Chain`] of at most [`CHAIN_NAMED`] nodes.
     ///
     /// # Errors
     /// [`RingError::TooManyRequests`].
@@ -57,7 +58,8 @@ impl Ring {
         Ok(id)
     }
 
-    /// The successors of the place's predecessor `before`, which may begin with the node at the place.
+    /// Handles the successor list of `before`, the ID's predecessor. It may start with the node
+    /// that has the ID.
     pub(super) fn chain_found(
         &mut self,
         (user, place): (RequestId, Did),
@@ -89,7 +91,7 @@ impl Ring {
         }
     }
 
-    /// Who comes behind the last that was found, as that one says.
+    /// Completes a chain with the successors of the last node found.
     pub(super) fn behind_found(&mut self, behind: Behind, rest: &[Did]) {
         let Behind {
             user,
@@ -97,7 +99,7 @@ impl Ring {
             found: mut chain,
             before,
         } = behind;
-        // Once round the ring, the place itself comes again, and whoever is known.
+        // In a small ring the list wraps around, so skip the ID itself and nodes already included.
         let mut reach = chain.last().map(|&last| Distance::between(place, last));
         for &node in rest.iter().chain([&before]) {
             let at = Distance::between(place, node);
@@ -111,7 +113,7 @@ impl Ring {
         self.done(user, Ok(RingAnswer::Chain(chain)));
     }
 
-    /// An answer of who was asked what comes behind it.
+    /// Validates the last node's successor list, and completes the chain.
     pub(super) fn take_behind(
         &mut self,
         from: Did,
@@ -125,13 +127,13 @@ impl Ring {
         Ok(())
     }
 
-    /// The last that was found does not answer: what was found is all that is known.
+    /// Completes a chain with the nodes found so far, because the last one did not answer.
     pub(super) fn behind_is_silent(&mut self, behind: Behind) {
         let Behind { user, found, .. } = behind;
         self.done(user, Ok(RingAnswer::Chain(found)));
     }
 
-    /// A lookup of a chain leads nowhere.
+    /// Fails a chain lookup that cannot continue.
     pub(super) fn chain_is_lost(&mut self, user: RequestId, to: Did) {
         let waited_ms = 0;
         self.done(user, Err(RingError::NoAnswer { to, waited_ms }));

@@ -1,8 +1,8 @@
-//! Numbers that spread pauses, from a seed. Nothing secret depends on them.
+//! A seeded PRNG for jitter. Nothing secret depends on it.
 
 use super::bounds::JITTER_PART;
 
-/// A sequence of numbers from a seed: SplitMix64.
+/// The SplitMix64 PRNG.
 #[derive(Debug, Clone)]
 pub(super) struct Chance {
     state: u64,
@@ -20,7 +20,7 @@ impl Chance {
         z ^ (z >> 31)
     }
 
-    /// `pause_ms`, longer by at most a part of itself.
+    /// Adds jitter to `pause_ms`.
     pub(super) fn spread(&mut self, pause_ms: u64) -> u64 {
         let most_ms = pause_ms / JITTER_PART;
         pause_ms.saturating_add(self.next() % most_ms.saturating_add(1))

@@ -1,4 +1,4 @@
-//! Why a message of the ring is refused, and why a request fails.
+//! Errors for refused ring messages and failed requests.
 
 use super::bounds::REQUESTS_MAX;
 use super::message::{RequestId, WhyUnreachable};
@@ -6,36 +6,36 @@ use crate::fault::{Coded, Fault};
 use crate::ids::Did;
 use crate::wire::cbor::CborError;
 
-/// Why a message of the ring is refused. Nothing of it has changed anything.
+/// Why a ring message was refused. A refused message changes no state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RingRefusal {
-    /// Not the one form of a ring message.
+    /// The bytes are not a canonical ring message.
     #[error("malformed ring message: {0}")]
     Malformed(#[from] CborError),
-    /// An answer to no request of this node's, or by another node than it asked.
+    /// The response matches no request, or comes from a node that was not asked.
     #[error("unsolicited reply from {from} to request {}", id.0)]
     Unasked {
-        /// Who answers.
+        /// The sender.
         from: Did,
         /// The request it names.
         id: RequestId,
     },
-    /// Neighbours that are not in the order of the ring.
+    /// The listed neighbours are not in ring order.
     #[error("{from} listed its neighbours out of ring order")]
     Disordered {
-        /// Who names them.
+        /// The sender.
         from: Did,
     },
-    /// A lookup's answer that lies no nearer, or an owner that cannot own the place.
+    /// A lookup response names a node that is no closer, or an owner that cannot own the ID.
     #[error("{from} answered a lookup with a node that is no closer to the target")]
     NoProgress {
-        /// Who answers.
+        /// The sender.
         from: Did,
     },
-    /// An answer of another kind than was asked for.
+    /// The response has the wrong type for its request.
     #[error("{from} answered request {} with the wrong type of reply", id.0)]
     OtherAnswer {
-        /// Who answers.
+        /// The sender.
         from: Did,
         /// The request.
         id: RequestId,
@@ -58,31 +58,31 @@ impl Coded for RingRefusal {
     }
 }
 
-/// Why a request of this node's user failed.
+/// Why a caller's request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
-    /// No answer came.
+    /// The request timed out.
     #[error("no reply from {to} within {waited_ms} ms: it may be offline or not in this ring")]
     NoAnswer {
-        /// Who was asked.
+        /// The destination.
         to: Did,
-        /// How long was waited.
+        /// The time waited.
         waited_ms: u64,
     },
-    /// A node on the way says that nothing leads there.
+    /// A node on the route reported the destination as unreachable.
     #[error("{to} is unreachable ({}, reported by {reporter})", why.code())]
     Unreachable {
-        /// Who was asked.
+        /// The destination.
         to: Did,
         /// The node where the route ended.
         reporter: Did,
-        /// Why.
+        /// The reported cause.
         why: WhyUnreachable,
     },
     /// The request could not be sent.
     #[error("cannot send the request to {to}: {code}")]
     NotSent {
-        /// Who was to be asked.
+        /// The destination.
         to: Did,
         /// The code of the refusal.
         code: &'static str,
@@ -90,21 +90,21 @@ pub enum RingError {
     /// An offer was declined.
     #[error("{by} declined the link: {code}")]
     Declined {
-        /// Who declined.
+        /// The node that declined.
         by: Did,
         /// Its code.
         code: String,
     },
-    /// This node is in no ring.
+    /// This node has not joined a ring.
     #[error("this node has not joined a ring")]
     NotJoined,
-    /// It is this node that would be asked.
+    /// The destination is this node.
     #[error("{did} is this node's own DID")]
     ToItself {
         /// This node.
         did: Did,
     },
-    /// As many requests as may be have no answer yet.
+    /// Too many requests are outstanding.
     #[error("too many ring requests are waiting for replies (limit {REQUESTS_MAX})")]
     TooManyRequests,
 }

@@ -1,11 +1,13 @@
-//! An explorer: every state that small rings of the production code can reach by joins, failures, leaves,
-//! messages in any order and rounds at any time, within some actions.
+//! A bounded model checker for the production ring code. It visits every state that small rings
+//! reach through joins, failures, leaves, messages in any order and rounds at any time.
 //!
-//! Zave's assumptions hold in it: failures are detected without error, a failure leaves every member with
-//! a live successor, and as many principals as lists are long, and one, stay. Her invariants are
-//! checked in every state ("How to make Chord correct", 2017); in a sample of the last ones, whether the ring
-//! becomes ideal once nothing more happens to it. Fingers change no neighbour and are left out. `OVERLANE_EXPLORE=2` in the
-//! environment of the tests goes two actions deeper; `--no-capture` shows the counts.
+//! The model satisfies the assumptions of Zave's "How to make Chord correct" (2017): failure
+//! detection is perfect, a failure leaves every member with a live successor, and the principals
+//! outnumber the length of a successor list. Her invariants are checked in every state. A sample of
+//! the final states must also converge to the ideal ring. Fingers affect no neighbour and are
+//! omitted.
+//!
+//! `OVERLANE_EXPLORE=2` searches two actions deeper, and `--no-capture` shows the state counts.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -20,16 +22,16 @@ use crate::ids::Did;
 /// Successors kept in the small rings.
 const KEPT: usize = 2;
 
-/// Fair steps within which a ring must become ideal once nothing more happens.
+/// Fair steps within which an undisturbed ring must become ideal.
 const SETTLES_WITHIN: usize = 400;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
-    /// The message at this place of the mail arrives.
+    /// The in-flight message at this index arrives.
     Arrives(usize),
-    /// The node's time comes: a round, or a request without an answer.
+    /// The node's timer fires, for a round or a request timeout.
     Time(Did),
-    /// A node joins by way of a member.
+    /// A node joins via a member.
     Joins(Did, Did),
     Fails(Did),
     Leaves(Did),
@@ -53,7 +55,8 @@ fn did(first: u8) -> Did {
 }
 
 impl World {
-    /// An ideal ring of `members`; `outside` may join, and so many may fail and leave.
+    /// An ideal ring of `members`. The nodes in `outside` may join, and the counts limit failures
+    /// and leaves.
     fn ideal(members: &[u8], outside: &[u8], failures: usize, leaves: usize) -> Self {
         let mut world = Self {
             nodes: BTreeMap::new(),
@@ -133,7 +136,7 @@ impl World {
                 let (from, to, message) = self.mail.remove(at);
                 let now_ms = self.now(to);
                 if let Some(ring) = self.nodes.get_mut(&to) {
-                    // What is refused changes nothing.
+                    // A refused message changes nothing.
                     let _ = ring.handle_message(from, None, 1, message, now_ms);
                 }
                 self.drain(to);
@@ -226,7 +229,7 @@ impl World {
         successors.copied().find(|of| self.nodes.contains_key(of))
     }
 
-    /// Members that no member's list, itself before it, skips.
+    /// The number of principals: members that no member's successor list skips.
     fn principals(&self) -> usize {
         let members = self.members();
         let lists = members.iter().map(|&member| {
@@ -269,7 +272,7 @@ impl World {
         if self.principals() <= KEPT {
             return Err(format!("sufficient principals: {}", self.principals()));
         }
-        // Where everybody's best successors lead in the end.
+        // The cycle that following the best successors eventually reaches.
         let end = |from: Did| {
             let steps = std::iter::successors(Some(from), |&at| self.best(at));
             let far: Vec<Did> = steps.take(2 * members.len() + 2).collect();
@@ -309,7 +312,7 @@ impl World {
         })
     }
 
-    /// Who lost the node by which it was joining is linked to another, as the bootstrap does.
+    /// Reconnects a joining node that lost its contact, as the bootstrap does.
     fn dial_again(&mut self) {
         let cut_off = self
             .nodes
@@ -323,7 +326,7 @@ impl World {
         }
     }
 
-    /// Lets messages arrive and time come in turns until the ring is ideal.
+    /// Delivers messages and fires timers in turn, until the ring is ideal.
     fn settles(mut self) -> Result<(), String> {
         self.outside.clear();
         (self.failures, self.leaves) = (0, 0);
@@ -398,7 +401,7 @@ fn ring(own: Did) -> Ring {
     Ring::new(own, config, 0)
 }
 
-/// What a message says, whatever its request's number is.
+/// A message's content without its request ID.
 fn without_number(message: &RingMessage) -> String {
     match message {
         RingMessage::State {
@@ -414,7 +417,8 @@ fn without_number(message: &RingMessage) -> String {
     }
 }
 
-/// Visits every state within `depth` actions, and lets one in `sample` of the last ones settle.
+/// Visits every state within `depth` actions, and checks that one in `sample` of the final states
+/// converges.
 fn explore(start: World, depth: usize, sample: usize) -> Result<usize, String> {
     let mut seen = HashSet::from([start.fingerprint()]);
     let mut frontier = vec![(start, Vec::new())];
@@ -443,7 +447,7 @@ fn explore(start: World, depth: usize, sample: usize) -> Result<usize, String> {
     Ok(seen.len())
 }
 
-/// The ring as it is breaks no law; each broken variant does.
+/// Asserts that the real ring violates no invariant, and that each mutant does.
 fn check(name: &str, world: impl Fn() -> World, depth: usize, broken: &[Mutant]) {
     let deeper = std::env::var("OVERLANE_EXPLORE").ok();
     let depth = depth + deeper.map_or(0, |deeper| deeper.parse().unwrap());

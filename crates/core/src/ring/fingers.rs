@@ -1,8 +1,7 @@
-//! Fingers: for each power of two, the first node at or after the place that lies so far ahead.
+//! The finger table: for each power of two, the first node at least that far ahead on the ring.
 //!
-//! Law (range proof): an owner found for a slot's place owns every place between that and itself, so
-//! one lookup proves all slots up to its answer, and a table of 160 slots takes as many lookups as it
-//! has different nodes. Source: protocol decision 7.
+//! The owner of a slot's ID also owns every ID from there up to its own. One lookup therefore
+//! resolves all slots up to its result, and the 160 slots need only one lookup per distinct node.
 
 use std::collections::BTreeSet;
 
@@ -23,33 +22,33 @@ impl Fingers {
         Self { own, slots }
     }
 
-    /// The place of a slot.
+    /// The ring ID that a slot targets.
     pub(super) fn place(&self, slot: u8) -> Did {
         Distance::power_of_two(slot).after(self.own)
     }
 
-    /// The node of a slot, where one is proven. This node itself stands for "nobody else".
+    /// The slot's node, if it is resolved. This node's own ID means that no other node qualifies.
     pub fn slot(&self, slot: u8) -> Option<Did> {
         self.slots.get(usize::from(slot)).copied().flatten()
     }
 
-    /// The different nodes, in order of their places; this one aside.
+    /// The distinct nodes in the table, in ID order, excluding this node.
     pub fn nodes(&self) -> BTreeSet<Did> {
         let nodes = self.slots.iter().flatten().copied();
         nodes.filter(|&node| node != self.own).collect()
     }
 
-    /// How many slots are proven.
+    /// The number of resolved slots.
     pub fn proven(&self) -> usize {
         self.slots.iter().flatten().count()
     }
 
-    /// The first slot that is not proven.
+    /// The first unresolved slot.
     pub(super) fn unproven(&self) -> Option<u8> {
         (0..FINGER_SLOTS).find(|&slot| self.slot(slot).is_none())
     }
 
-    /// The first slot of the next other node than this slot's; the first of all after the last.
+    /// The next slot whose node differs from this slot's, wrapping around to slot 0.
     pub(super) fn next_run(&self, slot: u8) -> u8 {
         let node = self.slot(slot);
         let after = slot.saturating_add(1)..FINGER_SLOTS;
@@ -57,7 +56,7 @@ impl Fingers {
         others.next().unwrap_or_default()
     }
 
-    /// `owner` owns the place of `slot`: it is proven for every slot whose place lies between.
+    /// Records `owner` for `slot`, and for every later slot whose ID it also owns.
     pub(super) fn prove(&mut self, slot: u8, owner: Did) {
         let reach = Distance::between(self.own, owner);
         for slot in slot..FINGER_SLOTS {
@@ -71,7 +70,7 @@ impl Fingers {
         }
     }
 
-    /// Successors own what lies between them: their slots need no lookup.
+    /// Fills the slots that the successor list covers, which need no lookup.
     pub(super) fn prove_successors(&mut self, successors: &[Did]) {
         let mut slot = 0;
         for &successor in successors {
@@ -85,7 +84,7 @@ impl Fingers {
         }
     }
 
-    /// A node is gone: its slots are to be proven again.
+    /// Clears a failed node's slots, so that they are looked up again.
     pub(super) fn forget(&mut self, node: Did) {
         for slot in &mut self.slots {
             if *slot == Some(node) {
@@ -115,7 +114,7 @@ mod tests {
             (fingers.slot(150), fingers.slot(157)),
             (Some(after(150)), Some(after(157)))
         );
-        // Nobody is between the slot's place and this node: nor for any later slot.
+        // No node lies between the slot's ID and this node, so the same holds for all later slots.
         fingers.prove(158, Did([7; 20]));
         assert_eq!(fingers.unproven(), None);
         assert_eq!(fingers.nodes(), BTreeSet::from([after(150), after(157)]));

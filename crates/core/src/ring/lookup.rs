@@ -1,7 +1,7 @@
-//! Lookups: who owns a place, asked of one node after another, each nearer before it.
+//! Iterative lookups: find the owner of a ring ID by querying successively closer predecessors.
 //!
-//! Law (progress): each node that is asked lies nearer before the place than the one that named it, so a
-//! lookup ends, and who names anything else has lied. Every answer is signed by the node that was asked.
+//! Invariant: each queried node is closer to the ID than the node that named it, so every lookup
+//! ends. Any other response is a protocol violation. Each response is signed by the queried node.
 
 use std::collections::BTreeSet;
 
@@ -14,29 +14,29 @@ use super::place::{Distance, is_between, is_owned};
 use super::requests::Purpose;
 use crate::ids::Did;
 
-/// A lookup under way.
+/// A lookup in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Lookup {
     pub(super) aim: Aim,
     pub(super) place: Did,
     pub(super) steps: u8,
-    /// The linked peer by way of which the nodes are asked.
+    /// The linked peer via which the nodes are queried.
     pub(super) contact: Did,
 }
 
-/// What a lookup is for.
+/// The purpose of a lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Aim {
-    /// This node's own successor, by way of another peer: to join, and to see whether it is right.
+    /// This node's own successor, looked up via another peer, to join or to verify it.
     Itself,
     /// A finger.
     Finger(u8),
-    /// The nodes behind a place, for this request of the node's user.
+    /// The successors of an ID, for this request of the caller.
     Chain(RequestId),
 }
 
 impl Ring {
-    /// Looks for this node's own successor by way of `contact`, unless that is under way.
+    /// Looks up this node's own successor via `contact`, unless that is in progress.
     pub(super) fn look_for_itself(&mut self, contact: Did, now_ms: u64) {
         let under_way =
             |purpose: &Purpose| matches!(purpose, Purpose::Lookup(it) if it.aim == Aim::Itself);
@@ -52,7 +52,8 @@ impl Ring {
         }
     }
 
-    /// Proves the next finger that is not, or looks the next one up again.
+    /// Looks up the next unresolved finger. If there is none and `again` is set, refreshes a known
+    /// one.
     pub(super) fn look_for_finger(&mut self, again: bool, now_ms: u64) {
         let under_way = |purpose: &Purpose| matches!(purpose, Purpose::Lookup(it) if matches!(it.aim, Aim::Finger(_)));
         let none = !self.keeps_fingers || self.members.first().is_none();
@@ -80,7 +81,7 @@ impl Ring {
                 };
                 self.step(nearest, lookup, now_ms);
             }
-            // Nobody known lies between: the first successor owns it, as far as anybody knows.
+            // No known node lies in between, so assume that the first successor owns it.
             None => {
                 if let Some(first) = self.members.first() {
                     self.fingers.prove(slot, first);
@@ -89,7 +90,7 @@ impl Ring {
         }
     }
 
-    /// What this node answers to who asks for the owner of `place`.
+    /// Builds the response to a request for the owner of `place`.
     pub(super) fn found(&self, asker: Did, id: RequestId, place: Did) -> RingMessage {
         let Some(first) = self.members.first() else {
             let owners = vec![self.own];
@@ -112,7 +113,7 @@ impl Ring {
         }
     }
 
-    /// The owner, according to `from`.
+    /// Handles a response that names the owner.
     pub(super) fn owner_found(
         &mut self,
         from: Did,
@@ -145,7 +146,7 @@ impl Ring {
         Ok(())
     }
 
-    /// A node nearer before the place, according to `from`.
+    /// Handles a response that names a closer predecessor of the ID.
     pub(super) fn nearer_found(
         &mut self,
         from: Did,
@@ -156,8 +157,8 @@ impl Ring {
         if !is_between(from, node, lookup.place) {
             return Err(RingRefusal::NoProgress { from });
         }
-        // Two rings whose nodes only find themselves come together by whom others know: it is asked
-        // before it is taken, as any nearer successor.
+        // Considering nodes that others know lets two separate rings merge. Like any nearer
+        // successor, the node is queried before it is adopted.
         if let (Aim::Itself, Some(after)) = (lookup.aim, after) {
             self.note_found(after, lookup.contact);
             self.consider(after, now_ms);
@@ -168,7 +169,7 @@ impl Ring {
         {
             self.chain_is_lost(user, node);
         } else if node == self.own {
-            // The ring leads back here: what this node has for its successor is what the ring has.
+            // The lookup led back here, so the ring agrees with this node's successor.
             self.checked_ms = Some(now_ms);
             self.lookup_ended = true;
         } else if goes_on {
@@ -182,11 +183,12 @@ impl Ring {
         Ok(())
     }
 
-    /// The known node nearest before `place`, and after this one.
+    /// The known node that most closely precedes `place`, between this node and it.
     pub(super) fn nearest_before(&self, place: Did, but: Option<Did>) -> Option<Did> {
         let first = self.members.first();
         let fits = |node: &Did| Some(*node) != but && is_between(self.own, *node, place);
-        // What is linked lives; the first successor was asked not long ago.
+        // Use only nodes known to be alive: linked peers, and the first successor, which was
+        // queried recently.
         let mut backwards = self.linked.range(..place).rev();
         let linked = backwards.find(|node| Some(**node) != but);
         let mut wrapped = self.linked.iter().rev();
@@ -196,7 +198,8 @@ impl Ring {
         fitting.max_by_key(|&node| Distance::between(self.own, node))
     }
 
-    /// The first node at `place` or after it that is linked, or next, or this one.
+    /// The first node at or after `place` among the linked peers, the first successor and this
+    /// node.
     fn first_known_at(&self, place: Did, but: Did) -> Option<Did> {
         let known = self.linked.iter().copied().chain(self.members.first());
         let known = known.chain([self.own]).filter(|&node| node != but);

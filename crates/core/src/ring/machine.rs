@@ -1,4 +1,4 @@
-//! One node's part of the ring: what comes in, what it wants done.
+//! One node's ring state machine: its inputs and outputs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,10 +18,10 @@ use super::wants::Wants;
 use crate::ids::Did;
 use crate::transaction::HOP_BUDGET_MAX;
 
-/// What a node's part of the ring goes by.
+/// The configuration of a node's ring.
 #[derive(Debug, Clone, Copy)]
 pub struct RingConfig {
-    /// Spreads pauses, and numbers requests: drawn at random by whoever makes the ring.
+    /// Seeds jitter and request IDs. The caller should choose it at random.
     pub seed: u64,
     /// Successors kept.
     pub successors: usize,
@@ -30,7 +30,7 @@ pub struct RingConfig {
 }
 
 impl RingConfig {
-    /// The protocol's numbers, spread by `seed`.
+    /// The protocol's defaults, with this seed.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -40,53 +40,53 @@ impl RingConfig {
     }
 }
 
-/// Something to do.
+/// An output for the driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RingAction {
-    /// Sign this and send it.
+    /// Sign and send this message.
     Send {
-        /// Whom it is for.
+        /// The destination.
         to: Did,
-        /// The node by way of which it goes, where the ring may not lead there.
+        /// The node to send it via, if the ring may not route to the destination yet.
         via: Option<Did>,
-        /// The node by way of which this one hears an answer, likewise.
+        /// The node to send the response via, if the ring may not route to this node yet.
         reply_via: Option<Did>,
-        /// What it says.
+        /// The message.
         message: RingMessage,
     },
-    /// A link to this node is needed; say with [`Ring::handle_linked`] or
-    /// [`Ring::handle_connect_failed`] what became of it.
+    /// Connect to this node, then report the result with [`Ring::handle_linked`] or
+    /// [`Ring::handle_connect_failed`].
     Connect {
         /// The node.
         peer: Did,
     },
-    /// A request of this node's user is over.
+    /// A caller's request has finished.
     Done {
         /// The request.
         id: RequestId,
-        /// What came of it.
+        /// Its result.
         result: Result<RingAnswer, RingError>,
     },
 }
 
-/// Counts since the start.
+/// Counters since startup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Rounds of stabilisation.
     pub rounds: u64,
-    /// Requests put to other nodes, repetitions included.
+    /// Requests sent, including retransmissions.
     pub requests: u64,
-    /// Answers that came in time.
+    /// Responses received in time.
     pub answers: u64,
-    /// Answers that came after their request was given up.
+    /// Responses received after their request was abandoned.
     pub late_answers: u64,
-    /// Requests given up without an answer.
+    /// Requests abandoned without a response.
     pub unanswered: u64,
     /// Changes of successors or predecessor.
     pub changes: u64,
 }
 
-/// One node's part of the ring.
+/// One node's ring state machine.
 #[derive(Debug, Clone)]
 pub struct Ring {
     pub(super) own: Did,
@@ -98,7 +98,8 @@ pub struct Ring {
     pub(super) finger: u8,
     pub(super) requests: Requests,
     pub(super) silent: BTreeMap<Did, u64>,
-    /// Linked peers by way of which others were found; the ring may not lead to those yet.
+    /// For each unlinked node, the linked peer via which it was found. The ring may not route to it
+    /// yet.
     pub(super) found_by: BTreeMap<Did, Did>,
     pub(super) wants: Wants,
     pub(super) rounds: Rounds,
@@ -107,9 +108,9 @@ pub struct Ring {
     pub(super) leaving: bool,
     /// Set if this node is a leaf.
     pub(super) leaf: Option<Leaf>,
-    /// A lookup ended: the next finger is looked up at once.
+    /// A lookup just ended, so the next finger lookup is due immediately.
     pub(super) lookup_ended: bool,
-    /// Whether the first successor said last that this node is its predecessor.
+    /// Whether the first successor's last response named this node as its predecessor.
     pub(super) in_its_place: bool,
     /// When the ring last confirmed this node's successor.
     pub(super) checked_ms: Option<u64>,
@@ -117,7 +118,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// A node that is in no ring yet.
+    /// Creates a node that has not joined a ring yet.
     pub fn new(own: Did, config: RingConfig, now_ms: u64) -> Self {
         let mut chance = Chance::new(config.seed);
         let requests = Requests::new(chance.next() >> 1);
@@ -144,7 +145,7 @@ impl Ring {
         }
     }
 
-    // What it is.
+    // Queries.
 
     /// Its neighbours.
     pub fn members(&self) -> &Members {
@@ -161,22 +162,22 @@ impl Ring {
         &self.linked
     }
 
-    /// Counts since the start.
+    /// Counters since startup.
     pub fn counters(&self) -> &Counters {
         &self.counters
     }
 
-    /// Requests without an answer.
+    /// The number of outstanding requests.
     pub fn waiting(&self) -> usize {
         self.requests.all().count()
     }
 
-    /// When a lookup by way of another peer last confirmed this node's successor.
+    /// When a lookup via another peer last confirmed this node's successor.
     pub fn confirmed_ms(&self) -> Option<u64> {
         self.checked_ms
     }
 
-    /// The neighbours and fingers, the most needed first: never to be evicted.
+    /// The neighbours and fingers, in priority order. Links to them must never be evicted.
     pub fn needs(&self) -> Vec<Did> {
         let mut needs = self.members.successors().to_vec();
         let fingers = self.fingers.nodes().into_iter();
@@ -188,15 +189,17 @@ impl Ring {
         needs
     }
 
-    /// Where a message for `destination` goes from here.
+    /// The next hop towards `destination`.
     pub fn route(&self, destination: Did, handed_off: bool) -> Route {
         route(self.own, &self.linked, destination, handed_off)
     }
 
-    /// The same of a request whose origin signed reply via: not back to that one, where another peer leads on.
+    /// The next hop for a request that names a reply-via node. Avoids routing it back to `origin`
+    /// if another peer makes progress.
     ///
-    /// Of all peers of its contact a newcomer is mostly the nearest before its own successors. What it asks them by way
-    /// of that contact would come back to it, who has no link there yet, and end.
+    /// Among its contact's peers, a newcomer is usually the closest predecessor of its own
+    /// successors. Its requests to them via that contact would otherwise return to it, and end
+    /// there because it has no link to them yet.
     pub fn route_around(&self, origin: Did, destination: Did, handed_off: bool) -> Route {
         let routed = self.route(destination, handed_off);
         if routed.next_hop() != Some(origin) || destination == origin {
@@ -210,20 +213,21 @@ impl Ring {
         }
     }
 
-    /// The node by way of which this one hears answers as long as the ring may not lead to it: its
-    /// nearest linked successor that answers. `None` once it has a predecessor and its first successor has it for one.
+    /// The node via which responses should be sent while the ring may not route to this one: its
+    /// nearest responsive linked successor. Returns `None` once it has a predecessor and is its
+    /// first successor's predecessor.
     pub fn reply_via(&self) -> Option<Did> {
         let in_its_place = self.members.predecessor().is_some() && self.in_its_place;
         if in_its_place {
             return None;
         }
-        // One that did not answer is linked and may pass nothing on.
+        // An unresponsive peer may still be linked, but might forward nothing.
         let linked = self.linked.iter().copied();
         let awake: BTreeSet<Did> = linked.filter(|&peer| !self.is_silent(peer)).collect();
         first_after(self.own, &awake).or_else(|| first_after(self.own, &self.linked))
     }
 
-    // What happened.
+    // Inputs.
 
     /// A link to `peer` is up.
     pub fn handle_linked(&mut self, peer: Did, now_ms: u64) {
@@ -235,7 +239,7 @@ impl Ring {
             self.hurry(now_ms);
         } else if !self.leaving {
             self.consider(peer, now_ms);
-            // It may be of another ring, or know nodes that nobody here knows.
+            // The peer may belong to another ring, or know nodes that this ring does not.
             self.look_for_itself(peer, now_ms);
         }
         self.found_by.remove(&peer);
@@ -264,15 +268,16 @@ impl Ring {
         self.want_links(now_ms);
     }
 
-    /// A link that was wanted could not be had.
+    /// A requested connection attempt failed.
     pub fn handle_connect_failed(&mut self, peer: Did, now_ms: u64) {
         self.wants.failed(peer, now_ms, &mut self.chance);
     }
 
-    /// A message of `from`, which signed it. It came over `hops` hops, and hears by way of `via`.
+    /// Processes a message signed by `from`. It took `hops` hops, and its response should go via
+    /// `via`.
     ///
     /// # Errors
-    /// [`RingRefusal`]; it has changed nothing.
+    /// [`RingRefusal`]; the message has changed no state.
     pub fn handle_message(
         &mut self,
         from: Did,
@@ -285,7 +290,7 @@ impl Ring {
             return Ok(());
         }
         if self.leaving && message.asks().is_some() {
-            // Who leaves is nobody's neighbour any more.
+            // A departing node must not be adopted as a neighbour again.
             return Ok(());
         }
         let answer = match message {
@@ -302,8 +307,8 @@ impl Ring {
                 return Ok(());
             }
             RingMessage::Leave { successors, .. } => return self.left(from, &successors, now_ms),
-            // Who carries messages knows whether that one was sent; who makes links answers offers; who
-            // seals knows keys.
+            // Other layers handle these: forwarding checks Unreachable, links answer Offer, and
+            // sealing answers KeyOf.
             RingMessage::Unreachable { .. }
             | RingMessage::Offer { .. }
             | RingMessage::KeyOf { .. } => return Ok(()),
@@ -313,7 +318,7 @@ impl Ring {
         Ok(())
     }
 
-    /// A node on the way says that a request does not reach whom it is for.
+    /// Handles a report from a node on the route that a request's destination is unreachable.
     pub fn handle_unreachable(
         &mut self,
         id: RequestId,
@@ -324,8 +329,8 @@ impl Ring {
         let Some(request) = self.requests.get(id) else {
             return;
         };
-        // A neighbour is taken for gone after its time and its tries alone: where the ring is not
-        // settled, a route to it may end today and not tomorrow.
+        // Only timeouts may drop a neighbour, because routes can fail temporarily while the ring
+        // stabilises.
         if request.purpose.judges_a_neighbour() {
             return;
         }
@@ -342,7 +347,7 @@ impl Ring {
         self.gave_no_answer(id, RingError::NotSent { to, code }, now_ms);
     }
 
-    /// Time passed.
+    /// Expires requests, and runs the rounds, lookups and connection attempts that are due.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         for id in self.requests.due(now_ms) {
             if let Some(request) = self.requests.get(id) {
@@ -362,9 +367,9 @@ impl Ring {
         }
     }
 
-    // What its user wants.
+    // Requests.
 
-    /// Asks whether `to` is there.
+    /// Checks whether `to` is reachable.
     ///
     /// # Errors
     /// [`RingError::TooManyRequests`].
@@ -385,7 +390,7 @@ impl Ring {
         Ok(id)
     }
 
-    /// Asks `to` what is sealed to for `account`.
+    /// Asks `to` for the sealing key of `account`.
     ///
     /// # Errors
     /// [`RingError::TooManyRequests`].
@@ -396,7 +401,7 @@ impl Ring {
         Ok(id)
     }
 
-    /// Asks each hop for the way that messages to `destination` take.
+    /// Traces the route to `destination` by querying each hop.
     ///
     /// # Errors
     /// [`RingError::TooManyRequests`].
@@ -428,7 +433,7 @@ impl Ring {
         self.reply(to, via, message);
     }
 
-    /// Answers what is sealed to for an account.
+    /// Answers a request for an account's sealing key.
     pub fn answer_key(
         &mut self,
         to: Did,
@@ -439,7 +444,7 @@ impl Ring {
         self.reply(to, via, RingMessage::Key { id, account, card });
     }
 
-    /// Leaves the ring: tells both neighbours, and does nothing more by itself.
+    /// Leaves the ring: notifies both neighbours, and stops stabilising.
     pub fn leave(&mut self) {
         self.leaving = true;
         let told: BTreeSet<Did> = self
@@ -457,9 +462,9 @@ impl Ring {
         }
     }
 
-    // What it wants done.
+    // Outputs.
 
-    /// The next thing to do.
+    /// Returns the next output.
     pub fn poll_action(&mut self) -> Option<RingAction> {
         self.actions.pop_front()
     }
@@ -474,7 +479,7 @@ impl Ring {
         due.into_iter().flatten().min()
     }
 
-    /// Says something of this node's own accord.
+    /// Sends a message that this node originates.
     pub(super) fn send(&mut self, to: Did, message: RingMessage) {
         let via = self.way_to(to);
         let reply_via = message.asks().and_then(|_| via.or(self.reply_via()));
@@ -507,7 +512,7 @@ impl Ring {
         self.requests.open(id, request);
     }
 
-    /// `node` was found by way of `contact`.
+    /// Records that `node` was found via `contact`.
     pub(super) fn note_found(&mut self, node: Did, contact: Did) {
         if self.found_by.len() >= FOUND_BY_MAX
             && let Some((&any, _)) = self.found_by.first_key_value()
@@ -519,13 +524,13 @@ impl Ring {
         }
     }
 
-    /// The linked peer by way of which `to` was found, unless it is linked itself.
+    /// The linked peer via which `to` was found, unless `to` is linked itself.
     fn way_to(&self, to: Did) -> Option<Did> {
         let contact = self.found_by.get(&to).copied();
         contact.filter(|contact| self.linked.contains(contact) && !self.linked.contains(&to))
     }
 
-    /// Answers `to`, which hears by way of `via`.
+    /// Sends a response to `to`, via `via` if that is set.
     fn reply(&mut self, to: Did, via: Option<Did>, message: RingMessage) {
         let via = via.filter(|&via| via != self.own);
         self.actions.push_back(RingAction::Send {
@@ -556,7 +561,7 @@ impl Ring {
         }
     }
 
-    /// An answer: it counts if its request is open, was put to who answers, and asked for such.
+    /// Handles a response. It must match an outstanding request's ID, destination and type.
     fn answered(
         &mut self,
         from: Did,
@@ -580,7 +585,7 @@ impl Ring {
         Ok(())
     }
 
-    /// What does not hold leaves the request open: it ends as one without an answer.
+    /// An invalid response leaves the request outstanding, so that it times out.
     fn take_answer(
         &mut self,
         from: Did,
@@ -655,7 +660,7 @@ impl Ring {
         Ok(())
     }
 
-    /// The next step of a trace under its own number.
+    /// Takes the next step of a trace, keeping its request ID.
     pub(super) fn follow(
         &mut self,
         id: RequestId,
@@ -677,7 +682,7 @@ impl Ring {
             return self.done(id, Ok(RingAnswer::Path(trace.ends(PathEnd::HopBudget))));
         }
         if next == self.own {
-            // It comes back here, and goes on from here as the message would.
+            // The route returns to this node, so continue it locally as the message would.
             let routed = self.route(destination, trace.handed_off);
             let crosses = matches!(routed, Route::Across(_));
             return self.follow(id, trace, routed.next_hop(), crosses, now_ms);
@@ -695,7 +700,7 @@ impl Ring {
         self.actions.push_back(RingAction::Done { id, result });
     }
 
-    /// A request ends without its answer, or is put once more.
+    /// Retransmits an unanswered request, or fails it.
     fn gave_no_answer(&mut self, id: RequestId, error: RingError, now_ms: u64) {
         if self.asks_again(id, now_ms) {
             return;
@@ -705,7 +710,7 @@ impl Ring {
         };
         self.counters.unanswered = self.counters.unanswered.saturating_add(1);
         match purpose {
-            // It came back meanwhile.
+            // It has reconnected in the meantime.
             Purpose::Successor if self.linked.contains(&to) => {}
             Purpose::Refresh | Purpose::Successor => self.successor_is_gone(to, now_ms),
             Purpose::Candidate => self.candidate_is_gone(to, now_ms),

@@ -1,10 +1,14 @@
-//! A node's place between its neighbours: successors and predecessor, and the steps by which they change.
+//! A node's successor list and predecessor, and the operations that change them.
 //!
-//! The steps are those of Zave's corrected Chord ("How to make Chord correct", 2017): a successor list is
-//! taken over whole from a live node that was just asked, and put behind that node, never patched from
-//! what one remembers; a dead successor is dropped, nothing else; a predecessor is taken only if it
-//! is nearer, or if there is none. Law (order): a list is in the order of the ring, without this node and without
-//! repetition, and holds no more than its bound.
+//! The operations follow Zave's corrected Chord ("How to make Chord correct", 2017):
+//!
+//! - The successor list is always a live node that just answered, followed by that node's own list.
+//!   It is never patched from remembered entries.
+//! - When a successor fails, only that successor is dropped.
+//! - A predecessor is adopted only if it is nearer, or if there is none.
+//!
+//! Invariant: the list is in ring order and within its limit, has no duplicates, and excludes this
+//! node.
 
 use super::place::{Distance, is_between};
 use crate::ids::Did;
@@ -47,7 +51,7 @@ impl Members {
         self.predecessor
     }
 
-    /// Whether `node` lies before the first successor, so that it may take its place.
+    /// Whether `node` lies before the first successor, and so could replace it.
     pub(super) fn is_nearer(&self, node: Did) -> bool {
         let near = match self.first() {
             Some(first) => is_between(self.own, node, first),
@@ -56,7 +60,8 @@ impl Members {
         node != self.own && (near || mutant!(self, TakesAnyCandidate))
     }
 
-    /// `first` was asked just now and answered that `rest` come after it. Whether anything changed.
+    /// Replaces the list with `first`, which just answered, followed by its successors `rest`.
+    /// Returns whether the list changed.
     pub(super) fn adopt(&mut self, first: Did, rest: &[Did]) -> bool {
         let old = self.successors.clone();
         let rest = if mutant!(self, KeepsItsOldTail) {
@@ -79,7 +84,7 @@ impl Members {
         changed
     }
 
-    /// A successor is gone. Whether it was the first.
+    /// Drops a successor, and returns whether it was the first.
     pub(super) fn drop_successor(&mut self, node: Did) -> bool {
         let was_first = self.first() == Some(node);
         if was_first && mutant!(self, DropsAllSuccessors) {
@@ -89,7 +94,8 @@ impl Members {
         was_first
     }
 
-    /// `node` takes this node for its successor. Whether it is the predecessor now.
+    /// Handles a claim by `node` that this node is its successor. Returns whether it is now the
+    /// predecessor.
     pub(super) fn rectify(&mut self, node: Did) -> bool {
         let nearer = match self.predecessor {
             Some(known) => is_between(known, node, self.own),
@@ -101,7 +107,7 @@ impl Members {
         self.predecessor == Some(node)
     }
 
-    /// The predecessor is gone.
+    /// Drops `node` as the predecessor, and returns whether it was.
     pub(super) fn drop_predecessor(&mut self, node: Did) -> bool {
         let was = self.predecessor == Some(node);
         if was {
@@ -110,7 +116,7 @@ impl Members {
         was
     }
 
-    /// Whether `successors` are in the order of the ring after `of`, without it.
+    /// Whether `successors` are in ring order after `of`, and exclude it.
     pub(super) fn is_ordered(of: Did, successors: &[Did]) -> bool {
         let reach = |&node: &Did| Distance::between(of, node);
         !successors.contains(&of) && successors.iter().map(reach).is_sorted_by(|a, b| a < b)
@@ -138,7 +144,7 @@ mod tests {
         assert!(members.adopt(did(120), &dids(&[140, 160, 180])));
         assert_eq!(members.successors(), dids(&[120, 140, 160]));
         assert!(!members.adopt(did(120), &dids(&[140, 160])));
-        // A small ring comes back to its own node.
+        // In a small ring, the list wraps around to this node.
         members.adopt(did(200), &dids(&[100, 200]));
         assert_eq!(members.successors(), dids(&[200]));
         members.adopt(did(200), &dids(&[50, 150]));

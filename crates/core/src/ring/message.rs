@@ -1,7 +1,7 @@
-//! What nodes of the ring say to each other: bodies of control messages.
+//! The ring's wire messages, which travel as the bodies of control messages.
 //!
-//! A request carries a number of the asker's, and its answer the same number; an answer counts only if
-//! the node that was asked signed it and its request is open. Source: protocol decision 7.
+//! A request carries an ID chosen by its sender, and the response repeats it. A response is valid
+//! only if the request is outstanding and the queried node signed it.
 
 use super::bounds::{
     ACCOUNT_TOLD_MAX_BYTES, CARD_TOLD_MAX_BYTES, DECLINE_CODE_MAX_BYTES, SUCCESSORS_KEPT,
@@ -11,84 +11,84 @@ use crate::ids::{Did, TransactionDigest};
 use crate::wire::bounds::SIGNAL_MAX_BYTES;
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Kind, Reader, Writer, from_slice};
 
-/// What a control message of the ring begins with. Any other is the application's.
+/// The prefix of a ring message. Control messages without it belong to the application.
 pub const RING_MARKER: [u8; 4] = *b"OvRg";
 
-/// Names a request among those of one node.
+/// Identifies a request among those of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
 /// One message of the ring.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum RingMessage {
-    /// Who are your neighbours?
+    /// Requests the receiver's neighbours.
     Ask {
         /// The request.
         id: RequestId,
     },
-    /// My neighbours.
+    /// The sender's neighbours.
     State {
         /// The request.
         id: RequestId,
-        /// Whom I take for my predecessor.
+        /// The sender's predecessor.
         predecessor: Option<Did>,
-        /// My successors, nearest first.
+        /// The sender's successors, nearest first.
         successors: Vec<Did>,
     },
-    /// I take you for my successor.
+    /// The sender considers the receiver its successor.
     Notify,
-    /// Who owns this place?
+    /// Requests the owner of a ring ID.
     Find {
         /// The request.
         id: RequestId,
-        /// The place.
+        /// The ring ID.
         place: Did,
     },
-    /// The first of these owns it: nobody lies between me and it.
+    /// Answers Find: the sender's first successor owns the ID.
     Owner {
         /// The request.
         id: RequestId,
-        /// The owner, and its successors as far as I know.
+        /// The owner and its successors, as known to the sender.
         owners: Vec<Did>,
     },
-    /// I do not know; this node lies nearer before it.
+    /// Answers Find with a closer predecessor of the ID, to query next.
     Nearer {
         /// The request.
         id: RequestId,
         /// The node.
         node: Did,
-        /// The first node at the place or after it that I know, which may not be its owner.
+        /// The first node at or after the ID that the sender knows. It may not be the owner.
         after: Option<Did>,
     },
-    /// I leave the ring; these were my neighbours.
+    /// The sender is leaving the ring.
     Leave {
-        /// My predecessor.
+        /// The sender's predecessor.
         predecessor: Option<Did>,
-        /// My successors, nearest first.
+        /// The sender's successors, nearest first.
         successors: Vec<Did>,
     },
-    /// Are you there?
+    /// Checks that the receiver is reachable.
     Ping {
         /// The request.
         id: RequestId,
     },
-    /// Here I am.
+    /// Answers Ping.
     Pong {
         /// The request.
         id: RequestId,
         /// How many hops the request took.
         hops: u8,
     },
-    /// Where do you send what is for this node?
+    /// Requests the receiver's next hop towards a node.
     Where {
         /// The request.
         id: RequestId,
         /// The node.
         destination: Did,
-        /// Whether it crossed its destination before it came to you.
+        /// Whether the route crossed its destination before reaching the receiver.
         handed_off: bool,
     },
-    /// There.
+    /// Answers Where.
     There {
         /// The request.
         id: RequestId,
@@ -111,47 +111,48 @@ pub enum RingMessage {
         /// The answer's bytes.
         answer: Vec<u8>,
     },
-    /// The offer is not taken.
+    /// Declines an offer.
     Decline {
         /// The request.
         id: RequestId,
-        /// Why, as a code.
+        /// The error code.
         code: String,
     },
-    /// What you sent does not reach its destination.
+    /// Reports that a transaction could not be routed to its destination.
     Unreachable {
         /// The transaction.
         digest: TransactionDigest,
         /// Its destination.
         destination: Did,
-        /// Why.
+        /// The cause.
         why: WhyUnreachable,
     },
-    /// What is sealed to, for this account?
+    /// Requests an account's sealing key.
     KeyOf {
         /// The request.
         id: RequestId,
         /// The account.
         account: Did,
     },
-    /// As far as I know, this. Whoever says it, a key counts by its hash, and a card by its signature.
+    /// Answers KeyOf. The sender need not be trusted: a key is verified by its hash, and a card by
+    /// its signature.
     Key {
         /// The request.
         id: RequestId,
         /// The account's public key, in libp2p's protobuf form.
         account: Option<Vec<u8>>,
-        /// Its contact card, where the key says no sealing key.
+        /// Its contact card, if no sealing key can be derived from the public key.
         card: Option<Vec<u8>>,
     },
 }
 
-/// Why a message does not reach its destination.
+/// Why a message could not be routed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum WhyUnreachable {
-    /// The route ends: nobody nearer is linked, and it crossed its destination before.
+    /// No closer node is linked, and the message has already crossed its destination once.
     NoRoute = 0,
-    /// It took as many hops as it might.
+    /// The hop budget is used up.
     HopBudget = 1,
     /// The next hop's lane is full.
     Congested = 2,
@@ -172,22 +173,22 @@ impl Coded for WhyUnreachable {
 }
 
 impl RingMessage {
-    /// The body of the control message that says this.
+    /// Encodes the message as the body of a control message.
     pub fn to_body(&self) -> Vec<u8> {
         let mut writer = Writer::append(RING_MARKER.to_vec());
         self.encode(&mut writer);
         writer.into_bytes()
     }
 
-    /// Whether a control message's body is the ring's.
+    /// Whether a control message's body is a ring message.
     pub fn is_ring(body: &[u8]) -> bool {
         body.starts_with(&RING_MARKER)
     }
 
-    /// What a control message's body says.
+    /// Decodes the body of a control message.
     ///
     /// # Errors
-    /// Not the one form of a ring message, its marker included.
+    /// The body is not a canonical ring message, including its marker.
     pub fn from_body(body: &[u8]) -> Result<Self, CborError> {
         match body.split_first_chunk() {
             Some((&RING_MARKER, message)) => from_slice(message),
@@ -195,7 +196,7 @@ impl RingMessage {
         }
     }
 
-    /// The number of the request that this answers.
+    /// The ID of the request that this message answers, if it is a response.
     pub fn answers(&self) -> Option<RequestId> {
         match self {
             Self::State { id, .. }
@@ -210,7 +211,7 @@ impl RingMessage {
         }
     }
 
-    /// The number of the request that this is.
+    /// This message's request ID, if it is a request.
     pub fn asks(&self) -> Option<RequestId> {
         match self {
             Self::Ask { id }
@@ -223,7 +224,7 @@ impl RingMessage {
         }
     }
 
-    /// What it is called in events and logs.
+    /// The message's name in events and logs.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Ask { .. } => "ask",
@@ -440,7 +441,7 @@ fn told(writer: &mut Writer, bytes: Option<&[u8]>) {
     };
 }
 
-/// Bytes whose own form is judged where they are used, or null.
+/// Reads null or a bounded byte string. Its contents are validated where they are used.
 fn read_told(reader: &mut Reader<'_>, bound: usize) -> Result<Option<Vec<u8>>, CborError> {
     if reader.peek()? == Kind::Null {
         reader.null()?;
@@ -452,7 +453,7 @@ fn read_told(reader: &mut Reader<'_>, bound: usize) -> Result<Option<Vec<u8>>, C
     Ok(Some(bytes.to_vec()))
 }
 
-/// An offer's or an answer's bytes, whose own form is judged where they are used.
+/// Reads the bytes of an offer or answer. They are validated where they are used.
 fn signal(reader: &mut Reader<'_>) -> Result<Vec<u8>, CborError> {
     let at = reader.at();
     let bytes = reader.bytes()?;
@@ -460,7 +461,7 @@ fn signal(reader: &mut Reader<'_>) -> Result<Vec<u8>, CborError> {
     Ok(bytes.to_vec())
 }
 
-/// A code is shown to people: nothing but the letters of codes is taken.
+/// Reads an error code. Codes are shown to users, so only code characters are accepted.
 fn code(reader: &mut Reader<'_>) -> Result<String, CborError> {
     let at = reader.at();
     let text = reader.text()?;

@@ -1,12 +1,13 @@
-//! The ring: who is whose neighbour, and how a message comes to any node.
+//! The Chord ring: neighbour maintenance and routing.
 //!
-//! [`Ring`] is one node's part of it, a state machine: requests and their answers are [`RingMessage`]s,
-//! which travel as control transactions; it says which links it wants, and [`route()`] says where a
-//! message goes from here. Source: protocol decision 7.
+//! [`Ring`] is one node's state machine. Its requests and responses are [`RingMessage`]s, which
+//! travel as control transactions. It also reports the links that it needs. [`route()`] chooses a
+//! message's next hop.
 //!
-//! Laws, and where they are kept: **order** and Zave's invariants (`members`, `rounds`), **range proof**
-//! (`fingers`), **a route ends** (`route`), and of [`Ring`] **correlation**: an answer counts only
-//! if the node that was asked gives it, once, and only if it says what such an answer can say.
+//! The invariants are documented where they are enforced: list order and Zave's invariants in
+//! `members` and `rounds`, finger resolution in `fingers`, and route termination in `route`.
+//! [`Ring`] itself accepts a response only once, only from the queried node, and only if its
+//! content is possible for the request.
 
 #[macro_use]
 mod mutant;

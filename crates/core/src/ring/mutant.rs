@@ -1,8 +1,8 @@
-//! Deliberately broken variants of the ring, for checkers to catch: the explorer's in this crate's own
-//! tests, and the simulator's, which turns on the feature `sim`. Without either, `mutant!` is the constant
-//! `false`; with `sim`, a ring is broken only by `Ring::with_mutant`.
+//! Deliberate faults in the ring, for mutation testing by this crate's model checker and by the
+//! simulator, which enables the `sim` feature. Otherwise `mutant!` is the constant `false`. With
+//! `sim`, only `Ring::with_mutant` injects a fault.
 
-/// Whether this broken variant is on in the ring of `$members`.
+/// Whether this fault is injected in the ring of `$members`.
 macro_rules! mutant {
     ($members:expr, $name:ident) => {{
         #[cfg(any(test, feature = "sim"))]
@@ -20,26 +20,26 @@ pub use variants::Mutant;
 
 #[cfg(any(test, feature = "sim"))]
 mod variants {
-    /// What is broken.
+    /// A deliberate fault.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum Mutant {
-        /// Any predecessor that a successor names takes its place, wherever it lies.
+        /// Adopts any predecessor that a successor names, wherever it lies.
         TakesAnyCandidate,
-        /// A nearer successor is put before the old list, whose members it may skip.
+        /// Prepends a nearer successor to the old list, which may skip members.
         KeepsItsOldTail,
-        /// A list goes on past its own node.
+        /// Lets the successor list wrap past this node.
         ListsRoundTheRing,
-        /// A dead first successor takes the others with it.
+        /// Drops all successors when the first fails.
         DropsAllSuccessors,
-        /// A candidate is taken before it was asked.
+        /// Adopts a candidate without querying it.
         TakesCandidatesUnasked,
-        /// Who has no successor yet is taken, with its empty list.
+        /// Adopts a node that has no successor yet, with its empty list.
         TakesWhoIsInNoRing,
-        /// Nobody is told who takes it for its successor.
+        /// Never sends Notify.
         NotifiesNobody,
-        /// A dead predecessor stays.
+        /// Keeps a failed predecessor.
         KeepsADeadPredecessor,
-        /// Nearer successors are not asked for.
+        /// Never queries nearer successors.
         SeesNoCandidates,
     }
 

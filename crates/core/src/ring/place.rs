@@ -1,11 +1,11 @@
-//! Places on the ring: 160-bit numbers, clockwise, without end.
+//! Ring IDs: 160-bit numbers that increase clockwise and wrap around.
 
 use crate::ids::Did;
 
-/// Bits of a place, and so slots of a finger table.
+/// The bits in a ring ID, which is also the number of slots in a finger table.
 pub const PLACE_BITS: u8 = 160;
 
-/// How far one place lies clockwise after another, in 160 bits.
+/// The clockwise distance between two ring IDs, in 160 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Distance {
     high: u128,
@@ -34,7 +34,7 @@ impl Distance {
         }
     }
 
-    /// The place that lies this far clockwise after `from`.
+    /// The ring ID at this distance clockwise from `from`.
     pub fn after(self, from: Did) -> Did {
         let from = Self::of(from);
         let (low, carry) = from.low.overflowing_add(self.low);
@@ -56,15 +56,15 @@ impl Distance {
     }
 }
 
-/// Whether `place` lies on the way clockwise from `from` to `to`, both excluded. From a place to
-/// itself, the way is the whole ring.
+/// Whether `place` lies strictly between `from` and `to`, going clockwise. If `from` equals `to`,
+/// the interval is the whole ring except that ID.
 pub fn is_between(from: Did, place: Did, to: Did) -> bool {
     let at = Distance::between(from, place);
     place != from && (from == to || at < Distance::between(from, to))
 }
 
-/// As [`is_between`], `to` included: whether the node at `to`, with no other after `from`, owns
-/// `place`.
+/// Like [`is_between`], but including `to`. If `to` is the successor of `from`, this tests whether
+/// it owns `place`.
 pub fn is_owned(from: Did, place: Did, to: Did) -> bool {
     place == to || is_between(from, place, to)
 }

@@ -1,7 +1,7 @@
-//! Requests of one node that have no answer yet.
+//! A node's outstanding requests.
 //!
-//! Law (correlation): a request has one number, one node that it was put to and one kind of answer; it
-//! ends once, by its answer, by a report or by time.
+//! Invariant: a request has one ID, one destination and one type of response. It ends exactly once:
+//! with its response, an error report or a timeout.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,54 +12,55 @@ use super::message::{RequestId, RingMessage};
 use super::trace::{Path, Trace};
 use crate::ids::Did;
 
-/// What came of a request of this node's user.
+/// The result of a caller's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RingAnswer {
-    /// The node is there.
+    /// The node is reachable.
     Pong {
         /// Hops that the request took.
         hops: u8,
-        /// From asking to answer, in milliseconds.
+        /// The round-trip time, in milliseconds.
         round_trip_ms: u64,
     },
-    /// It answers the offer.
+    /// The node's answer to an offer.
     Answered(Vec<u8>),
-    /// The way that messages take.
+    /// The route that messages take.
     Path(Path),
-    /// What it says of an account; nothing of it is checked.
+    /// The node's information on an account. It has not been verified.
     Key {
         /// The account's public key, in libp2p's protobuf form.
         account: Option<Vec<u8>>,
         /// Its contact card.
         card: Option<Vec<u8>>,
     },
-    /// The first nodes after a place, without the one at it.
+    /// The first nodes after a ring ID, excluding the node with that ID.
     Chain(Vec<Did>),
 }
 
-/// What a request is for.
+/// The purpose of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Purpose {
     /// The first successor's neighbours.
     Refresh,
-    /// Whether a nearer node is there, and its neighbours.
+    /// Whether a nearer node is alive, and its neighbours.
     Candidate,
-    /// Whether the predecessor is there.
+    /// Whether the predecessor is alive.
     Predecessor,
-    /// Whether a farther successor is there.
+    /// Whether a later successor is alive.
     Successor,
     /// A step of a lookup.
     Lookup(Lookup),
-    /// Who comes behind the last node found of a chain.
+    /// The successors of the last node found for a chain.
     Behind(Behind),
     /// A step of a trace.
     Trace(Trace),
-    /// The user's: a ping, an offer, a question for a key.
+    /// A caller's ping, offer or key request.
     User,
 }
 
 impl Purpose {
-    /// Whether who does not answer it is a neighbour no more: once sent, it has its time and its tries.
+    /// Whether a failure of this request drops a neighbour. Such requests always get their full
+    /// timeout and retries.
     pub(super) fn judges_a_neighbour(&self) -> bool {
         matches!(self, Self::Refresh | Self::Predecessor | Self::Successor)
     }
@@ -71,7 +72,7 @@ pub(super) struct Request {
     pub(super) to: Did,
     pub(super) purpose: Purpose,
     pub(super) message: RingMessage,
-    /// When its user asked.
+    /// When the request was first made.
     pub(super) asked_ms: u64,
     pub(super) due_ms: u64,
     pub(super) tries: u8,
@@ -86,7 +87,7 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// No request yet; the first has the number `first`.
+    /// Creates an empty set whose IDs start at `first`.
     pub(super) fn new(first: u64) -> Self {
         Self {
             open: BTreeMap::new(),
@@ -95,14 +96,14 @@ impl Requests {
         }
     }
 
-    /// A number of its own.
+    /// Allocates a request ID.
     pub(super) fn draw(&mut self) -> RequestId {
         let id = RequestId(self.next);
         self.next = self.next.wrapping_add(1);
         id
     }
 
-    /// Whether the user may put another.
+    /// Whether the caller may make another request.
     pub(super) fn has_room(&self) -> bool {
         self.open.len() < REQUESTS_MAX - OWN_REQUESTS
     }
@@ -119,7 +120,7 @@ impl Requests {
         self.open.get_mut(&id)
     }
 
-    /// Ends a request. One that was put more than once may be answered as often.
+    /// Completes a request. If it was retransmitted, further responses count as late.
     pub(super) fn close(&mut self, id: RequestId) -> Option<Request> {
         let request = self.open.remove(&id)?;
         if request.tries > 1 {
@@ -128,14 +129,14 @@ impl Requests {
         Some(request)
     }
 
-    /// Ends a request whose answer may still come.
+    /// Abandons a request whose response may still arrive.
     pub(super) fn give_up(&mut self, id: RequestId) -> Option<Request> {
         let request = self.open.remove(&id)?;
         self.note_late(id, request.to);
         Some(request)
     }
 
-    /// The same of what is open for this with `to`.
+    /// Abandons all requests to `to` for this purpose.
     pub(super) fn give_up_all(&mut self, purpose: &Purpose, to: Did) {
         while let Some(id) = self.put(purpose, to) {
             self.give_up(id);
@@ -154,17 +155,17 @@ impl Requests {
         self.late.push_back((id, to));
     }
 
-    /// Whether this answers a request that was given up, or put more than once.
+    /// Whether a response belongs to an abandoned or retransmitted request.
     pub(super) fn is_late(&self, id: RequestId, from: Did) -> bool {
         self.late.contains(&(id, from))
     }
 
-    /// Whether a request for this is open.
+    /// Whether any outstanding request has a matching purpose.
     pub(super) fn any(&self, of: impl Fn(&Purpose) -> bool) -> bool {
         self.open.values().any(|request| of(&request.purpose))
     }
 
-    /// Whether a request for this is open with `to`.
+    /// Whether a request to `to` for this purpose is outstanding.
     pub(super) fn is_put(&self, purpose: &Purpose, to: Did) -> bool {
         self.put(purpose, to).is_some()
     }
@@ -177,7 +178,7 @@ impl Requests {
         self.open.values_mut().filter(move |it| it.to == to)
     }
 
-    /// Those that wait no longer.
+    /// The requests that have timed out.
     pub(super) fn due(&self, now_ms: u64) -> Vec<RequestId> {
         let due = self.open.iter().filter(|(_, it)| it.due_ms <= now_ms);
         due.map(|(&id, _)| id).collect()

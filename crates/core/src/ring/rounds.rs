@@ -1,10 +1,10 @@
-//! Stabilisation: the rounds by which successors, predecessor and fingers come right.
+//! Stabilisation: the periodic rounds that correct the successors, predecessor and fingers.
 //!
-//! A round asks the first successor for its neighbours, takes its list over, asks whoever it names as a
-//! nearer successor, and tells the one that is first then. Law (asked first): nobody becomes a first
-//! successor but by its own answer, just given, and brings its own list with it. That is what Zave's proof of
-//! the corrected Chord rests on.
-//! Source: protocol decision 7, failure story 23.
+//! A round asks the first successor for its neighbours and adopts its list. It then queries any
+//! nearer successor that the response names, and notifies the resulting first successor.
+//!
+//! Invariant: a node becomes the first successor only through its own fresh response, and its list
+//! is adopted with it. Zave's proof of the corrected Chord depends on this.
 
 use super::bounds::{
     CANDIDATES_PER_ROUND, NEIGHBOUR_TRIES, REQUEST_MS, REST_AFTER_ROUNDS, REST_LOOKUP_ROUNDS,
@@ -22,7 +22,7 @@ use crate::lane::bounds::BACKLOG_WAIT_MAX_MS;
 /// Rounds slow down while nothing changes.
 const INTERVAL: Backoff = Backoff::new(STABILISE_QUICK_MS, STABILISE_MS);
 
-/// When rounds are.
+/// The schedule of rounds.
 #[derive(Debug, Clone)]
 pub(super) struct Rounds {
     pub(super) next_ms: u64,
@@ -43,7 +43,7 @@ impl Rounds {
 }
 
 impl Ring {
-    /// One round.
+    /// Runs one round.
     pub(super) fn round(&mut self, now_ms: u64) {
         self.counters.rounds = self.counters.rounds.saturating_add(1);
         self.rounds.number = self.rounds.number.wrapping_add(1);
@@ -66,7 +66,7 @@ impl Ring {
                 }
             }
             (None, predecessor) => {
-                // Who takes this node for its successor is one, as long as there is no other.
+                // Without a successor, the predecessor is a candidate for that role too.
                 if let Some(predecessor) = predecessor {
                     self.consider(predecessor, now_ms);
                 }
@@ -83,7 +83,7 @@ impl Ring {
             && self.needs().iter().all(|node| self.linked.contains(node))
     }
 
-    /// The next round is soon.
+    /// Resets the backoff and brings the next round forward.
     pub(super) fn hurry(&mut self, now_ms: u64) {
         self.rounds.since_change = 0;
         let soon_ms = now_ms.saturating_add(self.chance.spread(STABILISE_QUICK_MS));
@@ -98,10 +98,11 @@ impl Ring {
         }
     }
 
-    /// Asks a farther successor that gave cause for doubt whether it is there, unless a live link says so. Were that left
-    /// until it is first, neighbours that go together would be found out one after the other.
+    /// Probes a later successor that is suspected of failure, unless it is linked. Waiting until it
+    /// is first would detect adjacent failures only one at a time.
     ///
-    /// That it never had a link is no cause: the way to it leads through the first successor, and fails when that does.
+    /// Never having had a link is no reason for suspicion. The route to such a node leads through
+    /// the first successor, and fails whenever that does.
     pub(super) fn check_successor(&mut self, node: Did, now_ms: u64) {
         let mut farther = self.members.successors().iter().skip(1);
         let asked = self.requests.all();
@@ -115,7 +116,7 @@ impl Ring {
         }
     }
 
-    /// Asks the predecessor whether it is there, unless a live link says so.
+    /// Probes the predecessor, unless it is linked.
     pub(super) fn check_predecessor(&mut self, now_ms: u64) {
         let under_way = self
             .requests
@@ -127,7 +128,7 @@ impl Ring {
         }
     }
 
-    /// Asks `node` whether it is there, if it would be the first successor.
+    /// Queries `node` if it would be a nearer first successor.
     pub(super) fn consider(&mut self, node: Did, now_ms: u64) {
         let under_way = self.requests.is_put(&Purpose::Candidate, node);
         let asks = self.members.is_nearer(node)
@@ -145,7 +146,7 @@ impl Ring {
         self.ask_state(node, Purpose::Candidate, now_ms);
     }
 
-    /// What this node says of its neighbours.
+    /// Builds the response that lists this node's neighbours.
     pub(super) fn state(&self, id: RequestId) -> RingMessage {
         RingMessage::State {
             id,
@@ -154,7 +155,7 @@ impl Ring {
         }
     }
 
-    /// The first successor, or one that lies nearer, answered.
+    /// Handles a response from the first successor, or from a nearer candidate.
     pub(super) fn neighbour_answered(
         &mut self,
         from: Did,
@@ -166,8 +167,8 @@ impl Ring {
         if !is_first && !self.members.is_nearer(from) {
             return;
         }
-        // Who has no successor is in no ring yet: its empty list would take the place of one that holds, and
-        // the ring would hang on a node that leads nowhere.
+        // A node without a successor has not joined a ring yet. Adopting its empty list would
+        // replace a valid one and make the ring depend on a dead end.
         let in_no_ring = its_successors.is_empty() && !mutant!(self.members, TakesWhoIsInNoRing);
         match (in_no_ring && self.members.first().is_some(), is_first) {
             (true, false) => return,
@@ -175,7 +176,7 @@ impl Ring {
             (false, _) => {
                 if self.members.adopt(from, its_successors) {
                     self.changed(now_ms);
-                    // Its list may be older than what was found out here.
+                    // Its list may still include nodes that we know to be unresponsive.
                     for &node in its_successors {
                         if self.is_silent(node) {
                             self.check_successor(node, now_ms);
@@ -200,11 +201,11 @@ impl Ring {
         self.look_for_finger(false, now_ms);
     }
 
-    /// `from` takes this node for its successor.
+    /// Handles Notify: `from` considers this node its successor.
     pub(super) fn notified(&mut self, from: Did, now_ms: u64) {
         let before = self.members.predecessor();
         if !self.members.rectify(from) {
-            // Whom it has instead may be gone.
+            // The current predecessor may have failed.
             self.check_predecessor(now_ms);
         } else if before != Some(from) {
             self.changed(now_ms);
@@ -214,7 +215,7 @@ impl Ring {
         }
     }
 
-    /// `from` leaves; `its_successors` came after it.
+    /// Handles Leave from `from`, whose successors were `its_successors`.
     pub(super) fn left(
         &mut self,
         from: Did,
@@ -252,7 +253,8 @@ impl Ring {
         }
     }
 
-    /// Puts a request to a neighbour once more; `false` if that was done, or is of no use.
+    /// Retransmits a timed-out request to a neighbour. Returns `false` if its attempts are used up,
+    /// or it is not eligible.
     pub(super) fn asks_again(&mut self, id: RequestId, now_ms: u64) -> bool {
         let Some(request) = self.requests.get_mut(id) else {
             return false;
@@ -269,7 +271,7 @@ impl Ring {
         true
     }
 
-    /// A successor is gone: the next one is asked at once.
+    /// Drops a failed successor. If it was the first, queries the next immediately.
     pub(super) fn successor_is_gone(&mut self, node: Did, now_ms: u64) {
         self.note_silent(node, now_ms);
         let was_first = self.members.drop_successor(node);
@@ -277,13 +279,13 @@ impl Ring {
         self.fingers.forget(node);
         self.changed(now_ms);
         if was_first {
-            // What it was asked as the first holds the next one up no longer.
+            // Requests to the failed node must not delay the query to the next.
             self.requests.give_up_all(&Purpose::Refresh, node);
             self.refresh(now_ms);
         }
     }
 
-    /// A node that would be nearer is gone: the first successor stays.
+    /// Handles an unresponsive candidate. The first successor stays, and is notified.
     pub(super) fn candidate_is_gone(&mut self, node: Did, now_ms: u64) {
         self.note_silent(node, now_ms);
         if let Some(first) = self.members.first() {
@@ -291,7 +293,7 @@ impl Ring {
         }
     }
 
-    /// The predecessor is gone; the next one will tell.
+    /// Drops a failed predecessor. The next one will announce itself with Notify.
     pub(super) fn predecessor_is_gone(&mut self, node: Did, now_ms: u64) {
         if !mutant!(self.members, KeepsADeadPredecessor) && self.members.drop_predecessor(node) {
             self.note_silent(node, now_ms);
@@ -299,7 +301,7 @@ impl Ring {
         }
     }
 
-    /// A node does not answer.
+    /// Records an unresponsive node.
     pub(super) fn note_silent(&mut self, node: Did, now_ms: u64) {
         if self.silent.len() >= SILENT_MAX
             && let Some((&soonest, _)) = self.silent.iter().min_by_key(|(_, until)| **until)
@@ -313,7 +315,7 @@ impl Ring {
         self.silent.contains_key(&node)
     }
 
-    /// Says which links are needed now.
+    /// Updates the set of links that are needed but missing.
     pub(super) fn want_links(&mut self, now_ms: u64) {
         let unlinked = |node: &Did| !self.linked.contains(node);
         let needed: Vec<Did> = self.needs().into_iter().filter(unlinked).collect();
@@ -341,7 +343,7 @@ impl Ring {
         self.ask(id, to, purpose, RingMessage::Ask { id }, now_ms);
     }
 
-    /// A linked peer, by chance: none is asked by all, or never.
+    /// A random linked peer, so that no peer is queried by everyone or by no one.
     fn contact(&mut self) -> Option<Did> {
         let peers = u64::try_from(self.linked.len()).unwrap_or(u64::MAX);
         let at = self.chance.next().checked_rem(peers)?;

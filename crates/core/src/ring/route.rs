@@ -1,10 +1,12 @@
-//! The delivery rule: how a message comes to a node, which is not how the owner of a place is found.
+//! Greedy routing of a message to a node. Finding the owner of a ring ID is a separate mechanism.
 //!
-//! Law (a route ends): a hop sends on to the linked peer nearest the destination without passing it;
-//! where there is none, once, marked, to the first linked peer after it; a second crossing ends the
-//! route. So the distance to the destination shrinks with every hop but one, and no route of honest
-//! hops comes twice to the same node in the same state. A hop that breaks this is found by the next
-//! ([`is_progress`]); where several conspire, the hop budget ends it. Source: protocol decision 7.
+//! A hop forwards to the linked peer nearest the destination without passing it. If there is none,
+//! it marks the message and hands it off to the first linked peer after the destination. A second
+//! such crossing ends the route.
+//!
+//! Invariant: every route ends. The distance to the destination shrinks with every hop but one, so
+//! honest hops never revisit a node in the same state. The next hop detects a violation
+//! ([`is_progress`]), and the hop budget stops colluding nodes.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +14,14 @@ use super::place::{Distance, is_between};
 use crate::ids::Did;
 use crate::transaction::RelayFields;
 
-/// Where a message goes from here.
+/// A message's next hop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
     /// To this peer, nearer the destination, or the destination itself.
     On(Did),
     /// To this peer, the first one after the destination: the one hand-off.
     Across(Did),
-    /// Nowhere: it would cross its destination a second time, or nobody is linked.
+    /// None: the message would cross its destination a second time, or no peer is linked.
     Ends,
 }
 
@@ -33,7 +35,7 @@ impl Route {
     }
 }
 
-/// Where a message for `destination` goes from `own`, which is not it.
+/// Chooses the next hop from `own` towards `destination`, which must be another node.
 pub fn route(own: Did, linked: &BTreeSet<Did>, destination: Did, handed_off: bool) -> Route {
     if let Some(nearest) = nearest_at(own, linked, destination) {
         return Route::On(nearest);
@@ -53,7 +55,7 @@ pub fn is_progress(hop: Did, own: Did, relay: &RelayFields) -> bool {
     relay.handed_off || after < before
 }
 
-/// The peer of `linked` nearest `destination` clockwise, at it included, that lies after `own`.
+/// The linked peer nearest `destination`, clockwise after `own` and up to `destination` inclusive.
 fn nearest_at(own: Did, linked: &BTreeSet<Did>, destination: Did) -> Option<Did> {
     let mut backwards = linked.range(..=destination).rev();
     let nearest = backwards.next().or_else(|| linked.iter().next_back());
@@ -108,7 +110,8 @@ mod tests {
             Route::Across(did(10))
         );
         assert_eq!(route(did(5), &linked(&[]), did(3), false), Route::Ends);
-        // A star: everything goes through the middle, across where that is not on the way.
+        // In a star, everything goes through the hub, by a hand-off if the hub lies past the
+        // destination.
         assert_eq!(
             route(did(50), &linked(&[10]), did(60), false),
             Route::Across(did(10))
@@ -126,11 +129,11 @@ mod tests {
         assert!(!is_progress(did(20), did(10), &relay(30, false)));
         assert!(!is_progress(did(10), did(40), &relay(30, false)));
         assert!(is_progress(did(10), did(40), &relay(30, true)));
-        // A destination sends nothing on that is for itself.
+        // A destination never forwards a message addressed to itself.
         assert!(!is_progress(did(30), did(40), &relay(30, false)));
     }
 
-    /// Follows the rule from `from`, and gives the hops, or the end.
+    /// Follows the route from `from`. Returns its hops, or `None` if it ends early.
     fn follow(links: &BTreeMap<Did, BTreeSet<Did>>, from: Did, to: Did) -> Option<Vec<Did>> {
         let (mut at, mut handed_off, mut hops) = (from, false, Vec::new());
         while at != to {
@@ -151,7 +154,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever links there are.
+        /// For any set of links.
         #[test]
         fn law_every_route_ends_and_each_hop_is_progress(
             edges in proptest::collection::vec((0u8..12, 0u8..12), 0..40)
@@ -169,7 +172,7 @@ mod tests {
             }
         }
 
-        /// Nodes that are linked to their successors and to whatever else.
+        /// For nodes that are linked to their successors, plus any other links.
         #[test]
         fn law_where_successors_are_linked_every_node_is_reached_s20(
             extra in proptest::collection::vec((0u8..12, 0u8..12), 0..20)

@@ -1,8 +1,8 @@
-//! Tickets: all that a newcomer needs to join, as one word to hand on.
+//! Join tickets: everything that a new node needs to join, as one encoded token.
 //!
-//! `overlane` and the base58 of `[network, Did, [URL, …]]` and four bytes of its BLAKE3, so that a ticket
-//! mistyped is told from one that leads nowhere. A ticket is no secret and gives no right: who answers at
-//! a URL proves its account as anybody does.
+//! A ticket is `overlane` followed by the base58 of `[network, Did, [URL, …]]` and four bytes of
+//! its BLAKE3 hash. The checksum distinguishes a mistyped ticket from an unreachable node. A ticket
+//! is not secret and grants no rights: the node at a URL still has to authenticate its account.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ use crate::ids::{Did, NetworkId};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use crate::wire::word;
 
-/// URLs of one ticket at most.
+/// The most URLs in a ticket.
 pub const TICKET_URLS_MAX: usize = 4;
 
 /// The longest URL of a ticket, in bytes.
@@ -20,21 +20,21 @@ pub const TICKET_URL_MAX_BYTES: usize = 512;
 
 const PREFIX: &str = "overlane";
 
-/// The longest ticket as text: no longer one is decoded.
+/// The longest ticket text that is decoded.
 const TEXT_MAX_BYTES: usize = 2 * TICKET_URLS_MAX * TICKET_URL_MAX_BYTES;
 
-/// Where to join, and whom to expect there.
+/// Where to join, and which node to expect there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ticket {
-    /// The network to belong to.
+    /// The network to join.
     pub network: NetworkId,
     /// The node that answers.
     pub did: Did,
-    /// Where it takes offers.
+    /// The URLs at which it accepts offers.
     pub urls: Vec<String>,
 }
 
-/// Text that is no ticket.
+/// The text is not a valid ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid or incomplete ticket: copy the whole output of `overlane invite`")]
 pub struct NotATicket;

@@ -1,33 +1,33 @@
-//! The way that messages take to a node, asked of one hop after another.
+//! Route tracing.
 //!
-//! No message carries its way: the node that wants to know asks each hop where it sends such a message.
-//! Source: failure story 21.
+//! Messages do not record their route, so the tracing node asks each hop in turn where it would
+//! forward such a message.
 
 use crate::ids::Did;
 
-/// The way from this node, as its hops tell it.
+/// A route from this node, as its hops report it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Path {
-    /// The hops, the destination included where it is reached.
+    /// The hops, including the destination if it is reached.
     pub hops: Vec<Did>,
     /// How it ends.
     pub end: PathEnd,
 }
 
-/// How a way ends.
+/// How a traced route ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PathEnd {
     /// At the destination.
     Arrives,
-    /// The last hop knows nobody nearer.
+    /// The last hop knows no closer node.
     NoRoute,
     /// The last hop does not answer.
     Silent,
-    /// It took as many hops as a message may.
+    /// The hop budget is used up.
     HopBudget,
 }
 
-/// A trace under way.
+/// A trace in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Trace {
     pub(super) destination: Did,

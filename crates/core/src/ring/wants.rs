@@ -1,7 +1,7 @@
-//! The links that a node's place in the ring needs, and when to ask for each.
+//! Schedules connection attempts for the links that a node's ring position needs.
 //!
-//! What is needed and not linked is asked for, neighbours first, [`CONNECTS_MAX`] at once; after a
-//! failure later and later.
+//! Missing links are requested neighbours first, at most [`CONNECTS_MAX`] at once, with exponential
+//! backoff after failures.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::ids::Did;
 
 const RECONNECT: Backoff = Backoff::new(CONNECT_AGAIN_MS, CONNECT_AGAIN_MAX_MS);
 
-/// What is wanted.
+/// The links that are needed but missing.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Wants {
     wanted: BTreeMap<Did, Want>,
-    /// The order in which it is asked for.
+    /// The nodes in priority order.
     order: Vec<Did>,
 }
 
@@ -30,8 +30,8 @@ struct Want {
 }
 
 impl Wants {
-    /// These are needed and not linked, the most needed first. `later` names one that is to dial
-    /// this node first.
+    /// Sets the missing links, in priority order. `later` is a node that should get time to dial
+    /// first.
     pub(super) fn set(&mut self, needed: Vec<Did>, later: Option<Did>, now_ms: u64) {
         self.wanted.retain(|node, _| needed.contains(node));
         for &node in &needed {
@@ -49,7 +49,7 @@ impl Wants {
         self.order = needed;
     }
 
-    /// The next one to ask for now.
+    /// Returns the next node to connect to now.
     pub(super) fn poll(&mut self, now_ms: u64, chance: &mut Chance) -> Option<Did> {
         for want in self.wanted.values_mut() {
             if want.asked && want.next_ms <= now_ms {
@@ -70,21 +70,21 @@ impl Wants {
         Some(next)
     }
 
-    /// When there is something to do next.
+    /// When the next attempt or timeout is due.
     pub(super) fn due_ms(&self) -> Option<u64> {
         let full = self.under_way() >= CONNECTS_MAX;
         let wanted = self.wanted.values().filter(|want| want.asked || !full);
         wanted.map(|want| want.next_ms).min()
     }
 
-    /// The link could not be had.
+    /// Records a failed connection attempt.
     pub(super) fn failed(&mut self, node: Did, now_ms: u64, chance: &mut Chance) {
         if let Some(want) = self.wanted.get_mut(&node) {
             want.failed(now_ms, chance);
         }
     }
 
-    /// How often a link to it failed in a row.
+    /// Consecutive failed attempts to connect to the node.
     #[cfg(test)]
     fn failures(&self, node: Did) -> u32 {
         self.wanted.get(&node).map_or(0, |want| want.failures)

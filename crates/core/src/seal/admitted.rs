@@ -1,7 +1,8 @@
-//! Opening what was admitted.
+//! Decryption of admitted messages.
 //!
-//! Law (admitted, then opened): only an admitted message is opened, so a message that does not open is
-//! consumed as any is: it has its place in the window, paid its quota, and comes no second time.
+//! Invariant: a message is decrypted only after admission. One that fails to decrypt is therefore
+//! consumed like any other: it is recorded in the replay window, charged to the quota, and never
+//! admitted again.
 
 use super::direct::{SEALED_NAMESPACE, SealContext, open};
 use super::error::SealError;
@@ -11,12 +12,12 @@ use crate::replay::Admitted;
 use crate::transaction::{Message, Payload};
 
 impl Admitted<Verified<Payload>> {
-    /// Opens a sealed message: from then on its payload's
-    /// [`message`](Verified::<Payload>::message) is what was inside. One that is not sealed, or is
-    /// open already, stays as it is.
+    /// Decrypts a sealed message, so that its payload's [`message`](Verified::<Payload>::message)
+    /// returns the inner message. Does nothing if it is not sealed or is already open.
     ///
     /// # Errors
-    /// It does not open for this secret and for who signed it, or no application message is inside.
+    /// It cannot be decrypted with this secret and its signer's context, or does not contain an
+    /// application message.
     pub fn open(&mut self, secret: &SealingSecret) -> Result<(), SealError> {
         let payload = self.item();
         if !payload.is_sealed() || payload.is_open() {

@@ -1,14 +1,14 @@
-//! Contact cards: an account's word on the key that things are sealed to.
+//! Contact cards: an account's signed statement of its sealing key.
 //!
-//! An Ed25519 account needs none, its own key is one to seal to. An account of another kind, and one
-//! that keeps its account key away from the node, hands out a card.
+//! An Ed25519 account needs none, because its own key can be sealed to. An account of another kind,
+//! or one that keeps its account key off the node, publishes a card.
 
 use super::key::SealingKey;
 use crate::identity::{Statement, StatementError, Subject, Verified, VerifyContext, sealed};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// The longest a contact card counts: thirty days. A lost sealing key is harmful no longer for those
-/// who ask again.
+/// A contact card's maximum lifetime: thirty days. This limits how long senders keep using a lost
+/// sealing key.
 pub const CARD_TTL_MAX_MS: u64 = 30 * 24 * 3_600 * 1_000;
 
 /// The key an account's mail is sealed to.
@@ -19,10 +19,10 @@ pub struct CardSubject(pub SealingKey);
 pub type ContactCard = Statement<CardSubject>;
 
 impl ContactCard {
-    /// The card, if it counts now.
+    /// Verifies that the card is currently valid.
     ///
     /// # Errors
-    /// It does not.
+    /// It is invalid or has expired.
     pub fn verify(self, context: &VerifyContext) -> Result<Verified<Self>, StatementError> {
         Verified::verify(self, context)
     }

@@ -1,4 +1,4 @@
-//! One message to one account.
+//! Seals one message to one account.
 
 use super::error::SealError;
 use super::key::{SealingKey, SealingSecret};
@@ -20,30 +20,30 @@ use hpke::{
 use std::convert::Infallible;
 use zeroize::Zeroizing;
 
-/// The namespace every sealed message travels in; its own is inside.
+/// The outer namespace of every sealed message. The real namespace is encrypted inside.
 pub const SEALED_NAMESPACE: &str = "sealed";
 
-/// Context of the `info` that a sealed message is bound to.
+/// The hash context for the HPKE `info` that a sealed message is bound to.
 const SEALED_CONTEXT: &str = "overlane sealed message";
 
-/// Bytes of an encapsulated key.
+/// The size of an encapsulated key.
 const ENC_BYTES: usize = 32;
 
-/// Bytes of the authentication tag.
+/// The size of the authentication tag.
 const TAG_BYTES: usize = 16;
 
-/// What sealing adds to the message inside, at most: the key, the tag, and the heads and namespace
-/// around them. [`sealed_bytes`] says how much exactly.
+/// The most that sealing adds to a message: the key, the tag, the CBOR heads and the outer
+/// namespace. [`sealed_bytes`] gives the exact size.
 pub const SEALED_OVERHEAD_BYTES: usize = ENC_BYTES + TAG_BYTES + 32;
 
-/// Whom a message is from and for. It is sealed for exactly these.
+/// The network, sender and recipient that a sealed message is bound to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SealContext {
     /// The network.
     pub network: NetworkId,
-    /// The account that signs the transaction around it.
+    /// The account that signs the enclosing transaction.
     pub origin: Did,
-    /// The account that opens it.
+    /// The recipient.
     pub destination: Did,
 }
 
@@ -55,16 +55,16 @@ pub struct SealedMessage<'a> {
 }
 
 impl<'a> SealedMessage<'a> {
-    /// Reads the form of a sealed message; whether it opens, [`open`] says.
+    /// Parses a sealed message without decrypting it; [`open`] does that.
     ///
     /// # Errors
-    /// Another form.
+    /// The bytes are not a canonical sealed message.
     pub fn parse(body: &'a [u8]) -> Result<Self, CborError> {
         from_slice(body)
     }
 }
 
-/// Whether a message has the form of a sealed one: what a holder asks before it keeps it.
+/// Whether a message has the structure of a sealed one. A holder checks this before storing it.
 pub fn is_sealed(message: &Message<'_>) -> bool {
     match message {
         Message::Application { namespace, body } => {
@@ -74,7 +74,7 @@ pub fn is_sealed(message: &Message<'_>) -> bool {
     }
 }
 
-/// How large a message's data is once sealed, where it is `plain_bytes` before.
+/// The size of a message's data after sealing, given its size before.
 pub fn sealed_bytes(plain_bytes: usize) -> usize {
     // An array of three, the class, the namespace and the body, each with its head.
     1 + 1 + 1 + SEALED_NAMESPACE.len() + counted(body_bytes(plain_bytes))
@@ -96,7 +96,8 @@ fn counted(bytes: usize) -> usize {
     bytes.saturating_add(head)
 }
 
-/// The body of the sealed message that says `body` in `namespace`: [`seal_data`] makes all of it.
+/// Seals `body` in `namespace`, and returns only the sealed message's body. [`seal_data`] returns
+/// the whole transaction data.
 ///
 /// # Errors
 /// As [`seal_data`].
@@ -112,13 +113,13 @@ pub fn seal(
     Ok(data.message().body().to_vec())
 }
 
-/// The data of the transaction that says, sealed, what `message` says: an application message in
-/// [`SEALED_NAMESPACE`]. It is the same whether the transaction goes straight to its destination or
-/// is held for it. `seed` are fresh random bytes, used once and wiped.
+/// Seals `message`, and returns the data of an application message in [`SEALED_NAMESPACE`]. The
+/// result is the same whether it is sent directly or held as mail. `seed` must be fresh random
+/// bytes; it is used once and wiped.
 ///
 /// # Errors
-/// The key is weak; the message is none of an application's, or sealed already; or it is too large
-/// once sealed.
+/// The key is weak, or the message is not an application message, is already sealed, or would be
+/// too large.
 pub fn seal_data(
     recipient: &SealingKey,
     context: &SealContext,
@@ -129,11 +130,11 @@ pub fn seal_data(
     seal_encoded(recipient, context, message.as_bytes(), seed)
 }
 
-/// What a sealed message's body says, as the application message it was.
+/// Decrypts a sealed message's body, and returns the application message inside.
 ///
 /// # Errors
-/// Not a sealed message, one that does not open for this secret and context, or one with something
-/// else inside than an application message.
+/// It is malformed, cannot be decrypted with this secret and context, or does not contain an
+/// application message.
 pub fn open(
     secret: &SealingSecret,
     context: &SealContext,
@@ -145,7 +146,7 @@ pub fn open(
     Ok(data)
 }
 
-/// What is sealed is an application message that is not sealed itself.
+/// Checks that the inner message is an application message that is not itself sealed.
 fn check_inner(message: &Message<'_>) -> Result<(), SealError> {
     let wrong = |what| Err(SealError::NotAMessage(Reader::invalid(0, what)));
     match message {
@@ -157,7 +158,7 @@ fn check_inner(message: &Message<'_>) -> Result<(), SealError> {
     }
 }
 
-/// The data of the sealed message around an encoded one.
+/// Seals an encoded message, and returns the outer message's data.
 fn seal_encoded(
     recipient: &SealingKey,
     context: &SealContext,
@@ -185,7 +186,7 @@ fn seal_encoded(
     Data::parse_large(data).map_err(SealError::Malformed)
 }
 
-/// Seals any bytes for `info`.
+/// Seals arbitrary bytes, bound to `info`.
 pub(crate) fn seal_bytes(
     recipient: &SealingKey,
     info: &[u8],
@@ -196,7 +197,8 @@ pub(crate) fn seal_bytes(
     seal_onto(out, recipient, info, plain, seed)
 }
 
-/// As [`seal_bytes`], behind what `out` holds; where that has the room, the bytes are copied once.
+/// Like [`seal_bytes`], but appends to `out`. If `out` has the capacity, the bytes are copied only
+/// once.
 fn seal_onto(
     out: Vec<u8>,
     recipient: &SealingKey,
@@ -205,7 +207,7 @@ fn seal_onto(
     seed: Zeroizing<[u8; 32]>,
 ) -> Result<Vec<u8>, SealError> {
     let public = recipient.public()?;
-    // The form of a sealed message with its key blank, to be sealed in place.
+    // Write the structure with a blank key, then encrypt in place.
     let mut writer = Writer::append(out);
     writer.array(2).bytes_head(ENC_BYTES);
     let mut sealed = writer.into_bytes();
@@ -233,7 +235,7 @@ fn seal_onto(
     Ok(sealed)
 }
 
-/// Opens what [`seal_bytes`] sealed for the same `info`.
+/// Decrypts the output of [`seal_bytes`] for the same `info`.
 pub(crate) fn open_bytes(
     secret: &SealingSecret,
     info: &[u8],
@@ -304,7 +306,7 @@ fn some_bytes<'a>(
     Err(CborError { at, reason })
 }
 
-/// The caller's random bytes, given out once; whoever asked for more would get bytes derived of them.
+/// An RNG that yields the caller's random bytes once. Any further output is derived from them.
 struct Seed(Zeroizing<[u8; 32]>);
 
 impl Seed {

@@ -6,26 +6,28 @@ use crate::wire::cbor::CborError;
 /// Why something could not be sealed or opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    /// A public key that gives every secret the same answer.
+    /// The public key is a low-order point, which gives the same shared secret for every private
+    /// key.
     #[error("the encryption key is a low-order point: ask its owner for a new contact card")]
     WeakKey,
-    /// Not the form of a sealed message.
+    /// The bytes are not a canonical sealed message.
     #[error("malformed sealed message: {0}")]
     Malformed(CborError),
-    /// It does not open: sealed to another key, for another network or origin, or changed on the way.
+    /// Decryption failed: it was sealed to another key, network or origin, or was modified in
+    /// transit.
     #[error(
         "cannot decrypt the message: wrong key, network, sender or destination, or modified in transit"
     )]
     DoesNotOpen,
-    /// What is inside, or was to be, is no application message, or one that is sealed itself.
+    /// The inner message is not an application message, or is itself sealed.
     #[error("the decrypted content is not an application message: {0}")]
     NotAMessage(CborError),
-    /// Too large for a message once sealed.
+    /// The sealed message would exceed the size limit.
     #[error("sealed message too large: {size_bytes} bytes (limit {bound_bytes})")]
     TooLarge {
         /// Its size once sealed.
         size_bytes: usize,
-        /// The bound.
+        /// The limit.
         bound_bytes: usize,
     },
 }

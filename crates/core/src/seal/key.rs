@@ -1,4 +1,4 @@
-//! X25519 keys that things are sealed to, and where they come from.
+//! X25519 sealing keys and their derivation.
 
 use super::error::SealError;
 use crate::identity::{Account, AccountKey, KeyError};
@@ -20,13 +20,13 @@ pub struct SealingSecret {
 }
 
 impl SealingKey {
-    /// The key of these bytes. One of small order is noticed when it is sealed to.
+    /// Wraps a key's bytes. A low-order key is detected only when it is used for sealing.
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The X25519 form of an Ed25519 account's key; `None` for an account of another kind, which says
-    /// its sealing key in a [contact card](super::ContactCard).
+    /// The X25519 form of an Ed25519 account's key. Returns `None` for other kinds of account,
+    /// which publish their sealing key in a [contact card](super::ContactCard).
     pub fn of_account(account: &AccountKey) -> Option<Self> {
         account.x25519().map(Self)
     }
@@ -42,24 +42,24 @@ impl SealingKey {
 }
 
 impl SealingSecret {
-    /// The secret that RFC 9180's `DeriveKeyPair` makes of 32 random bytes, which are wiped.
+    /// Derives a secret from 32 random bytes with RFC 9180's `DeriveKeyPair`, and wipes them.
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Self {
         let (secret, _) = X25519HkdfSha256::derive_keypair(seed.as_slice());
         Self::new(secret)
     }
 
-    /// What opens things sealed to an Ed25519 account; `None` for an account of another kind.
+    /// The sealing secret of an Ed25519 account, or `None` for other kinds of account.
     pub fn of_account(account: &Account) -> Option<Self> {
         let scalar = account.x25519_scalar()?;
         let secret = Deserializable::from_bytes(scalar.as_slice()).ok()?;
         Some(Self::new(secret))
     }
 
-    /// What opens things sealed to this account: the X25519 form of an Ed25519 one, and otherwise a
-    /// secret derived of the account's own, whose public half its contact card says.
+    /// The sealing secret of any account. For Ed25519, it is the X25519 form of the key. Otherwise
+    /// it is derived from the account's secret, and a contact card publishes its public half.
     ///
     /// # Errors
-    /// None for the kinds an account has; the library's refusal otherwise.
+    /// The key library fails, which does not happen for the supported kinds of account.
     pub fn for_account(account: &Account) -> Result<Self, KeyError> {
         match Self::of_account(account) {
             Some(secret) => Ok(secret),

@@ -1,17 +1,18 @@
-//! Sealing: what one account alone can read, whoever carries or keeps it.
+//! Sealing: public-key encryption to one account, so that relays and holders cannot read a message.
 //!
-//! Law (sealed to one): what is sealed opens with the recipient's secret, for the network, the origin
-//! and the recipient it was sealed for, and with nothing else. A carrier that puts a sealed message
-//! into a transaction of its own makes something that does not open.
+//! Invariants:
 //!
-//! Law (nothing shown): a sealed message shows its size and the key it was made for nobody else to
-//! know; its namespace and its body are inside.
+//! - A sealed message decrypts only with the recipient's secret, and only for the network, origin
+//!   and recipient that it was sealed for. A relay cannot reuse it in a transaction of its own.
+//! - A sealed message reveals only its size and its ephemeral public key. The namespace and body
+//!   are encrypted.
 //!
-//! Sealing is HPKE (RFC 9180) in base mode: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256,
-//! ChaCha20-Poly1305. Base mode, because the transaction around a sealed message is signed by its
-//! origin already, and because auth mode would have the account's own key at work for every message.
-//! Whoever learns the recipient's secret later reads what was sealed to it before: sessions with
-//! forward secrecy are another thing. Source: protocol decision 8 (sealing).
+//! Sealing is HPKE (RFC 9180) in base mode, with DHKEM(X25519, HKDF-SHA256), HKDF-SHA256 and
+//! ChaCha20-Poly1305. Auth mode is unnecessary because the origin already signs the enclosing
+//! transaction, and it would need the account's own key for every message.
+//!
+//! Sealing has no forward secrecy: a leaked secret decrypts everything that was sealed to it. E2E
+//! sessions provide forward secrecy.
 
 mod admitted;
 mod card;

@@ -1,4 +1,4 @@
-//! Offers and answers: making, writing, reading, checking.
+//! Offers and answers: signing, encoding, decoding and verification.
 
 use super::error::{SignalError, SignalRefusal};
 use crate::identity::{
@@ -12,10 +12,10 @@ use crate::wire::cbor::{
 };
 use std::fmt;
 
-/// How long an offer or an answer counts unless asked otherwise.
+/// The default lifetime of an offer or answer.
 pub const SIGNAL_TTL_DEFAULT_MS: u64 = 30_000;
 
-/// The longest an offer or an answer may count.
+/// The maximum lifetime of an offer or answer.
 pub const SIGNAL_TTL_MAX_MS: u64 = 60_000;
 
 const _: () = assert!(SIGNAL_TTL_DEFAULT_MS <= SIGNAL_TTL_MAX_MS);
@@ -24,13 +24,13 @@ const OFFER_DOMAIN: &str = "overlane offer";
 const OFFER_DIGEST_DOMAIN: &str = "overlane offer digest";
 const ANSWER_DOMAIN: &str = "overlane answer";
 
-/// The last instant at which an offer or answer is accepted. Its life is shorter than σ, so
-/// one from a clock that is behind would otherwise arrive expired.
+/// The last time at which an offer or answer is accepted. Its lifetime is shorter than the
+/// tolerated clock skew, so without this margin one from a slow clock would arrive expired.
 pub(super) fn accepted_until_ms(life: Life) -> u64 {
     life.last_ms().saturating_add(CLOCK_SKEW_MS)
 }
 
-/// Names one signed offer.
+/// Identifies one signed offer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OfferDigest(pub [u8; 32]);
 
@@ -54,14 +54,14 @@ impl<'a> Decode<'a> for OfferDigest {
     }
 }
 
-/// What is established once an offer or an answer is verified.
+/// The facts that verifying an offer or answer establishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SignalFacts {
-    /// The account whose node it is from: a link's peer, once DTLS proves the fingerprint.
+    /// The signing account. It is the link's peer once DTLS has proved the fingerprint.
     pub signer: Did,
 }
 
-/// What offers and answers have in common.
+/// The fields that offers and answers share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Description {
     sdp: String,
@@ -92,7 +92,7 @@ impl Description {
         Ok(description)
     }
 
-    /// Life and delegation, then the signature over `signed`.
+    /// Checks the lifetime and delegation, then the signature over `signed`.
     fn check(
         &self,
         signed: &[u8; 32],
@@ -117,7 +117,7 @@ impl Description {
         SignalError::Refused { signer, refusal }
     }
 
-    /// The fields as they stand in the array of an offer or an answer.
+    /// Writes the fields into the array of an offer or answer.
     fn encode_fields<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
         writer.text(&self.sdp).value(&self.nonce);
         self.life.encode_fields(writer).value(&self.delegation)
@@ -140,7 +140,7 @@ impl Description {
     }
 }
 
-/// What is signed: the network and the description, and the offer where it is an answer.
+/// The signed content: the network, the description and, for an answer, the offer's digest.
 struct Signed<'a>(Option<OfferDigest>, &'a Description);
 
 impl Encode for Signed<'_> {
@@ -162,10 +162,10 @@ pub struct Offer {
 }
 
 impl Offer {
-    /// Signs an offer of `sdp`. The nonce is 32 random bytes, never used again.
+    /// Signs an offer of `sdp`. The nonce must be 32 random bytes, used only once.
     ///
     /// # Errors
-    /// The description or the life is over its bound.
+    /// The description or the lifetime exceeds its limit.
     pub fn sign(
         sdp: String,
         nonce: [u8; 32],
@@ -180,15 +180,15 @@ impl Offer {
         })
     }
 
-    /// Its bytes.
+    /// Encodes the offer.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The offer in `bytes`, whose size is judged first.
+    /// Decodes an offer, checking its size first.
     ///
     /// # Errors
-    /// Over a bound, or not the one form of an offer.
+    /// The input exceeds a limit, or is not a canonical offer.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, SignalError> {
         read(bytes)
     }
@@ -203,21 +203,21 @@ impl Offer {
         &self.description.nonce
     }
 
-    /// When it counts.
+    /// Its validity period.
     pub fn life(&self) -> Life {
         self.description.life
     }
 
-    /// Its name, which an answer covers.
+    /// Its digest, which an answer signs.
     pub fn digest(&self) -> OfferDigest {
         OfferDigest(transcript(OFFER_DIGEST_DOMAIN, self))
     }
 
-    /// Checks network, lives and every signature. It must pass an [`OfferGuard`](super::OfferGuard)
-    /// too.
+    /// Checks the network, lifetimes and all signatures. The offer must also pass an
+    /// [`OfferGuard`](super::OfferGuard).
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first check that fails.
     pub fn verify(self, context: &VerifyContext) -> Result<Verified<Self>, SignalError> {
         Verified::verify(self, context)
     }
@@ -241,7 +241,7 @@ impl Checked for Offer {
 }
 
 impl Verified<Offer> {
-    /// The account whose node offers.
+    /// The offering account.
     pub fn signer(&self) -> Did {
         self.facts().signer
     }
@@ -261,10 +261,10 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Signs an answer of `sdp` to the offer named `offer`.
+    /// Signs an answer of `sdp` to the offer with the digest `offer`.
     ///
     /// # Errors
-    /// The description or the life is over its bound.
+    /// The description or the lifetime exceeds its limit.
     pub fn sign(
         offer: OfferDigest,
         sdp: String,
@@ -281,15 +281,15 @@ impl Answer {
         })
     }
 
-    /// Its bytes.
+    /// Encodes the answer.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
 
-    /// The answer in `bytes`, whose size is judged first.
+    /// Decodes an answer, checking its size first.
     ///
     /// # Errors
-    /// Over a bound, or not the one form of an answer.
+    /// The input exceeds a limit, or is not a canonical answer.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, SignalError> {
         read(bytes)
     }
@@ -299,15 +299,16 @@ impl Answer {
         &self.description.sdp
     }
 
-    /// When it counts.
+    /// Its validity period.
     pub fn life(&self) -> Life {
         self.description.life
     }
 
-    /// Checks that it answers the offer named `offer`, then network, lives and every signature.
+    /// Checks that it answers the offer with the digest `offer`, then checks the network, lifetimes
+    /// and all signatures.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first check that fails.
     pub fn verify(
         self,
         offer: OfferDigest,
@@ -337,7 +338,7 @@ impl Checked for Answer {
 }
 
 impl Verified<Answer> {
-    /// The account whose node answers.
+    /// The answering account.
     pub fn signer(&self) -> Did {
         self.facts().signer
     }

@@ -10,72 +10,73 @@ use crate::wire::cbor::CborError;
 /// Why an offer or an answer is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignalError {
-    /// Larger than any offer or answer.
+    /// The input exceeds the size limit for offers and answers.
     #[error("offer or answer too large: {size_bytes} bytes (limit {SIGNAL_MAX_BYTES})")]
     Oversized {
         /// Its size.
         size_bytes: usize,
     },
-    /// A session description over its bound.
+    /// The session description exceeds its size limit.
     #[error("session description too large: {size_bytes} bytes (limit {SDP_MAX_BYTES})")]
     DescriptionTooLong {
         /// Its size.
         size_bytes: usize,
     },
-    /// Not the one form of an offer or an answer.
+    /// The bytes are not a canonical offer or answer.
     #[error("malformed offer or answer: {0}")]
     Malformed(#[from] CborError),
-    /// Its delegation does not count.
+    /// Its delegation is invalid.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
-    /// Whole, but refused.
+    /// It is well-formed, but was refused.
     #[error("rejected offer or answer from {signer}: {refusal}")]
     Refused {
         /// The account it claims.
         signer: Did,
-        /// Why.
+        /// The reason.
         refusal: SignalRefusal,
     },
 }
 
-/// Why a whole offer or answer is refused.
+/// Why a well-formed offer or answer was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignalRefusal {
-    /// It does not count now.
+    /// Its validity period is too long, or does not include the current time.
     #[error(transparent)]
     Life(LifeError),
     /// Its signature does not verify.
     #[error("invalid signature")]
     BadSignature,
-    /// An answer to another offer.
+    /// The answer belongs to another offer.
     #[error("the answer belongs to a different offer")]
     OtherOffer,
-    /// An offer that came before.
+    /// The offer is a replay.
     #[error("the offer has already been used")]
     Replayed,
-    /// A session description that another account signed before.
+    /// Another account has already signed this session description.
     #[error("the session description was already signed by {first}")]
     Resigned {
         /// The account that signed it first.
         first: Did,
     },
-    /// An offer that was over when the guard forgot offers of its time.
+    /// The offer expires no later than offers that the guard has forgotten, so it could be a
+    /// replay.
     #[error(
         "too old to check for replays: its expiry is {last_ms}, and the cache starts after {floor_ms}"
     )]
     BeforeFloor {
-        /// Its last instant.
+        /// Its expiry time.
         last_ms: u64,
-        /// The instant up to which offers may be forgotten.
+        /// The latest expiry time of a forgotten offer.
         floor_ms: u64,
     },
-    /// The guard remembers as many live offers as it may.
+    /// The guard is full of unexpired offers.
     #[error("the replay cache for offers is full (limit {OFFER_GUARD_MAX}); retry later")]
     GuardFull,
-    /// The source of the offer has as many places as are left for all others.
+    /// The offer's source already holds as many slots as remain free.
     #[error("too many recent offers from this address ({held}); retry later")]
     ShareFull {
-        /// Places that the source holds.
+        /// The slots that the source holds.
         held: usize,
     },
 }

@@ -1,7 +1,7 @@
-//! The memory of offers: each is let through once.
+//! A replay cache that admits each offer once.
 //!
-//! A live offer is never forgotten, so that a full guard must refuse; that no source can fill it alone
-//! is the law of [`Source`]s.
+//! An unexpired offer is never forgotten, so a full guard must refuse new ones. Each [`Source`] has
+//! a limited share, so no one source can fill it.
 
 use super::description::{Offer, accepted_until_ms};
 use super::error::{SignalError, SignalRefusal};
@@ -10,15 +10,15 @@ use crate::identity::Verified;
 use crate::ids::Did;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most live offers remembered at a time. Beyond it new offers are refused, since forgetting a
-/// live one would let it through again.
-/// An offer is remembered for its life plus σ, so this sustains about 25 offers a second.
+/// The most unexpired offers remembered. Further offers are refused, because forgetting one would
+/// allow its replay. An offer is remembered for its lifetime plus the tolerated clock skew, so this
+/// sustains about 25 offers a second.
 pub const OFFER_GUARD_MAX: usize = 8_192;
 
 /// The most ranges that describe the forgotten offers. Beyond it the two closest are merged.
 const FORGOTTEN_RANGES_MAX: usize = 32;
 
-/// Remembers the offers that are still live, by nonce and by session description.
+/// Remembers unexpired offers, by nonce and by session description.
 #[derive(Debug, Clone, Default)]
 pub struct OfferGuard {
     nonces: BTreeSet<[u8; 32]>,
@@ -65,7 +65,7 @@ struct Remembered {
 }
 
 impl OfferGuard {
-    /// A guard that has seen nothing.
+    /// Creates an empty guard.
     pub fn new() -> Self {
         Self::default()
     }
@@ -80,11 +80,11 @@ impl OfferGuard {
         self.nonces.is_empty()
     }
 
-    /// Lets `offer`, which came from `source`, through, once.
+    /// Admits `offer` from `source`, at most once.
     ///
     /// # Errors
-    /// It came before, or its description did under another account, or it was over before what is
-    /// forgotten, or the guard is full, or has no more places for this source.
+    /// The offer is a replay, another account signed its description, it is too old to check, or
+    /// the guard or the source's share is full.
     pub fn admit(
         &mut self,
         offer: &Verified<Offer>,

@@ -1,18 +1,16 @@
-//! Signed offers and answers: who a WebRTC link is with.
+//! Signed offers and answers, which authenticate the peer of a WebRTC link.
 //!
-//! The delegatee signs the session description, and with it the fingerprint of the DTLS certificate
-//! in it. So a link's peer is the signer of the description whose fingerprint DTLS proved: whoever
-//! swaps a fingerprint breaks a signature, and whoever signs another's description cannot prove its
-//! fingerprint.
+//! The delegatee signs the session description, including the fingerprint of the DTLS certificate.
+//! A link's peer is therefore the signer of the description whose fingerprint DTLS proved. Swapping
+//! the fingerprint breaks the signature, and an account that signs another's description cannot
+//! prove its fingerprint.
 //!
-//! Law (once): [`OfferGuard`] lets an offer through at most once while its process runs, however the
-//! clock goes, and refuses a description that another account signed before.
+//! Invariants:
 //!
-//! Law (share): a [`Source`] takes no more of a bound's places than it leaves to others.
-//!
-//! Law (answered): an answer covers the digest of its offer, so it counts for no other.
-//!
-//! Source: protocol decision 6 (offers and answers), threats 1, 2 and 4.
+//! - [`OfferGuard`] admits an offer at most once while the process runs, however the clock changes.
+//!   It refuses a description that another account has already signed.
+//! - A [`Source`] takes no more slots of a limit than it leaves free for others.
+//! - An answer signs its offer's digest, so it is valid for no other offer.
 
 mod description;
 mod error;

@@ -1,24 +1,24 @@
-//! Where offers come from, and how many places of a bound one source may hold.
+//! The sources of offers, and each source's share of a limited resource.
 //!
-//! Identities are free to mint, addresses are not. Law (share): a source takes a place only while more
-//! places are free than it holds. So one source alone gets half of a bound, `k` of them together leave
-//! one place in `k + 1` free, and whoever holds none finds a place while there are fewer sources than
-//! places. Source: threats 5 and 14.
+//! Shares are per address, because identities cost nothing to create. A source may take a slot only
+//! while more slots are free than it holds. One source therefore gets at most half, and `k` sources
+//! leave one slot in `k + 1` free. A new source always finds a slot while there are fewer sources
+//! than slots.
 
 use std::net::IpAddr;
 
 use crate::ids::Did;
 
-/// Who answers for an offer.
+/// The source that an offer is charged to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Source {
-    /// This machine. It has no share of its own: who is on it can take more than places.
+    /// This machine. It has no share limit, since a local attacker could do worse than take slots.
     Local,
     /// An IPv4 address.
     V4([u8; 4]),
-    /// An IPv6 site: the first 48 bits of its addresses, which is what one is commonly given.
+    /// An IPv6 site: the first 48 bits of the address, which is the usual allocation.
     V6([u8; 6]),
-    /// A linked peer that brought the offer by way of the ring: links are bounded as addresses are.
+    /// A linked peer that forwarded the offer over the ring. Links are scarce, like addresses.
     Carrier(Did),
 }
 
@@ -35,8 +35,8 @@ impl Source {
         }
     }
 
-    /// Whether it may take another place of a bound of `max`, of which `used` are taken, `held` of
-    /// them by itself.
+    /// Whether this source may take another of `max` slots, when `used` are taken and it holds
+    /// `held` of them.
     pub const fn may_take(self, held: usize, used: usize, max: usize) -> bool {
         let free = max.saturating_sub(used);
         match self {
@@ -53,7 +53,7 @@ mod tests {
 
     const MAX: usize = 64;
 
-    /// Each of `greedy` sources takes all that it may, in turns; the places left free.
+    /// Lets `greedy` sources take slots in turn until none may. Returns the slots left free.
     fn free_beside(greedy: u8) -> usize {
         let mut held = BTreeMap::new();
         loop {

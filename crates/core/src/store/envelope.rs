@@ -1,6 +1,6 @@
-//! A record's own file or row: a marker, the record's name, the record, and a checksum over all
-//! three. A bit that changed, a cut, or another record's file under this name is noticed here,
-//! before the record is decoded (laws isolation and own-key).
+//! The stored form of a record in its own file or row: a marker, the record's name, the record, and
+//! a checksum of all three. It detects a flipped bit, truncation or a misplaced record before the
+//! record is decoded.
 
 use super::{Found, RecordName};
 
@@ -9,10 +9,10 @@ const NAME_BYTES: usize = 20;
 const CHECKSUM_BYTES: usize = 32;
 const CHECKSUM_CONTEXT: &str = "overlane record file";
 
-/// What the envelope adds to a record.
+/// The bytes that the envelope adds to a record.
 pub const ENVELOPE_BYTES: usize = MARKER.len() + NAME_BYTES + CHECKSUM_BYTES;
 
-/// The file of a record.
+/// Wraps a record in its envelope.
 pub fn seal(name: RecordName, record: &[u8]) -> Vec<u8> {
     let mut file = Vec::with_capacity(record.len().saturating_add(ENVELOPE_BYTES));
     file.extend_from_slice(&MARKER);
@@ -23,7 +23,7 @@ pub fn seal(name: RecordName, record: &[u8]) -> Vec<u8> {
     file
 }
 
-/// What a file under this name holds.
+/// Validates the envelope stored under `name`, and extracts its record.
 pub fn open(name: RecordName, file: &[u8]) -> Found {
     let Some((sealed, checksum)) = file.split_last_chunk::<CHECKSUM_BYTES>() else {
         return Found::Torn(format!("too short for a record ({} bytes)", file.len()));

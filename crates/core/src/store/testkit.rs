@@ -1,7 +1,7 @@
-//! The suite that every record store runs, whatever it keeps its records on: one case a law.
+//! The conformance suite for all record stores, with one case per invariant.
 //!
-//! A store under test is a [`Subject`]. The cases are written once, as futures, since a browser's
-//! store answers later; a native store answers at once ([`at_once`]).
+//! A store under test is a [`Subject`]. The cases are async because a browser's store is. For a
+//! native store, [`at_once`] runs them synchronously.
 
 pub mod conformance;
 mod model;
@@ -20,7 +20,7 @@ pub use model::{Changes, Model, after, batch, judge, name, value};
 pub enum Budget {
     /// More than any case reaches.
     Ample,
-    /// So many records, of so many bytes together, and no more.
+    /// A limit on records and on their total size.
     Of {
         /// How many records.
         records: u64,
@@ -29,50 +29,49 @@ pub enum Budget {
     },
 }
 
-/// One store under test, and how something outside it would harm it. The store is closed while
-/// it is harmed.
+/// A store under test, with ways to inject faults. The store is closed while it is being damaged.
 #[expect(async_fn_in_trait, reason = "the suites run on one thread")]
 pub trait Subject: Sized {
-    /// The store, open.
+    /// The open store.
     type Store: OpenStore;
 
-    /// The same subject with nothing made yet.
+    /// A new, empty subject with the same configuration.
     fn fresh(&self) -> Self;
 
-    /// Opens the store, and makes it if there is none.
+    /// Opens the store, creating it if necessary.
     ///
     /// # Errors
-    /// As the store says.
+    /// The store's own errors.
     async fn open(&self, budget: Budget) -> Result<Self::Store, StoreError>;
 
-    /// Closes it as its owner does.
+    /// Closes the store normally.
     async fn close(&self, store: Self::Store);
 
-    /// Ends its owner without notice: what was not promised is lost, where the subject can do that.
+    /// Simulates a crash. Data that is not durable is lost, if the subject can model that.
     async fn crash(&self, store: Self::Store);
 
     /// Flips one bit of a record.
     async fn damage(&self, name: RecordName);
 
-    /// Takes one record away.
+    /// Deletes one record without the store's knowledge.
     async fn take_away(&self, name: RecordName);
 
-    /// Puts a copy of one record in the place of another of the same length.
+    /// Overwrites one record with a copy of another of the same length.
     async fn misplace(&self, of: RecordName, under: RecordName);
 
-    /// How often anything was read so far.
+    /// The number of reads so far.
     fn reads(&self) -> u64;
 
-    /// Lets the next commit fail.
+    /// Makes the next commit fail.
     fn fail_next_commit(&self);
 
-    /// Lets no commit fail any more, and tells whether one did.
+    /// Stops injecting commit failures, and returns whether one occurred.
     fn heal(&self) -> bool;
 
-    /// Whether what was moved aside is still kept in this place.
+    /// Whether a cleared record's copy still exists at this location.
     async fn keeps(&self, kept: &str) -> bool;
 
-    /// Who an opener is told has the store open.
+    /// The owner that a second opener should see in its error.
     fn owner(&self) -> Option<u32>;
 }
 
@@ -82,32 +81,32 @@ pub trait OpenStore {
     /// As [`RecordStore::scan`](super::RecordStore::scan).
     ///
     /// # Errors
-    /// As there.
+    /// The same as for that method.
     async fn scan(&mut self) -> Result<Scan, StoreError>;
 
     /// As [`RecordStore::write`](super::RecordStore::write).
     ///
     /// # Errors
-    /// As there.
+    /// The same as for that method.
     async fn write(&mut self, batch: &[Change]) -> Result<(), StoreError>;
 
     /// As [`RecordStore::seal`](super::RecordStore::seal).
     ///
     /// # Errors
-    /// As there.
+    /// The same as for that method.
     async fn seal(&mut self) -> Result<(), StoreError>;
 
-    /// Moves one record aside, and tells where it is kept.
+    /// Clears one record, and returns the location of its preserved copy.
     ///
     /// # Errors
     /// [`StoreError::UnknownRecord`] when there is none of this name.
     async fn clear(&mut self, name: RecordName) -> Result<String, StoreError>;
 }
 
-/// What a case of a store that never waits comes to.
+/// Runs a case synchronously, for a store that never suspends.
 ///
 /// # Errors
-/// When it waited.
+/// The case fails, or the store suspends.
 pub fn at_once<T>(case: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let mut context = Context::from_waker(Waker::noop());
     match pin!(case).poll(&mut context) {

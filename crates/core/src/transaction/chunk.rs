@@ -1,10 +1,10 @@
-//! Chunks: a payload too large for one frame, cut into envelopes.
+//! Chunking: splits a payload that is too large for one frame into envelopes.
 //!
-//! An envelope is a payload like any other: signed by the origin, carried hop by hop, verified before
-//! it is looked at. Its transaction has the sequence that was reserved for the whole message, and the
-//! message's own id; its digest has a domain of its own, so it takes no sequence and is no fork of
-//! the message. Law (measured): what an envelope costs is measured on an envelope, never guessed, so
-//! every frame but the last is full. Story 19. Source: protocol decision 6 (chunks).
+//! An envelope is an ordinary payload, signed by the origin, forwarded hop by hop and verified
+//! before use. Its transaction has the whole message's sequence and ID. Its digest uses a separate
+//! domain, so it consumes no sequence and is not a fork of the message.
+//!
+//! The envelope's overhead is measured on a real envelope, so every frame but the last is full.
 
 use super::data::{Data, Message};
 use super::error::SignError;
@@ -14,33 +14,33 @@ use crate::ids::{Class, Did, TxId};
 use crate::wire::bounds::{CHUNK_FRAME_BYTES, CHUNKS_MAX};
 use crate::wire::cbor::{CborError, Encode, Reader, Writer, to_vec};
 
-/// The tag of a chunk among messages.
+/// The message tag of a chunk.
 const TAG: u64 = 4;
 
-/// Which part of which message a chunk is.
+/// A chunk's position in its message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChunkHead {
     /// The message's class, which is also the chunk's.
     pub class: Class,
-    /// Its place among the message's chunks, from 0.
+    /// Its index among the message's chunks, from 0.
     pub index: u32,
     /// How many chunks the message has, from 2 to [`CHUNKS_MAX`].
     pub total: u32,
-    /// The last instant at which the message can be verified.
+    /// The last time at which the message can be verified.
     pub expiry_ms: u64,
 }
 
 /// `[4, class, index, total, expiry_ms, bytes]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Chunk<'a> {
-    /// Which part it is.
+    /// Its position.
     pub head: ChunkHead,
-    /// The part.
+    /// Its part of the payload.
     pub bytes: &'a [u8],
 }
 
 impl<'a> Chunk<'a> {
-    /// Items of its array; no other message has as many.
+    /// The length of its array, which no other message has.
     pub(super) const ITEMS: usize = 6;
 
     /// Reads what follows the head of the array.
@@ -87,7 +87,7 @@ impl Encode for Chunk<'_> {
     }
 }
 
-/// Cuts one payload, whose bytes are in `B`.
+/// Splits one payload, whose bytes are in `B`, into chunks.
 #[derive(Debug, Clone)]
 pub struct Cutter<B> {
     whole: B,
@@ -102,7 +102,8 @@ pub struct Cutter<B> {
 }
 
 impl<B: AsRef<[u8]>> Cutter<B> {
-    /// Cuts what [`Payload::to_frame`] wrote of `payload`, to travel under `relay`.
+    /// Prepares to split `whole`, the output of [`Payload::to_frame`] for `payload`, into envelopes
+    /// with the relay fields `relay`.
     ///
     /// # Errors
     /// The message needs more than [`CHUNKS_MAX`] chunks, or an envelope cannot be signed.
@@ -126,7 +127,8 @@ impl<B: AsRef<[u8]>> Cutter<B> {
             total: CHUNKS_MAX,
             whole,
         };
-        // Measured twice: the heads of a full frame are as long as those of one that is too full.
+        // Measure twice. An oversized trial frame has CBOR heads as long as a full frame's, so its
+        // excess gives the overhead.
         for _ in 0..2 {
             let bytes = vec![0; cutter.chunk_bytes];
             let envelope = cutter.envelope(CHUNKS_MAX - 1, &bytes, relay, signer, life)?;
@@ -149,7 +151,7 @@ impl<B: AsRef<[u8]>> Cutter<B> {
         Ok(cutter)
     }
 
-    /// Whom it is for.
+    /// The destination.
     pub fn destination(&self) -> Did {
         self.destination
     }
@@ -172,7 +174,7 @@ impl<B: AsRef<[u8]>> Cutter<B> {
         self.whole.as_ref().len()
     }
 
-    /// The envelope of the chunk with this index, carried under `relay`.
+    /// Signs the envelope for the chunk at `index`, with the relay fields `relay`.
     ///
     /// # Errors
     /// It cannot be signed.

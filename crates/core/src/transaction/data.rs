@@ -1,4 +1,4 @@
-//! The signed data of a transaction: one message, whose tag says its class.
+//! The signed data of a transaction: one message, whose tag gives its class.
 
 use super::chunk::{Chunk, ChunkHead};
 use crate::ids::Class;
@@ -135,7 +135,7 @@ fn decode_namespace<'a>(reader: &mut Reader<'a>) -> Result<Namespace<'a>, CborEr
     })
 }
 
-/// The bytes of one message, known to be its one form.
+/// The canonical encoding of one message, already validated.
 #[derive(Debug, Clone)]
 pub struct Data {
     bytes: Vec<u8>,
@@ -144,23 +144,23 @@ pub struct Data {
     /// The length that signatures cover.
     pub(super) signed_bytes: usize,
     chunk: Option<ChunkHead>,
-    /// BLAKE3 of the bytes, once someone asked.
+    /// The BLAKE3 hash of the bytes, computed on first use.
     hash: OnceLock<[u8; 32]>,
 }
 
 impl Data {
-    /// The data in `bytes`.
+    /// Validates an encoded message.
     ///
     /// # Errors
-    /// Over [`DATA_MAX_BYTES`], or not the one form of a message.
+    /// It exceeds [`DATA_MAX_BYTES`], or is not a canonical message.
     pub fn parse(bytes: Vec<u8>) -> Result<Self, CborError> {
         Self::parse_within(bytes, DATA_MAX_BYTES)
     }
 
-    /// As [`parse`](Self::parse), of a message that may be too large for one frame.
+    /// Like [`parse`](Self::parse), for a message that may be too large for one frame.
     ///
     /// # Errors
-    /// Over [`MESSAGE_MAX_BYTES`], or not the one form of a message.
+    /// It exceeds [`MESSAGE_MAX_BYTES`], or is not a canonical message.
     pub fn parse_large(bytes: Vec<u8>) -> Result<Self, CborError> {
         Self::parse_within(bytes, MESSAGE_MAX_BYTES)
     }
@@ -211,7 +211,7 @@ impl Data {
         self.bytes.len() > DATA_MAX_BYTES
     }
 
-    /// Which part of which message it is, if it is no whole one.
+    /// Its position in a larger message, if it is a chunk.
     pub fn chunk(&self) -> Option<&ChunkHead> {
         self.chunk.as_ref()
     }
@@ -266,7 +266,7 @@ impl<'a> Decode<'a> for Data {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let bytes = reader.bytes()?;
         let start = reader.at().saturating_sub(bytes.len());
-        // A frame bounds what is in it; only what was reassembled may be larger.
+        // The frame limit already bounds framed data. Only a reassembled payload can be larger.
         Self::parse_large(bytes.to_vec()).map_err(|error| CborError {
             at: start.saturating_add(error.at),
             ..error

@@ -1,4 +1,4 @@
-//! Why something signed is refused, or cannot be signed.
+//! Errors in verifying and signing payloads.
 
 use crate::fault::{Coded, Fault};
 use crate::identity::{DelegationDigest, DelegationError, LifeError};
@@ -8,19 +8,19 @@ use crate::wire::cbor::{CborError, CborReason};
 use crate::wire::frame::FrameError;
 use std::fmt;
 
-/// Whose proof an error is about.
+/// The role of the signer that an error refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Role {
     /// The origin of the transaction.
     Origin,
-    /// The hop that carried it last.
+    /// The node that last forwarded it.
     Hop,
     /// The reporter of a fork.
     Reporter,
 }
 
 impl Role {
-    /// The domain that keeps one role's signatures from counting in another.
+    /// The signature domain, which stops one role's signatures from being valid in another.
     pub(super) const fn domain(self) -> &'static str {
         match self {
             Self::Origin => "overlane transaction proof",
@@ -43,45 +43,45 @@ impl fmt::Display for Role {
 /// Why a payload is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyError {
-    /// No payload frame.
+    /// The frame is invalid.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// A link control frame where a payload was expected.
     #[error("expected a payload, found a link control frame")]
     NotPayload,
-    /// Not the one form of a payload.
+    /// The bytes are not a canonical payload.
     #[error("malformed payload: {0}")]
     Malformed(#[from] CborError),
     /// A reference to a delegation this node does not know.
     #[error("unknown delegation {digest} of the {role}: it must be sent inline first")]
     UnknownDelegation {
-        /// Whose.
+        /// The signer's role.
         role: Role,
         /// The digest referred to.
         digest: DelegationDigest,
     },
-    /// A delegation that does not count.
+    /// A delegation is invalid.
     #[error("{role}: {error}")]
     Delegation {
-        /// Whose.
+        /// The signer's role.
         role: Role,
-        /// Why.
+        /// The cause.
         error: DelegationError,
     },
-    /// A proof that does not count now.
+    /// A proof's validity period is too long, or does not include the current time.
     #[error("proof of the {role} {did}: {error}")]
     Life {
-        /// Whose.
+        /// The signer's role.
         role: Role,
         /// The account it claims.
         did: Did,
-        /// Why.
+        /// The cause.
         error: LifeError,
     },
     /// A proof that its delegatee did not sign.
     #[error("invalid signature of the {role} {did}")]
     BadSignature {
-        /// Whose.
+        /// The signer's role.
         role: Role,
         /// The account it claims.
         did: Did,
@@ -114,35 +114,35 @@ impl Coded for VerifyError {
     }
 }
 
-/// Why something cannot be signed as asked.
+/// Why signing failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignError {
-    /// The message is larger than one payload carries, or than its chunks may.
+    /// The message is too large for one payload, or for chunking.
     #[error(
         "message too large: {size_bytes} bytes (limit {DATA_MAX_BYTES} in one frame and \
          {MESSAGE_MAX_BYTES} in chunks, including headers)"
     )]
     Oversized {
-        /// Its size, heads included.
+        /// Its size, including CBOR heads.
         size_bytes: usize,
     },
-    /// The data is no message.
+    /// The data is not an encoded message.
     #[error("the data is not an encoded message: {0}")]
     NotMessage(CborError),
-    /// The life asked for is longer than a proof's may be.
+    /// The requested lifetime exceeds a proof's maximum.
     #[error("signature lifetime too long: {ttl_ms} ms (limit {ttl_max_ms} ms)")]
     LifeTooLong {
-        /// The life asked for.
+        /// The requested lifetime.
         ttl_ms: u64,
-        /// The most there is.
+        /// The maximum.
         ttl_max_ms: u64,
     },
-    /// More hops than a route may have.
+    /// The hop budget exceeds the maximum.
     #[error("hop limit too high: {hops} (maximum {bound})")]
     TooManyHops {
-        /// The budget asked for.
+        /// The requested budget.
         hops: u8,
-        /// The most there is.
+        /// The maximum.
         bound: u8,
     },
     /// The transaction names its delegation by digest, so its origin is not known.

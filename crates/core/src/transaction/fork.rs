@@ -1,7 +1,7 @@
 //! Evidence that an origin signed two transactions with one sequence of one stream.
 //!
-//! With both headers it convicts the origin by itself. Where the accepted header is no longer held, the
-//! evidence has its digest alone, and is the reporter's word.
+//! With both headers, the evidence proves the fork by itself. If the accepted header is no longer
+//! stored, the evidence has only its digest, and rests on the reporter's claim.
 
 use super::error::{Role, VerifyError};
 use super::header::{HeaderFacts, SignedHeader, check_once_signed};
@@ -11,12 +11,12 @@ use crate::identity::{Checked, Delegation, Life, Signature, Signer, Strict, Veri
 use crate::ids::{Did, StreamKey, TransactionDigest};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// What is left of the transaction that the window accepted.
+/// The remaining record of the transaction that the window accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Accepted {
-    /// Its signed header: the origin's own word.
+    /// Its header, signed by the origin.
     Header(Box<SignedHeader>),
-    /// Its digest: the reporter's word.
+    /// Only its digest, as claimed by the reporter.
     Digest(TransactionDigest),
 }
 
@@ -61,7 +61,7 @@ pub struct ForkEvidence {
     signature: Signature,
 }
 
-/// What checked evidence establishes.
+/// The facts that verified evidence establishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fork {
     /// The stream that was forked.
@@ -72,16 +72,17 @@ pub struct Fork {
     pub accepted: TransactionDigest,
     /// The transaction it was offered.
     pub offered: TransactionDigest,
-    /// Whether the origin signed both. If not, the accepted one is the reporter's word.
+    /// Whether both signed headers are included. If not, the accepted one is only the reporter's
+    /// claim.
     pub both_signed: bool,
-    /// Who reports it: the stream's destination.
+    /// The reporter, which is the stream's destination.
     pub reporter: Did,
-    /// When, by the reporter's clock, in milliseconds of Unix time.
+    /// The time of the report, in Unix milliseconds on the reporter's clock.
     pub reported_ms: u64,
 }
 
 impl ForkEvidence {
-    /// Reports that `offered` came where `accepted` stands.
+    /// Signs a report that `offered` arrived with the sequence of `accepted`.
     pub fn report(
         accepted: Accepted,
         offered: SignedHeader,
@@ -100,11 +101,11 @@ impl ForkEvidence {
         }
     }
 
-    /// Checks every signature in it, and that together they show a fork. It needs nothing but the
-    /// evidence itself, at any time.
+    /// Checks all signatures, and that together they show a fork. The check needs no other state,
+    /// and works at any time.
     ///
     /// # Errors
-    /// A signature that does not verify, or headers that are no fork.
+    /// A signature is invalid, or the headers do not form a fork.
     pub fn verify(self) -> Result<Verified<Self>, ForkError> {
         Verified::verify(self, ())
     }
@@ -171,21 +172,21 @@ impl Checked for ForkEvidence {
     }
 }
 
-/// Why evidence shows no fork.
+/// Why evidence does not prove a fork.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ForkError {
     /// A signature in it does not verify.
     #[error(transparent)]
     Unverified(#[from] VerifyError),
-    /// Its reporter is not the stream's destination, so it saw no window of it.
+    /// The reporter is not the stream's destination, so it has no replay window for it.
     #[error("{reporter} reported a fork of stream {stream} but is not its destination")]
     NotTheDestination {
         /// The stream.
         stream: StreamKey,
-        /// Who reports.
+        /// The reporter.
         reporter: Did,
     },
-    /// The headers are of different streams or sequences, which is no fork.
+    /// The headers belong to different streams or sequences.
     #[error("the accepted header does not belong to sequence {sequence} of stream {stream}")]
     ApartStreams {
         /// The offered header's stream.
@@ -193,7 +194,7 @@ pub enum ForkError {
         /// The offered header's sequence.
         sequence: u64,
     },
-    /// The two are one transaction: a replay.
+    /// Both are the same transaction, so this is a replay.
     #[error(
         "sequence {sequence} of stream {stream} was signed only once: this is a replay, not a fork"
     )]
@@ -245,7 +246,7 @@ impl<'a> Decode<'a> for ForkEvidence {
     }
 }
 
-/// What a reporter signs.
+/// The content that a reporter signs.
 struct Subject<'a>(&'a Accepted, &'a SignedHeader);
 
 impl Encode for Subject<'_> {

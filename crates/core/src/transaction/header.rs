@@ -11,11 +11,11 @@ use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 /// Domain of the transaction digest.
 const TRANSACTION_DOMAIN: &str = "overlane transaction";
 
-/// Domain of a chunk's digest. Chunks of one message share its sequence, which no two transactions of
-/// a stream do: so nothing signed for a chunk is a signed header of anything.
+/// Domain of a chunk's digest. All chunks of a message share its sequence, so a separate domain is
+/// needed to stop their signatures from serving as evidence of a fork.
 const CHUNK_DOMAIN: &str = "overlane chunk";
 
-/// All that the digest of a transaction is over.
+/// The fields that a transaction's digest covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Transcript {
     pub(super) network: NetworkId,
@@ -26,7 +26,7 @@ pub(super) struct Transcript {
     pub(super) sequence: u64,
     pub(super) data_bytes: u64,
     pub(super) data_hash: [u8; 32],
-    /// Whether the data is a chunk; it is in the domain.
+    /// Whether the data is a chunk, which selects the domain.
     pub(super) chunk: bool,
 }
 
@@ -65,8 +65,8 @@ impl Encode for Transcript {
     }
 }
 
-/// All of a transaction but its data: `[destination, class, tx_id, sequence, data length, BLAKE3 of
-/// the data, delegation, issued_ms, ttl_ms, signature]`.
+/// A transaction without its data:
+/// `[destination, class, tx_id, sequence, data length, BLAKE3 of the data, delegation, issued_ms, ttl_ms, signature]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedHeader {
     pub(super) destination: Did,
@@ -80,7 +80,7 @@ pub struct SignedHeader {
     pub(super) signature: Signature,
 }
 
-/// What the checks of a header establish.
+/// The facts that verifying a header establishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeaderFacts {
     /// The stream its transaction belongs to.
@@ -90,25 +90,25 @@ pub struct HeaderFacts {
 }
 
 impl SignedHeader {
-    /// The transaction's place in its stream.
+    /// The transaction's sequence number.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// The transaction's digest, if the header is true.
+    /// The digest that the header claims. This does not verify it.
     pub fn digest(&self) -> TransactionDigest {
         self.transcript().digest()
     }
 
-    /// The transaction's stream, if the header is true.
+    /// The stream that the header claims. This does not verify it.
     pub fn stream(&self) -> StreamKey {
         self.transcript().stream()
     }
 
-    /// Checks every signature, whatever the time: that the origin once signed this.
+    /// Checks that the origin signed this header, regardless of the current time.
     ///
     /// # Errors
-    /// A signature does not verify, or the proof was not issued within its delegation's life.
+    /// A signature is invalid, or the proof was not issued within its delegation's lifetime.
     pub fn verify(self) -> Result<Verified<Self>, VerifyError> {
         Verified::verify(self, ())
     }
@@ -155,7 +155,7 @@ impl Checked for SignedHeader {
     }
 }
 
-/// Checks that `delegation` is signed and counted when something of that life was issued under it.
+/// Checks the signatures of `delegation`, and that it was valid when `life` began.
 pub(super) fn check_once_signed(
     role: Role,
     delegation: &Delegation,

@@ -1,18 +1,18 @@
 //! Transactions, the payloads that carry them, and the evidence that an origin forked its stream.
 //!
-//! Law (no re-attribution): a transaction's digest covers the network, the origin account and the
-//! class, and its signature covers the delegation, so it verifies for one stream only.
+//! Invariants:
 //!
-//! Law (transferable): the data enters the digest as a hash, so a [`SignedHeader`], which is all but
-//! the data, is checked by anyone at any time. The header of whatever verified verifies too.
+//! - A transaction verifies for only one stream. Its digest covers the network, the origin account
+//!   and the class, and its signature covers the delegation.
+//! - Anyone can verify a [`SignedHeader`] at any time, because the digest covers the data only
+//!   through its hash. The header of a verified transaction always verifies too.
+//! - A `Verified<Payload>` comes only from [`Payload::verify`] or its batch form, after both
+//!   proofs, both delegations and all limits are checked.
 //!
-//! Law (verified before use): `Verified<Payload>` comes from [`Payload::verify`] or its batch form, after both
-//! proofs, both delegations and every bound.
-//!
-//! Source: protocol decision 2, seed 1 "Stream and transcript". Beyond them, the class is in the
-//! digest, because a third party who has no data could not tell a fork from two classes that
-//! rightly used one sequence; and the delegation's digest is signed, because a renewed delegation
-//! put in its place would outlive the instant at which the stream was taken for spent.
+//! The class is in the digest so that a third party without the data can distinguish a fork from
+//! two classes that legitimately use the same sequence. The delegation's digest is signed so that
+//! nobody can substitute a renewed delegation, which would keep the transaction valid after its
+//! stream was retired as expired.
 
 mod batch;
 mod chunk;

@@ -1,4 +1,4 @@
-//! Where a payload's frame names its two delegations, found without decoding anything else.
+//! Locates the two delegation references in a payload frame, without decoding the rest.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use crate::identity::{Delegation, DelegationDigest, Verified};
 use crate::wire::bounds::MARKER_BYTES;
 use crate::wire::cbor::{Reader, Writer};
 
-/// How a frame names a delegation, and where.
+/// A delegation reference in a frame.
 #[derive(Debug, Clone)]
 pub(crate) struct Named<'a> {
-    /// The whole reference in the frame, its array included.
+    /// Its byte range in the frame, including its array head.
     pub(crate) at: Range<usize>,
-    /// What stands there.
+    /// Its content.
     pub(crate) by: NamedBy<'a>,
 }
 
-/// What stands for a delegation.
+/// How a frame refers to a delegation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NamedBy<'a> {
     /// The delegation's bytes.
@@ -25,8 +25,8 @@ pub(crate) enum NamedBy<'a> {
     Digest(DelegationDigest),
 }
 
-/// The origin's and the hop's delegation in a payload frame; `None` if it has not the outline of a payload,
-/// whatever is wrong with it. Nothing else of the frame is checked.
+/// Finds the origin's and the hop's delegation references. Returns `None` if the frame does not
+/// have a payload's structure. Nothing else in the frame is checked.
 pub(crate) fn named(frame: &[u8]) -> Option<[Named<'_>; 2]> {
     let mut reader = Reader::new(frame.get(MARKER_BYTES..).unwrap_or_default());
     reader.expect_array(3).ok()?;
@@ -45,11 +45,11 @@ pub(crate) fn named(frame: &[u8]) -> Option<[Named<'_>; 2]> {
     Some([origin, reference(&mut reader)?])
 }
 
-/// A delegation that the receiver of a frame verified before.
+/// A delegation that the receiver has already verified, if any.
 type Known = Option<Arc<Verified<Delegation>>>;
 
-/// The frame with references in place of the delegations in it that `known` knows, and those; `None` if it
-/// knows neither.
+/// Replaces the inline delegations that `known` recognises with digests. Returns the shortened
+/// frame and those delegations, or `None` if it recognises neither.
 pub(super) fn shortened(
     frame: &[u8],
     known: impl Fn(&[u8]) -> Known,

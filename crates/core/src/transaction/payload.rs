@@ -1,4 +1,4 @@
-//! Transactions and the payloads that carry them: making, writing, reading.
+//! Transactions and the payloads that carry them: signing, encoding and decoding.
 
 use super::data::{Data, Message};
 use super::error::{Role, SignError, VerifyError};
@@ -14,37 +14,37 @@ use crate::wire::cbor::{
 use crate::wire::frame::{Frame, PAYLOAD_MARKER};
 use std::sync::Arc;
 
-/// The most hops a route has. Source: protocol decision 7.
+/// The most hops in a route.
 pub const HOP_BUDGET_MAX: u8 = 64;
 
-/// What a payload adds to its data where it names two delegations inline.
+/// A payload's typical overhead with two inline delegations.
 const OVERHEAD_USUAL_BYTES: usize = 832;
 
-/// What a sender decides about a transaction.
+/// The sender's inputs to a transaction.
 #[derive(Debug, Clone, Copy)]
 pub struct Draft<'a> {
-    /// Whom it is for.
+    /// The destination.
     pub destination: Did,
-    /// Its own name.
+    /// The transaction's ID.
     pub tx_id: TxId,
-    /// Its place in its stream. It must lie under a durable lease.
+    /// Its sequence number, which a durable lease must cover.
     pub sequence: u64,
-    /// What it says.
+    /// The message.
     pub message: Message<'a>,
-    /// When it counts.
+    /// Its validity period.
     pub life: Life,
 }
 
-/// A [`Draft`] without what it says.
+/// A [`Draft`] without its message.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms {
-    /// Whom it is for.
+    /// The destination.
     pub destination: Did,
-    /// Its own name.
+    /// The transaction's ID.
     pub tx_id: TxId,
-    /// Its place in its stream. It must lie under a durable lease.
+    /// Its sequence number, which a durable lease must cover.
     pub sequence: u64,
-    /// When it counts.
+    /// Its validity period.
     pub life: Life,
 }
 
@@ -62,7 +62,7 @@ impl Transaction {
     /// Signs `draft` for the signer's account.
     ///
     /// # Errors
-    /// The message or the proof's life is over its bound.
+    /// The message's size or the proof's lifetime exceeds its limit.
     pub fn sign(draft: &Draft<'_>, signer: &Signer) -> Result<Self, SignError> {
         let data = Data::parse(to_vec(&draft.message))?;
         let terms = Terms {
@@ -74,11 +74,11 @@ impl Transaction {
         Self::sign_data(terms, data, signer)
     }
 
-    /// As [`sign`](Self::sign), of data that says the message already and may be too large for one
+    /// Like [`sign`](Self::sign), for an already encoded message, which may be too large for one
     /// frame.
     ///
     /// # Errors
-    /// The proof's life is over its bound.
+    /// The proof's lifetime exceeds its limit.
     pub fn sign_data(terms: Terms, data: Data, signer: &Signer) -> Result<Self, SignError> {
         check_ttl(terms.life)?;
         let Terms {
@@ -108,17 +108,17 @@ impl Transaction {
         })
     }
 
-    /// Whom it is for.
+    /// The destination.
     pub fn destination(&self) -> Did {
         self.destination
     }
 
-    /// Its own name.
+    /// The transaction's ID.
     pub fn tx_id(&self) -> TxId {
         self.tx_id
     }
 
-    /// Its place in its stream.
+    /// Its sequence number.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
@@ -133,8 +133,8 @@ impl Transaction {
         &self.proof
     }
 
-    /// The stream and the digest it claims. Nothing of it is verified: it is for those who made the
-    /// transaction, or only pass its bytes on.
+    /// The stream and digest that the transaction claims, without verification. Use it only for
+    /// transactions that this node created or merely forwards.
     ///
     /// # Errors
     /// Its delegation is named by digest, so its origin is not known.
@@ -149,7 +149,7 @@ impl Transaction {
         &mut self.proof
     }
 
-    /// What the digest is over, for the origin and the network of `delegation`.
+    /// The digest's transcript, with the origin and network of `delegation`.
     pub(super) fn transcript(&self, delegation: &Delegation) -> Transcript {
         Transcript {
             network: delegation.network(),
@@ -178,7 +178,7 @@ fn check_ttl(life: Life) -> Result<(), SignError> {
 }
 
 impl Transaction {
-    /// Writes it, with its delegation by digest if told so.
+    /// Encodes the transaction, referring to its delegation by digest if `by_digest` is set.
     fn write(&self, writer: &mut Writer, by_digest: bool) {
         writer
             .array(5)
@@ -209,18 +209,18 @@ impl<'a> Decode<'a> for Transaction {
     }
 }
 
-/// How a payload travels; signed by the hop that sends it on.
+/// A payload's routing fields, signed by the hop that forwards it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RelayFields {
-    /// The node this frame is for.
+    /// The node that this frame is sent to.
     pub next_hop: Did,
-    /// The place on the ring it is routed to.
+    /// The ring ID that it is routed to.
     pub destination: Did,
     /// How many hops it may still take, at most [`HOP_BUDGET_MAX`].
     pub hop_budget: u8,
     /// Whether it crossed its destination once already.
     pub handed_off: bool,
-    /// The node through which its origin hears answers, where that is not the origin.
+    /// The node via which responses should reach the origin, if not directly.
     pub reply_via: Option<Did>,
 }
 
@@ -268,7 +268,7 @@ impl<'a> Decode<'a> for RelayFields {
     }
 }
 
-/// `[transaction, relay fields, hop proof]`: what crosses a link.
+/// The unit that crosses a link: `[transaction, relay fields, hop proof]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payload {
     pub(super) transaction: Transaction,
@@ -279,10 +279,10 @@ pub struct Payload {
 impl Payload {
     const ITEMS: usize = 3;
 
-    /// Carries `transaction` one hop on, signed by the carrier.
+    /// Wraps `transaction` for its next hop, signed by `carrier`.
     ///
     /// # Errors
-    /// The transaction's delegation is not resolved, or a bound refuses the relay fields or the life.
+    /// The transaction's delegation is unresolved, or the hop budget or lifetime exceeds its limit.
     pub fn carry(
         transaction: Transaction,
         relay: RelayFields,
@@ -312,7 +312,7 @@ impl Payload {
         &self.transaction
     }
 
-    /// How it travels.
+    /// The routing fields.
     pub fn relay(&self) -> &RelayFields {
         &self.relay
     }
@@ -322,18 +322,17 @@ impl Payload {
         &self.hop
     }
 
-    /// The transaction alone, to be carried again.
+    /// Unwraps the transaction, so that it can be forwarded.
     pub fn into_transaction(self) -> Transaction {
         self.transaction
     }
 
-    /// Writes the frame of this payload with each delegation by digest where `knows` says that the
-    /// receiver confirmed it, and inline otherwise. A delegation that is in the frame once already is
-    /// always referred to.
+    /// Encodes the payload as a frame. A delegation is written as a digest if `knows` says that the
+    /// receiver confirmed it, or if the frame already contains it. Otherwise it is written inline.
     pub fn to_frame(&self, knows: impl Fn(&DelegationRef) -> bool) -> Vec<u8> {
         let (origin, hop) = (&self.transaction.proof.delegation, &self.hop.delegation);
         let hop_by_digest = hop.digest() == origin.digest() || knows(hop);
-        // In one piece, and none that grows: a large message is copied once.
+        // Allocate once, so that a large message is copied only once.
         let data_bytes = self.transaction.data.as_bytes().len();
         let mut frame = Vec::with_capacity(data_bytes.saturating_add(OVERHEAD_USUAL_BYTES));
         frame.extend_from_slice(&PAYLOAD_MARKER);
@@ -348,7 +347,7 @@ impl Payload {
     /// Reads a payload from a frame.
     ///
     /// # Errors
-    /// Over the size bound, not a payload frame, or not the one form of a payload.
+    /// The frame exceeds the size limit, is not a payload frame, or is not canonical.
     pub fn from_frame(frame: &[u8]) -> Result<Self, VerifyError> {
         match Frame::split(frame)? {
             Frame::Payload(body) => {
@@ -365,9 +364,9 @@ impl Payload {
         }
     }
 
-    /// As [`from_frame`](Self::from_frame), for a receiver that verified some delegations before: one that the frame
-    /// holds whole, byte for byte as `known` gives it for its digest, is taken for that one and not decoded again.
-    /// Its keys' points alone cost as much as a signature's check.
+    /// Like [`from_frame`](Self::from_frame), but reuses delegations that were already verified. An
+    /// inline delegation that matches the one from `known` byte for byte is not decoded again,
+    /// because decoding its keys' points costs as much as checking a signature.
     ///
     /// # Errors
     /// As [`from_frame`](Self::from_frame).
@@ -379,7 +378,7 @@ impl Payload {
             let known = known(DelegationDigest::of(bytes))?;
             (to_vec(&**known) == bytes).then_some(known)
         };
-        // What is over a bound is refused before anything of it is hashed.
+        // Reject an oversized frame before hashing any of it.
         if !matches!(Frame::split(frame)?, Frame::Payload(_)) {
             return Err(VerifyError::NotPayload);
         }
@@ -398,10 +397,11 @@ impl Payload {
         Ok(payload)
     }
 
-    /// Reads a payload that was reassembled, written as a frame is; only one too large for a frame.
+    /// Decodes a reassembled payload. It has a frame's encoding, and must be too large for one
+    /// frame.
     ///
     /// # Errors
-    /// Not the one form of such a payload.
+    /// The bytes are not the canonical encoding of such a payload.
     pub fn from_whole(whole: &[u8]) -> Result<Self, VerifyError> {
         let body = whole.strip_prefix(&PAYLOAD_MARKER);
         let payload: Self = from_slice(body.ok_or(VerifyError::NotPayload)?)?;
@@ -412,11 +412,11 @@ impl Payload {
         Ok(payload)
     }
 
-    /// Resolves both references with what this node knows of its link. Called as the frame is read, so that
-    /// waiting in a lane cannot make a reference miss.
+    /// Resolves both delegation references from those known on the link. Call it as the frame is
+    /// read, because a delegation could be evicted while the frame waits in a lane.
     ///
     /// # Errors
-    /// A digest that `known` does not answer.
+    /// `known` does not recognise a digest.
     pub fn resolve(
         &mut self,
         known: impl Fn(&DelegationRef) -> Option<Arc<Verified<Delegation>>>,
@@ -425,7 +425,7 @@ impl Payload {
         if let Some(known) = known(origin) {
             origin.resolve(&known);
         }
-        // The carrier may refer to the delegation that this very frame carries.
+        // The hop may refer to the origin's delegation in this same frame.
         let carries_itself = matches!(self.hop.delegation, DelegationRef::Digest(digest)
             if digest == origin.digest() && origin.delegation().is_some());
         if carries_itself {
@@ -463,7 +463,7 @@ impl<'a> Decode<'a> for Payload {
     }
 }
 
-/// What a hop signs.
+/// The content that a hop signs.
 pub(super) struct HopSubject<'a>(pub(super) TransactionDigest, pub(super) &'a RelayFields);
 
 impl Encode for HopSubject<'_> {

@@ -1,4 +1,4 @@
-//! A delegatee's signature, the delegation it is under, and when it counts.
+//! A proof: a delegatee's signature, with its delegation and validity period.
 
 use super::error::{Role, VerifyError};
 use crate::identity::{
@@ -8,10 +8,10 @@ use crate::identity::{
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
 
-/// How long a proof counts unless asked otherwise: ten minutes.
+/// A proof's default lifetime: ten minutes.
 pub const PROOF_TTL_DEFAULT_MS: u64 = 600_000;
 
-/// The longest a proof may count.
+/// A proof's maximum lifetime.
 pub const PROOF_TTL_MAX_MS: u64 = 6_000_000;
 
 const _: () = assert!(PROOF_TTL_DEFAULT_MS <= PROOF_TTL_MAX_MS);
@@ -23,11 +23,11 @@ const _: () = assert!(
 /// How a proof names its delegation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DelegationRef {
-    /// Whole, not verified yet.
+    /// Included in full, and not verified yet.
     Inline(Arc<Delegation>),
-    /// By the digest of one the receiver confirmed.
+    /// By digest, for a delegation that the receiver has confirmed.
     Digest(DelegationDigest),
-    /// Verified earlier; only its network and life are asked again. It is written inline.
+    /// Already verified, so only its network and lifetime are checked again. It is encoded inline.
     Known(Arc<Verified<Delegation>>),
 }
 
@@ -50,8 +50,9 @@ impl DelegationRef {
         }
     }
 
-    /// Replaces what is named by a verified one, where it is the same. An inline delegation is the
-    /// same only if all of it is: a digest's 160 bits do not stand for a signature.
+    /// Replaces the reference with the verified delegation `known`, if they match. An inline
+    /// delegation must match in full, because a 160-bit digest is no substitute for checking its
+    /// signatures.
     pub fn resolve(&mut self, known: &Arc<Verified<Delegation>>) {
         let same = match self {
             Self::Inline(delegation) => **delegation == ***known,
@@ -110,12 +111,12 @@ impl Proof {
         &self.delegation
     }
 
-    /// When it counts.
+    /// Its validity period.
     pub fn life(&self) -> Life {
         self.life
     }
 
-    /// Checks life, delegation and signature, and gives the delegation back verified.
+    /// Checks the lifetime, delegation and signature, and returns the verified delegation.
     pub(super) fn check(
         &self,
         verifier: &impl Verifier,
@@ -130,13 +131,14 @@ impl Proof {
         self.life
             .check(context.now_ms, PROOF_TTL_MAX_MS)
             .map_err(|error| VerifyError::Life { role, did, error })?;
-        // Under a delegation that counts now and counted then: what verifies here makes a header that
-        // verifies anywhere, so nobody signs a fork that cannot be shown.
+        // The delegation must be valid both now and when the proof was issued. The header of an
+        // accepted transaction then verifies anywhere, so every fork can be proved.
         delegation
             .check_live(context)
             .and_then(|()| delegation.check_life(self.life.issued_ms))
             .map_err(|error| VerifyError::Delegation { role, error })?;
-        // The signature before the delegation's two: a forger pays us the least work.
+        // Check this signature before the delegation's two, so that a forgery costs us the least
+        // work.
         self.check_signature(verifier, role, role.domain(), subject, delegation)?;
         match &self.delegation {
             DelegationRef::Known(known) => Ok(Arc::clone(known)),
@@ -179,7 +181,7 @@ impl Proof {
 }
 
 impl Proof {
-    /// Writes it, with its delegation by digest if told so.
+    /// Encodes the proof, referring to its delegation by digest if `by_digest` is set.
     pub(super) fn write(&self, writer: &mut Writer, by_digest: bool) {
         writer.array(4);
         match by_digest {
@@ -207,7 +209,7 @@ impl<'a> Decode<'a> for Proof {
     }
 }
 
-/// What a proof's signature covers.
+/// The content that a proof's signature covers.
 struct Signed<'a, T>(&'a T, DelegationDigest, Life);
 
 impl<T: Encode> Encode for Signed<'_, T> {

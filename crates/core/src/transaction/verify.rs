@@ -1,4 +1,4 @@
-//! What verification of a payload establishes.
+//! Payload verification, and accessors for its results.
 
 use super::chunk::ChunkHead;
 use super::data::{Data, Message};
@@ -12,23 +12,24 @@ use crate::identity::{
 use crate::ids::{Class, Did, StreamKey, TransactionDigest};
 use std::sync::Arc;
 
-/// What the checks of a payload establish.
+/// The facts that verifying a payload establishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PayloadFacts {
     stream: StreamKey,
     digest: TransactionDigest,
     origin: Arc<Verified<Delegation>>,
     hop: Arc<Verified<Delegation>>,
-    /// What a sealed message says, once it was opened.
+    /// The inner message of a sealed payload, once it is decrypted.
     opened: Option<Arc<Data>>,
 }
 
 impl Payload {
-    /// Checks both proofs and both delegations: network, lives and every signature. References must
-    /// have been resolved ([`Payload::resolve`]), but for a carrier's to the delegation in the frame.
+    /// Checks both proofs and both delegations: the network, lifetimes and all signatures.
+    /// References must be resolved first ([`Payload::resolve`]), except for a hop's reference to
+    /// the origin's delegation.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first check that fails.
     pub fn verify(self, context: &VerifyContext) -> Result<Verified<Self>, VerifyError> {
         Verified::verify(self, context)
     }
@@ -60,7 +61,7 @@ impl Checked for Payload {
 }
 
 impl Payload {
-    /// The hop signature, if the frame's delegations are at hand.
+    /// The hop signature, if the frame's delegations are resolved.
     pub(super) fn hop_claim(&self) -> Option<Claim> {
         let origin = self.transaction.proof().delegation().delegation()?;
         let carrier = match self.hop.delegation.digest() {
@@ -87,8 +88,8 @@ impl Payload {
             .transcript(claimed.delegation().ok_or(unknown)?);
         let digest = transcript.digest();
 
-        // The carrier's first: what fails is its own doing, and what only fails afterwards it may have
-        // been given.
+        // Check the hop's proof first. A failure there is the hop's own fault, while a later one
+        // may be in data that it only forwarded.
         let subject = HopSubject(digest, &self.relay);
         let mut hop_proof = self.hop.clone();
         if hop_proof.delegation.digest() == claimed.digest() {
@@ -125,7 +126,7 @@ impl Verified<Payload> {
         self.facts().stream.class
     }
 
-    /// Its place in its stream.
+    /// Its sequence number.
     pub fn sequence(&self) -> u64 {
         self.transaction.sequence()
     }
@@ -135,25 +136,24 @@ impl Verified<Payload> {
         self.facts().digest
     }
 
-    /// The size of its signed data, which is what quota is paid for.
+    /// The size of its signed data, which is charged to the quota.
     pub fn data_bytes(&self) -> usize {
         self.transaction.data().signed_bytes
     }
 
-    /// Which part of which message it is, if it is no whole one. It is then reassembled, and not
-    /// admitted.
+    /// Its position in a larger message, if it is a chunk. Chunks are reassembled, not admitted.
     pub fn chunk(&self) -> Option<&ChunkHead> {
         self.transaction.data().chunk()
     }
 
-    /// What it says: of a sealed message that was opened
-    /// ([`Admitted::open`](crate::replay::Admitted::open)), what was inside.
+    /// The message. For a sealed one that was decrypted with
+    /// [`Admitted::open`](crate::replay::Admitted::open), this is the inner message.
     pub fn message(&self) -> Message<'_> {
         let opened = self.facts().opened.as_deref();
         opened.unwrap_or(self.transaction.data()).message()
     }
 
-    /// Whether it was sealed and is open.
+    /// Whether it was sealed and has been decrypted.
     pub fn is_open(&self) -> bool {
         self.facts().opened.is_some()
     }
@@ -162,7 +162,8 @@ impl Verified<Payload> {
         self.facts_mut().opened = Some(Arc::new(message));
     }
 
-    /// The last instant at which it can be verified: of its proof or its delegation, the earlier.
+    /// The last time at which it can be verified: the earlier expiry of its proof and its
+    /// delegation.
     pub fn last_ms(&self) -> u64 {
         let delegation = self.facts().origin.life().last_ms();
         self.transaction.proof().life().last_ms().min(delegation)
@@ -183,7 +184,7 @@ impl Verified<Payload> {
         &self.facts().hop
     }
 
-    /// All of the transaction but its data: what a fork is proven with.
+    /// The transaction without its data, which serves as evidence of a fork.
     pub fn header(&self) -> SignedHeader {
         let proof = self.transaction.proof();
         SignedHeader {
@@ -199,7 +200,7 @@ impl Verified<Payload> {
         }
     }
 
-    /// The payload with both delegations verified, to be carried on.
+    /// The payload with both delegations marked as verified, ready for forwarding.
     pub fn into_payload(self) -> Payload {
         let (origin, hop) = (
             Arc::clone(&self.facts().origin),

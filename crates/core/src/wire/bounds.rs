@@ -1,7 +1,6 @@
-//! The bounds on sizes on the wire, checked against each other at compile time.
+//! Size limits on the wire. Relations between them are checked at compile time.
 
-/// The largest frame of any kind, its marker included. Larger ones are refused before they are
-/// decoded. Source: protocol decision 6 (credit).
+/// The largest frame of any kind, including its marker. Larger ones are refused before decoding.
 pub const FRAME_MAX_BYTES: usize = 64 * 1024;
 
 /// The marker at the head of every frame.
@@ -10,15 +9,15 @@ pub const MARKER_BYTES: usize = 4;
 /// The largest link control frame, its marker included.
 pub const CONTROL_FRAME_MAX_BYTES: usize = 1024;
 
-/// The largest batch of payload frames, its marker included: a message that other lanes wait behind
-/// for no longer than for a chunk.
+/// The largest batch of payload frames, including its marker. It delays other lanes no longer than
+/// a chunk does.
 pub const BATCH_MAX_BYTES: usize = 16 * 1024;
 
-/// Payload frames that one batch holds at most.
+/// The most payload frames in one batch.
 pub const BATCH_MAX_FRAMES: usize = 32;
 
-/// What a payload adds to its data at most: marker, two inline delegations, two proofs, relay
-/// fields, digests and heads. The largest payload is built in a test, and fits.
+/// The most that a payload adds to its data: the marker, two inline delegations, two proofs, relay
+/// fields, digests and CBOR heads. A test checks that the largest payload fits.
 pub const PAYLOAD_OVERHEAD_MAX_BYTES: usize = 2 * 1024;
 
 /// The most data one payload frame carries. Larger messages are cut into chunks.
@@ -27,17 +26,17 @@ pub const DATA_MAX_BYTES: usize = FRAME_MAX_BYTES - PAYLOAD_OVERHEAD_MAX_BYTES;
 /// The most data of a message that travels in chunks.
 pub const MESSAGE_MAX_BYTES: usize = 60_000_000;
 
-/// How long a frame with a chunk is: other lanes wait behind it for no longer than for a batch.
+/// The size of a chunk's frame. It delays other lanes no longer than a batch does.
 pub const CHUNK_FRAME_BYTES: usize = BATCH_MAX_BYTES;
 
-/// Chunks of one message at most: what the longest needs where an envelope costs the most.
+/// The most chunks in one message: enough for the largest message at the maximum envelope overhead.
 pub const CHUNKS_MAX: u32 = (MESSAGE_MAX_BYTES + PAYLOAD_OVERHEAD_MAX_BYTES)
     .div_ceil(CHUNK_FRAME_BYTES - PAYLOAD_OVERHEAD_MAX_BYTES) as u32;
 
 /// The longest namespace of an application message.
 pub const NAMESPACE_MAX_BYTES: usize = 64;
 
-/// The longest SDP in an offer or an answer, judged before anything else is.
+/// The longest SDP in an offer or answer. This is checked first.
 pub const SDP_MAX_BYTES: usize = 16 * 1024;
 
 /// The largest encoded offer or answer: its SDP, one inline delegation and the signed fields.

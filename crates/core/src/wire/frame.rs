@@ -1,4 +1,4 @@
-//! What a frame is, decided by its first four bytes before anything is decoded.
+//! Classifies a frame by its first four bytes, before anything is decoded.
 
 use super::bounds::{BATCH_MAX_BYTES, CONTROL_FRAME_MAX_BYTES, FRAME_MAX_BYTES, MARKER_BYTES};
 use crate::fault::{Coded, Fault};
@@ -12,7 +12,7 @@ pub const CONTROL_MARKER: [u8; MARKER_BYTES] = *b"OvLc";
 /// Marker of a batch of payload frames.
 pub const BATCH_MARKER: [u8; MARKER_BYTES] = *b"OvBt";
 
-/// A frame whose marker and size are right; its body is not looked at yet.
+/// A frame with a valid marker and size. Its body has not been examined yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Frame<'a> {
     /// The body of a payload frame.
@@ -27,7 +27,7 @@ impl<'a> Frame<'a> {
     /// Splits a frame from its marker.
     ///
     /// # Errors
-    /// A frame over its size bound, or without a known marker.
+    /// The frame exceeds its size limit, or has an unknown marker.
     pub fn split(bytes: &'a [u8]) -> Result<Self, FrameError> {
         let size_bytes = bytes.len();
         if size_bytes > FRAME_MAX_BYTES {
@@ -52,18 +52,18 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Bytes that are no frame.
+/// Why bytes are not a valid frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// Larger than the bound on its kind.
+    /// The frame exceeds the size limit for its kind.
     #[error("frame too large: {size_bytes} bytes (limit {bound_bytes})")]
     Oversized {
         /// The frame's size, its marker included.
         size_bytes: usize,
-        /// The bound on its kind.
+        /// The limit for its kind.
         bound_bytes: usize,
     },
-    /// No frame of this protocol.
+    /// The marker is unknown.
     #[error("unknown frame type marker")]
     UnknownMarker,
 }

@@ -1,4 +1,4 @@
-//! Bytes: strict deterministic CBOR, the markers frames begin with, and the bounds on sizes.
+//! The wire format: strict deterministic CBOR, frame markers and size limits.
 
 pub mod bounds;
 pub mod cbor;

@@ -1,11 +1,12 @@
-//! Values as one word that people carry: a prefix, and in base58 the value's bytes with four bytes of their
-//! BLAKE3, so that a slip of the pen is told from a word that leads nowhere.
+//! Encoded tokens for people to copy: a prefix, then the base58 of the value's bytes and four bytes
+//! of their BLAKE3 hash. The checksum distinguishes a typing error from a valid token that does not
+//! work.
 
 use super::cbor::{Decode, Encode, from_slice, to_vec};
 
 const CHECK_BYTES: usize = 4;
 
-/// The word.
+/// Encodes `value` as a token.
 pub(crate) fn write(prefix: &str, value: &impl Encode) -> String {
     let mut bytes = to_vec(value);
     let check = check(&bytes);
@@ -13,8 +14,8 @@ pub(crate) fn write(prefix: &str, value: &impl Encode) -> String {
     format!("{prefix}{}", bs58::encode(bytes).into_string())
 }
 
-/// The value of a word, white space around it aside; `None` for text that is none, or has more than `most`
-/// bytes behind its prefix: no longer one is decoded.
+/// Decodes a token, ignoring surrounding whitespace. Returns `None` if it is invalid, or has more
+/// than `most` bytes after its prefix.
 pub(crate) fn read<T: for<'a> Decode<'a>>(prefix: &str, text: &str, most: usize) -> Option<T> {
     let word = text.trim().strip_prefix(prefix)?;
     if word.len() > most {

@@ -1,4 +1,4 @@
-//! The holder's side: deposits, receipts, removals, outcomes, and handing on.
+//! The holder's side of an inbox: deposits, receipts, removals, outcomes and hand-off.
 
 use super::bounds::{OUTCOME_LIFE_MS, OUTCOMES_MAX, OUTCOMES_PER_FRAME, OUTCOMES_PER_ORIGIN};
 use super::frame::Frame;
@@ -18,44 +18,44 @@ use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use overlane_recon::End;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What happened at a holder, told once it is durable.
+/// An event at a holder. It is emitted only after the change is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A peer holds mail for an account and thinks that this node should too. If the ring says so,
-    /// [`Inboxes::set_chain`] begins to hold it, and [`Inboxes::reconcile`] fetches it.
+    /// A peer holds mail for an account, and considers this node a holder too. If the ring agrees,
+    /// call [`Inboxes::set_chain`] to become one, and [`Inboxes::reconcile`] to fetch the mail.
     Announced {
         /// The account.
         owner: Did,
-        /// Who said it.
+        /// The announcing peer.
         by: Did,
     },
-    /// Mail of this node's own is held by another: its receipt.
+    /// A holder's receipt for mail that this node sent.
     Receipt(Box<HoldProof>),
-    /// What became of mail of this node's own.
+    /// The outcome of mail that this node sent.
     Outcome(Outcome),
-    /// The inbox was reconciled with a member of its chain, or that was given up.
+    /// A reconciliation with another holder of the inbox settled or was aborted.
     Reconciled {
         /// The inbox's owner.
         owner: Did,
-        /// With whom.
+        /// The other holder.
         with: Did,
         /// How it ended.
         end: Option<End>,
     },
-    /// This node left the chain, and everything it held is held by all of it.
+    /// Hand-off is complete: this node left the chain, and every current holder has all its mail.
     HandedOn {
         /// The inbox's owner.
         owner: Did,
     },
 }
 
-/// Why the inboxes do nothing more, or a peer's frame was none.
+/// A refusal, or a store failure that closes the inboxes.
 #[derive(Debug, thiserror::Error)]
 pub enum InboxesError<E> {
-    /// What was asked is refused; nothing else is concerned.
+    /// The request was refused. The inboxes remain usable.
     #[error(transparent)]
     Refused(InboxRefusal),
-    /// The store of the logs below.
+    /// The underlying log store failed.
     #[error(transparent)]
     Logs(LogsError<E>),
 }
@@ -93,18 +93,19 @@ impl<E, R: Into<InboxRefusal>> From<R> for InboxesError<E> {
 
 type Result<T, S> = std::result::Result<T, InboxesError<<S as LogStore>::Error>>;
 
-/// Rows of this module's own, above those of the logs.
+/// The key prefixes of this module's rows, above the range that the logs reserve.
 pub(super) const OWNER_ROWS: u8 = 0x80;
 const REMOVAL_ROWS: u8 = 0x81;
 const OUTCOME_ROWS: u8 = 0x82;
 
-/// What a holder that left a chain has still to do.
+/// The hand-off progress of a holder that left a chain.
 #[derive(Debug, Default)]
 struct HandOff {
-    /// What was held when each of the chain was asked; what comes later is handed on later. A reconciliation that ran
-    /// already when this holder left may have begun over less, and counts for nothing.
+    /// The mail held when the reconciliation with each current holder started. Later mail is handed
+    /// off in a later round. A reconciliation that was already running when this node left does not
+    /// count, because it may cover less mail.
     asked: BTreeMap<Did, BTreeSet<EnvelopeId>>,
-    /// What each of those has of that, of those that have settled.
+    /// For each holder whose reconciliation settled, the part of that mail that it now has.
     settled: BTreeMap<Did, BTreeSet<EnvelopeId>>,
 }
 
@@ -116,18 +117,20 @@ pub struct Inboxes<S: LogStore> {
     outcomes: BTreeMap<Did, BTreeMap<TransactionDigest, Outcome>>,
     outcomes_lost: u64,
     hand_offs: BTreeMap<LogId, HandOff>,
-    /// What became of mail since the last transaction: told with the next, should its sender be there.
+    /// Outcomes since the last transaction. They are sent after the next, in case the origin is
+    /// online.
     fresh: BTreeMap<Did, Vec<Outcome>>,
-    /// Removals handed to who would bring what they took, since the last transaction.
+    /// Removals already sent since the last transaction to holders that offered the removed mail.
     handed: BTreeSet<(Did, TransactionDigest)>,
-    /// Leave with the next transaction.
+    /// Frames to release after the next transaction.
     staged: Vec<Transmit>,
     due: VecDeque<Transmit>,
     events: VecDeque<Event>,
 }
 
 impl<S: LogStore> Inboxes<S> {
-    /// The inboxes that `store` kept. Their chains are to be set anew. Opening deletes nothing by the clock.
+    /// Opens the inboxes in `store`. Their chains are not stored, so the caller must set them
+    /// again. Opening expires nothing.
     ///
     /// # Errors
     /// The store fails.
@@ -179,7 +182,7 @@ impl<S: LogStore> Inboxes<S> {
         Ok(this)
     }
 
-    /// Keeps at most so many mails in an inbox from now on; at least one, at most
+    /// Sets the most mails per inbox, clamped between one and
     /// [`INBOX_MAILS_MAX`](super::bounds::INBOX_MAILS_MAX).
     pub fn set_mails_max(&mut self, mails: u64) {
         self.logs.rules().set_mails(mails);
@@ -192,23 +195,23 @@ impl<S: LogStore> Inboxes<S> {
         self.logs.set_usual_life_ms(self.lifetime_ms);
     }
 
-    /// Asks `may_hold` from now on, of all mail that other holders hand on and that counts. What it refuses is
-    /// not held here, and who brought it is told why.
+    /// Sets a policy that decides on each valid mail from another holder. Mail that it refuses is
+    /// not stored, and that holder receives the reason.
     pub fn ask_before_held(&mut self, may_hold: MayHold) {
         self.logs.rules().may_hold = Some(may_hold);
     }
 
-    /// The logs below, to ask them.
+    /// The underlying logs, for queries.
     pub fn logs(&mut self) -> &mut Logs<S, InboxRules> {
         &mut self.logs
     }
 
-    /// The store, to open it again.
+    /// Returns the store, so that it can be reopened.
     pub fn into_store(self) -> S {
         self.logs.into_store()
     }
 
-    /// Outcomes that were not kept, because a sender or all of them had too many.
+    /// Outcomes dropped because the per-origin or total limit was reached.
     pub fn outcomes_lost(&self) -> u64 {
         self.outcomes_lost
     }
@@ -229,7 +232,7 @@ impl<S: LogStore> Inboxes<S> {
         self.logs.rules().inboxes.contains_key(&log)
     }
 
-    /// Mails held for an account, with what is staged.
+    /// The number of mails held for an account, including staged changes.
     ///
     /// # Errors
     /// The store fails.
@@ -237,10 +240,12 @@ impl<S: LogStore> Inboxes<S> {
         Ok(self.logs.size(&LogId::inbox(owner))?.0)
     }
 
-    /// Says who holds an account's inbox now, by the ring, and who did until not long ago (the next
-    /// successor behind the chain, where this node is new in it; whoever was in the chain that was set
-    /// before is known). Those may still hand on. A node that is no longer in the chain hands on what
-    /// it holds.
+    /// Sets the current holders of an account's inbox according to the ring, and its recent former
+    /// holders, which may still hand off mail.
+    ///
+    /// If this node has just joined the chain, `former` should include the next successor after it.
+    /// Members of the previously set chain are added automatically. If this node is no longer in
+    /// the chain, it starts handing off its mail.
     ///
     /// # Errors
     /// Too many inboxes are held here.
@@ -269,11 +274,11 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// Reconciles an inbox with a member of its chain: at every change of membership and at every
-    /// maintenance. Tells it first, should it not know.
+    /// Announces an inbox to a member of its chain, and reconciles it with that member. Call it at
+    /// every membership change and every maintenance.
     ///
     /// # Errors
-    /// Too many reconciliations run, or the store fails.
+    /// Too many reconciliations are running, or the store fails.
     pub fn reconcile(&mut self, owner: Did, with: Did, now_ms: u64) -> Result<(), S> {
         let log = LogId::inbox(&owner);
         self.expire(&log, now_ms)?;
@@ -294,11 +299,11 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// A mail arrived for an account that is away: it is held, and its sender given a receipt after
-    /// the next [`flush`](Self::flush). `by` is who brought it.
+    /// Stores a mail for an offline account. The origin gets a receipt after the next
+    /// [`flush`](Self::flush). `by` is the peer that delivered the deposit.
     ///
     /// # Errors
-    /// It is refused, with the reason, or the store fails.
+    /// The deposit is refused, or the store fails.
     pub fn handle_deposit(
         &mut self,
         payload: Verified<Payload>,
@@ -331,7 +336,7 @@ impl<S: LogStore> Inboxes<S> {
         self.stage_receipt(origin, mail.hold_proof().clone())
     }
 
-    /// A frame of the inbox's log arrived from a peer.
+    /// Processes a peer's frame for an inbox's log.
     ///
     /// # Errors
     /// As [`Logs::handle_frame`].
@@ -341,15 +346,15 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// The owner of an inbox, by the name of its log.
+    /// The owner of the inbox with this log ID.
     pub fn owner_of(&mut self, log: &LogId) -> Option<Did> {
         self.logs.rules().inboxes.get(log).map(|it| it.owner)
     }
 
-    /// A frame of this module's own arrived.
+    /// Processes a peer's inbox frame.
     ///
     /// # Errors
-    /// It is none, or does not count; or the store fails.
+    /// The frame is malformed or refused, or the store fails.
     pub fn handle_frame(&mut self, peer: Peer, bytes: &[u8], now_ms: u64) -> Result<(), S> {
         let by = peer.account;
         match Frame::from_bytes(bytes).map_err(Refusal::from)? {
@@ -362,7 +367,7 @@ impl<S: LogStore> Inboxes<S> {
                 self.events.push_back(Event::Receipt(proof));
             }
             Frame::Remove(removal) => self.handle_removal(by, *removal, now_ms)?,
-            // Said to the owner, whose drain hears it.
+            // This frame is for the inbox's owner, whose `Drain` handles it.
             Frame::Removed(..) => {}
             Frame::Outcomes(outcomes) => {
                 let digests = outcomes.iter().map(|it| it.digest).collect();
@@ -375,7 +380,7 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// The link to an account is up: it is told what became of its mail.
+    /// Sends an account the unacknowledged outcomes of its mail. Call it when the account connects.
     pub fn handle_met(&mut self, account: &Did) {
         let Some(outcomes) = self.outcomes.get(account) else {
             return;
@@ -391,18 +396,18 @@ impl<S: LogStore> Inboxes<S> {
         }
     }
 
-    /// The link to an account is gone.
+    /// Drops the state of a peer whose link has closed.
     pub fn handle_disconnected(&mut self, account: &Did) {
         self.logs.handle_disconnected(account);
     }
 
-    /// Lets go of what is over: mail, outcomes nobody fetched, peers that say nothing more. At every maintenance.
+    /// Removes expired mail, expired outcomes and idle peers. Call it at every maintenance.
     ///
     /// # Errors
     /// The store fails.
     pub fn maintain(&mut self, now_ms: u64) -> Result<(), S> {
         self.logs.handle_timeout(now_ms);
-        // Most that ask come by way of others: no link of theirs ever goes down here.
+        // Most peers reach this node via relays, so no disconnect would ever remove their state.
         self.logs.forget_idle(now_ms);
         let logs: Vec<LogId> = self.logs.rules().inboxes.keys().copied().collect();
         for log in logs {
@@ -422,14 +427,14 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// Forgets removals that have ended, and inboxes that nothing is left of: one that a node was just
-    /// named a holder of is forgotten too, so this is for now and then.
+    /// Forgets expired removals and empty inboxes. That includes an inbox that this node has just
+    /// become a holder of, so call it only occasionally.
     ///
     /// # Errors
     /// The store fails.
     pub fn forget_empty(&mut self, now_ms: u64) -> Result<(), S> {
         let now_ms = self.logs.settled_ms(now_ms);
-        // What leaves next leaves with its outcome, which is its inbox's.
+        // Keep inboxes with staged evictions: their outcomes still need the inbox's owner.
         let leaving: BTreeSet<LogId> = self.logs.leaving().map(|it| it.0).collect();
         let logs: Vec<LogId> = self.logs.rules().inboxes.keys().copied().collect();
         for log in logs.into_iter().filter(|log| !leaving.contains(log)) {
@@ -445,10 +450,11 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// Makes all that is staged durable, in one transaction, and releases what came of it.
+    /// Commits all staged changes in one transaction, then releases the outputs that depend on
+    /// them.
     ///
     /// # Errors
-    /// The store failed: nothing of it was told.
+    /// The store failed. No dependent output was released.
     pub fn flush(&mut self, now_ms: u64) -> Result<(), S> {
         self.stage_outcomes(now_ms);
         self.logs.flush(now_ms)?;
@@ -465,13 +471,13 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// What to send next of this module's own frames, until there is nothing. Those of the logs below
-    /// are [`Self::poll_log_transmit`]'s; the two travel under namespaces of their own.
+    /// Returns the next inbox frame to send. Log frames come from [`Self::poll_log_transmit`], and
+    /// are sent separately. Call both until they return `None`.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         self.due.pop_front()
     }
 
-    /// What of the inboxes' logs to send next, until there is nothing.
+    /// Returns the next log frame to send.
     ///
     /// # Errors
     /// The store fails.
@@ -479,7 +485,7 @@ impl<S: LogStore> Inboxes<S> {
         Ok(self.logs.poll_transmit()?)
     }
 
-    /// What happened, until there is nothing.
+    /// Returns the next event. Call it until it returns `None`.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -552,7 +558,7 @@ impl<S: LogStore> Inboxes<S> {
         }
     }
 
-    /// What is about to leave in the next transaction leaves with its outcome.
+    /// Stages an outcome for each mail that the next transaction evicts.
     fn stage_outcomes(&mut self, now_ms: u64) {
         let leaving: Vec<_> = self.logs.leaving().collect();
         for (log, entry, expired) in leaving {
@@ -589,8 +595,8 @@ impl<S: LogStore> Inboxes<S> {
         self.fresh.entry(origin).or_default().push(outcome);
     }
 
-    /// Another holder that brings what its owner removed had not heard of that: it is told, once for each
-    /// removal and transaction.
+    /// If another holder sends mail that its owner has removed, replies with the removal, which
+    /// that holder missed. Each removal is sent once per holder and transaction.
     fn hand_removal(&mut self, by: Did, frame: &[u8]) {
         let Ok(LogFrame::Send { log, envelope }) = LogFrame::from_bytes(frame) else {
             return;
@@ -625,7 +631,8 @@ impl<S: LogStore> Inboxes<S> {
             return Ok(());
         };
         let (owner, chain) = (inbox.owner, inbox.chain.clone());
-        // What one side would not take because its owner removed it, the other lets go of.
+        // Send the peer the removal for each mail that we refused as removed, so it deletes its
+        // copy too.
         let removed = |it: &&overlane_recon::Refused| it.why == "inbox/removed";
         for refused in report.refused_here.iter().filter(removed) {
             if let Some(removal) = self.logs.rules().removal_of(&log, &refused.id) {
@@ -645,7 +652,7 @@ impl<S: LogStore> Inboxes<S> {
             }
             hand_off.settled.insert(with, has);
             let settled: Option<Vec<_>> = chain.iter().map(|it| hand_off.settled.get(it)).collect();
-            // What all of them have.
+            // The mail that every current holder has.
             let handed = settled.and_then(|all| {
                 let (first, others) = all.split_first()?;
                 let has = |id: &&EnvelopeId| others.iter().all(|it| it.contains(*id));
@@ -664,7 +671,8 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// Lets go of what all of the chain acknowledged; it is with them, so it has no outcome here.
+    /// Deletes mail that every current holder has acknowledged. They now hold it, so no outcome is
+    /// recorded.
     fn let_go_of(
         &mut self,
         log: &LogId,

@@ -1,6 +1,7 @@
 //! The lasting differences between a log here and at a peer with other retention limits.
 //!
-//! Law (comes to rest): an envelope that one side evicted is transferred at most once more while this node runs.
+//! Invariant: an envelope that one side evicted is transferred at most once more while this node
+//! runs.
 //!
 //! The side that drives a reconciliation describes the set that it expects the peer to hold: its own envelopes, plus
 //! those it evicted and the peer still holds, minus those the peer evicted. Fingerprints then match although the logs
@@ -41,7 +42,7 @@ pub(super) struct Difference {
     only_there: ItemSet,
     /// Held here, and not wanted there.
     only_here: ItemSet,
-    /// How many items the two sets may hold.
+    /// The combined capacity of the two sets.
     room: usize,
     /// Evictions since the last reconciliation opened.
     unconfirmed: usize,
@@ -56,7 +57,7 @@ pub(super) struct Difference {
 pub(super) struct Progress {
     /// Numbers below this are skipped.
     pub(super) from: u64,
-    /// Items in the set at the opening, and items that the peer turned out to lack.
+    /// The set's size at the start, and the number of items that the peer turned out to lack.
     opened_with: usize,
     lacked: usize,
     /// Envelopes of other authors that the peer lacks and that a member may not send.
@@ -67,9 +68,9 @@ pub(super) struct Progress {
     lowest_refused: Option<u64>,
     /// Envelopes that the peer acknowledged.
     acknowledged: BTreeSet<EnvelopeId>,
-    /// Envelopes that were evicted while their frame waited.
+    /// Envelopes that were evicted while their frame was queued.
     pub(super) vanished: Vec<EnvelopeId>,
-    /// Of an inbox.
+    /// For an inbox, the mail that one side had no room for.
     pub(super) overflow: Option<Overflow>,
 }
 
@@ -100,7 +101,7 @@ impl Difference {
 
     fn add_there(&mut self, item: Item) {
         if self.len() < self.room {
-            // The one number that a set refuses is no envelope's.
+            // Insertion fails only for the reserved top number, which no envelope has.
             let _ = self.only_there.insert(item);
         }
     }
@@ -113,7 +114,8 @@ impl Difference {
 }
 
 impl Progress {
-    /// The followed host pushed the envelope of this number.
+    /// Records a push from the followed host. `done` is false if it was refused and may be accepted
+    /// later.
     pub(super) fn pushed(&mut self, seq: u64, done: bool) {
         match done {
             true => self.covered_below = self.covered_below.max(seq.saturating_add(1)),
@@ -133,8 +135,9 @@ impl Progress {
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// The last settled reconciliation with `with` covered every number of this node's below the result: a follower
-    /// received what its host had there, and any other node offered what it had there.
+    /// The number below which the last settled reconciliation with `with` covered this node's log.
+    /// In that range, a follower has received everything that its host had, and any other node has
+    /// offered everything that it had.
     pub fn settled_below(&self, log: &LogId, with: &Did) -> Option<u64> {
         let difference = self.differences.get(&(*log, *with));
         difference.map(|it| it.settled_below)
@@ -182,7 +185,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let still_here = difference.only_here.iter().filter(|it| set.remove(it));
         difference.only_here = still_here.collect();
-        // The newest passed number is compared too: a host that lacks it may have renumbered its log.
+        // Also compare the newest number that could be skipped: a host that lacks it may have
+        // renumbered its log.
         let from = passed.saturating_sub(1);
         let newest = set.last().max(difference.only_there.last());
         let anchored = newest.is_some_and(|it| it.seq >= from);
@@ -241,11 +245,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return true;
         };
         progress.foreign += usize::from(foreign);
-        // A few are probably on their way to the peer, and naming them is cheaper than having them pushed back.
+        // A few are probably in flight to the peer, and listing them is cheaper than having them
+        // pushed back.
         if foreign && progress.foreign > FEW_ITEMS {
             difference.add_here(entry);
         }
-        // The peer evicted it after acknowledging it. One without tombstones would accept it again without end.
+        // The peer evicted it after acknowledging it. A peer without tombstones would accept it
+        // again forever.
         progress.acknowledged.contains(&item.id)
     }
 
@@ -271,7 +277,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// A reconciliation has ended.
+    /// Updates the recorded difference when a reconciliation ends.
     pub(super) fn note_end(&mut self, key: (LogId, Did), progress: &Progress, report: &Report) {
         let settled = report.end == Some(End::Settled);
         let Some(difference) = self.differences.get_mut(&key).filter(|_| settled) else {

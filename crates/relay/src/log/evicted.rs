@@ -1,6 +1,6 @@
-//! What a log remembers of the envelopes that it evicted.
+//! Tombstones and floors, which stop a log from accepting envelopes that it evicted.
 //!
-//! Law (evicted once): an envelope that a log evicted by count, bytes or age is never accepted again, whoever brings it.
+//! Invariant: an envelope evicted by count, bytes or age is never accepted again from any peer.
 //!
 //! Each eviction writes a tombstone in the same transaction. Beyond [`TOMBSTONES_KEPT`], the tombstones with the oldest
 //! dates are dropped, and each raises its author's floor: envelopes of that author dated before the floor are refused.
@@ -34,12 +34,14 @@ pub(super) const FLOOR_ROWS: u8 = b'G';
 /// The code for an envelope that the log held and evicted.
 pub const EVICTED: &str = "log/evicted";
 
-/// The code for an envelope that is older than the evictions that the log can tell apart. It may never have arrived.
+/// The code for an envelope dated before its author's floor. The log no longer tracks evictions
+/// that old individually, so the envelope may never have arrived.
 pub const BELOW_FLOOR: &str = "log/below_floor";
 
 const ROW_VERSION: u64 = 1;
 
-/// How many of its first envelopes decide the floor of a log that evicted without tombstones.
+/// For a log that evicted without tombstones, the floor is derived from this many of its first
+/// envelopes.
 const INHERITED_SAMPLE: usize = 64;
 
 /// The part of a log's eviction state that stays in memory.
@@ -57,7 +59,7 @@ pub(super) struct Evictions {
 struct Summary {
     tombstones: u64,
     highest_seq: u64,
-    /// A follower has seen all that its host numbered below this.
+    /// A follower has seen every envelope that its host numbered below this.
     settled_below: u64,
 }
 
@@ -73,7 +75,7 @@ struct AuthorFloor(Did, u64);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tombstone {
     pub(super) seq: u64,
-    /// Zero if the log's rules date nothing.
+    /// The envelope's date, or zero if the log's rules provide no dates.
     written_ms: u64,
     author: Did,
 }
@@ -107,7 +109,7 @@ impl Evictions {
         self.summary.tombstones > 0
     }
 
-    /// A follower needs nothing that its host numbered below this.
+    /// A follower needs no envelope that its host numbered below this.
     pub(super) fn passed(&self) -> u64 {
         let Summary {
             highest_seq,
@@ -305,8 +307,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         value.map_err(|_| LogsError::Corrupt { log: *log })
     }
 
-    /// Release 0.1.0 evicted without tombstones. A log at its limits that has gaps in its own numbers and no tombstone
-    /// therefore refuses what is older than its first envelopes. `now_ms` is `None` if the log is evicting right now.
+    /// Sets a floor for a log that release 0.1.0 evicted from, without tombstones. Such a log is at
+    /// its limits, has gaps in its own numbers and has no tombstone. It then refuses anything older
+    /// than its first envelopes. `now_ms` is `None` if the log is evicting right now.
     fn inherit_floor(&mut self, log: &LogId, now_ms: Option<u64>) -> Closing<(), S> {
         let retention = self.rules.retention(log);
         let book = self.book(log)?;

@@ -1,8 +1,8 @@
-//! Driving: this node reconciles a log with a peer that holds it.
+//! The initiator's side of reconciling a log with a peer that holds it.
 //!
-//! First what this node wrote and the peer has not numbered is sent. When all of it is acknowledged
-//! or refused, the exchange opens over what is held by then; a round goes on when its pushes are
-//! durable and its sends answered.
+//! The node first sends its outbox: its own envelopes that the peer has not numbered yet. Once all
+//! are acknowledged or refused, the exchange opens over the log's current contents. Each round
+//! continues when its pushes are durable and its sends are answered.
 
 use super::book::Numbering;
 use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, FEW_ITEMS, PLAN_ITEMS_MAX};
@@ -24,7 +24,7 @@ use overlane_recon::{
 };
 use std::collections::BTreeSet;
 
-/// What stands before an envelope in the outbox: when it was written, each later than the last.
+/// The size of the timestamp before an envelope in an outbox row. Timestamps strictly increase.
 const WRITTEN_BYTES: usize = 8;
 
 pub(super) const OUTBOX_ROWS: u8 = b'O';
@@ -55,29 +55,29 @@ impl Misdated {
     }
 }
 
-/// One reconciliation that this node drives.
+/// One reconciliation that this node initiated.
 #[derive(Debug)]
 pub(super) struct Exchange {
     space: Space,
-    /// Envelopes of the outbox that the peer did not answer yet; none before the outbox was read.
+    /// Outbox envelopes that the peer has not answered yet. `None` until the outbox has been read.
     posting: Option<BTreeSet<EnvelopeId>>,
     opened: Option<(Initiator, ItemSet)>,
-    /// Whose envelopes alone are sent, if this node hands on nothing.
+    /// If set, only this author's envelopes are sent, because this node may not forward others'.
     sends_only: Option<Did>,
-    /// Of a plan: what would have moved so far.
+    /// For a dry run, the totals so far.
     plan: Option<Planned>,
-    /// The first envelope of this node's own that the peer gave a number which cannot be, and why.
+    /// The first of this node's envelopes that the peer gave an invalid number, and the error code.
     anew: Option<(EnvelopeId, &'static str)>,
     since_ms: u64,
     pub(super) progress: Progress,
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// Reconciles a log with a peer that holds it. What comes of it is an [`Event::Synced`]; one that
-    /// runs already goes on.
+    /// Starts reconciling a log with a peer that holds it, unless that is already in progress.
+    /// [`Event::Synced`] reports the result.
     ///
     /// # Errors
-    /// Too many run, or the log is too large to be taken into memory; or the store fails.
+    /// Too many reconciliations are running, the log is too large to load, or the store fails.
     pub fn start_sync(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         if self.exchanges.contains_key(&(log, with)) {
             return Ok(());
@@ -108,11 +108,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Finds out what reconciling a log with a peer would move, and moves nothing: the rounds are those of the
-    /// reconciliation, with names in place of envelopes. What comes of it is an [`Event::Planned`].
+    /// Starts a dry run, which finds what reconciling a log with a peer would transfer. It runs the
+    /// same rounds, but the peer lists envelopes instead of pushing them. [`Event::Planned`]
+    /// reports the result.
     ///
     /// # Errors
-    /// As [`start_sync`](Self::start_sync); or a reconciliation of the two runs already.
+    /// As for [`start_sync`](Self::start_sync), or the log is already being reconciled with this
+    /// peer.
     pub fn start_plan(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         if self.exchanges.contains_key(&(log, with)) {
             return Err(LogsError::Peer(Refusal::ExchangesFull));
@@ -130,15 +132,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// A member's reconciliation sends what that account wrote: a holder takes nothing else from a member.
+    /// Restricts a running reconciliation to sending `author`'s envelopes. A holder accepts only a
+    /// member's own envelopes from that member.
     pub fn send_only(&mut self, log: LogId, with: Did, author: Did) {
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             exchange.sends_only = Some(author);
         }
     }
 
-    /// Envelopes of this node's own that wait for the host's number, with what is staged. The store is read
-    /// once, however many come.
+    /// The number of this node's envelopes that await a number from the host, including staged
+    /// ones. The store is read only on the first call.
     ///
     /// # Errors
     /// The store fails.
@@ -149,8 +152,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.outbox(log)?.len())
     }
 
-    /// The names of what waits, in memory from here on. Asked for before a change of it is staged: the store does not
-    /// show that yet.
+    /// The IDs in a log's outbox, loaded on first use. Call this before staging a change to the
+    /// outbox, because the store does not show staged changes.
     fn outbox(&mut self, log: &LogId) -> Closing<&mut BTreeSet<EnvelopeId>, S> {
         if !self.outboxes.contains_key(log) {
             let rows = self.store.rows(&outbox_key(log, None));
@@ -161,14 +164,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.outboxes.entry(*log).or_default())
     }
 
-    /// An envelope waits no more: it has a number, or none is to be had.
+    /// Removes an envelope from the outbox, once it has a number or can never get one.
     fn put_away(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<(), S> {
         self.outbox(log)?.remove(id);
         self.stage.row(outbox_key(log, Some(id)), None);
         Ok(())
     }
 
-    /// Whose numbers a log has here.
+    /// Which node assigns the numbers of this node's copy of the log.
     ///
     /// # Errors
     /// The store fails.
@@ -176,7 +179,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.book(log)?.numbering)
     }
 
-    /// The number that the next envelope has: above all that are held.
+    /// The number that the next envelope will get. It is above all stored numbers.
     ///
     /// # Errors
     /// The store fails.
@@ -184,12 +187,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.book(log)?.next_seq)
     }
 
-    /// Reconciliations that this node drives now.
+    /// The number of running reconciliations that this node initiated.
     pub fn syncing(&self) -> usize {
         self.exchanges.len()
     }
 
-    /// Whether a reconciliation of the log runs with the peer.
+    /// Whether the log is being reconciled with the peer.
     pub fn is_syncing(&self, log: &LogId, with: &Did) -> bool {
         self.exchanges.contains_key(&(*log, *with))
     }
@@ -208,8 +211,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.exchanges.values().filter_map(due).min()
     }
 
-    /// Time has come to `now_ms`: a reconciliation whose peer is silent for too long is given up, and so is one that
-    /// the clock was set back under by as much.
+    /// Aborts each reconciliation whose idle timeout has expired, or whose clock has moved back by
+    /// as much.
     pub fn handle_timeout(&mut self, now_ms: u64) {
         let due: Vec<_> = self.exchanges.keys().copied().collect();
         for (log, with) in due {
@@ -228,7 +231,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// An envelope of this node's own waits for the host's number.
+    /// Adds one of this node's envelopes to the outbox, to await a number from the host.
     pub(super) fn put_out(
         &mut self,
         log: LogId,
@@ -238,7 +241,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Closing<(), S> {
         self.outbox(&log)?.insert(id);
-        // What waits is sent in the order it was written.
+        // The outbox is sent in write order, so timestamps must strictly increase.
         let next_ms = self.put_out_ms.saturating_add(1);
         self.put_out_ms = self.stamp_ms(now_ms).max(next_ms);
         let row = [&self.put_out_ms.to_be_bytes()[..], envelope].concat();
@@ -249,9 +252,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Numbers here what waits for the number of a host that is asked no more, in the order it was written; of a log that
-    /// this node numbers. What its rules take no more is refused. As much as a transaction takes; says whether there is
-    /// more. Reads what is durable, so a flush comes before.
+    /// Numbers the outbox locally, in write order, after this node has taken over a log's numbering
+    /// from its former host. Envelopes that the rules no longer accept are refused.
+    ///
+    /// Stages at most one transaction's worth, and returns whether more remain. It reads only
+    /// durable rows, so flush first.
     ///
     /// # Errors
     /// The store fails.
@@ -306,7 +311,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         std::mem::take(&mut self.misdated)
     }
 
-    /// Refuses what was written before an instant of the store's time and still waits for a number.
+    /// Refuses the outbox envelopes that were written before `before_ms`, by the store's time.
     ///
     /// # Errors
     /// The store fails.
@@ -322,7 +327,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// What is durable of what waits: when it was written, its name, itself.
+    /// The durable outbox in write order, as (timestamp, ID, envelope).
     fn waiting_in_order(&mut self, log: &LogId) -> Closing<Vec<(u64, EnvelopeId, Vec<u8>)>, S> {
         let rows = self.store.rows(&outbox_key(log, None));
         let rows = rows.map_err(LogsError::Store)?.into_iter();
@@ -442,7 +447,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 Err(Failure::Refused(refusal)) if is_evicted(refusal.code()) => {
                     self.put_away(&log, &id)?;
                 }
-                // A number that cannot be is none: it waits on.
+                // Ignore an invalid number; the envelope stays in the outbox.
                 Err(Failure::Refused(refusal)) => unnumbered = Some(refusal.code()),
                 Err(failed) => return Err(failed),
             }
@@ -478,7 +483,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         code: &str,
         now_ms: u64,
     ) -> Result<(), S> {
-        // What is refused for a reason that passes waits for the next time.
+        // After a transient refusal, the envelope stays in the outbox for the next attempt.
         if let frame::Refused::Envelope(id) = what
             && !is_passing(code)
             && self.book(&log)?.numbering == Numbering::Of(from)
@@ -513,7 +518,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// The peer's answer, after all that came before it is durable.
+    /// Processes the peer's answer. Everything received before it must already be durable.
     pub(super) fn advance(
         &mut self,
         with: Did,
@@ -522,7 +527,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Closing<(), S> {
         if let Some((initiator, set)) = self.opened(log, with) {
-            // A refusal of the answer is the exchange's end, and stands in its report.
+            // An invalid answer ends the exchange and is recorded in its report.
             let _ = initiator.handle_answer(set, payload, now_ms);
         }
         self.say_due(log, with, now_ms)?;
@@ -530,7 +535,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Sends what is in the outbox, and opens the exchanges whose peer has answered all of it.
+    /// Sends the outbox of each new exchange, and opens those whose outbox is fully answered.
     pub(super) fn open_exchanges(&mut self, now_ms: u64) -> Closing<(), S> {
         self.skip_vanished(now_ms)?;
         let unread = |(key, exchange): (&(LogId, Did), &Exchange)| {
@@ -568,7 +573,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// An envelope was evicted before its frame left, so the peer will not answer for it.
+    /// Records that an envelope was evicted before its frame was sent, so the peer will not answer
+    /// it.
     pub(super) fn note_vanished(&mut self, log: LogId, with: Did, id: EnvelopeId) {
         let evicts = self.differences.contains_key(&(log, with));
         if let Some(exchange) = self.exchanges.get_mut(&(log, with))
@@ -633,7 +639,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.exchanges.get_mut(&(log, with))?.opened.as_mut()
     }
 
-    /// Envelopes that the peer of a plan would push.
+    /// Processes the list of envelopes that the peer would push, during a dry run.
     pub(super) fn handle_named(
         &mut self,
         from: Did,
@@ -674,8 +680,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// An item that a reconciliation would send. The peer does not have it, so it keeps no range open, as one that the
-    /// peer refused.
+    /// Counts an item that a dry run would send. The peer never gets it, so it is marked as refused
+    /// to stop it from keeping a range open.
     fn plan_send(&mut self, log: LogId, with: Did, id: EnvelopeId, now_ms: u64) -> Closing<(), S> {
         let entry = self.entry_of(&log, &id)?;
         let Some(exchange) = self.exchanges.get_mut(&(log, with)) else {
@@ -689,7 +695,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Owes the peer what the exchange wants said.
+    /// Moves the initiator's pending output to the peer's send queue.
     fn say_due(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         let mut sends = Vec::new();
         while let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
@@ -796,13 +802,13 @@ impl Exchange {
     }
 }
 
-/// What an index holds, in memory: it changes as the exchange goes on.
+/// Copies an index into an in-memory set, which the exchange can modify.
 fn set_of<I: Storage>(mut index: I) -> std::result::Result<ItemSet, LogsError<I::Error>> {
     let count = index.position(TOP).map_err(LogsError::Store)?;
     let mut set = ItemSet::new();
     let mut add = |records: &[Record]| {
         for record in records {
-            // No index has an item at the top.
+            // No index has an item at the reserved top number.
             let _ = set.insert(Item::from_record(record));
         }
     };

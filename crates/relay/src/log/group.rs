@@ -1,4 +1,4 @@
-//! The rules of groups' logs: members write what they signed, hosts hand on what members wrote.
+//! The rules for group logs: members add their own signed posts, and hosts forward members' posts.
 
 use super::id::{LogId, address};
 use super::refusal::Refusal;
@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 /// The most groups that one node hosts or follows.
 pub const GROUPS_MAX: usize = 1_024;
 
-/// How far back a post may be dated that comes in for the first time: a month away from every host.
+/// The maximum age of a post that a member submits. It allows for a month without reaching any
+/// host.
 pub const POST_AGE_MAX_MS: u64 = 31 * 24 * 3_600 * 1_000;
 
-/// The groups this node hosts or follows, by their rosters in force.
+/// The groups that this node hosts or follows, with their current rosters.
 #[derive(Debug)]
 pub struct GroupRules {
     network: NetworkId,
@@ -26,7 +27,7 @@ pub struct GroupRules {
 }
 
 impl GroupRules {
-    /// No groups yet, each to be kept so.
+    /// Creates rules with no groups. `retention` applies to every group's log.
     pub fn new(network: NetworkId, retention: Retention) -> Self {
         Self {
             network,
@@ -36,8 +37,8 @@ impl GroupRules {
         }
     }
 
-    /// How much of each group's log is kept from here on. What a log has beyond it goes as posts come, the oldest first,
-    /// and with its age.
+    /// Changes the retention of every group's log. Excess posts are evicted, oldest first, as new
+    /// posts arrive or as they expire.
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = retention;
     }
@@ -48,11 +49,11 @@ impl GroupRules {
         self.remembers_evictions = false;
     }
 
-    /// Puts a roster in force: of a group that is new here, or newer than the one it has. Whoever it
-    /// leaves out is served nothing from here on, also of what was asked before.
+    /// Installs the roster of a new group, or a newer roster of a known one. Removed members are
+    /// served nothing from now on, even for earlier requests.
     ///
     /// # Errors
-    /// It is not newer, or there are [`GROUPS_MAX`] groups.
+    /// The roster is not newer, or there are already [`GROUPS_MAX`] groups.
     pub fn set_roster(&mut self, roster: Verified<Roster>) -> Result<LogId, GroupError> {
         let log = LogId::group(roster.group());
         match self.rosters.get(&log) {
@@ -70,7 +71,7 @@ impl GroupRules {
         Ok(log)
     }
 
-    /// The roster in force.
+    /// The group's current roster.
     pub fn roster(&self, log: &LogId) -> Option<&Verified<Roster>> {
         self.rosters.get(log)
     }
@@ -94,8 +95,8 @@ impl Rules for GroupRules {
         self.retention
     }
 
-    /// Members. Whoever is one no more keeps what it wrote within the share of all such; and nobody can be made up by a
-    /// host that lies to have more.
+    /// Only current members have a share. All former members share a single one, so a malicious
+    /// host gains no space by inventing authors.
     fn has_share(&self, log: &LogId, author: &Did) -> bool {
         let roster = self.rosters.get(log);
         roster.is_some_and(|roster| roster.subject().has(author))
@@ -123,8 +124,8 @@ impl Rules for GroupRules {
         let post = Post::read(envelope, self.network, group);
         let post = post.map_err(|error| Refusal::rules(&error))?;
         let author = post.signer();
-        // A member that left may have written before it did: its posts of earlier epochs still come
-        // from other holders.
+        // Accept a former member's posts from earlier epochs if another holder forwards them, since
+        // they may predate its removal.
         let left = post.subject().epoch() < roster.subject().epoch();
         let handed_on = left && self.access(&log, from) == Access::Holder;
         if !(handed_on || roster.subject().has(&author)) {

@@ -1,4 +1,4 @@
-//! Keeping: an envelope is numbered, room is made for it, and the accounts follow.
+//! Storing envelopes: assigns numbers, evicts to make room, and updates the log's metadata.
 
 use super::book::{Book, HANDED_ON_SLOT, Numbering, check_evicted, is_few};
 use super::bounds::{EVICTED_PER_CALL, NUMBER_MAX, OLDEST_PAGE, OLDEST_PAGES_PER_CALL};
@@ -14,19 +14,20 @@ use overlane_core::Did;
 use overlane_recon::bounds::TOP;
 use std::collections::VecDeque;
 
-/// Who brings nothing, and has no share: for it the oldest of whoever has most makes room.
+/// A placeholder author with no entries and no share. Making room for it evicts the oldest entry of
+/// the largest user.
 const NOBODY: Did = Did([0; 20]);
 
-/// Pages of a log that are kept at a time: evictions alternate between those of few authors.
+/// The most cached pages. A few suffice, because evictions alternate between a few authors.
 const PAGES_KEPT: usize = 8;
 
-/// Entries of one log that were read in this call, each page with the number that it was read from. Nothing is committed
-/// meanwhile.
+/// Pages of one log's entries, each with the number that it was read from. The cache lasts for one
+/// call, during which nothing is committed.
 #[derive(Debug, Default)]
 struct Pages(VecDeque<(u64, Vec<Entry>)>);
 
 impl Pages {
-    /// The entries from this number on, as far as they were read; none where they were not.
+    /// The cached entries from `from` on, or `None` if no page covers that number.
     fn at(&self, from: u64) -> Option<&[Entry]> {
         let covers = |page: &&(u64, Vec<Entry>)| {
             let last = page.1.last();
@@ -45,8 +46,8 @@ impl Pages {
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// Stages an envelope that its log's rules took, and gives its number: the one it has, or a new
-    /// one.
+    /// Stages an envelope that the log's rules accepted, unless it is already present. Returns its
+    /// number.
     pub(super) fn accept(
         &mut self,
         log: LogId,
@@ -161,10 +162,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// The host numbered an envelope anew.
+    /// Moves an envelope to the new number that the host gave it.
     pub(super) fn renumber(&mut self, log: &LogId, old: u64, seq: u64) -> Result<u64, S> {
         self.check_free(log, seq)?;
-        // One that is staged keeps the number it was given first until it is durable.
+        // A staged envelope keeps its first number until it is durable.
         let Some(entry) = self.store.entry(log, old).map_err(LogsError::Store)? else {
             return Ok(old);
         };
@@ -234,8 +235,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Lets go of what a log has more than is kept of it by now, a few in a call: of the oldest of whoever has most. Says
-    /// whether there is more. A log that makes room fairly is small, and makes it as mail comes.
+    /// Evicts a batch of envelopes from a log that exceeds its retention limits, starting with the
+    /// oldest of the largest user. Returns whether more may remain. Logs with fair eviction are
+    /// skipped: they are small, and evict as mail arrives.
     ///
     /// # Errors
     /// The store fails.
@@ -259,8 +261,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(true)
     }
 
-    /// The oldest entry of whoever makes room for an author ([`Book::makes_room`]). What is read of the store for that stays
-    /// in `pages` for the next in the same call.
+    /// Finds the entry to evict for `author`: the oldest of the author that [`Book::makes_room`]
+    /// chooses. `pages` caches store reads for later searches in the same call.
     fn oldest_of_share(
         &mut self,
         log: &LogId,
@@ -301,11 +303,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 return Ok(found);
             }
         }
-        // It goes on from there when it is tried again.
+        // A retry resumes the search from here.
         Err(Refusal::Busy.into())
     }
 
-    /// The entry of the lowest number, what is staged with it.
+    /// The entry with the lowest number, taking staged changes into account.
     pub(super) fn oldest(&mut self, log: &LogId) -> Closing<Option<Entry>, S> {
         let mut from = self.book(log)?.first_seq;
         loop {
@@ -388,7 +390,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// The account of a log, from memory or from its rows.
+    /// A log's metadata, loaded from the store if it is not cached.
     pub(super) fn book(&mut self, log: &LogId) -> Closing<&mut Book, S> {
         if !self.books.contains_key(log) {
             let book = self.load_book(log)?;

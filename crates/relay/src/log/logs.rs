@@ -1,9 +1,8 @@
-//! The logs of one node: those it holds for others, and those it follows.
+//! The state machine for a node's logs, both hosted and followed.
 //!
-//! Frames come in by [`Logs::handle_frame`] and are staged; [`Logs::flush`] makes what is staged
-//! durable in one transaction, and only then is anything of it owed to a peer or told as an
-//! [`Event`]. Whoever drives this gathers what is there before it flushes: so one flush of the disk
-//! acknowledges all that came while the one before was written.
+//! [`Logs::handle_frame`] stages changes. [`Logs::flush`] commits them in one transaction, and only
+//! then releases the resulting frames and [`Event`]s. The driver should pass in all available input
+//! before flushing, so that one disk sync covers everything that arrived during the previous one.
 
 use super::book::{AUTHOR_ROWS, Book, HANDED_ON_SLOT, HEAD_ROWS, Numbering};
 use super::bounds::{BOOKS_CACHED, ENVELOPE_MAX_BYTES};
@@ -28,20 +27,20 @@ pub struct Logs<S: LogStore, R> {
     pub(super) store: S,
     pub(super) rules: R,
     pub(super) books: BTreeMap<LogId, Book>,
-    /// Bytes that each slot brought into logs that make room fairly.
+    /// Bytes that each connection slot has added to logs with fair eviction.
     pub(super) slots: BTreeMap<u32, u64>,
     pub(super) stage: Stage,
     pub(super) peers: BTreeMap<Did, PeerState>,
-    /// Whose turn it is to be given a frame.
+    /// The peer that was served last, for round-robin sending.
     pub(super) turn: Option<Did>,
     pub(super) exchanges: BTreeMap<(LogId, Did), Exchange>,
     pub(super) overflows: BTreeMap<(LogId, Did), Overflow>,
     pub(super) differences: BTreeMap<(LogId, Did), Difference>,
-    /// What waits for a host's number, by name; of the logs that were asked about.
+    /// The IDs of envelopes that await a host's number, for each log whose outbox is loaded.
     pub(super) outboxes: BTreeMap<LogId, BTreeSet<EnvelopeId>>,
     pub(super) events: VecDeque<Event>,
     pub(super) counters: Counters,
-    /// When the envelope that waits last was written.
+    /// The timestamp of the newest outbox entry.
     pub(super) put_out_ms: u64,
     /// `None` until the first [`handle_clock`](Self::handle_clock).
     pub(super) clock: Option<AgeClock>,
@@ -54,7 +53,7 @@ pub struct Logs<S: LogStore, R> {
 
 pub(super) const SLOT_ROWS: u8 = b'S';
 
-/// The kinds of rows whose keys begin with a log's name.
+/// The row kinds whose keys start with a log ID.
 const LOG_ROWS: [u8; 6] = [
     HEAD_ROWS,
     AUTHOR_ROWS,
@@ -68,10 +67,10 @@ pub(super) type Result<T, S> = std::result::Result<T, Failure<<S as LogStore>::E
 pub(super) type Closing<T, S> = std::result::Result<T, LogsError<<S as LogStore>::Error>>;
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
-    /// The logs that `store` kept.
+    /// Opens the logs in `store`.
     ///
     /// # Errors
-    /// The store fails, or its rows do not read.
+    /// The store fails, or its rows cannot be decoded.
     pub fn open(mut store: S, rules: R) -> Closing<Self, S> {
         let rows = store.rows(&[SLOT_ROWS]).map_err(LogsError::Store)?;
         let slot = |(key, value): &(Vec<u8>, Vec<u8>)| {
@@ -103,13 +102,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         })
     }
 
-    /// Breaks one rule.
+    /// Injects a deliberate fault, for mutation testing.
     #[cfg(feature = "mutants")]
     pub fn break_rule(&mut self, mutant: Mutant) {
         self.broken = Some(mutant);
     }
 
-    /// Whether this rule is broken.
+    /// Whether this fault is injected.
     #[cfg(feature = "mutants")]
     pub(crate) fn is_broken(&self, mutant: Mutant) -> bool {
         self.broken == Some(mutant)
@@ -120,27 +119,27 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         false
     }
 
-    /// The rules, to ask them or to tell them of a change.
+    /// The rules, for querying or updating.
     pub fn rules(&mut self) -> &mut R {
         &mut self.rules
     }
 
-    /// The store, to read from.
+    /// The store, for reading.
     pub fn store(&mut self) -> &mut S {
         &mut self.store
     }
 
-    /// The store, to open it again.
+    /// Returns the store, so that it can be reopened.
     pub fn into_store(self) -> S {
         self.store
     }
 
-    /// What was done so far.
+    /// The counters since the logs were opened.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// Envelopes of a log, and their bytes, with what is staged.
+    /// A log's envelope count and total bytes, including staged changes.
     ///
     /// # Errors
     /// The store fails.
@@ -149,8 +148,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok((whole.entries, whole.bytes))
     }
 
-    /// Makes this node follow a log whose numbers are `host`'s. Only while it holds nothing of it and has
-    /// evicted nothing: readers have seen the numbers of evicted envelopes.
+    /// Makes this node follow a log that `host` numbers. Does nothing if the log has any envelopes
+    /// or has evicted any, because readers have already seen their numbers.
     ///
     /// # Errors
     /// The store fails.
@@ -163,9 +162,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Numbers a log at this node from here on: what is held keeps the numbers it has. For one that
-    /// becomes a host, and for a log whose host numbered anew; it is then reconciled in the space all
-    /// holders share.
+    /// Makes this node assign the log's numbers from now on. Stored envelopes keep theirs. Use it
+    /// when this node becomes a host, or when the host has renumbered the log. The log is then
+    /// reconciled in the shared sequence space.
     ///
     /// # Errors
     /// The store fails.
@@ -175,8 +174,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Forgets the account of a log that nothing is held of any more, and what waits in it for a
-    /// number.
+    /// Deletes the metadata and outbox of a log that has no envelopes left.
     ///
     /// # Errors
     /// The store fails.
@@ -196,15 +194,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Whether what waits should be flushed before more is handed in.
+    /// Whether the staged batch is full, and should be flushed before more input.
     pub fn is_full(&self) -> bool {
         self.stage.is_full()
     }
 
-    /// A frame of a peer arrived. What comes of it leaves after the next [`flush`](Self::flush).
+    /// Processes a peer's frame. Its outputs are released by the next [`flush`](Self::flush).
     ///
     /// # Errors
-    /// The store fails, or the peer's bytes are no frame; what else is refused, the peer is told.
+    /// The store fails, or the bytes are not a valid frame. Other refusals are sent to the peer.
     pub fn handle_frame(&mut self, peer: Peer, bytes: &[u8], now_ms: u64) -> Closing<(), S> {
         if self.closed {
             return Err(LogsError::Closed);
@@ -230,7 +228,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Adds an envelope of this node's own. In a log it follows, it waits for the host's number.
+    /// Adds one of this node's own envelopes. In a followed log, it waits in the outbox for the
+    /// host's number.
     ///
     /// # Errors
     /// It is refused, or the store fails.
@@ -248,7 +247,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Stages an envelope that the caller judged itself.
+    /// Stages an envelope that the caller has already validated.
     pub(crate) fn keep(
         &mut self,
         log: LogId,
@@ -272,7 +271,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         &self.stage.events
     }
 
-    /// What the next transaction lets go of, and whether because its time is over.
+    /// The entries that the next transaction evicts, and whether each one expired.
     pub(crate) fn leaving(&self) -> impl Iterator<Item = (LogId, Entry, bool)> {
         self.stage.events.iter().filter_map(|event| match event {
             Event::LetGo {
@@ -284,7 +283,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         })
     }
 
-    /// Lets go of an envelope. Says whether it was held.
+    /// Deletes an envelope, and returns whether it was present.
     ///
     /// # Errors
     /// The store fails.
@@ -299,7 +298,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// What is known of an envelope, staged or durable.
+    /// An envelope's metadata, staged or durable.
     ///
     /// # Errors
     /// The store fails.
@@ -313,19 +312,18 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
-    /// Keeps a row of the caller's with the next transaction; `key` begins with a byte above 0x7f,
-    /// those below are the logs' own.
+    /// Writes or deletes a caller-defined row in the next transaction. `key` must start with a byte
+    /// above 0x7f; lower ones are reserved for the logs.
     pub fn put_row(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
         debug_assert!(key.first().is_some_and(|it| *it > 0x7f));
         self.stage.row(key, value);
     }
 
-    /// Makes all that is staged durable, in one transaction, then answers what was asked. Nothing that
-    /// came of it left before.
+    /// Commits all staged changes in one transaction, releases the outputs that depend on them,
+    /// then answers pending requests.
     ///
     /// # Errors
-    /// The store failed: nothing of it was told, and nothing more is done until the logs are opened
-    /// again.
+    /// The store failed. No dependent output was released, and the logs must be reopened.
     pub fn flush(&mut self, now_ms: u64) -> Closing<(), S> {
         if self.closed {
             return Err(LogsError::Closed);
@@ -341,7 +339,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         answered.map_err(|error| self.close(error))
     }
 
-    /// What happened, until there is nothing.
+    /// Returns the next event. Call it until it returns `None`.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -381,7 +379,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let judged = match self.rules.judge(&log, envelope, &peer.account, now_ms) {
             Ok(judged) => judged,
-            // Its author must not be told that an envelope which did arrive came too late.
+            // Report an envelope that arrived earlier as evicted, so its author does not think it
+            // was too late.
             Err(_) if self.is_evicted(&log, &self.rules.name(envelope))? => {
                 return Err(Refusal::evicted(&log).into());
             }
@@ -433,7 +432,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             Numbering::Own if self.is_evicted(&log, &judged.id)? => {
                 return Err(Refusal::evicted(&log).into());
             }
-            // No floor applies: it was written just now, whatever the clock says.
+            // Skip the floor check: the envelope is new, whatever date the clock gave it.
             Numbering::Own => {
                 self.insert(log, judged, &envelope, Place::Next, own.slot, now_ms)?;
             }
@@ -478,7 +477,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         error
     }
 
-    /// What a refusal of this frame is about; none for one that is not refused.
+    /// The subject of a refusal of this frame, or `None` if such frames get no refusal.
     fn subject(&self, frame: &Frame<'_>) -> Option<Refused> {
         match frame {
             Frame::Send { envelope, .. } => Some(Refused::Envelope(self.rules.name(envelope))),

@@ -1,26 +1,27 @@
-//! Logs: sets of sealed envelopes that some nodes keep for others, numbered as they come, reconciled
-//! when sides meet again.
+//! Logs: sets of sealed envelopes that nodes store for others. Envelopes are numbered on arrival,
+//! and peers reconcile their copies when they reconnect.
 //!
-//! - [`Frame`]: what the two sides say.
-//! - [`LogStore`]: what keeps envelopes, and answers a reconciliation without loading them.
-//! - [`Rules`]: who may do what with a log, and what an envelope of it is.
-//! - [`Logs`]: the machine of one node, for the logs it hosts and for those it follows.
+//! - [`Frame`]: the wire messages.
+//! - [`LogStore`]: stores envelopes, with an index that reconciliation reads without loading them.
+//! - [`Rules`]: access control and envelope validation.
+//! - [`Logs`]: one node's state machine for the logs that it hosts and follows.
 //!
-//! Laws, each checked by tests that name it:
+//! Tests check these invariants:
 //!
-//! - **Content address.** An envelope is named by its content. Whoever receives one names it itself.
-//! - **Numbered once.** The holder numbers an envelope when it first sees it, in the transaction that
-//!   keeps it. The same envelope again is answered with the number it has.
-//! - **Evicted once.** An envelope that a log evicted is never accepted again, and reconciliation
-//!   comes to rest although the two sides keep different amounts.
-//! - **Durable first.** No acknowledgement, push or answer leaves before what it speaks of is durable.
-//!   After a store that failed nothing leaves any more until the logs are opened again.
-//! - **Pushes before the answer.** A round's envelopes leave before the payload that answers it.
-//! - **Acknowledgements before advancing.** A side answers when all it sent is acknowledged or refused.
-//! - **Told.** What is refused, on either side, is named with a reason.
-//! - **Bounded.** What a peer makes a node keep, hash or send is bounded, and paid by the byte.
-//!
-//! Source: protocol decision 8, seed 2 (RECON), threats 15, 21, 22 and 25.
+//! - **Content addressing.** An envelope's ID is derived from its content, and each receiver
+//!   computes it.
+//! - **Numbered once.** The holder numbers an envelope in the transaction that first stores it. A
+//!   duplicate is acknowledged with the existing number.
+//! - **Evicted once.** An evicted envelope is never accepted again, and transfers stop even if the
+//!   two sides have different retention limits.
+//! - **Durable first.** No acknowledgement, push or answer is sent before the data that it refers
+//!   to is durable. After a store failure, nothing is sent until the logs are reopened.
+//! - **Pushes before the answer.** A round's envelopes are sent before its answer.
+//! - **Acknowledgements before advancing.** A side starts its next round only when everything that
+//!   it sent is acknowledged or refused.
+//! - **No silent refusal.** Every refusal, on either side, is reported with a reason.
+//! - **Bounded cost.** The bytes that a peer can make a node store, hash or send are limited, and
+//!   charged to that peer.
 
 mod book;
 pub mod bounds;

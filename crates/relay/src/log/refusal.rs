@@ -1,22 +1,23 @@
-//! Why a log does not do what it was asked.
+//! The reasons for which a log refuses a request.
 
 use super::bounds::{EXCHANGE_ITEMS_MAX, NUMBER_MAX, PEERS_MAX, SHARELESS_MAX};
 use super::id::{EnvelopeId, LogId};
 use overlane_core::wire::cbor::CborError;
 use overlane_core::{Coded, Did, Fault};
 
-/// Why a log does not do what it was asked. The peer is told the code; the session lives on.
+/// Why a log refused a request. The peer receives the code, and the session remains usable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Not a frame.
+    /// The frame cannot be decoded.
     #[error("malformed log frame: {0}")]
     Malformed(#[from] CborError),
-    /// This node does not keep the log, or not for this peer. It does not say which.
+    /// The log does not exist here, or the peer has no access. The two cases are deliberately
+    /// indistinguishable.
     #[error("log {log} does not exist here or is not accessible to {peer}")]
     NotHere {
         /// The log.
         log: LogId,
-        /// Who asked.
+        /// The requesting peer.
         peer: Did,
     },
     /// The log's own rules refuse the envelope.
@@ -24,26 +25,26 @@ pub enum Refusal {
     Rules {
         /// The stable code.
         code: &'static str,
-        /// The reason in words.
+        /// The human-readable reason.
         reason: String,
         /// Whose fault it is.
         fault: Fault,
     },
-    /// A member brought what another wrote.
+    /// A member sent another author's envelope.
     #[error("envelope {id} was written by {author}; members may send only their own")]
     NotItsAuthor {
         /// The envelope.
         id: EnvelopeId,
-        /// Who wrote it.
+        /// Its author.
         author: Did,
     },
-    /// The envelope is over already, or as old as what was let go of.
+    /// The envelope has expired, or its date is outside the range that the log accepts.
     #[error("the envelope is outside the retention period of log {log}")]
     TooOld {
         /// The log.
         log: LogId,
     },
-    /// The log is full, and the author has its share of it.
+    /// The log is full, and the author has used its share.
     #[error("log {log} is full and {author} has used its share")]
     ShareFull {
         /// The log.
@@ -51,15 +52,15 @@ pub enum Refusal {
         /// The author.
         author: Did,
     },
-    /// The author's or the slot's share of what this node keeps is used up.
+    /// The storage quota of the connection slot, or of all slots together, is used up.
     #[error("storage quota of slot {slot} exceeded (limit {bound_bytes} bytes)")]
     SlotFull {
         /// The slot.
         slot: u32,
-        /// Its bound.
+        /// The quota, in bytes.
         bound_bytes: u64,
     },
-    /// A number that another envelope has here.
+    /// The number already belongs to another envelope here.
     #[error(
         "number {seq} of log {log} already belongs to another envelope; the host has renumbered the log"
     )]
@@ -69,7 +70,7 @@ pub enum Refusal {
         /// The number.
         seq: u64,
     },
-    /// A number that no honest host comes to.
+    /// The number is higher than an honest host would ever reach.
     #[error("number {seq} of log {log} is too high (limit {NUMBER_MAX})")]
     NumberTooHigh {
         /// The log.
@@ -77,33 +78,33 @@ pub enum Refusal {
         /// The number.
         seq: u64,
     },
-    /// As many authors as may be have no share of their own in the log.
+    /// The log has reached its limit on authors without a share of their own.
     #[error("log {log} has too many authors who are no longer members (limit {SHARELESS_MAX})")]
     AuthorsFull {
         /// The log.
         log: LogId,
     },
-    /// An envelope that was not asked for.
+    /// An unsolicited envelope or answer.
     #[error("unsolicited envelopes for log {log}")]
     NotAsked {
         /// The log.
         log: LogId,
     },
-    /// The peer's allowance is used up.
+    /// The peer exceeded its rate limit.
     #[error("rate limit for {of} exceeded: retry in {retry_ms} ms")]
     Exhausted {
-        /// Which allowance.
+        /// The limit that was exceeded.
         of: &'static str,
-        /// When it may ask again.
+        /// Milliseconds until the peer may retry.
         retry_ms: u64,
     },
-    /// The peer did not take yet what it asked for before.
+    /// The peer's previous requests or their replies are still queued.
     #[error("the peer must read {owed} queued frames before its next request")]
     Unread {
-        /// How many.
+        /// The number of queued frames.
         owed: usize,
     },
-    /// More waits for the next transaction than it takes.
+    /// The current write batch is full.
     #[error("the log's write batch is full: retry shortly")]
     Busy,
     /// Too many peers at once.
@@ -112,28 +113,28 @@ pub enum Refusal {
     /// Too many reconciliations at once.
     #[error("too many concurrent log syncs")]
     ExchangesFull,
-    /// A log too large to be taken into memory.
+    /// The log's index is too large to load into memory.
     #[error(
         "log {log} is too large to sync from this node: {items} items (limit {EXCHANGE_ITEMS_MAX})"
     )]
     TooLarge {
         /// The log.
         log: LogId,
-        /// Its items.
+        /// Its number of items.
         items: u64,
     },
-    /// The RECON payload is refused.
+    /// The RECON payload is invalid.
     #[error("RECON payload: {reason}")]
     Recon {
-        /// The payload's own code.
+        /// The payload's error code.
         code: &'static str,
-        /// The reason in words.
+        /// The human-readable reason.
         reason: String,
     },
 }
 
 impl Refusal {
-    /// When to try again, in milliseconds; zero where trying again as it is helps nothing.
+    /// Milliseconds to wait before retrying. Zero means that an unchanged retry will fail too.
     pub fn retry_ms(&self) -> u64 {
         match self {
             Self::Exhausted { retry_ms, .. } => *retry_ms,
@@ -148,7 +149,7 @@ impl Refusal {
 /// The code for an envelope whose date is too far from the holder's clock, in either direction.
 pub const TOO_OLD: &str = "log/too_old";
 
-/// Whether a peer that refused something with this code may take it a little later, as it is.
+/// Whether the code is transient, so that an unchanged retry may succeed shortly.
 pub fn is_passing(code: &str) -> bool {
     matches!(
         code,
@@ -156,7 +157,8 @@ pub fn is_passing(code: &str) -> bool {
     )
 }
 
-/// Whether something was refused with this code because its host numbers anew what had other numbers, or as nobody does.
+/// Whether the code means that the host has renumbered its log, or assigned an implausibly high
+/// number.
 pub fn is_numbered_anew(code: &str) -> bool {
     matches!(code, "log/number_taken" | "log/number_too_high")
 }
@@ -197,9 +199,9 @@ impl Coded for Refusal {
     }
 }
 
-/// What the rules say no with.
+/// Refusals by a log's rules.
 impl Refusal {
-    /// The rules refuse an envelope because of `error`.
+    /// Wraps the error with which the rules rejected an envelope.
     pub fn rules(error: &(impl Coded + std::fmt::Display)) -> Self {
         Self::Rules {
             code: error.code(),

@@ -1,4 +1,4 @@
-//! What waits for the next transaction, and what leaves with it.
+//! The changes staged for the next transaction, and the outputs that wait for its commit.
 
 use super::bounds::{STAGED_MAX, STAGED_MAX_BYTES};
 use super::id::{EnvelopeId, LogId};
@@ -17,7 +17,7 @@ pub(super) struct Stage {
     gone_ids: BTreeSet<(LogId, EnvelopeId)>,
     pub(super) tombstones: BTreeSet<(LogId, EnvelopeId)>,
     pub(super) books: BTreeSet<LogId>,
-    /// Told once it is durable, in this order.
+    /// Frames to queue, in this order, once the transaction is durable.
     pub(super) owed: Vec<(Did, Owed)>,
     pub(super) events: Vec<Event>,
 }
@@ -35,7 +35,7 @@ impl Stage {
         !self.changes.is_empty()
     }
 
-    /// The staged number of an envelope; `Some(None)` if it is about to go.
+    /// The staged number of an envelope, or `Some(None)` if its removal is staged.
     pub(super) fn find(&self, log: &LogId, id: &EnvelopeId) -> Option<Option<u64>> {
         if let Some(seq) = self.ids.get(&(*log, *id)) {
             return Some(Some(*seq));

@@ -1,69 +1,73 @@
-//! What keeps the envelopes.
+//! The storage interface for logs.
 //!
-//! Laws asked of a store: a commit is durable when it returns, whole or not at all; reads see what was
-//! committed and nothing else; the index answers without reading an envelope, and its memory does not
-//! grow with the log by more than a directory of it.
+//! A store must guarantee that:
+//!
+//! - A commit is atomic, and durable when it returns.
+//! - Reads see committed data only.
+//! - The index works without reading envelopes, and only a directory of it is kept in memory as the
+//!   log grows.
 
 use super::id::{EnvelopeId, LogId};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use overlane_recon::Storage;
 
-/// All that is known of an envelope but its bytes.
+/// An envelope's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
-    /// Its number in the log: never zero, never the top.
+    /// Its number in the log. Never zero or `u64::MAX`.
     pub seq: u64,
-    /// Its name.
+    /// Its ID.
     pub id: EnvelopeId,
-    /// Who wrote it.
+    /// Its author.
     pub author: Did,
-    /// The connection slot that brought it.
+    /// The connection slot that it arrived on.
     pub slot: u32,
-    /// When it came, by this node's clock.
+    /// Its arrival time, by this node's clock.
     pub stored_ms: u64,
-    /// The last instant at which it is kept.
+    /// The time after which it expires.
     pub expires_ms: u64,
-    /// Bytes of the envelope.
+    /// Its size in bytes.
     pub bytes: u32,
 }
 
 /// One change of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// An envelope comes in. Neither its number nor its name is taken in the log.
+    /// Adds an envelope. Its number and ID are both unused in the log.
     Append {
         /// The log.
         log: LogId,
-        /// What is known of it.
+        /// Its metadata.
         entry: Entry,
         /// Its bytes.
         envelope: Vec<u8>,
     },
-    /// An envelope goes.
+    /// Deletes an envelope.
     Remove {
         /// The log.
         log: LogId,
         /// Its number.
         seq: u64,
-        /// Its name.
+        /// Its ID.
         id: EnvelopeId,
     },
-    /// A small row of this node's own accounts takes a value, or goes.
+    /// Writes or deletes a small metadata row.
     Row {
-        /// Its name.
+        /// Its key.
         key: Vec<u8>,
-        /// Its value.
+        /// Its new value, or `None` to delete it.
         value: Option<Vec<u8>>,
     },
 }
 
-/// A row: its name and its value.
+/// A metadata row's key and value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// Envelopes by log and number, an index for reconciling, and rows. Every call blocks.
+/// Stores envelopes by log and number, indexes for reconciliation, and metadata rows. Every call
+/// blocks.
 pub trait LogStore {
-    /// Why it failed.
+    /// The store's error type.
     type Error: std::error::Error + 'static;
 
     /// The index of a log in one order.
@@ -71,14 +75,15 @@ pub trait LogStore {
     where
         Self: 's;
 
-    /// The index of a log as it is committed, in the order of its numbers; an empty one of a log that has nothing.
+    /// The committed index of a log, ordered by number. It is empty if the log has no envelopes.
     ///
     /// # Errors
     /// It cannot be read.
     fn index(&mut self, log: &LogId) -> Result<Self::Index<'_>, Self::Error>;
 
-    /// The same in the order of the names, each at its [`shared_place`](super::shared_place): the space that all holders
-    /// of a log share, whatever its numbers at each.
+    /// The committed index ordered by ID, with each item at its
+    /// [`shared_place`](super::shared_place). This order is the same at all holders, however they
+    /// number the log.
     ///
     /// # Errors
     /// It cannot be read.
@@ -90,13 +95,13 @@ pub trait LogStore {
     /// It cannot be read.
     fn seq_of(&mut self, log: &LogId, id: &EnvelopeId) -> Result<Option<u64>, Self::Error>;
 
-    /// What is known of the envelope of this number.
+    /// The metadata of the envelope with this number.
     ///
     /// # Errors
     /// It cannot be read.
     fn entry(&mut self, log: &LogId, seq: u64) -> Result<Option<Entry>, Self::Error>;
 
-    /// The bytes of the envelope of this number.
+    /// The bytes of the envelope with this number.
     ///
     /// # Errors
     /// It cannot be read.
@@ -108,17 +113,17 @@ pub trait LogStore {
     /// They cannot be read.
     fn entries(&mut self, log: &LogId, from: u64, most: usize) -> Result<Vec<Entry>, Self::Error>;
 
-    /// Every row whose name begins so, ascending.
+    /// All rows whose key starts with `prefix`, ascending.
     ///
     /// # Errors
     /// They cannot be read.
     fn rows(&mut self, prefix: &[u8]) -> Result<Vec<Row>, Self::Error>;
 
-    /// Makes all of these changes durable, in this order, or none of them.
+    /// Applies the changes in order, atomically and durably.
     ///
     /// # Errors
-    /// It is not known whether they are durable, and the store takes nothing more until it is opened
-    /// again.
+    /// It is unknown whether the changes are durable. The store refuses further use until it is
+    /// reopened.
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), Self::Error>;
 
     /// The free space that envelopes may take, or `None` if it cannot tell. Held mail takes no more
@@ -137,7 +142,8 @@ pub trait LogStore {
     }
 }
 
-/// All but the number, which is the entry's place: `[id, author, slot, stored_ms, expires_ms, bytes]`.
+/// Encoded as `[id, author, slot, stored_ms, expires_ms, bytes]`. The number is part of the row's
+/// key instead.
 impl Encode for Entry {
     fn encode(&self, writer: &mut Writer) {
         writer

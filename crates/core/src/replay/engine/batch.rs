@@ -1,9 +1,11 @@
 //! One batch's changes, and how to undo them.
 //!
-//! Law (fail closed): undoing a batch leaves every table exactly as it was before the batch's
-//! first change. A batch keeps what each record, bucket and window was before its first change in
-//! this batch; transitions of a batch are never undone one by one. Law (order): a record changed
-//! several times in one batch is written once, with its last value.
+//! Invariant (fail closed): undoing a batch restores every table exactly. A batch saves each
+//! record, bucket and window before it first changes it, so transitions are never undone one by
+//! one.
+//!
+//! Invariant (order): a record that changes several times in one batch is written once, with its
+//! last value.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +20,18 @@ use crate::replay::volatile::Volatile;
 use crate::replay::window::Window;
 use crate::store::{Change, Effect, Image, RecordName};
 
-/// What a batch does to one record.
+/// A batch's changes to one record.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Touch<E> {
     /// The record before the batch.
     before: Option<E>,
-    /// What it underwent since; of no meaning once `whole` is set.
+    /// The operations applied since then. Unused once `whole` is set.
     ops: Vec<Op>,
-    /// Whether only the whole record says what became of it.
+    /// Whether the whole record must be written instead of a delta.
     whole: bool,
-    /// Whether the record is to be written or removed at all.
+    /// Whether the record must be written or removed at all.
     dirty: bool,
-    /// The stream's quota before the batch first charged it; `None` where it did not.
+    /// The stream's quota before the batch first charged it, or `None` if it did not.
     bucket: Option<Option<Bucket>>,
 }
 
@@ -48,12 +50,12 @@ impl<E> Touch<E> {
         self.before.as_ref()
     }
 
-    /// Notes that the stream's quota was charged, and what it was.
+    /// Saves the stream's quota as it was before its first charge.
     pub(super) fn charged(&mut self, before: Option<Bucket>) {
         self.bucket.get_or_insert(before);
     }
 
-    /// Marks the record to be written, and tells whether it was not until now.
+    /// Marks the record as dirty, and returns whether it was clean before.
     pub(super) fn write(&mut self, op: Option<Op>) -> bool {
         match op {
             Some(op) if !self.whole && self.ops.len() < DELTA_OPS_MAX => self.ops.push(op),
@@ -71,7 +73,7 @@ impl<E> Touch<E> {
     }
 }
 
-/// What a batch lets go, for the counters.
+/// Counts of what a batch retires, for the counters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct Retired {
     pub(super) receivers: u64,
@@ -86,7 +88,7 @@ pub(super) struct Touched {
     senders: BTreeMap<StreamKey, Touch<Sender>>,
     floor: Option<Touch<Arc<FloorRecord>>>,
     forks: BTreeMap<StreamKey, Touch<Arc<ForkRecord>>>,
-    /// Quota before the batch first charged it, of link-local streams.
+    /// The quota of each link-local stream before the batch first charged it.
     link_local: BTreeMap<StreamKey, Option<Bucket>>,
     windows: BTreeMap<(Slot, StreamKey), Option<Window>>,
     pub(super) retired: Retired,
@@ -94,12 +96,12 @@ pub(super) struct Touched {
 }
 
 impl Touched {
-    /// Whether a store has to write anything before the batch's answers are true for good.
+    /// Whether the batch needs a write before its outcomes can be released.
     pub(super) const fn writes(&self) -> bool {
         self.writes
     }
 
-    /// The batch is going to write something.
+    /// Marks the batch as needing a write.
     pub(super) const fn will_write(&mut self) {
         self.writes = true;
     }
@@ -132,15 +134,15 @@ impl Touched {
         touch.or_insert_with(|| Touch::new(now.cloned()))
     }
 
-    /// The quota that the stream had before the batch, its quota now being `now`: a stream may be
-    /// charged as a link-local one and as another in one batch.
+    /// The stream's quota before the batch, given its current quota `now`. One batch may charge a
+    /// stream both as link-local and as durable.
     pub(super) fn bucket_before(&self, stream: &StreamKey, now: Option<Bucket>) -> Option<Bucket> {
         let link_local = || self.link_local.get(stream).copied();
         let noted = (!self.link_local.is_empty()).then(link_local).flatten();
         noted.unwrap_or(now)
     }
 
-    /// Notes that a link-local stream's quota was charged, and what it was.
+    /// Saves a link-local stream's quota as it was before its first charge.
     pub(super) fn link_local_charged(&mut self, stream: StreamKey, before: Option<Bucket>) {
         let durable = self.receivers.get(&stream).and_then(|touch| touch.bucket);
         let noted = self.link_local.entry(stream);
@@ -152,12 +154,12 @@ impl Touched {
         window.or_insert_with(|| before.cloned());
     }
 
-    /// The connection in this slot has ended, and its windows with it.
+    /// Drops the saved windows of a closed connection.
     pub(super) fn end(&mut self, slot: Slot) {
         self.windows.retain(|(held, _), _| *held != slot);
     }
 
-    /// The batch's changes, one a record, each with a snapshot of the record as it is now.
+    /// One change per dirty record, each with a snapshot of the record's current value.
     pub(super) fn changes(&mut self, tables: &Tables) -> Vec<Change> {
         let mut changes = Vec::with_capacity(self.receivers.len() + self.senders.len());
         for (stream, touch) in &mut self.receivers {
@@ -181,7 +183,7 @@ impl Touched {
         changes
     }
 
-    /// Puts everything back to what it was before the batch.
+    /// Restores the state from before the batch.
     pub(super) fn undo(self, tables: &mut Tables, quota: &mut Quota, volatile: &mut Volatile) {
         for (stream, touch) in self.receivers {
             tables.put_receiver(stream, touch.before);

@@ -1,4 +1,4 @@
-//! Everything of an engine that decides what it will do, as a hash; for the explorer.
+//! A hash of all engine state that affects behaviour, for the model checker.
 
 use std::fmt::Debug;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -7,8 +7,8 @@ use super::{Engine, Waiter};
 use crate::replay::outcome::Staged;
 
 impl<T: Debug + Hash> Engine<T> {
-    /// Equal for engines that answer equally from now on, but for their counters and the numbers of
-    /// tickets and batches.
+    /// Equal for engines that behave identically from now on, apart from their counters, ticket
+    /// numbers and batch numbers.
     pub(in crate::replay) fn fingerprint(&self) -> u64 {
         let tables = &self.state.tables;
         let bad: Vec<_> = tables.unrestorable.keys().collect();
@@ -30,7 +30,7 @@ impl<T: Debug + Hash> Engine<T> {
 }
 
 impl<T> Engine<T> {
-    /// Answers every refusal in the open batch now: a broken variant.
+    /// A deliberately broken variant: releases every refusal in the open batch immediately.
     pub(super) fn refuse_at_once(&mut self) {
         let (refused, rest) = std::mem::take(&mut self.waiting)
             .into_iter()

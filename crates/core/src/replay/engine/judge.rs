@@ -1,9 +1,9 @@
-//! Judging: one serialised boundary in which a transaction is classified, charged and staged.
+//! Admission checks: each transition is classified, charged and staged in one serialised step.
 //!
-//! Law (boundary): what a refusal costs is nothing. The order is: bad records, custody, the window,
-//! the proof's life, the floors, the introducer's share, the quota; only when none refuses does
-//! anything change. Replays, forks and stale transactions are refused by the window, so before the quota.
-//! A proof's life is judged here again: what was verified may have waited for its turn since.
+//! Invariant (boundary): a refused transaction changes no state and uses no quota. The checks run
+//! in this order: damaged records, custody, the window, the fence, proof expiry, the floors, the
+//! introducer's share, the quota. State changes only after all have passed. Expiry is checked again
+//! here because a verified transaction may have waited in a queue.
 
 use super::state::{State, Use};
 use crate::identity::CLOCK_SKEW_MS;
@@ -21,14 +21,14 @@ use crate::replay::volatile::VOLATILE_STREAMS;
 use crate::replay::window::{Verdict, Window, observe};
 use crate::transaction::PROOF_TTL_MAX_MS;
 
-/// How long a lease may be used; after it the next reservation writes a new spent instant.
+/// How long a lease may be used before a reservation must write a new expiry time.
 pub const LEASE_LIFE_MS: u64 = 3_600_000;
 
 /// How long after its reservation a sequence may be signed and still be covered by the lease's
-/// spent instant.
+/// expiry time.
 pub const SIGN_WITHIN_MS: u64 = 60_000;
 
-/// What becomes of a transaction that is not refused.
+/// The result for a transaction that is not refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Judged {
     /// It enters a window.
@@ -38,7 +38,7 @@ pub(super) enum Judged {
 }
 
 impl State {
-    /// Judges a transaction and, unless it is refused, stages what it changes.
+    /// Checks a transaction and, unless it is refused, stages its changes.
     pub(super) fn judge(
         &mut self,
         item: &impl Candidate,
@@ -74,7 +74,7 @@ impl State {
             self.create_receiver(record, used);
             return Ok(judged(mail, Verdict::First));
         };
-        // The same mail again, however far the window has moved since.
+        // A duplicate of a mail in custody is recognised however far the window has moved.
         if in_custody(receiver.record.custody_entry(sequence), item) {
             return Ok(Judged::Hold(Verdict::Replay));
         }
@@ -91,7 +91,8 @@ impl State {
         };
         match self.change_receiver(stream, op, Some(used)) {
             Ok(()) => {
-                // What advances a retained stream over a live connection is fresh: a witness.
+                // A transaction that advances a known stream over a live connection is fresh, so it
+                // can confirm the wall clock.
                 if matches!(verdict, Verdict::Advance { .. })
                     && matches!(introducer, Introducer::Slot(_))
                 {
@@ -99,12 +100,12 @@ impl State {
                 }
                 Ok(judged(mail, verdict))
             }
-            // The window admits what it classified so; were it otherwise, fail closed.
+            // Unreachable, because the window has just accepted it. Fail closed anyway.
             Err(_) => Err(Refusal::Replay { stream, sequence }),
         }
     }
 
-    /// Judges a poll: link-locally if its origin brought it.
+    /// Checks a poll, using a link-local window if it arrived directly from its origin.
     pub(super) fn judge_poll(
         &mut self,
         item: &impl Candidate,
@@ -115,7 +116,7 @@ impl State {
             return self.judge(item, introducer, now);
         };
         let judged = self.judge_link_local(item, slot, now)?;
-        // An idle node hears nothing else, and retires no stream unless its clock is confirmed.
+        // An idle node receives only polls, and needs a confirmed clock to retire streams.
         if let Judged::Admit {
             verdict: Verdict::Advance { .. },
             ..
@@ -138,7 +139,7 @@ impl State {
         Err(Refusal::NotInCustody { stream, sequence })
     }
 
-    /// Reserves sequences of a sender stream, and leases more where they outrun the lease.
+    /// Reserves sequences of a sender stream, extending the lease if they exceed it.
     pub(super) fn reserve(
         &mut self,
         stream: StreamKey,
@@ -172,7 +173,7 @@ impl State {
         Ok(first)
     }
 
-    /// Whether the record that this stream has, or would have, restores.
+    /// Refuses a stream whose record is damaged.
     pub(super) fn check_available(&self, table: Table, stream: &StreamKey) -> Result<(), Refusal> {
         if self.tables.unrestorable.is_empty() {
             return Ok(());
@@ -224,10 +225,12 @@ impl State {
         })
     }
 
-    /// Refuses what a stream that was retired may have admitted: a live transaction whose proof has
-    /// ended since it was verified; and, by the floor, a first transaction, a late one, since a
-    /// retained stream may be one that started again, and any mail. Live traffic that advances a
-    /// window is above what its origin signed in the stream's former life.
+    /// Refuses a transaction that a retired stream may already have admitted.
+    ///
+    /// A live transaction is refused if its proof has expired since verification. The floor applies
+    /// to a stream's first transaction, to any mail, and to late transactions, because the stream
+    /// may have been retired and recreated. Live traffic that advances a window is exempt: its
+    /// sequence is above anything that the origin signed before the retirement.
     fn check_floor(
         &self,
         item: &impl Candidate,
@@ -288,7 +291,7 @@ impl State {
         }
     }
 
-    /// The slot of the connection that brought a transaction, if its peer is the origin.
+    /// The slot of the connection that delivered a transaction, if its peer is the origin.
     fn origins_slot(&self, item: &impl Candidate, introducer: Introducer) -> Option<Slot> {
         let Introducer::Slot(slot) = introducer else {
             return None;

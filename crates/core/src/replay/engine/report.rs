@@ -1,4 +1,4 @@
-//! What the engine tells about itself.
+//! Read-only views of the engine, for metrics and inspection.
 
 use std::sync::Arc;
 
@@ -21,17 +21,17 @@ impl<T: Candidate> Engine<T> {
         self.state.tables.slots.capacity = streams.min(STREAM_CAPACITY);
     }
 
-    /// How often each thing has happened.
+    /// The event counters.
     pub const fn counters(&self) -> &Counters {
         &self.counters
     }
 
-    /// What windows said, by class and verdict, of what was released.
+    /// Counts of released window verdicts, by class and verdict.
     pub fn verdicts(&self) -> impl Iterator<Item = (Class, &'static str, u64)> {
         self.verdicts.iter()
     }
 
-    /// Every bound, how full it is and has been, in the order of the sheet.
+    /// Every limit with its current and peak usage, in a fixed order.
     pub fn bounds(&self) -> impl Iterator<Item = Bound> {
         let slots = self.state.tables.slots.count();
         let slot = self.state.tables.slots.fullest();
@@ -52,19 +52,19 @@ impl<T: Candidate> Engine<T> {
         }
     }
 
-    /// Transitions whose answers wait for the store.
+    /// The number of transitions whose outcomes are waiting for the store.
     pub fn pending(&self) -> usize {
         let in_flight = self.in_flight.as_ref().map_or(0, |it| it.waiting.len());
         in_flight + self.waiting.len()
     }
 
-    /// Those of them that the open batch has gathered.
+    /// The number of pending transitions in the open batch.
     pub fn gathered(&self) -> usize {
         self.waiting.len()
     }
 
-    /// The retained receiver streams, by key. Their records may be ahead of the store by what is
-    /// pending.
+    /// The retained receiver streams, by key. Their records include changes that are not yet
+    /// durable.
     pub fn receivers(&self) -> impl Iterator<Item = &ReceiverRecord> {
         let receivers = self.state.tables.receivers.values();
         receivers.map(|receiver| &*receiver.record)
@@ -82,7 +82,7 @@ impl<T: Candidate> Engine<T> {
         senders.map(|sender| &*sender.record)
     }
 
-    /// The sequence that a stream signs next, where it is retained.
+    /// The next sequence of a retained sender stream.
     pub fn next_sequence(&self, stream: &StreamKey) -> Option<u64> {
         let sender = self.state.tables.senders.get(stream)?;
         Some(sender.lease.next())
@@ -98,17 +98,17 @@ impl<T: Candidate> Engine<T> {
         self.state.tables.forks.values().map(Arc::as_ref)
     }
 
-    /// The records that do not restore, by name.
+    /// The damaged records, by name.
     pub const fn unrestorable(&self) -> &Unrestorable {
         &self.state.tables.unrestorable
     }
 
-    /// Mails in custody, in the whole store.
+    /// The number of mails in custody, across all streams.
     pub fn custody(&self) -> usize {
         self.state.tables.custody.len()
     }
 
-    /// How many streams an introducer is charged.
+    /// The number of streams charged to an introducer.
     pub fn charged(&self, introducer: Introducer) -> usize {
         self.state.tables.slots.charged(introducer)
     }
@@ -118,7 +118,7 @@ impl<T: Candidate> Engine<T> {
         self.state.tables.slots.peer(slot)
     }
 
-    /// What is left of a stream's quota. A stream that has rested has none noted.
+    /// A stream's remaining quota. `None` means that its buckets are full.
     pub fn quota(&self, stream: &StreamKey) -> Option<Bucket> {
         self.state.quota.bucket(stream)
     }

@@ -1,7 +1,8 @@
-//! Restoring the tables from one scan of the store.
+//! Restores the tables from one scan of the store.
 //!
-//! Law (one scan): a scan is read once and whole; no later call reads the store. Law (isolation):
-//! what does not restore joins the set U and harms no other record.
+//! Invariant (one scan): the store is read once, completely, and never by a later call.
+//!
+//! Invariant (isolation): a damaged record joins the unrestorable set and affects no other record.
 
 use std::sync::Arc;
 
@@ -80,11 +81,11 @@ impl State {
     }
 }
 
-/// The record that a store holds under `name`, or why it does not restore. The record under
-/// [`Fence::name`] has its own decoder.
+/// Decodes the record that a store holds under `name`. The record under [`Fence::name`] has its own
+/// decoder.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The record is damaged.
 pub fn restored(name: RecordName, found: Found) -> Result<Record, Bad> {
     Record::decode_filed(&bytes_of(found)?, name).map_err(Bad::from)
 }

@@ -1,9 +1,9 @@
-//! When to look at a stream again for retirement.
+//! Schedules streams for retirement.
 //!
-//! A stream waits first for the steady clock (it is *ripe* once the process has run long enough
-//! since it used the stream), then for the wall clock (its spent instant). Using a stream does not
-//! move it here: it is looked at when its old turn comes, and put back where it belongs then. So
-//! an admission costs the schedule nothing, and no stream is looked at twice for one reason.
+//! A stream waits first on the monotonic clock, until it is *ripe* (unused for long enough in this
+//! process), and then on the wall clock, until it expires. Using a stream does not update the
+//! schedule. When its old deadline arrives, the stream is rechecked and rescheduled if necessary.
+//! Admissions therefore cost the schedule nothing, and each deadline is examined once.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::ids::StreamKey;
 use crate::replay::clock::Now;
 use crate::replay::spent::RIPE_MS;
 
-/// From when on a stream is ripe that was loaded or used at this instant, by the steady clock.
+/// The monotonic time at which a stream that was loaded or used at `used_ms` becomes ripe.
 pub(super) fn ripe_ms(used_ms: u64) -> u64 {
     if mutant!(TrustsTheWallClock) {
         return 0;
@@ -23,15 +23,15 @@ pub(super) fn ripe_ms(used_ms: u64) -> u64 {
     used_ms.saturating_add(RIPE_MS)
 }
 
-/// A stream that is still there: its two instants now.
+/// The current deadlines of a retained stream.
 pub(super) struct Due {
-    /// From when on it is ripe, by the steady clock.
+    /// When it becomes ripe, on the monotonic clock.
     pub(super) ripe_ms: u64,
-    /// After which it is spent, by the wall clock.
+    /// When it expires, on the wall clock.
     pub(super) spent_ms: u64,
 }
 
-/// Every stream of one table, each at an instant not after its true one.
+/// The streams of one table, each scheduled no later than its true deadline.
 #[derive(Debug, Clone, Default, Hash)]
 pub(super) struct Schedule {
     unripe: BTreeSet<(u64, StreamKey)>,
@@ -39,13 +39,13 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// A stream that is ripe at `ripe_ms`, not before.
+    /// Schedules a stream that becomes ripe no earlier than `ripe_ms`.
     pub(super) fn schedule(&mut self, ripe_ms: u64, stream: StreamKey) {
         self.unripe.insert((ripe_ms, stream));
     }
 
-    /// The next stream that is ripe and spent; it leaves the schedule. `due` tells where a stream
-    /// stands now, or that it is gone.
+    /// Removes and returns the next stream that is both ripe and expired. `due` returns a stream's
+    /// current deadlines, or `None` if it no longer exists.
     pub(super) fn pop(
         &mut self,
         now: Now,

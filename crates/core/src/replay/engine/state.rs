@@ -1,7 +1,7 @@
-//! The effects of transitions on the tables, each noted in the open batch before it happens.
+//! Applies transitions to the tables, recording each change in the open batch first.
 //!
-//! Nothing here judges; what is called has been judged. Every method first notes what the thing
-//! it changes was, so that [`Touched::undo`](super::batch::Touched::undo) is exact.
+//! Callers have already made the admission checks. Every method saves the old value before changing
+//! it, so that [`Touched::undo`](super::batch::Touched::undo) is exact.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(super) struct Use {
 }
 
 impl State {
-    /// Starts a receiver stream. One that the open batch has just retired goes on counting its
-    /// versions.
+    /// Creates a receiver stream. If the open batch has just retired it, its version count
+    /// continues.
     pub(super) fn create_receiver(&mut self, mut record: ReceiverRecord, used: Use) {
         let stream = record.stream;
         let bucket = self.open.bucket_before(&stream, used.bucket);
@@ -62,10 +62,10 @@ impl State {
         self.tables.put_receiver(stream, Some(receiver));
     }
 
-    /// Changes a receiver stream that is there. `used` says that it admitted something.
+    /// Applies `op` to an existing receiver stream. `used` is set for an admission.
     ///
     /// # Errors
-    /// [`DeltaError`] for a change the record cannot undergo; nothing is changed.
+    /// [`DeltaError`] if `op` does not apply to the record. Nothing changes.
     pub(super) fn change_receiver(
         &mut self,
         stream: StreamKey,
@@ -113,7 +113,7 @@ impl State {
         Ok(())
     }
 
-    /// Sets a sender stream's lease; `spent_ms` where the lease has to be made durable first.
+    /// Sets a sender stream's lease. `spent_ms` is set if the lease must be written first.
     pub(super) fn set_lease(
         &mut self,
         stream: StreamKey,
@@ -126,7 +126,7 @@ impl State {
         let touch = self.open.sender(stream, held.as_ref());
         let mut record = held.map_or_else(
             || {
-                // One that the open batch has just retired goes on counting its versions.
+                // If the open batch has just retired the stream, its version count continues.
                 let before = touch.before().map(|it| it.record.version);
                 let version = before.map_or(0, |version| version.saturating_add(1));
                 Arc::new(SenderRecord {
@@ -163,7 +163,7 @@ impl State {
         }
     }
 
-    /// Keeps an evidence of a stream that has none.
+    /// Stores the first fork evidence of a stream.
     pub(super) fn keep_fork(&mut self, stream: StreamKey, sequence: u64, evidence: Vec<u8>) {
         self.open.fork(stream, None).write(None);
         self.open.will_write();
@@ -184,8 +184,8 @@ impl State {
         self.volatile.put(slot, stream, Some(window));
     }
 
-    /// Lets go what is spent: first mail in custody, then streams. Nothing goes while the wall
-    /// clock is not confirmed, and no stream while the floors cannot be raised durably.
+    /// Removes expired custody entries, then retires expired streams. Both need a confirmed wall
+    /// clock, and retirement also needs an intact floor record.
     pub(super) fn retire_spent(&mut self, now: Now) {
         if !self.witness.confirms(now) {
             return;

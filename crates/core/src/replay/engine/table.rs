@@ -1,9 +1,8 @@
-//! The tables in memory: every stream's record, and what is derived from the records.
+//! The in-memory tables: every stream's record, and the indexes derived from them.
 //!
-//! Records are immutable behind an `Arc`: a batch holds a snapshot of each record it writes
-//! without copying it, and the first change after that copies it once. Whatever is derived from the
-//! records (slot charges, the custody index, the retirement schedule) changes where a record does,
-//! here, so that undoing a record undoes it all.
+//! Records are copy-on-write behind an `Arc`. A batch snapshots a record without copying it, and
+//! the next change copies it once. Derived state (slot charges, the custody index, the retirement
+//! schedule) is updated here together with its record, so undoing the record undoes that too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +22,7 @@ pub(super) struct Receiver {
     pub(super) record: Arc<ReceiverRecord>,
     /// The record's name, which is a hash.
     pub(super) name: RecordName,
-    /// When this process loaded the stream or last admitted on it, by the steady clock.
+    /// When this process loaded the stream or last admitted on it, on the monotonic clock.
     pub(super) used_ms: u64,
 }
 
@@ -32,7 +31,7 @@ pub(super) struct Receiver {
 pub(super) struct Sender {
     pub(super) record: Arc<SenderRecord>,
     pub(super) lease: Lease,
-    /// When this process loaded the stream or last reserved on it, by the steady clock.
+    /// When this process loaded the stream or last reserved on it, on the monotonic clock.
     pub(super) used_ms: u64,
 }
 
@@ -46,7 +45,7 @@ pub(super) struct Tables {
     pub(super) forks: BTreeMap<StreamKey, Arc<ForkRecord>>,
     pub(super) unrestorable: Unrestorable,
     pub(super) slots: Slots,
-    /// Every mail in custody: when it is spent, its stream, its sequence.
+    /// Every mail in custody, as its expiry time, stream and sequence.
     pub(super) custody: BTreeSet<(u64, StreamKey, u64)>,
     pub(super) receivers_due: Schedule,
     pub(super) senders_due: Schedule,
@@ -68,12 +67,12 @@ impl Tables {
         }
     }
 
-    /// Places of the receiver table that are taken; a bad record takes one of every table.
+    /// The entries used in the receiver table. A damaged record counts against every table.
     pub(super) fn receivers_used(&self) -> usize {
         self.receivers.len() + self.unrestorable.len()
     }
 
-    /// Places of the sender table that are taken.
+    /// The entries used in the sender table.
     pub(super) fn senders_used(&self) -> usize {
         self.senders.len() + self.unrestorable.len()
     }
@@ -110,7 +109,7 @@ impl Tables {
         }
     }
 
-    /// Sets or removes an evidence.
+    /// Sets or removes a stream's fork evidence.
     pub(super) fn put_fork(&mut self, stream: StreamKey, fork: Option<Arc<ForkRecord>>) {
         match fork {
             None => self.forks.remove(&stream),

@@ -1,9 +1,9 @@
-//! The world of two clocks: one that is set, witnesses that lie, mail that comes late.
+//! A model of clock faults: wall-clock steps, lying witnesses and late mail.
 //!
-//! True time runs beside the node's wall clock. A live transaction is offered only where the node's
-//! verification lets it through by its wall clock; mail only while a holder may have it by true time.
-//! A peer may lie as far as protocol decision 4 takes it: it confirms a clock that is ahead. A peer
-//! that confirms a clock set back is the stated residual and is not in this world.
+//! The model tracks true time as well as the node's wall clock. A live transaction is offered only
+//! if it would verify by the wall clock, and mail only while a holder could still have it by true
+//! time. A dishonest peer may confirm a clock that is ahead. A peer that confirms a clock that was
+//! set back is a known, accepted risk and is not modelled.
 
 mod skew;
 
@@ -31,18 +31,18 @@ enum Action {
     OfferLive,
     /// The application transaction over a live connection.
     OfferApplication,
-    /// The application transaction out of the inbox, taken at once where it is held.
+    /// The application transaction from the inbox. It is taken from custody immediately.
     OfferMail,
-    /// What the application's stream signs next, over a live connection.
+    /// The application stream's next transaction, over a live connection.
     OfferNext,
     /// Time passes, for every clock.
     Pass(u64),
-    /// The wall clock is set to true time plus, or minus, this.
+    /// The wall clock is set this far ahead of true time (or behind it, for `SetBack`).
     SetAhead(u64),
     SetBack(u64),
-    /// A peer with the right time is heard, and something is admitted.
+    /// A peer with the correct time sends a fresh proof, and a transaction is admitted.
     Witness,
-    /// A peer with this node's time is heard, and something is admitted.
+    /// A peer that copies this node's time sends a fresh proof, and a transaction is admitted.
     Accomplice,
     Restart,
 }
@@ -58,7 +58,7 @@ struct Clocks {
 }
 
 impl Clocks {
-    /// The world after these.
+    /// The initial state after `actions`.
     fn after(actions: &[Action]) -> Self {
         let mut world = Self::new();
         for action in actions {
@@ -101,7 +101,7 @@ impl Clocks {
         (START_MS.saturating_sub(CLOCK_SKEW_MS)..=START_MS + LIFE_MS).contains(&self.wall_ms)
     }
 
-    /// A fresh transaction of the stream: its origin's clock is right.
+    /// Offers a fresh transaction on the stream, from an origin with a correct clock.
     fn offer_next(&mut self) -> Result<(), String> {
         let item = Item {
             stream: stream(7, Class::Application),
@@ -127,7 +127,7 @@ impl Clocks {
         self.settle()
     }
 
-    /// Something else that is admitted: what is spent retires with it.
+    /// Offers an unrelated transaction, which triggers the retirement of expired streams.
     fn something(&mut self) -> Result<(), String> {
         let item = Item {
             stream: stream(9, Class::Storage),
@@ -248,7 +248,7 @@ impl World for Clocks {
 
 #[test]
 fn law_two_clocks_reopen_no_replay_in_any_state_of_a_small_world() {
-    // Both were admitted; what may follow must admit neither again.
+    // Both have been admitted, so no later action may admit either again.
     let world = || Clocks::after(&[Action::OfferLive, Action::OfferMail]);
     let broken = [
         Mutant::TrustsTheWallClock,
@@ -260,7 +260,7 @@ fn law_two_clocks_reopen_no_replay_in_any_state_of_a_small_world() {
 
 #[test]
 fn law_mail_floor_holds_in_every_state_after_a_wrong_retirement() {
-    // The application's stream has retired ten years ahead of its time, and the clock came back.
+    // The application stream is retired by a clock ten years fast, which is then corrected.
     const BEFORE: [Action; 5] = [
         Action::OfferApplication,
         Action::Pass(RIPE_MS),

@@ -1,4 +1,4 @@
-//! The world of group commit: a writer that fails, callers that go away, crashes at any point.
+//! A model of group commit: failed writes, abandoned calls, and crashes at any point.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,16 +24,16 @@ enum Action {
     /// A transaction of this stream, with this sequence and this digest.
     Offer(u8, u64, u8),
     Reserve(u8, u64),
-    /// The caller that waits longest, or shortest, goes away.
+    /// The oldest waiting call (or the newest, for `AbandonNewest`) is abandoned.
     AbandonOldest,
     AbandonNewest,
     TakeBatch,
     Done,
-    /// The write fails with these of its records durable.
+    /// The write fails. The records in this bit mask became durable anyway.
     Fail(u32),
     /// The store refuses the batch before it writes.
     Refuse,
-    /// The process crashes with these records of the batch in flight durable, and starts again.
+    /// The process crashes and restarts. The in-flight records in this bit mask became durable.
     Crash(u32),
     /// The store that failed is opened and scanned again.
     Reopen,
@@ -52,7 +52,7 @@ struct Commit {
     engine: Engine<Item>,
     disk: BTreeMap<RecordName, Vec<u8>>,
     in_flight: Option<(BatchId, Vec<Written>)>,
-    /// The callers that still wait, and how many batches were done since.
+    /// The waiting calls, each with the number of batches completed since it was made.
     calls: Vec<(Ticket, u32)>,
     dispatched: BTreeSet<Item>,
     signed: BTreeSet<(StreamKey, u64)>,
@@ -74,7 +74,7 @@ impl Commit {
         }
     }
 
-    /// The world after these.
+    /// The state after `actions`.
     fn after(mut self, actions: &[Action]) -> Self {
         for action in actions {
             self.act(*action).unwrap();
@@ -143,7 +143,7 @@ impl Commit {
         }
     }
 
-    /// Every answer comes in order, within two batches, and is true on the disk.
+    /// Checks that every outcome comes in order, within two batches, and agrees with the disk.
     fn answers(&mut self) -> Result<(), String> {
         while let Some((ticket, outcome)) = self.engine.poll_outcome() {
             self.check(outcome)?;
@@ -202,8 +202,8 @@ impl Commit {
         Ok(())
     }
 
-    /// Whether the disk refuses the item's sequence for good, for this digest's sake where its
-    /// window still speaks for it.
+    /// Whether the disk permanently refuses the item's sequence: it is below the window, or is in
+    /// the window with `digest`.
     fn remembers(&self, item: &Item, digest: TransactionDigest) -> bool {
         self.receiver(&item.stream).is_some_and(|record| {
             let window = &record.window;
@@ -340,7 +340,7 @@ fn law_release_order_fail_closed_latency_hold_in_every_state_of_a_small_world_s1
         Action::Offer(1, 40, 2),
         Action::Offer(2, 1, 1),
     ];
-    // A stream that is there already, so that its next batch is a delta.
+    // Start with an existing stream, so that its next batch is a delta.
     const BEFORE: [Action; 3] = [Action::Offer(1, 10, 1), Action::TakeBatch, Action::Done];
     let world = || Commit::new(OFFERS, 2).after(&BEFORE);
     let broken = [

@@ -1,4 +1,4 @@
-//! What the worlds admit.
+//! The minimal transaction type that the models admit.
 
 use crate::ids::{Class, Did, NetworkId, StreamKey, TransactionDigest};
 use crate::replay::outcome::Candidate;

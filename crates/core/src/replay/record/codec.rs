@@ -1,4 +1,4 @@
-//! The bytes of a record: `[table, key, version, …]`, structures as arrays in declared order.
+//! The record encoding: `[table, key, version, …]`, with structures as arrays in field order.
 
 use super::{EVIDENCE_MAX_BYTES, Gaps, Introducer, Slot, Window};
 use super::{FloorRecord, ForkRecord, ReceiverRecord, Record, SenderRecord, Table};
@@ -45,7 +45,7 @@ impl<'a> Decode<'a> for Record {
     }
 }
 
-/// Without the gaps, which follow where any are kept.
+/// Excludes the gaps, which are an optional last field.
 const RECEIVER_FIELDS: usize = 7;
 const SENDER_FIELDS: usize = 5;
 const FLOOR_FIELDS: usize = 5;

@@ -1,8 +1,8 @@
-//! Deltas: what a batch changed in a record, in fewer bytes than the whole.
+//! Deltas: a compact encoding of one batch's changes to a record.
 //!
-//! Law (delta): a delta applied to the whole record of the version it names gives the whole
-//! record of the next version, byte for byte, and applies to no other version. The engine
-//! changes its own records through the same [`Op`]s, so there is one meaning of each.
+//! Invariant (delta): applying a delta to the version that it names gives the next version, byte
+//! for byte. It applies to no other version. The engine changes its own records through the same
+//! [`Op`]s, so each operation has one definition.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::replay::window::Verdict;
 use crate::store::{Image, Step};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
-/// How many changes a delta lists at most; above it the whole record is written.
+/// The maximum number of operations in a delta. Above it, the whole record is written.
 pub const DELTA_OPS_MAX: usize = 12;
 
-/// One change of one record.
+/// One change to one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Op {
     /// A receiver stream admits a transaction into its window.
@@ -26,7 +26,7 @@ pub enum Op {
         sequence: u64,
         /// Its digest.
         digest: TransactionDigest,
-        /// When the transaction is spent.
+        /// The transaction's recorded expiry time.
         spent_ms: u64,
         /// Whether it is mail, held until its application takes it.
         custody: bool,
@@ -40,25 +40,25 @@ pub enum Op {
     Lease {
         /// The first sequence that is not leased.
         end: u64,
-        /// When everything signed under the lease is spent.
+        /// The recorded expiry time of everything signed under the lease.
         spent_ms: u64,
     },
     /// The floors rise.
     RaiseFloor {
-        /// The largest instant at which a receiver stream retired.
+        /// The latest time at which a receiver stream was retired.
         mail_ms: u64,
         /// The largest end of a retired sender stream.
         sender_end: u64,
     },
 }
 
-/// Why a delta does not apply to the record at hand.
+/// Why a delta cannot be applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DeltaError {
-    /// The bytes are no delta.
+    /// The delta is malformed.
     #[error("malformed delta: {0}")]
     Cbor(#[from] CborError),
-    /// The bytes it should apply to are no record.
+    /// The base record is malformed.
     #[error(transparent)]
     Record(#[from] super::RecordError),
     /// It applies to another version of the record.
@@ -69,23 +69,23 @@ pub enum DeltaError {
         /// The record's version.
         found: u64,
     },
-    /// It is a change that this record cannot undergo.
+    /// An operation is not valid for this record.
     #[error("cannot apply {op} to this record")]
     Misfit {
-        /// The change.
+        /// The operation.
         op: &'static str,
     },
 }
 
-/// The whole record that `delta` makes of the `whole` one.
+/// Applies `delta` to the encoded record `whole`, and returns the new encoding.
 ///
 /// # Errors
-/// [`DeltaError`] where either is damaged or they do not belong together.
+/// [`DeltaError`] if either is damaged or they do not match.
 pub fn apply(whole: &[u8], delta: &[u8]) -> Result<Vec<u8>, DeltaError> {
     apply_all(whole, [delta])
 }
 
-/// The whole record that these deltas, one after the other, make of the `whole` one.
+/// Applies `deltas` in order to the encoded record `whole`, and returns the new encoding.
 ///
 /// # Errors
 /// As [`apply`].
@@ -101,10 +101,10 @@ pub fn apply_all<'a>(
 }
 
 impl Record {
-    /// Brings the record to the next version.
+    /// Applies a delta, which brings the record to the next version.
     ///
     /// # Errors
-    /// [`DeltaError`]; the record may then be half changed and is of no further use.
+    /// [`DeltaError`]. The record may then be partly changed and must be discarded.
     pub fn apply(&mut self, delta: &[u8]) -> Result<(), DeltaError> {
         let DeltaBytes { from, ops } = from_slice(delta)?;
         let found = self.version();
@@ -131,7 +131,7 @@ impl Record {
 }
 
 impl ReceiverRecord {
-    /// Undergoes one change.
+    /// Applies one operation.
     ///
     /// # Errors
     /// [`DeltaError::Misfit`]; the record is unchanged.
@@ -218,7 +218,7 @@ impl FloorRecord {
     }
 }
 
-/// A record as the last batch that touched it left it, and how it got there.
+/// A snapshot of a record after a batch, with the operations that the batch applied.
 #[derive(Debug)]
 pub struct RecordImage<R> {
     record: Arc<R>,
@@ -227,14 +227,14 @@ pub struct RecordImage<R> {
 }
 
 impl<R> RecordImage<R> {
-    /// The image of `record`, reached from its previous version by `ops`; no `ops` where there
-    /// is no previous version.
+    /// Creates the image of `record`, which `ops` produced from its previous version. `ops` is
+    /// empty if there is no previous version.
     pub(in crate::replay) fn new(record: Arc<R>, ops: Vec<Op>) -> Self {
         Self { record, ops }
     }
 }
 
-/// A record that counts its versions.
+/// A record with a version number.
 pub(in crate::replay) trait Versioned {
     fn version(&self) -> u64;
 }

@@ -1,4 +1,4 @@
-//! Records and deltas: one encoding each, and deltas that are the engine's own changes.
+//! Tests that encodings are canonical and that deltas reproduce the engine's changes.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ fn window() -> impl Strategy<Value = Window> {
     })
 }
 
-/// Those of a stream that admitted nothing but what its window and its custody have.
+/// The gaps of a stream that has admitted only what is in its window and its custody list.
 fn gaps_around(window: &Window, held: impl Iterator<Item = u64>) -> Gaps {
     let mut gaps = Gaps::below(window.high());
     let admitted = window.admitted().map(|it| it.0).chain(held);
@@ -76,7 +76,7 @@ fn receiver() -> impl Strategy<Value = ReceiverRecord> {
     )
 }
 
-/// Any record, by way of the receiver's: the others have a number for each field.
+/// Generates a record of any table.
 fn record() -> impl Strategy<Value = Record> {
     let receiver = receiver().prop_map(Box::new).prop_map(Record::Receiver);
     let numbers = (any::<u64>(), any::<u64>(), any::<u64>());

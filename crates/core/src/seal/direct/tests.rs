@@ -22,7 +22,7 @@ fn golden_hpke_of_rfc_9180() {
     let secret = SealingSecret::from_seed(seed("ikmR"));
     assert_eq!(secret.key().as_bytes().as_slice(), of("pkRm"));
     assert_eq!(secret.secret().to_bytes().as_slice(), clamped(of("skRm")));
-    // The vector has associated data, which a sealed message has not: its context is in the info.
+    // The vector uses associated data. Sealed messages do not, because their context is in `info`.
     let (enc, ciphertext) =
         single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
             &OpModeS::Base,
@@ -35,7 +35,7 @@ fn golden_hpke_of_rfc_9180() {
         .unwrap();
     assert_eq!(enc.to_bytes().as_slice(), of("enc"));
     assert_eq!(ciphertext, of("ct"));
-    // A sealed message is that, without associated data.
+    // A sealed message is the same construction without associated data.
     let (enc, ciphertext) =
         single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
             &OpModeS::Base,
@@ -54,7 +54,7 @@ fn golden_hpke_of_rfc_9180() {
     assert_eq!(opened.unwrap(), of("pt"));
 }
 
-/// RFC 7748: what is done to a scalar before it is used.
+/// Clamps a scalar as RFC 7748 specifies.
 fn clamped(mut scalar: Vec<u8>) -> Vec<u8> {
     if let [first, .., last] = scalar.as_mut_slice() {
         *first &= 248;

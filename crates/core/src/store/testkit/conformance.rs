@@ -1,10 +1,10 @@
-//! One case a law, over any store. Atomicity, order and removals-last need crashes at chosen
-//! points, which each kind of store makes in its own way; latency is the engine's law.
+//! One case per invariant, for any store. Atomicity, order and removals-last need crashes at chosen
+//! points, so each store tests those itself. Latency is tested with the engine.
 
 use super::{Budget, Changes, Model, OpenStore, Subject, after, batch, judge, name, value};
 use crate::store::{Found, RecordName, Scan, StoreError};
 
-/// What a case comes to: the violation, in words.
+/// A case's result. The error describes the violation.
 pub type Checked = Result<(), String>;
 
 fn put(record: u64, version: u64) -> (RecordName, Option<Vec<u8>>) {
@@ -58,7 +58,7 @@ fn is_bad(found: Option<&Found>) -> bool {
     !matches!(found, None | Some(Found::Bytes(_)))
 }
 
-/// Every other record is as the model has it.
+/// Checks that every other record matches the model.
 fn others_whole(scan: &Scan, model: &Model, except: RecordName) -> Checked {
     for (name, value) in model.iter().filter(|(name, _)| **name != except) {
         ensure(
@@ -69,7 +69,7 @@ fn others_whole(scan: &Scan, model: &Model, except: RecordName) -> Checked {
     Ok(())
 }
 
-/// Release: a write that returned outlives a crash that keeps nothing unflushed.
+/// Release: a write that returned survives a crash that loses all unflushed data.
 ///
 /// # Errors
 /// The violation.
@@ -124,7 +124,7 @@ pub async fn law_fail_closed(subject: &impl Subject) -> Checked {
     Ok(())
 }
 
-/// Isolation: a bad record is named, and every other one is read and written as ever.
+/// Isolation: a corrupt record is reported, and all others can still be read and written.
 ///
 /// # Errors
 /// The violation.
@@ -148,7 +148,7 @@ pub async fn law_isolation(subject: &impl Subject) -> Checked {
     Ok(())
 }
 
-/// Never delete: a bad record is not written over, and stays bad however long the store runs.
+/// Never delete: a corrupt record is never overwritten, and stays marked as corrupt.
 ///
 /// # Errors
 /// The violation.
@@ -181,7 +181,7 @@ pub async fn law_never_delete(subject: &impl Subject) -> Checked {
     Ok(())
 }
 
-/// Missing: a record that was made durable and is gone is noticed.
+/// Missing: the loss of a durable record is detected.
 ///
 /// # Errors
 /// The violation.
@@ -203,14 +203,14 @@ pub async fn law_missing(subject: &impl Subject) -> Checked {
     Ok(())
 }
 
-/// Own key: another record's bytes under a name are bad.
+/// Own key: a record stored under another's name is treated as corrupt.
 ///
 /// # Errors
 /// The violation.
 pub async fn law_own_key(subject: &impl Subject) -> Checked {
     let subject = subject.fresh();
     let model = four_records(&subject).await?;
-    // Of one length, so that nothing but the name tells them apart.
+    // Use equal lengths, so that only the name distinguishes them.
     let pair = vec![
         (name(20), Some(vec![1; 100])),
         (name(21), Some(vec![2; 100])),
@@ -230,7 +230,7 @@ pub async fn law_own_key(subject: &impl Subject) -> Checked {
     Ok(())
 }
 
-/// One scan: after it, writing reads nothing.
+/// One scan: after the initial scan, writes read nothing.
 ///
 /// # Errors
 /// The violation.
@@ -250,8 +250,8 @@ pub async fn law_one_scan(subject: &impl Subject) -> Checked {
     Ok(())
 }
 
-/// Budget: a batch beyond it is refused whole and changes nothing, nothing is evicted, and a
-/// store beyond a lowered budget does not open.
+/// Budget: a batch that exceeds it is refused and changes nothing, nothing is evicted, and a store
+/// that exceeds a lowered budget does not open.
 ///
 /// # Errors
 /// The violation.
@@ -292,7 +292,7 @@ fn is_exhausted(error: &StoreError) -> bool {
     )
 }
 
-/// Clear one: clearing resets that record alone, keeps what was there, and lasts.
+/// Clear one: clearing resets only that record, preserves a copy, and is durable.
 ///
 /// # Errors
 /// The violation.
@@ -326,7 +326,7 @@ pub async fn law_clear_one(subject: &impl Subject) -> Checked {
     Ok(())
 }
 
-/// One owner: a second opener is refused by name until the first one is gone.
+/// One owner: a second opener is refused, and told the owner, until the first closes the store.
 ///
 /// # Errors
 /// The violation.

@@ -1,4 +1,4 @@
-//! What the suites write, and what a store should hold then.
+//! Test data for the suites, and a model of a store's expected contents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +10,14 @@ pub fn name(index: u64) -> RecordName {
     RecordName::of(&index.to_be_bytes())
 }
 
-/// What a store should hold.
+/// A store's expected contents.
 pub type Model = BTreeMap<RecordName, Vec<u8>>;
 
 /// The new values of a batch; `None` removes.
 pub type Changes = Vec<(RecordName, Option<Vec<u8>>)>;
 
-/// Record number `record` at its version number `version`. Most versions of a record differ in
-/// a few bytes, as a window's do, every third one in length too; lengths go from nothing to
-/// more than a block.
+/// The value of record number `record` at `version`. Like a replay window's, most versions differ
+/// in a few bytes, and every third also in length. Lengths range from zero to more than a block.
 pub fn value(record: u64, version: u64) -> Vec<u8> {
     let lengths = [1200, 60, 1066, 0, 513, 1, 511, 5089];
     let pick = record.wrapping_add(u64::from(version % 3 == 2)) % 8;
@@ -67,11 +66,11 @@ pub fn after(model: &Model, changes: &Changes) -> Model {
     model
 }
 
-/// Whether a scan shows every record whole, at its value before the changes in flight or after
-/// them; the model it shows, or what is wrong.
+/// Checks that a scan shows every record intact, with its value from before or after the changes in
+/// flight. Returns the contents that it shows.
 ///
 /// # Errors
-/// In words, naming the record.
+/// A message that names the wrong record.
 pub fn judge(scan: &Scan, before: &Model, in_flight: &Changes) -> Result<Model, String> {
     let mut shown = Model::new();
     for (name, found) in &scan.records {

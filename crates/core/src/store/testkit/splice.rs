@@ -1,11 +1,11 @@
-//! Deltas of the suites: the bytes between a common beginning and a common end, under the hash
-//! of the value they apply to.
+//! The suites' delta format: the hash of the base value, and the bytes between the common prefix
+//! and the common suffix.
 
 use crate::store::{Image, Step};
 
 const HASH_BYTES: usize = 8;
 
-/// A value that says how it came from the one before it.
+/// A value with a delta from its previous version.
 #[derive(Debug)]
 pub struct Spliced {
     whole: Vec<u8>,
@@ -62,7 +62,7 @@ fn splice(old: &[u8], new: &[u8]) -> Vec<u8> {
 /// Applies the suites' deltas.
 ///
 /// # Errors
-/// In words, when a delta does not apply to the value at hand.
+/// A delta does not apply to the current value.
 pub fn apply(whole: &[u8], deltas: &[Vec<u8>]) -> Result<Vec<u8>, String> {
     let mut whole = whole.to_vec();
     for delta in deltas {

@@ -1,19 +1,19 @@
-//! Why bytes are not the one form of what was asked for.
+//! CBOR decoding errors.
 
 use super::{DEPTH_MAX, Kind};
 use crate::fault::{Coded, Fault};
 
-/// A refusal, and the offset in the input of the item it is about.
+/// A decoding error, with the offset of the offending item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid CBOR at byte {at}: {reason}")]
 pub struct CborError {
     /// Offset of the item in the input, in bytes.
     pub at: usize,
-    /// What is wrong with it.
+    /// The cause.
     pub reason: CborReason,
 }
 
-/// What is wrong with an item.
+/// Why an item is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CborReason {
     /// The input ends inside an item.
@@ -51,28 +51,28 @@ pub enum CborReason {
     /// An item of another kind.
     #[error("expected {wanted}, found {found}")]
     Unexpected {
-        /// What the reader was asked for.
+        /// The expected kind.
         wanted: Kind,
-        /// What is there.
+        /// The actual kind.
         found: Kind,
     },
-    /// An array of another length, or a byte string of another length.
+    /// An array or byte string of the wrong length.
     #[error("expected a length of {wanted}, found {found}")]
     Length {
-        /// The length the structure has.
+        /// The required length.
         wanted: usize,
         /// The length found.
         found: usize,
     },
-    /// A list longer than its bound.
+    /// A list longer than its limit.
     #[error("too many elements: {found} (limit {bound})")]
     OverBound {
-        /// The most that is allowed.
+        /// The limit.
         bound: usize,
         /// The length found.
         found: usize,
     },
-    /// An item of the right kind whose value is not one of this type's.
+    /// An item of the right kind whose value is invalid for the type.
     #[error("not a valid {0}")]
     Invalid(&'static str),
     /// Bytes after the value, or a container not read to its end.

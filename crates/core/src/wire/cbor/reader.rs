@@ -1,4 +1,5 @@
-//! Reading: short heads here, others through `ciborium-ll`, refused unless writing them again gives the same bytes.
+//! The CBOR reader. It parses short heads itself and others with `ciborium-ll`, and rejects any
+//! that is not canonical.
 
 use super::writer::shortest_head;
 use super::{CborError, CborReason, DEPTH_MAX, Decode};
@@ -53,7 +54,8 @@ pub(super) enum Head {
     Text(usize),
     Array(usize),
     Map(usize),
-    // No payload is smaller than a word: a head is read for each item, and is then passed on in words.
+    // Two variants instead of a `bool` keep every payload word-sized, which makes a head cheap to
+    // move.
     False,
     True,
     Null,
@@ -76,8 +78,8 @@ impl Head {
     }
 }
 
-/// Reads items from a slice, borrowing strings from it. After an error the reader's place is
-/// unspecified: drop it.
+/// Reads items from a slice, borrowing strings from it. After an error its position is unspecified,
+/// so drop it.
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     input: &'a [u8],
@@ -108,7 +110,7 @@ impl<'a> Reader<'a> {
         self.input.get(start..self.at).unwrap_or_default()
     }
 
-    /// Ends the reading.
+    /// Checks that all input was consumed.
     ///
     /// # Errors
     /// Bytes follow, or an opened container was not read to its end.
@@ -123,7 +125,7 @@ impl<'a> Reader<'a> {
     /// The kind of the next item, which is not consumed.
     ///
     /// # Errors
-    /// No acceptable head is there.
+    /// The next head is invalid.
     pub fn peek(&self) -> Result<Kind, CborError> {
         Ok(self.head_here()?.0.kind())
     }
@@ -131,7 +133,7 @@ impl<'a> Reader<'a> {
     /// An unsigned integer.
     ///
     /// # Errors
-    /// Another kind, or not in its one form.
+    /// The item has another kind, or is not canonical.
     pub fn uint(&mut self) -> Result<u64, CborError> {
         let at = self.at;
         match self.head()? {
@@ -167,7 +169,7 @@ impl<'a> Reader<'a> {
     /// A byte string.
     ///
     /// # Errors
-    /// Another kind, or not in its one form.
+    /// The item has another kind, or is not canonical.
     #[inline]
     pub fn bytes(&mut self) -> Result<&'a [u8], CborError> {
         let at = self.at;
@@ -193,7 +195,7 @@ impl<'a> Reader<'a> {
     /// A text string.
     ///
     /// # Errors
-    /// Another kind, not in its one form, or not UTF-8.
+    /// The item has another kind, is not canonical, or is not UTF-8.
     pub fn text(&mut self) -> Result<&'a str, CborError> {
         let at = self.at;
         match self.head()? {
@@ -205,7 +207,8 @@ impl<'a> Reader<'a> {
     /// Opens an array and returns its length; that many items must be read.
     ///
     /// # Errors
-    /// Another kind, not in its one form, longer than the input, or nested too deep.
+    /// The item has another kind, is not canonical, is longer than the input, or is nested too
+    /// deep.
     #[inline]
     pub fn array(&mut self) -> Result<usize, CborError> {
         let at = self.at;
@@ -276,10 +279,11 @@ impl<'a> Reader<'a> {
         T::decode(self)
     }
 
-    /// The next item, whatever it is, and all that it holds.
+    /// Skips the next item, including everything nested in it.
     ///
     /// # Errors
-    /// Not in its one form, nested too deep, or more than the input holds. Text is not checked.
+    /// The item is not canonical, is nested too deep, or is longer than the input. Text is not
+    /// validated.
     pub fn skip(&mut self) -> Result<(), CborError> {
         let mut left = 1_usize;
         while left > 0 {
@@ -296,8 +300,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// An error about the item that begins at offset `at`, for a decoder that finds its value is not
-    /// one of its type's.
+    /// Builds the error for an item at offset `at` whose value is invalid for the decoder's type.
     pub fn invalid(at: usize, what: &'static str) -> CborError {
         refuse(at, CborReason::Invalid(what))
     }
@@ -337,7 +340,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.take(length)?).map_err(|_| refuse(at, CborReason::NotUtf8))
     }
 
-    /// The head at the reader's place and its length in bytes, checked alone.
+    /// Validates the next head without consuming it, and returns it with its length in bytes.
     #[inline]
     fn head_here(&self) -> Result<(Head, usize), CborError> {
         let rest = self.rest();
@@ -360,7 +363,7 @@ impl<'a> Reader<'a> {
         Ok((head, length))
     }
 
-    /// Any head and its length in bytes, by the library.
+    /// Parses any head with the library, and returns it with its length in bytes.
     #[cold]
     fn any_head(&self, rest: &[u8]) -> Result<(Head, usize), CborError> {
         let mut decoder = Decoder::from(rest);
@@ -378,7 +381,7 @@ impl<'a> Reader<'a> {
         Ok((head, length))
     }
 
-    /// The header as one of the kinds that are used.
+    /// Converts a header, rejecting the kinds that are not used.
     fn used(&self, header: Header) -> Result<Head, CborError> {
         Ok(match header {
             Header::Positive(value) => Head::Uint(value),
@@ -424,8 +427,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The head of an integer, a string or a container in its one form with an argument below 2^16, as nearly all
-/// are, and its length in bytes. What it gives `None` for is for the library to judge.
+/// The fast path for nearly all heads: a canonical integer, string or container with an argument
+/// below 2^16. Returns the head and its length in bytes, or `None` to defer to the library.
 #[inline]
 fn short_head(bytes: &[u8]) -> Option<(Head, usize)> {
     let initial = *bytes.first()?;

@@ -1,9 +1,9 @@
-//! Any acceptable value, for checks and diagnostics where no type is known.
+//! A dynamically typed value, for checks and diagnostics where no type is known.
 
 use super::reader::Head;
 use super::{CborError, CborReason, Decode, Encode, Reader, Writer, to_vec};
 
-/// Any value that has one form here.
+/// Any value that has a canonical encoding.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
     /// An unsigned integer.

@@ -1,4 +1,4 @@
-//! The small values every structure is made of.
+//! Encodings of integers, byte arrays, options and identifiers.
 
 use super::{CborError, Decode, Encode, Kind, Reader, Writer};
 use crate::ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};

@@ -1,4 +1,4 @@
-//! Writing: heads are the shortest, as `ciborium-ll` writes them.
+//! The CBOR writer. It writes the same shortest heads as `ciborium-ll`.
 
 use super::Encode;
 use ciborium_ll::{Encoder, Header, simple};
@@ -6,29 +6,29 @@ use ciborium_ll::{Encoder, Header, simple};
 /// The longest head: the initial byte and an eight-byte argument.
 const HEAD_MAX_BYTES: usize = 9;
 
-/// Appends items, each in its one form.
+/// Appends canonically encoded items to a buffer.
 #[derive(Debug, Clone, Default)]
 pub struct Writer {
     out: Vec<u8>,
 }
 
 impl Writer {
-    /// A writer with nothing written.
+    /// Creates an empty writer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A writer that appends to what `out` holds, for instance a frame marker.
+    /// Creates a writer that appends to `out`, which may hold a frame marker, for example.
     pub fn append(out: Vec<u8>) -> Self {
         Self { out }
     }
 
-    /// What was written.
+    /// Returns the buffer.
     pub fn into_bytes(self) -> Vec<u8> {
         self.out
     }
 
-    /// What was written so far.
+    /// The bytes written so far.
     pub fn as_bytes(&self) -> &[u8] {
         &self.out
     }
@@ -50,7 +50,7 @@ impl Writer {
         self
     }
 
-    /// The head of a byte string; so many bytes must follow.
+    /// The head of a byte string; `length` bytes must follow.
     pub(crate) fn bytes_head(&mut self, length: usize) -> &mut Self {
         self.counted(2, length as u64)
     }
@@ -105,8 +105,8 @@ impl Writer {
         self
     }
 
-    /// The head of the items that records and frames are made of: the shortest, in one write. A test
-    /// holds it against `ciborium-ll`.
+    /// The fast path for the most common heads: writes the shortest form in one step. A test
+    /// compares it with `ciborium-ll`.
     fn counted(&mut self, major: u8, argument: u64) -> &mut Self {
         let initial = major << 5;
         match argument {
