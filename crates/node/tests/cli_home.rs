@@ -221,3 +221,26 @@ fn cli_questions_without_a_daemon_say_how_to_start_one() {
         );
     }
 }
+
+#[test]
+fn cli_the_version_is_newer_than_every_recorded_release() {
+    let numbers = |version: &str| -> Option<Vec<u32>> {
+        version.split('.').map(|it| it.parse().ok()).collect()
+    };
+    let printed = Place::new().overlane(["--version"]).out;
+    let version = printed.split_whitespace().last().expect("a version");
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let newest = fs::read_dir(root.join("compat"))
+        .expect("the gate")
+        .filter_map(|entry| numbers(entry.expect("an entry").file_name().to_str()?))
+        .max()
+        .expect("a release");
+    assert!(
+        numbers(version).is_some_and(|it| it > newest),
+        "{version} is not newer than the release {newest:?}"
+    );
+
+    let package = fs::read(root.join("crates/web/package/package.json")).expect("the manifest");
+    let package: serde_json::Value = serde_json::from_slice(&package).expect("JSON");
+    assert_eq!(package["version"], version);
+}
