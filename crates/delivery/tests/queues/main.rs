@@ -8,6 +8,7 @@
 )]
 
 mod bounded;
+mod clocks;
 mod consumers;
 mod crash;
 mod hostile;
@@ -16,4 +17,6 @@ mod node;
 mod pair;
 mod refusals;
 mod repair;
+mod retries;
 mod sending;
+mod states;

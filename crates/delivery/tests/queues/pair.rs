@@ -1,6 +1,6 @@
 //! A sender and a receiver, with a network and a mail holder between them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 
 use bytes::Bytes;
@@ -20,6 +20,12 @@ pub(crate) struct Pair {
     pub(crate) a: Node,
     pub(crate) b: Node,
     pub(crate) linked: bool,
+    /// Whether the holder accepts mail.
+    pub(crate) holds: bool,
+    /// Bytes that the line to `b` carries in a step, if it is slow.
+    pub(crate) rate: Option<usize>,
+    /// The frames on that line, each with the bytes that are still to cross.
+    pub(crate) line: VecDeque<(usize, Arrival)>,
     /// Percent of live frames that are lost, and as many that are also delivered late.
     pub(crate) faults: u64,
     /// What `b` admitted, if it is a node without a receive queue.
@@ -30,6 +36,8 @@ pub(crate) struct Pair {
     /// Transactions so far.
     pub(crate) sequence: u64,
     admitted: BTreeSet<u64>,
+    /// The transactions that can get a receipt.
+    stored: BTreeSet<u64>,
     late: Vec<(Did, Arrival)>,
 }
 
@@ -39,6 +47,10 @@ impl Pair {
             a: Node::new(A, QueueLimits::default()),
             b: Node::new(B, QueueLimits::default()),
             linked: true,
+            holds: true,
+            rate: None,
+            line: VecDeque::new(),
+            stored: BTreeSet::new(),
             faults: 0,
             old_node: None,
             mails: BTreeMap::new(),
@@ -76,6 +88,14 @@ impl Pair {
         if did == A { &mut self.a } else { &mut self.b }
     }
 
+    /// Opens or closes a direct link, and tells both nodes.
+    pub(crate) fn link(&mut self, up: bool) {
+        self.linked = up;
+        let input = if up { Input::Linked } else { Input::Unlinked };
+        self.a.input(input(B));
+        self.b.input(input(A));
+    }
+
     pub(crate) fn run(&mut self, seconds: u64) {
         for _ in 0..seconds * 10 {
             self.step();
@@ -90,6 +110,15 @@ impl Pair {
                     self.node(from).input(input);
                 }
             }
+        }
+        let mut bytes = self.rate.unwrap_or_default();
+        while let Some((left, arrival)) = self.line.pop_front() {
+            let Some(rest) = bytes.checked_sub(left) else {
+                self.line.push_front((left - bytes, arrival));
+                break;
+            };
+            bytes = rest;
+            self.b.arrive(arrival);
         }
         if self.random.below(20) == 0
             && let Some((to, arrival)) = self.late.pop()
@@ -107,7 +136,7 @@ impl Pair {
     fn transaction(&mut self, from: Did, body: Bytes) -> Arrival {
         self.sequence += 1;
         let mut arrival = arrival(from, body);
-        arrival.source.carrier = carrier(self.sequence);
+        (arrival.ticket, arrival.source.carrier) = (self.sequence, carrier(self.sequence));
         arrival
     }
 
@@ -150,6 +179,16 @@ impl Pair {
                     self.signed[str::from_utf8(&signed).unwrap().parse::<usize>().unwrap()].clone();
                 Input::Result(to, token, self.offer(to, arrival))
             }
+            Action::AskReceipt(to, carrier) if self.linked => {
+                let stored = |it: &Action| matches!(it, Action::Stored { ticket, .. } if *ticket == carrier.sequence);
+                let is_stored = self.stored.contains(&carrier.sequence)
+                    || self.node(to).actions.iter().any(stored);
+                return is_stored.then_some(Input::Confirmed(to, carrier));
+            }
+            Action::Stored { ticket, .. } => {
+                self.stored.insert(ticket);
+                return None;
+            }
             Action::Ping(to) if self.linked => Input::Online(to),
             Action::Ping(to) => Input::Unreachable(to),
             _ => return None,
@@ -176,7 +215,9 @@ impl Pair {
 
     fn carry(&mut self, to: Did, arrival: Arrival) -> Outcome {
         let outcome = Outcome::Sent(arrival.source.carrier);
-        if self.old_node.is_none() {
+        if self.rate.is_some() && to == B {
+            self.line.push_back((arrival.body.len() + 300, arrival));
+        } else if self.old_node.is_none() {
             if self.random.below(100) < self.faults {
                 self.late.push((to, arrival.clone()));
             }
@@ -189,7 +230,7 @@ impl Pair {
 
     fn hold(&mut self, to: Did, mut arrival: Arrival) -> Outcome {
         let (mails, held_ms) = (self.mails.entry(to).or_default(), self.a.now.wall_ms);
-        if mails.len() >= MAILS_MAX || arrival.body.len() > 32_500 {
+        if !self.holds || mails.len() >= MAILS_MAX || arrival.body.len() > 32_500 {
             return Outcome::Failed("inbox/not_held");
         }
         let outcome = Outcome::Held(

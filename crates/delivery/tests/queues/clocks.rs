@@ -1,0 +1,136 @@
+//! Steps of the wall clock, and time spent switched off.
+
+use overlane_delivery::*;
+
+use crate::node::texts;
+use crate::pair::{B, DAY_MS, Pair};
+
+const YEAR_MS: u64 = 365 * DAY_MS;
+const STEPS_MS: [u64; 4] = [2 * DAY_MS, 8 * DAY_MS, YEAR_MS, 40 * YEAR_MS];
+
+/// Two nodes that know each other and have no link. Holders are full.
+fn apart() -> Pair {
+    let mut pair = Pair::acquainted();
+    pair.link(true);
+    pair.link(false);
+    pair.holds = false;
+    pair
+}
+
+fn keyed(pair: &mut Pair) -> SendStatus {
+    let mut message = NewMessage::new("keyed");
+    (message.key, message.ttl_ms) = (Some("key".into()), DAY_MS);
+    let statuses = pair.a.statuses(Request::Send(B, vec![message]));
+    statuses.unwrap().remove(0)
+}
+
+/// Sets the sender's clock, while it runs or while it is stopped.
+fn set_clock(pair: &mut Pair, wall_ms: u64, restart: bool) {
+    pair.a.queues.close();
+    pair.a.now.wall_ms = wall_ms;
+    match restart {
+        true => pair.a.restart(),
+        false => pair.a.flush(),
+    }
+    pair.run(2);
+}
+
+#[test]
+fn law_no_step_expires_a_message_or_a_key() {
+    for (step_ms, variant) in STEPS_MS
+        .iter()
+        .flat_map(|it| (0..16).map(move |v| (*it, v)))
+    {
+        let [ahead, restart_wrong, restart_right, accept_wrong] =
+            [1, 2, 4, 8].map(|bit| variant & bit != 0);
+        let mut pair = apart();
+        let early = (!accept_wrong).then(|| keyed(&mut pair));
+        let right_ms = pair.a.now.wall_ms;
+        let wrong_ms = if ahead {
+            right_ms + step_ms
+        } else {
+            right_ms - step_ms
+        };
+        set_clock(&mut pair, wrong_ms, restart_wrong);
+        let id = early.unwrap_or_else(|| keyed(&mut pair)).id;
+        set_clock(&mut pair, right_ms + 2_000, restart_right);
+        pair.link(true);
+        pair.run(1);
+        let case = format!("{step_ms} ms, variant {variant}");
+        assert_eq!(texts(&pair.b.drain()), ["keyed"], "{case}");
+        let again = keyed(&mut pair);
+        assert_eq!(
+            (again.id, again.state),
+            (id, SendState::Delivered),
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn a_step_at_both_ends_of_a_link_expires_nothing() {
+    let mut pair = apart();
+    let id = keyed(&mut pair).id;
+    let wall_ms = pair.a.now.wall_ms + 8 * DAY_MS;
+    set_clock(&mut pair, wall_ms, false);
+    pair.a.input(Input::Linked(crate::pair::HOLDER));
+    let status = pair.a.status(id);
+    assert_eq!(status.state, SendState::Queued);
+    assert_eq!(status.info.unwrap().expires_ms, wall_ms + DAY_MS);
+}
+
+#[test]
+fn downtime_counts_once_the_clock_is_confirmed_and_only_for_older_messages() {
+    let mut pair = apart();
+    let old = keyed(&mut pair).id;
+    let wall_ms = pair.a.now.wall_ms + 8 * DAY_MS;
+    set_clock(&mut pair, wall_ms, true);
+    let status = pair.a.status(old);
+    assert_eq!(
+        (status.state, status.problem),
+        (SendState::Queued, Some("delivery/clock_unconfirmed"))
+    );
+    pair.send(["new"]);
+    pair.a.restart();
+    pair.link(true);
+    pair.run(2);
+    assert_eq!(texts(&pair.b.drain()), ["new"]);
+    assert_eq!(pair.a.status(old).state, SendState::ExpiredUnconfirmed);
+}
+
+#[test]
+fn running_time_short_downtime_and_suspends_count_without_a_peer() {
+    type Wait = fn(&mut Pair);
+    let waits: [Wait; 3] = [
+        |pair| pair.a.pass(60_000),
+        |pair| set_clock(pair, pair.a.now.wall_ms + 60_000, true),
+        |pair| {
+            pair.a.queues.count_suspend(60_000);
+            set_clock(pair, pair.a.now.wall_ms + 60_000, false);
+        },
+    ];
+    for wait in waits {
+        let mut pair = apart();
+        let mut message = NewMessage::new("brief");
+        message.ttl_ms = 60_000;
+        let id = pair.a.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
+        wait(&mut pair);
+        assert_eq!(pair.a.status(id).state, SendState::ExpiredUnconfirmed);
+    }
+}
+
+#[test]
+fn no_expired_message_leaves_while_its_timer_is_still_queued() {
+    let mut pair = apart();
+    for _ in 0..300 {
+        let mut message = NewMessage::new("stale");
+        message.ttl_ms = DAY_MS;
+        pair.a.statuses(Request::Send(B, vec![message])).unwrap();
+    }
+    let wall_ms = pair.a.now.wall_ms + 2 * DAY_MS;
+    set_clock(&mut pair, wall_ms, true);
+    pair.link(true);
+    pair.run(2);
+    assert_eq!(pair.b.stats().queue.messages, 0);
+    assert_eq!(pair.a.stats().outbox.messages, 0);
+}

@@ -1,0 +1,186 @@
+//! Reported states after a restore, and nodes that are seldom online.
+
+use bytes::Bytes;
+use overlane_delivery::*;
+use overlane_storage_native::disk::Seeded;
+
+use crate::node::texts;
+use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
+
+#[test]
+fn prop_a_restored_sender_reports_delivered_only_what_arrived() {
+    let (mut unconfirmed, mut delivered) = (0, 0);
+    for seed in 0..40 {
+        let (mut pair, mut random) = (Pair::acquainted(), Seeded::new(seed));
+        (pair.linked, pair.holds) = (false, seed % 2 == 0);
+        let sizes = [5, 5, 20_000, 200_000];
+        let ids = pair.send((0..8).map(|_| vec![1; sizes[random.below(4) as usize]]));
+        let backup = pair.a.backup();
+        pair.a.actions.clear();
+        pair.a.restart();
+        let cancelled = &ids[random.below(8) as usize..][..usize::from(seed % 4 > 0)];
+        for id in cancelled {
+            pair.a.ask(Request::Cancel(*id)).unwrap();
+        }
+        pair.send(["after the backup"]);
+        pair.linked = true;
+        (0..random.below(12)).for_each(|_| pair.step());
+        pair.a.restore(backup);
+        pair.faults = seed % 3 * 10;
+        let last = pair.send(["after the restore"])[0];
+        pair.run(120);
+        let arrived: Vec<_> = pair.b.drain().iter().map(|it| it.id).collect();
+        assert_eq!(arrived.last(), Some(&last), "seed {seed}");
+        for id in &ids {
+            assert!(
+                arrived.contains(id) || cancelled.contains(id),
+                "seed {seed}"
+            );
+            match pair.a.status(*id).state {
+                SendState::Delivered if arrived.contains(id) => delivered += 1,
+                SendState::Unconfirmed if !cancelled.is_empty() || pair.faults > 0 => {
+                    unconfirmed += u32::from(!arrived.contains(id));
+                }
+                state => panic!("seed {seed}: {id} is {state}"),
+            }
+        }
+    }
+    assert!(
+        unconfirmed > 0 && delivered > 100,
+        "{unconfirmed} {delivered}"
+    );
+}
+
+#[test]
+fn an_older_node_gets_every_message_after_a_restore() {
+    let mut pair = Pair::strangers();
+    (pair.old_node, pair.linked) = (Some(Vec::new()), false);
+    let large = "x".repeat(50_000);
+    pair.send([large.clone(), "second".to_owned()]);
+    pair.run(5);
+    pair.a.restore(pair.a.backup());
+    pair.send(["new"]);
+    pair.link(true);
+    pair.run(10);
+    let bodies = [large.into(), "second".into(), "new".into()];
+    assert!(pair.old_node.as_deref() == Some::<&[Bytes]>(&bodies));
+    assert_eq!(pair.a.stats().outbox.messages, 0);
+}
+
+#[test]
+fn a_message_whose_signature_expired_blocks_no_later_one_to_an_older_node() {
+    for restore in [false, true] {
+        let mut pair = Pair::strangers();
+        (pair.old_node, pair.linked) = (Some(Vec::new()), false);
+        let lost = pair.send(["lost"])[0];
+        pair.run(2);
+        pair.mails.clear();
+        pair.a.pass(2 * DAY_MS);
+        match restore {
+            true => pair.a.restore(pair.a.backup()),
+            false => pair.a.restart(),
+        }
+        let later = pair.send(["later"])[0];
+        pair.run(5);
+        if !restore {
+            assert_eq!(pair.a.status(later).state, SendState::Held);
+            continue;
+        }
+        pair.link(true);
+        pair.run(30);
+        assert_eq!(pair.a.status(later).state, SendState::Delivered);
+        assert_eq!(pair.a.status(lost).state, SendState::Unconfirmed);
+    }
+}
+
+#[test]
+fn a_first_message_arrives_by_mail_whatever_its_age_size_or_name() {
+    for (bytes, name, away_ms) in [(5, None, 2 * DAY_MS), (100_000, None, 0), (5, Some("a"), 0)] {
+        let mut pair = Pair::strangers();
+        pair.linked = false;
+        let mut message = NewMessage::new(vec![7; bytes]);
+        message.file_name = name.map(str::to_owned);
+        pair.a.statuses(Request::Send(B, vec![message])).unwrap();
+        pair.run(2);
+        pair.mails.clear();
+        pair.a.pass(away_ms);
+        let last = pair.send(["last"])[0];
+        for owner in [A, B].repeat(4) {
+            pair.node(owner).restart();
+            pair.node(owner).input(Input::Linked(HOLDER));
+            pair.fetch(owner);
+            pair.run(3);
+        }
+        let arrived = pair.b.drain();
+        let seen: Vec<_> = arrived
+            .iter()
+            .map(|it| (it.bytes, it.file_name()))
+            .collect();
+        assert_eq!(seen, [(bytes as u64, name), (4, None)]);
+        assert_eq!(pair.a.status(last).state, SendState::Delivered);
+    }
+}
+
+#[test]
+fn an_owed_acknowledgement_survives_a_crash_and_leaves_at_a_graceful_stop() {
+    for crash in [true, false] {
+        let mut pair = Pair::acquainted();
+        pair.linked = false;
+        let id = pair.send(["mail"])[0];
+        pair.run(2);
+        pair.fetch(B);
+        assert_eq!(texts(&pair.b.drain()), ["mail"]);
+        let stop = (!crash).then(|| pair.b.submit(Request::MailAcks));
+        if crash {
+            pair.b.restart();
+            pair.b.input(Input::Linked(HOLDER));
+        }
+        assert!(pair.b.responses.is_empty());
+        pair.step();
+        assert!(stop.is_none_or(|it| pair.b.responses.contains_key(&it)));
+        pair.fetch(A);
+        assert_eq!(pair.a.status(id).state, SendState::Delivered);
+        pair.b.queues.close();
+        pair.b.restart();
+        pair.run(10);
+        assert!(!pair.mails.contains_key(&A), "it is owed once");
+    }
+}
+
+/// One direction of a line of 16 kbit/s carries 200 bytes in a step.
+#[test]
+fn a_slow_line_is_neither_offline_nor_sent_anything_twice() {
+    for direct in [true, false] {
+        let mut pair = Pair::acquainted();
+        if direct {
+            pair.link(true);
+        }
+        pair.rate = Some(200);
+        let id = pair.send([vec![0; 500_000]])[0];
+        for _ in 0..270 {
+            pair.run(1);
+            assert_eq!(pair.a.status(id).problem, None);
+            assert!(pair.line.iter().map(|it| it.0).sum::<usize>() < 200_000);
+        }
+        assert_eq!(pair.a.status(id).state, SendState::Delivered);
+        assert_eq!(pair.a.stats().counters.retransmitted, 0);
+    }
+}
+
+#[test]
+fn a_linked_destination_that_is_silent_is_not_called_offline() {
+    let mut pair = Pair::acquainted();
+    pair.link(true);
+    pair.run(1);
+    pair.rate = Some(0);
+    let id = pair.send([vec![0; 10_000]])[0];
+    pair.run(20);
+    assert_eq!(pair.a.status(id).problem, Some("delivery/no_answer"));
+    pair.link(false);
+    pair.run(1);
+    let status = pair.a.status(id);
+    assert_eq!(
+        (status.state, status.problem),
+        (SendState::Held, Some("delivery/offline"))
+    );
+}
