@@ -9,6 +9,7 @@
 
 mod contacts;
 mod delivery_http;
+mod outbox_retry;
 mod support;
 
 use std::fs::{self, File};
