@@ -81,6 +81,7 @@ impl Peer {
         if let Some(ring) = &mut self.ring.ring {
             ring.handle_resumed(remote, now.steady_ms);
         }
+        self.restart_registration(remote, now);
         for subsystem in SUBSYSTEMS {
             subsystem.link_up(self, remote, now);
         }

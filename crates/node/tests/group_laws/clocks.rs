@@ -55,7 +55,8 @@ fn law_group_a_step_deletes_no_post_and_ends_no_roster() {
 
 #[test]
 fn law_group_a_post_that_a_wrong_clock_dated_arrives_once() {
-    for step_ms in STEPS_MS {
+    // A year ahead, the roster looks expired and nothing can be posted.
+    for step_ms in STEPS_MS.map(|it| it.min(40 * DAY_MS)) {
         for (author, numbers_itself) in [(0, false), (1, false), (1, true)] {
             let (mut net, group) = pair();
             if numbers_itself {

@@ -9,7 +9,7 @@ use overlane_core::group::{
 use overlane_core::identity::{CLOCK_SLACK_MS, Life, Verified, VerifyContext};
 use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_relay::log::{Access, LogId, LogStore, Numbering};
+use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, Numbering};
 
 use super::book::Group;
 use super::earlier::earlier_row;
@@ -427,6 +427,8 @@ impl<S: LogStore> Groups<S> {
             let half_ms = life.issued_ms.saturating_add(life.ttl_ms / 2);
             // Signed while this node's clock was ahead: nobody takes it before then, and who it leaves out stays in.
             let ahead = is_ahead(life, now) || is_ahead(roster.delegation().life(), now);
+            // A clock that was never set would replace a good roster by an expired one.
+            let ahead = ahead && now.wall_ms >= EARLIEST_MS;
             // One that was put back from a copy is told by its hosts first what it has forgotten.
             let told = self.opened_ms.saturating_add(MAINTAIN_MS) <= now.steady_ms;
             let again = half_ms <= now.wall_ms

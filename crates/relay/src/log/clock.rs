@@ -12,7 +12,7 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 pub const PROBATION_MS: u64 = 3_600_000;
 
 /// The start of 2025. An earlier wall clock was never set, whoever agrees with it.
-const EARLIEST_MS: u64 = 1_735_689_600_000;
+pub const EARLIEST_MS: u64 = 1_735_689_600_000;
 
 const ROW_VERSION: u64 = 1;
 

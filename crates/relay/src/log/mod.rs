@@ -50,7 +50,7 @@ pub mod testkit;
 mod told;
 
 pub use book::Numbering;
-pub use clock::PROBATION_MS;
+pub use clock::{EARLIEST_MS, PROBATION_MS};
 pub use evicted::{BELOW_FLOOR, EVICTED, is_evicted};
 pub use exchange::Misdated;
 pub use frame::{Frame, Named, Refused, Space, Turn};

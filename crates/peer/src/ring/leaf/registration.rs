@@ -67,6 +67,16 @@ impl Registration {
 }
 
 impl Peer {
+    /// Registers again now if `remote` is this leaf's gateway.
+    pub(crate) fn restart_registration(&mut self, remote: Did, now: Now) {
+        if let Some(leaf) = &mut self.ring.leaf
+            && leaf.registration.gateway == Some(remote)
+        {
+            leaf.registration.gateway = None;
+            self.refresh_registration(now);
+        }
+    }
+
     /// Starts a round if one is due or the gateway changed.
     pub(super) fn refresh_registration(&mut self, now: Now) {
         let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
