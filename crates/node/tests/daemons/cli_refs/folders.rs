@@ -1,0 +1,136 @@
+//! Folders, tickets for scripts, and shares whose content is gone.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+use crate::cli_refs::{bytes, leftovers, place, show};
+use crate::support::Place;
+
+#[track_caller]
+fn out(place: &Place, args: &[&str]) -> String {
+    let answer = place.overlane(args);
+    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
+    answer.out.trim_end().to_owned()
+}
+
+#[test]
+fn cli_a_folder_is_recreated_and_resumes_after_its_owner_restarts() {
+    let (ann, ben) = (place(), place());
+    let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
+    let (from, to) = (
+        ann.dir.path().join("my photos"),
+        ben.dir.path().join("my photos"),
+    );
+    fs::create_dir_all(from.join("2026/empty")).unwrap();
+    for number in 0..40 {
+        fs::write(from.join(format!("2026/é {number}")), bytes(number * 1_000)).unwrap();
+    }
+    let last = from.join("zoo.bin");
+    fs::write(&last, bytes(200_000)).unwrap();
+    symlink(ann.home().join("account.key"), from.join("link")).unwrap();
+    let shared = ann.overlane(["share", "my photos", "--json"]).json();
+    assert_eq!(
+        (&shared["files"], &shared["skipped"]),
+        (&41.into(), &1.into())
+    );
+    assert_eq!(shared["name"], "my photos/");
+    let ticket = shared["ticket"].as_str().unwrap();
+    let piped = ben.overlane(["fetch", ticket, "-o", "-"]);
+    assert!(piped.code == 2 && piped.out.is_empty(), "{piped:?}");
+
+    // The last file is away, which interrupts the fetch.
+    let away = ann.dir.path().join("away");
+    fs::rename(&last, &away).unwrap();
+    ben.overlane(["fetch", ticket, "--json"])
+        .is_refused(1, "refs/refused");
+    assert_eq!(
+        show(&ann, shared["number"].as_u64().unwrap())["state"],
+        "unavailable"
+    );
+    assert!(!to.exists());
+    fs::rename(&away, &last).unwrap();
+    at_ann.running.kill();
+    let _at_ann = ann.daemon();
+
+    let fetched = ben.overlane(["fetch", ticket, "--json"]);
+    assert!(
+        fetched.json()["resumed_at"].as_u64() > Some(0),
+        "{fetched:?}"
+    );
+    assert_eq!(fetched.json()["path"], "my photos");
+    fs::remove_file(from.join("link")).unwrap();
+    let compared = Command::new("diff").arg("-r").args([&from, &to]).status();
+    assert!(compared.unwrap().success());
+    assert!(leftovers(&ben).is_empty());
+    ben.overlane(["fetch", ticket, "--json"])
+        .is_refused(2, "share/exists");
+}
+
+#[test]
+fn cli_a_ticket_is_printed_alone_and_again_and_a_deleted_file_is_not_live() {
+    let (ann, ben) = (place(), place());
+    let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
+    let (file, content) = (ann.dir.path().join("notes"), bytes(100_000));
+    fs::write(&file, &content).unwrap();
+    let ticket = out(&ann, &["share", "notes"]);
+    assert!(
+        ticket.starts_with("ref:") && !ticket.contains('\n'),
+        "{ticket}"
+    );
+    let listed = ann.overlane(["ref", "list", "--json"]).json();
+    let number = listed["references"][0]["number"].as_u64().unwrap();
+    assert_eq!(at_ann.running.terminate(), Some(0));
+    let _at_ann = ann.daemon();
+    assert_eq!(out(&ann, &["ref", "ticket", &number.to_string()]), ticket);
+    assert_eq!(show(&ann, number)["tickets"], 1);
+
+    let piped = ben.command(["fetch", &ticket, "-o", "-"]).output().unwrap();
+    assert!(piped.status.success() && piped.stdout == content);
+    assert!(!ben.dir.path().join("-").exists());
+    let theirs =
+        ben.overlane(["ref", "list", "--json"]).json()["references"][0]["number"].to_string();
+    ben.overlane(["ref", "ticket", &theirs, "--json"])
+        .is_refused(2, "share/not_shared");
+
+    assert_eq!(show(&ann, number)["state"], "live");
+    fs::remove_file(&file).unwrap();
+    let list = out(&ann, &["ref", "list"]);
+    assert!(
+        list.contains("unavailable: it was deleted") && !list.contains("live"),
+        "{list}"
+    );
+    out(
+        &ann,
+        &["ref", "revoke", &number.to_string(), "--reason", "gone"],
+    );
+    ann.overlane(["ref", "ticket", &number.to_string(), "--json"])
+        .is_refused(1, "refs/revoked");
+}
+
+#[test]
+fn cli_a_sent_file_is_saved_under_its_name_and_overwrites_nothing() {
+    let pair = crate::support::Pair::linked();
+    let (file, saved) = (
+        pair.here.dir.path().join("my & é.txt"),
+        pair.there.dir.path().join("in"),
+    );
+    for (text, reader, name) in [
+        ("one", "recv", "my & é.txt"),
+        ("two", "watch", "my & é-1.txt"),
+    ] {
+        fs::write(&file, text).unwrap();
+        pair.send(&["--file", file.to_str().unwrap()]);
+        let message = pair
+            .there
+            .overlane([reader, "--count", "1", "--save", "in", "--json"])
+            .json();
+        assert_eq!(
+            (&message["file_name"], &message["namespace"]),
+            (&"my & é.txt".into(), &"text".into())
+        );
+        assert_eq!(message["saved"], format!("in/{name}"));
+        assert_eq!(fs::read_to_string(saved.join(name)).unwrap(), text);
+    }
+    assert_eq!(fs::read_to_string(saved.join("my & é.txt")).unwrap(), "one");
+}

@@ -1,0 +1,115 @@
+//! Daemons in the leaf role.
+
+use std::fs;
+
+use serde_json::json;
+
+use crate::cli_ring::private_overlay::{Host, text, until};
+
+fn leaf_of(gateway: &Host, args: &[&str]) -> Host {
+    let mut leaf = Host::init(&[]);
+    leaf.start(&[&["--leaf"], args].concat());
+    assert_eq!(leaf.ok(&["join", &gateway.invite(&[])])["linked"], true);
+    until("a registrar", || {
+        leaf.ok(&["status"])["leaf"]["registrars"] != json!([])
+    });
+    leaf
+}
+
+fn ring_of_two() -> (Host, Host) {
+    let first = Host::running(&[]);
+    let second = Host::member_of(&first);
+    for host in [&first, &second] {
+        until("a ring", || host.ok(&["status"])["neighbours"] != json!([]));
+    }
+    (first, second)
+}
+
+#[test]
+fn cli_leaf_with_one_link_uses_mail_groups_and_files() {
+    let (gateway, mut far) = ring_of_two();
+    // With two slots it opens no standby link.
+    let confined = ["--set", "links.max=2", "--set", "links.websocket=always"];
+    let mut leaf = leaf_of(&gateway, &confined);
+    let status = leaf.ok(&["status"]);
+    assert_eq!(status["role"], "leaf");
+    assert_eq!(status["leaf"]["gateway"], *gateway.did);
+    let peers = gateway.ok(&["peer", "list"]);
+    assert_eq!(peers["role"], "ring");
+    assert_eq!(peers["leaves"], json!([leaf.did]));
+    assert!(!peers["neighbours"].to_string().contains(&leaf.did));
+    let via = format!("leaf via {}", gateway.did);
+    for command in ["status", "doctor"] {
+        let shown = leaf.place.overlane([command]);
+        assert!(shown.code == 0 && shown.out.contains(&via), "{shown:?}");
+    }
+
+    let invited = leaf.place.overlane(["invite"]);
+    assert!(invited.err.contains("is a leaf"), "{invited:?}");
+
+    far.tells(&leaf, "to the leaf");
+    leaf.tells(&far, "from the leaf");
+    leaf.ok(&["send", &far.did, "signed for", "--receipt-file", "proof"]);
+    assert!(leaf.place.dir.path().join("proof").exists());
+    assert_eq!(far.ok(&["route", &leaf.did])["end"], "arrives");
+
+    let key = text(&leaf.ok(&["id"])["did_key"]);
+    let invite = |group: &str, args: &[&str]| {
+        far.ok(&["group", "create", group]);
+        text(&far.ok(&[&["group", "invite", group, &key], args].concat())["ticket"])
+    };
+    let as_host = invite("hosted", &["--host"]);
+    leaf.fails(&["group", "join", &as_host], 2, "leaf/cannot_host");
+    leaf.ok(&["group", "join", &invite("team", &[])]);
+    leaf.ok(&["group", "post", "team", "a post"]);
+    until("the post", || {
+        let log = far.place.overlane(["group", "log", "team"]);
+        log.out.contains("a post")
+    });
+
+    fs::write(far.place.dir.path().join("notes"), "shared").expect("a file");
+    let ticket = text(&far.ok(&["share", "notes"])["ticket"]);
+    leaf.ok(&["fetch", &ticket]);
+    let fetched = fs::read(leaf.place.dir.path().join("notes"));
+    assert_eq!(fetched.expect("the file"), b"shared");
+
+    // The sender is gone when the leaf returns, so the message comes from a holder.
+    leaf.stop();
+    far.ok(&["send", &leaf.did, "while offline"]);
+    until("held mail", || {
+        let held = gateway.ok(&["inbox", "list"]);
+        held["inboxes"].to_string().contains(&leaf.did)
+    });
+    far.stop();
+    leaf.start(&[&["--set", "role=leaf"], &confined[..]].concat());
+    let got = leaf
+        .place
+        .overlane(["recv", "--count", "1", "--timeout", "90s"]);
+    assert_eq!(got.out.trim_end(), "while offline", "{got:?}");
+}
+
+#[test]
+fn cli_leaves_of_a_private_overlay_link_directly_and_outlive_the_ring() {
+    let mut owner = Host::running(&["--private"]);
+    let (ann, ben) = (leaf_of(&owner, &[]), leaf_of(&owner, &[]));
+    ann.tells(&ben, "through the gateway");
+    until("a direct link", || {
+        ann.ok(&["status"])["leaves"] == json!([ben.did])
+    });
+    assert_eq!(owner.ok(&["status"])["neighbours"], json!([]));
+    owner.stop();
+    ben.tells(&ann, "directly");
+}
+
+#[test]
+fn cli_leaf_is_told_that_its_gateway_is_full() {
+    let mut gateway = Host::init(&[]);
+    gateway.start(&["--set", "links.max=3"]);
+    let _first = leaf_of(&gateway, &[]);
+    let mut second = Host::init(&[]);
+    second.start(&["--leaf"]);
+    second.cannot_join(&gateway.invite(&[]), "leaf/full");
+    // A ring node still finds a slot.
+    second.start(&[]);
+    second.tells(&gateway, "as a ring node");
+}

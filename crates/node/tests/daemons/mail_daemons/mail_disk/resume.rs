@@ -1,0 +1,160 @@
+//! Every store resumes by itself once a full disk has room.
+
+use std::fs;
+
+use overlane_node::Node;
+use overlane_node::refs::{Answer, Call, RefState, ReferenceError};
+use tempfile::TempDir;
+
+use super::Disk;
+use crate::mail_daemons::damaged_stores::{fetches, init, run, share_from, until};
+use crate::support::{Place, SINGLE};
+
+fn place_on(disk: &Disk) -> Place {
+    let dir = TempDir::new_in(&disk.root).expect("a folder on it");
+    Place { dir }
+}
+
+#[test]
+fn cli_queues_mail_groups_and_references_resume_without_a_restart() {
+    let Some(disk) = Disk::of("48m") else { return };
+    let (here, there, away) = (
+        init(place_on(&disk)),
+        init(Place::new()),
+        init(Place::new()),
+    );
+    let (daemon, other) = (here.daemon(), there.daemon());
+    run(&here, &["peer", "add", other.url()]);
+    run(&here, &["group", "create", "team"]);
+    let shared = share_from(&here, &there, "report.txt");
+    run(&there, &["send", daemon.did(), "before"]);
+    let away = run(&away, &["id"])["did_key"]
+        .as_str()
+        .expect("a key")
+        .to_owned();
+    let file = there.dir.path().join("outside.txt");
+    fs::write(&file, "outside").expect("written");
+
+    let ballast = disk.fill();
+    let (post, large) = ("p".repeat(20_000), "m".repeat(2_000_000));
+    let refused = |args: &[&str]| {
+        // The queue store releases parts of its reserve, which would last for hundreds of calls.
+        disk.fill();
+        here.overlane(args).code == 4
+    };
+    until(|| refused(&["group", "post", "team", &post]));
+    until(|| refused(&["share", file.to_str().expect("text")]));
+    // The send during which the mail store fails waits for every holder's timeout.
+    let mut sends = Vec::new();
+    until(|| {
+        disk.fill();
+        sends.push(here.start(["send", &away, &post, SINGLE, "--wait", "0"]));
+        run(&here, &["status"])["mail_failed"].is_string()
+    });
+    assert!(refused(&["send", &away, &post, SINGLE, "--wait", "0"]));
+    there.overlane_reading(["send", daemon.did()], large.as_bytes());
+    until(|| run(&here, &["status"])["delivery"]["disk_full"] == true);
+    there.overlane(["send", daemon.did(), "meanwhile"]);
+    assert_eq!(here.overlane(["health"]).code, 1);
+
+    fs::remove_file(ballast).expect("removed");
+    run(&here, &["health", "--wait", "90"]);
+    let received = here.overlane(["recv", "--count", "3"]);
+    assert!(
+        received.out == format!("before\n{large}\nmeanwhile\n"),
+        "{}",
+        received.err
+    );
+    run(&here, &["group", "post", "team", "after"]);
+    assert!(fetches(&there, &shared, "copy"));
+    assert_eq!(
+        run(&here, &["send", &away, "after", SINGLE])["arrived"]["state"],
+        "held"
+    );
+    assert_eq!(
+        run(&here, &["send", other.did(), "after"])["state"],
+        "delivered"
+    );
+    assert_eq!(here.overlane(["recv", "--timeout", "0"]).out, "");
+}
+
+#[test]
+fn cli_the_replay_store_resumes_and_still_refuses_replays() {
+    let Some(disk) = Disk::small() else { return };
+    let (here, there) = (place_on(&disk), Place::with_node());
+    run(
+        &here,
+        &["init", "--listen", "127.0.0.1:0", "--store", "files"],
+    );
+    let (daemon, other) = (here.daemon(), there.daemon());
+    run(&there, &["peer", "add", daemon.url()]);
+    run(
+        &there,
+        &["send", daemon.did(), "once", SINGLE, "--keep", "signed"],
+    );
+
+    let ballast = disk.fill();
+    until(|| {
+        // The replay store would draw on it.
+        let _ = fs::remove_file(here.home().join("queues/reserve"));
+        disk.fill();
+        there.overlane(["peer", "ping", daemon.did()]);
+        there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
+        here.overlane([
+            "send",
+            other.did(),
+            "x",
+            SINGLE,
+            "--class",
+            "storage",
+            "--wait",
+            "0",
+        ]);
+        run(&here, &["status"])["store"]["state"] == "failed"
+    });
+    fs::remove_file(ballast).expect("removed");
+    run(&here, &["health", "--wait", "90"]);
+    there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
+    run(&there, &["send", daemon.did(), "after", SINGLE]);
+    assert_eq!(here.overlane(["recv", "--count", "2"]).out, "once\nafter\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reopened_store_breaks_old_handles_and_keeps_serving_kept_references() {
+    let Some(disk) = Disk::small() else { return };
+    let place = place_on(&disk);
+    let node = Node::open(place.home()).await.expect("a node");
+    let echo = |call: Call| async move { Answer::bytes(call.bytes) };
+    let old = node.export(echo).await.expect("exported");
+    let token = old.token(b"kept").await.expect("kept");
+
+    let ballast = disk.fill();
+    while old.token(&[7; 4_000]).await.is_ok() {}
+    let mut health = node.watch_health();
+    let failed = health.wait_for(|it| it.references_failed.is_some()).await;
+    drop(failed.expect("running"));
+    fs::remove_file(ballast).expect("removed");
+    drop(health.wait_for(|it| it.is_well()).await.expect("running"));
+
+    assert!(matches!(old.state(), RefState::Broken(_)));
+    let refused = old.send("old", &[]).await.map(drop);
+    assert!(matches!(refused, Err(ReferenceError::StoreFailed { .. })));
+    let restored = node.restore(token).await.expect("restored");
+    // It must not release a handle of the reopened store.
+    drop(old);
+    let pending = restored.send("hello", &[]).await.expect("sent");
+    assert_eq!(pending.await.expect("an answer").bytes, "hello");
+    node.shutdown().await;
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn cli_doctor_warns_of_a_home_on_tmpfs() {
+    let Some(disk) = Disk::small() else { return };
+    let doctor = init(place_on(&disk)).overlane(["doctor"]);
+    let line = doctor.out.lines().find(|line| line.contains("is on tmpfs"));
+    assert!(
+        line.is_some_and(|it| it.starts_with("warning")),
+        "{doctor:?}"
+    );
+}

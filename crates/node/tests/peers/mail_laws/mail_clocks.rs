@@ -1,0 +1,106 @@
+//! Mail across steps of the wall clock.
+
+use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_core::replay::RIPE_MS;
+use overlane_relay::inbox::bounds::INBOX_MAILS;
+use overlane_relay::log::PROBATION_MS;
+
+use super::{MINUTE_MS, arrived, behind, bodies, cast, comes_back, letters, ring_of, taken};
+use crate::mesh::Mesh;
+
+const DECADE_MS: u64 = 3_650 * 24 * 60 * MINUTE_MS;
+
+/// A ring that holds two mails for an offline node. Returns that node, and the others with its holders first.
+fn holding() -> (Mesh, usize, Vec<usize>) {
+    let mut mesh = ring_of(4, 1, INBOX_MAILS);
+    let (away, from, _) = cast(&mesh);
+    mesh.crash(away, true);
+    mesh.run_for(2 * MINUTE_MS);
+    let ids = letters(&mut mesh, from, away, 2);
+    mesh.run_for(2 * MINUTE_MS);
+    assert!(ids.iter().all(|id| arrived(&mesh, from, *id) == "held"));
+    let others = behind(&mesh, away);
+    (mesh, away, others)
+}
+
+fn step(mesh: &mut Mesh, nodes: &[usize], ahead_ms: u64) {
+    mesh.set_clocks(nodes, ahead_ms);
+    mesh.run_for(2 * MINUTE_MS);
+}
+
+fn assert_arrives(mesh: &mut Mesh, away: usize, others: &[usize]) {
+    for &holder in others {
+        assert_eq!(mesh.held(holder, away), 2);
+    }
+    comes_back(mesh, away, others[0]);
+    mesh.run_for(2 * MINUTE_MS);
+    assert_eq!(taken(mesh, away), bodies(2));
+}
+
+#[test]
+fn law_mail_survives_a_step_on_one_holder_or_on_all_nodes() {
+    for count in [1, 3] {
+        let (mut mesh, away, others) = holding();
+        step(&mut mesh, &others[..count], DECADE_MS);
+        for _ in 0..2 {
+            mesh.pass(PROBATION_MS);
+            mesh.run_for(MINUTE_MS);
+        }
+        step(&mut mesh, &others[..count], 0);
+        assert_arrives(&mut mesh, away, &others);
+    }
+}
+
+#[test]
+fn law_mail_survives_a_restart_of_all_nodes_with_a_wrong_clock() {
+    let (mut mesh, away, others) = holding();
+    for &node in &others {
+        mesh.crash(node, true);
+    }
+    mesh.set_clocks(&others, DECADE_MS);
+    mesh.start(others[0], true);
+    mesh.join_one(others[0]);
+    for &node in &others[1..] {
+        comes_back(&mut mesh, node, others[0]);
+    }
+    mesh.run_for(3 * MINUTE_MS);
+    step(&mut mesh, &others, 0);
+    assert_arrives(&mut mesh, away, &others);
+}
+
+#[test]
+fn mail_expires_in_its_time_under_a_clock_that_stays_wrong() {
+    let (mut mesh, away, others) = holding();
+    step(&mut mesh, &others, DECADE_MS);
+    mesh.pass(MAIL_LIFE_DEFAULT_MS - 10 * MINUTE_MS);
+    mesh.run_for(MINUTE_MS);
+    assert_eq!(mesh.held(others[0], away), 2);
+    mesh.pass(10 * MINUTE_MS);
+    mesh.run_for(MINUTE_MS);
+    assert_eq!(mesh.held(others[0], away), 0);
+}
+
+#[test]
+fn law_a_step_of_all_nodes_raises_no_floor_into_the_future() {
+    let (mut mesh, _, others) = holding();
+    mesh.pass(RIPE_MS);
+    step(&mut mesh, &others, DECADE_MS);
+    let now_ms = mesh.now_ms;
+    for &node in &others {
+        let engine = mesh.peer(node).engine();
+        assert!(engine.counters().retired_receiver > 0);
+        assert!(engine.floor().mail_ms <= now_ms);
+    }
+}
+
+#[test]
+fn an_owner_fetches_its_mail_as_soon_as_its_clock_is_corrected() {
+    let (mut mesh, away, others) = holding();
+    comes_back(&mut mesh, away, others[0]);
+    mesh.set_clocks(&[away], DECADE_MS);
+    mesh.run_for(5 * MINUTE_MS + 20_000);
+    assert!(mesh.mail_of(away).waiting.is_empty());
+    mesh.set_clocks(&[away], 0);
+    mesh.run_for(4_000);
+    assert_eq!(mesh.mail_of(away).waiting.len(), 2);
+}

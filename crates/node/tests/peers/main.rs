@@ -1,0 +1,18 @@
+//! `Peer` and its store machines on test networks, without I/O.
+
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test that cannot go on has failed"
+)]
+
+mod group_laws;
+mod mail_laws;
+mod mesh;
+mod peer_groups;
+mod peer_laws;
+mod peer_refs;
+mod refs_laws;
+mod ring_laws;
