@@ -12,7 +12,7 @@ use overlane_storage_postgres::{Lease, PostgresRecords, Session, State};
 const FAIL: &str = "
     CREATE SEQUENCE failures;
     CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$
-        BEGIN PERFORM nextval('failures'); RAISE 'made to fail'; END $$;
+        BEGIN PERFORM nextval('public.failures'); RAISE 'made to fail'; END $$;
     CREATE CONSTRAINT TRIGGER fail AFTER INSERT OR UPDATE ON overlane_node.replay
         INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()";
 
