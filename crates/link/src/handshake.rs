@@ -306,6 +306,9 @@ impl Links {
         session.jitter_seed = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
         session.handshake_deadline_ms = config.handshake_deadline_ms;
         session.fin_deadline_ms = config.fin_deadline_ms;
+        if transport.is_websocket() {
+            session.send_hello_once();
+        }
         let now_ms = u64::try_from(self.shared.epoch.elapsed().as_millis()).unwrap_or(u64::MAX);
         let session = Session::new(session, now_ms);
         let epoch = self.shared.epoch;

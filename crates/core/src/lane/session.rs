@@ -65,6 +65,12 @@ impl SessionConfig {
             rules: Rules::PROTOCOL,
         }
     }
+
+    /// Sends each HELLO once, for a transport that loses nothing while its channels open. On a slow
+    /// line repeats delay the opening, and make TCP overestimate the path.
+    pub fn send_hello_once(&mut self) {
+        self.rules.hello_quick = 0;
+    }
 }
 
 /// A message that the session wants on a channel. The driver calls

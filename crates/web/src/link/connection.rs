@@ -117,6 +117,9 @@ impl Links {
         let mut config = SessionConfig::new(self.0.host.signer().network());
         config.quota = self.0.options.quota;
         config.jitter_seed = jitter();
+        if transport.name() == super::websocket::NAME {
+            config.send_hello_once();
+        }
         let (id, peer) = (slot.id, remote.did);
         let link = Link(Rc::new(State {
             id,
