@@ -9,6 +9,7 @@
 //! *offsets*. The destination commits bodies together with the next offset that it expects, so a
 //! message enters its queue once and in order, however many transactions carried it.
 
+mod accounts;
 mod clock;
 mod codec;
 mod error;

@@ -4,10 +4,12 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::mem::take;
 
+use overlane_core::identity::AccountKey;
 use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
 use overlane_core::store::StoreError;
 use overlane_core::{Did, TransactionDigest};
 
+use crate::accounts;
 use crate::clock::Clock;
 use crate::codec::Field;
 use crate::outbox::{Operation, Outbox};
@@ -242,6 +244,18 @@ impl Queues {
         self.cx.rows.all(Table::Receiptable)
     }
 
+    /// The public keys of the nodes that it has conversations with, for the transport to learn after
+    /// a start. Those with pending messages come last, so that a cache keeps them.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn account_keys(&mut self) -> Result<Vec<AccountKey>, StoreError> {
+        let (outbox, queue) = (&self.outbox, &self.queue);
+        let mut keys = accounts::recall(&mut self.cx, |it| outbox.knows(it) || queue.knows(it))?;
+        keys.sort_by_cached_key(|key| outbox.has_pending(key.did()));
+        Ok(keys)
+    }
+
     /// From now on, a message of more than [`PART_BYTES`](crate::PART_BYTES) is leased with an empty
     /// body, and its consumer calls [`read_part`](Self::read_part). This keeps every flush short.
     pub fn lease_without_large_bodies(&mut self) {
@@ -349,6 +363,9 @@ impl Queues {
                 Ok(())
             }
             _ if self.failure.is_some() => Ok(()),
+            Input::Key(key) if self.outbox.knows(key.did()) || self.queue.knows(key.did()) => {
+                accounts::remember(&mut self.cx, &key)
+            }
             Input::Result(_, token, outcome) if self.queue.mailed_acks.awaits(token) => {
                 let acks = &mut self.queue.mailed_acks;
                 acks.handle_result(&mut self.cx, token, &outcome);

@@ -1,6 +1,7 @@
 //! What the queues and the node's transport say to each other.
 
 use bytes::Bytes;
+use overlane_core::identity::AccountKey;
 use overlane_core::{Did, TxId};
 
 use crate::wire::Position;
@@ -44,6 +45,8 @@ pub enum Input {
     Result(Did, u64, Outcome),
     /// This node signed a receipt for a transaction.
     Confirmed(Did, Carrier),
+    /// The public key of a node that may need mail, for [`Queues::account_keys`](crate::Queues::account_keys).
+    Key(Box<AccountKey>),
     /// A holder no longer has a mail.
     MailEnded {
         /// The mail's destination.

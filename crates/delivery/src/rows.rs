@@ -42,6 +42,7 @@ pub(crate) enum Table {
     Stranger = 23,
     Owed = 24,
     Refused = 25,
+    Account = 26,
 }
 
 impl Table {

@@ -106,6 +106,16 @@ impl Outbox {
         ids.filter_map(|id| self.conversations.get(id))
     }
 
+    /// Whether it has a conversation with a node.
+    pub(crate) fn knows(&self, node: Did) -> bool {
+        self.destinations.contains_key(&node)
+    }
+
+    /// Whether a message to a node is pending.
+    pub(crate) fn has_pending(&self, to: Did) -> bool {
+        self.active(to).is_some()
+    }
+
     fn touch(&mut self, id: ConversationId) -> Option<&mut Conversation> {
         let conversation = self.conversations.get_mut(&id)?;
         self.touched.insert(conversation.head.to);
@@ -330,7 +340,7 @@ impl Outbox {
             | Input::Result(to, ..)
             | Input::Confirmed(to, _)
             | Input::MailEnded { to, .. } => to,
-            Input::Arrival(_) | Input::Refused(_) => return Ok(()),
+            Input::Arrival(_) | Input::Refused(_) | Input::Key(_) => return Ok(()),
         };
         let active = self.active(to).and_then(|id| self.touch(id));
         active.map_or(Ok(()), |conversation| conversation.handle(cx, input))

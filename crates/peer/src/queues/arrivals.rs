@@ -142,6 +142,7 @@ impl Peer {
             holder,
             held_ms: hold.held_ms(),
         });
+        let origin = payload.origin();
         let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
         self.enqueue(
             input,
@@ -153,6 +154,8 @@ impl Peer {
                 holds,
             },
         );
+        // The acknowledgement may have to be mailed after a restart.
+        self.report_key(origin);
     }
 
     fn arrival(

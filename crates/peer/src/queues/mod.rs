@@ -13,7 +13,7 @@ use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Message;
 use overlane_core::{Class, Did, TransactionDigest};
-use overlane_delivery::{Action, Allowance, Input};
+use overlane_delivery::{Action, Allowance, Input, Route};
 use overlane_relay::inbox::OutcomeKind;
 use zeroize::Zeroizing;
 
@@ -25,6 +25,9 @@ use crate::{AskId, Event, Now, Peer, SendId};
 pub(crate) use allowance::Fit;
 use arrivals::Ticket;
 use sends::Tracked;
+
+/// Reported keys that are remembered. At the limit, all are reported again when they are next used.
+const KEYS_REPORTED_MAX: usize = 4_096;
 
 /// The peer's state for delivery.
 #[derive(Default)]
@@ -47,6 +50,8 @@ pub(crate) struct QueuePort {
     /// Transactions that were signed in order to be mailed.
     to_mail: Vec<(Tracked, bytes::Bytes)>,
     pings: BTreeMap<AskId, Did>,
+    /// The nodes whose keys the queues have been given.
+    keys_reported: BTreeSet<Did>,
 }
 
 impl std::fmt::Debug for QueuePort {
@@ -120,8 +125,41 @@ impl Peer {
         self.queue_port.inputs.pop_front()
     }
 
+    /// Gives the queues a node's public key, and returns whether it is known. They keep it only if
+    /// they have a conversation with that node.
+    fn report_key(&mut self, node: Did) -> bool {
+        let Some(key) = self.account_key(node) else {
+            return false;
+        };
+        self.queue_port.report(Input::Key(Box::new(key)));
+        true
+    }
+
+    /// Like [`report_key`](Self::report_key), for a node that has a conversation.
+    fn report_key_once(&mut self, node: Did) {
+        if self.queue_port.keys_reported.len() >= KEYS_REPORTED_MAX {
+            self.queue_port.keys_reported.clear();
+        }
+        if !self.queue_port.keys_reported.contains(&node) && self.report_key(node) {
+            self.queue_port.keys_reported.insert(node);
+        }
+    }
+
     /// Does what the queues ask for.
     pub fn handle_queue_action(&mut self, action: Action, now: Now) {
+        match action {
+            Action::Send {
+                route: Route::Control,
+                ..
+            } => {}
+            Action::Send { to, .. } | Action::Sign { to, .. } | Action::Offer { to, .. } => {
+                self.report_key_once(to)
+            }
+            Action::Ping(to) => {
+                self.report_key(to);
+            }
+            _ => {}
+        }
         match action {
             Action::Send {
                 to,

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use overlane_core::Did;
 use overlane_core::store::StoreError;
-use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::{
     self as delivery, Action, Allowance, Changes, DeliveryError, Input, QueueLimits, QueueStore,
     Queues, Request, RequestId, Response, Row,
 };
 use overlane_peer::Now;
 
-use super::recovery::{Failure, refusing};
+use super::recovery::{Failure, Opened, refusing};
 use super::suspends::Suspends;
 use super::worker::{BoxMachine, Machine, Output};
 use crate::error::NodeError;
@@ -34,9 +34,6 @@ pub(crate) struct QueueOutput {
     pub(crate) unread: (u64, u64),
     pub(crate) failure: Option<DeliveryError>,
 }
-
-/// The machine, and the transactions that can still get a receipt.
-type Opened = (BoxMachine<QueueInput>, Vec<(Did, TransactionDigest)>);
 
 /// The arrivals that no machine has released yet, by ticket; `None` once one is stored. They were
 /// admitted and cannot arrive again, so the machine of a reopened store takes them over.
@@ -84,9 +81,9 @@ impl QueueSetup {
         store: Box<dyn QueueStore>,
         seed: [u8; 32],
         now: Now,
-    ) -> Result<Opened, NodeError> {
+    ) -> Result<(BoxMachine<QueueInput>, Opened), NodeError> {
         let mut queues = Queues::open(store, self.own, self.limits, seed, now)?;
-        let stored = queues.receiptable()?;
+        let opened = Opened::Queues(queues.receiptable()?, queues.account_keys()?);
         let mut machine = self.machine(queues, now);
         for &peer in self.linked.lock().iter() {
             machine.queues.handle(Input::Linked(peer), now);
@@ -97,7 +94,7 @@ impl QueueSetup {
                 None => machine.actions.push(Action::Release(ticket)),
             }
         }
-        Ok((Box::new(machine), stored))
+        Ok((Box::new(machine), opened))
     }
 
     /// Failed queues without a store. They refuse requests, and tell senders to wait.
@@ -265,7 +262,7 @@ impl Machine for QueueMachine {
 mod tests {
     use std::path::Path;
 
-    use overlane_core::{Class, TxId};
+    use overlane_core::{Class, TransactionDigest, TxId};
     use overlane_delivery::{Arrival, Carrier, Source};
     use overlane_storage_native::QueuesStore;
     use overlane_storage_native::testkit::{Disk, FaultKind, FaultPlan};

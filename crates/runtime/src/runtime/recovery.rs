@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use overlane_core::Backoff;
+use overlane_core::identity::AccountKey;
 use overlane_core::store::{RecordStore, Scan, StoreError};
 use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::QueueStore;
@@ -104,8 +105,8 @@ pub(crate) enum Opened {
     References(Box<References>),
     Mail(Vec<Told>),
     Groups,
-    /// The transactions that can still get a receipt.
-    Queues(Vec<(Did, TransactionDigest)>),
+    /// The transactions that can still get a receipt, and the keys that mail may need.
+    Queues(Vec<(Did, TransactionDigest)>, Vec<AccountKey>),
 }
 
 /// Why a store failed. Mail, groups and references report only a text.

@@ -168,19 +168,17 @@ impl Stores {
         if let Some(source) = Source::of(builder.queue_store.take(), home.queues) {
             let setup = QueueSetup::new(own, builder.queue_limits);
             let (account, failed) = (Arc::clone(identity), setup.clone());
-            let start = move |store, now| {
-                let (machine, stored) = setup.open(store, account.nonce(), now)?;
-                Ok((machine, Opened::Queues(stored)))
-            };
+            let start = move |store, now| setup.open(store, account.nonce(), now);
             let stand_in = move |failure: &_, now| failed.stand_in(failure, now);
             let (worker, opened) = opening
                 .spawn(StoreName::Queues, source, start, stand_in)
                 .await?;
             self.queues = Some(worker);
-            let stored = match opened {
-                Some(Opened::Queues(stored)) => stored,
-                _ => Vec::new(),
+            let (stored, keys) = match opened {
+                Some(Opened::Queues(stored, keys)) => (stored, keys),
+                _ => (Vec::new(), Vec::new()),
             };
+            keys.iter().for_each(|key| peer.learn(key, clock.now()));
             peer.attach_queues(stored, identity.nonce(), clock.now());
         }
         Ok((peer, opening.outages))

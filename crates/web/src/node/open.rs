@@ -171,13 +171,16 @@ fn restore(
         limits,
         queue_seed: random()?,
     };
-    let (stores, receiptable) = Stores::open(image, setup, now)?;
+    let (mut stores, receiptable) = Stores::open(image, setup, now)?;
 
     let mut peer = Peer::new(Arc::clone(signer), Some(scan), now);
     peer.carry(references, random()?);
     peer.open_inbox(random()?, now);
     peer.attach_keeper(Keeper::Groups, random()?);
     peer.attach_queues(receiptable, random()?, now);
+    for key in stores.account_keys()? {
+        peer.learn(&key, now);
+    }
     peer.set_limits(&Limits {
         chunks_max_bytes: CHUNKS_MAX_BYTES,
         ..Limits::default()

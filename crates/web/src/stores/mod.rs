@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use overlane_core::identity::Signer;
+use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::store::StoreError;
 use overlane_core::transaction::Message;
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -142,6 +142,11 @@ impl Stores {
             is_closing: false,
         };
         Ok((stores, receiptable))
+    }
+
+    /// The keys that the queues may need for mail.
+    pub(crate) fn account_keys(&mut self) -> Result<Vec<AccountKey>> {
+        Ok(self.queues.account_keys()?)
     }
 
     pub(crate) fn push(&mut self, input: Input) {

@@ -44,7 +44,8 @@ impl Driver {
             }
             Opened::Mail(held) => self.peer.handle_mail_reopened(held, now),
             Opened::Groups => self.teller.groups_failed = None,
-            Opened::Queues(stored) => {
+            Opened::Queues(stored, keys) => {
+                keys.iter().for_each(|key| self.peer.learn(key, now));
                 self.teller.queues_failed = None;
                 self.peer.handle_queues_reopened(stored, now);
             }
