@@ -23,6 +23,9 @@ use crate::{
 /// When space is short, a large message that has stalled this long must start again.
 const PARTIAL_IDLE_MS: u64 = 3_600_000;
 
+/// The same once its sender transmits in another epoch, as it does after a restore.
+const SUPERSEDED_IDLE_MS: u64 = 5_000;
+
 /// The least time between two searches for idle state.
 const SWEEP_EVERY_MS: u64 = 60_000;
 
@@ -247,6 +250,24 @@ impl ReceiveQueue {
         );
     }
 
+    /// Drops the incomplete messages in a sender's other epochs. They would keep its share of the queue.
+    fn drop_superseded(&mut self, cx: &mut Context, from: Did, epoch: u64) -> Stored {
+        for (key, incoming) in self
+            .intake
+            .conversations
+            .range_mut((from, 0)..=(from, u64::MAX))
+        {
+            if key.1 != epoch
+                && incoming.partial.is_some()
+                && cx.clock.since_ms(incoming.active) > SUPERSEDED_IDLE_MS
+            {
+                incoming.drop_partial(cx, &mut self.pages)?;
+                cx.rows.put(Table::Incoming.key(&incoming.id(cx)), incoming);
+            }
+        }
+        Ok(())
+    }
+
     /// Stores the records that come next in their conversation, in the same commit as its offset.
     pub(crate) fn store_bundle(
         &mut self,
@@ -255,6 +276,9 @@ impl ReceiveQueue {
         bundle: Bundle,
     ) -> Stored {
         let (from, via, epoch) = (arrival.source.from, arrival.via, bundle.epoch);
+        if arrival.source.mail.is_none() {
+            self.drop_superseded(cx, from, epoch)?;
+        }
         let (key, intake) = ((from, epoch), &mut self.intake);
         if let Some(last) = intake.refusals.last(key) {
             // Its sender may have reported these messages as rejected.
