@@ -319,10 +319,10 @@ impl Peer {
                     self.quota.observe(stream, lane.0, true, now);
                 }
                 if let replay::Refusal::Fenced { stream, .. } = refusal {
-                    if let Some(offered) = &item {
-                        self.answer_fenced_ping(offered, now);
+                    match &item {
+                        Some(offered) => self.handle_fenced(offered, now),
+                        None => self.challenge(stream.origin, now),
                     }
-                    self.challenge(stream.origin, now);
                 }
                 if let (replay::Refusal::Fork(forked), Some(offered)) = (&refusal, &item) {
                     self.keep_evidence(forked, offered, now);

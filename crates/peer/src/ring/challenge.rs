@@ -72,19 +72,26 @@ impl Peer {
 
     /// Asks for the clock of `origin`, if the fence could refuse its new transactions.
     pub(crate) fn challenge(&mut self, origin: Did, now: Now) {
+        self.challenge_via(origin, None, now);
+    }
+
+    fn challenge_via(&mut self, origin: Did, via: Option<Did>, now: Now) {
         if origin != self.did
             && self.fence_is_near(now)
             && self.engine.wants_clock_reading(origin)
             && let Some(id) = self.ring.challenges.id(origin)
             && self.ring.challenges.sent.may_send(origin, now.steady_ms)
         {
-            self.send_control(origin, (None, None), &RingMessage::Ping { id }, now);
+            self.send_control(origin, (via, None), &RingMessage::Ping { id }, now);
         }
     }
 
-    /// Answers a ping that the fence refused, which is harmless even if it is a replay. Two
-    /// recovered nodes would otherwise refuse each other's challenges until a fence has passed.
-    pub(crate) fn answer_fenced_ping(&mut self, payload: &Verified<Payload>, now: Now) {
+    /// Challenges the origin of a transaction that the fence refused. The challenge takes the route of
+    /// a reply, because an origin that is still joining the ring has no other.
+    ///
+    /// A ping is also answered, which is harmless even if it is a replay. Two recovered nodes would
+    /// otherwise refuse each other's challenges until a fence has passed.
+    pub(crate) fn handle_fenced(&mut self, payload: &Verified<Payload>, now: Now) {
         let (origin, relay) = (payload.origin(), *payload.relay());
         if let Message::Control(body) = payload.message()
             && let Ok(RingMessage::Ping { id }) = RingMessage::from_body(body)
@@ -100,6 +107,7 @@ impl Peer {
             let pong = RingMessage::Pong { id, hops };
             self.send_control(origin, (relay.reply_via, None), &pong, now);
         }
+        self.challenge_via(origin, relay.reply_via, now);
     }
 
     /// Looks for the answer to a challenge. This precedes admission, which the fence would refuse.
