@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use overlane_core::replay::Refusal::Fenced;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::{Payload, RelayFields};
 use overlane_core::{Class, Coded};
@@ -358,9 +357,7 @@ impl World<'_> {
                     };
                     self.checks.see(self.now_ms, &seen);
                 }
-                if let (Refusal::QueueFull | Refusal::Replay(Fenced { .. }), Some(state)) =
-                    (&refusal, self.nodes.get(node))
-                {
+                if let (Refusal::QueueFull, Some(state)) = (&refusal, self.nodes.get(node)) {
                     self.checks.turned_away(state.did);
                 }
                 self.maybe_open_window(node, &refusal);

@@ -15,7 +15,7 @@ use overlane_storage_native::LogsStore;
 
 use super::check::{Looked, Seen, Signed, Start, Stored};
 use super::load::data;
-use super::mailbox::{Mailroom, OnDisk as _};
+use super::mailbox::Mailroom;
 use super::names::Broken;
 use super::node::{Asked, seed_of};
 use super::report::Phase;
@@ -192,6 +192,14 @@ impl World<'_> {
                 self.drop_inbox(node, *owner);
             }
         }
+        // A mailed bundle is on no link before it is fetched.
+        if let Job::Deposit { payload, by, .. } = &work.job
+            && self.delivery.config.per_minute > 0
+            && let Some(signed) = super::drive::signed(payload)
+            && signed.stream.origin == by.account
+        {
+            self.see(&Seen::Presigned(signed));
+        }
         let Some(room) = self.running(node).and_then(|it| it.mail.as_mut()) else {
             return self.broke("one keeper of mail", format!("node {node} has none"));
         };
@@ -287,21 +295,17 @@ impl World<'_> {
 
     /// The checker looks at what a node has stored.
     pub(super) fn look_at_store(&mut self, number: usize, at_start: bool) {
-        let (wall_ms, true_ms) = (self.now_at(number).wall_ms, self.true_ms());
+        let true_ms = self.true_ms();
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
         let room = node.running.as_mut().and_then(|it| it.mail.as_mut());
-        let Some((mails, acted_ms)) = room.and_then(|it| Some((it.look()?, it.acted_ms()))) else {
+        let Some(mails) = room.and_then(Mailroom::look) else {
             return;
         };
-        // What is over was so when the store was told, which may be a while before it did what it was told; and the last
-        // process may have been told before it ended.
-        let acted_ms = acted_ms.max(node.mail.acted_ms());
         let stored = Stored {
             node: node.did,
             mails,
-            wall_ms: wall_ms.max(acted_ms),
             true_ms,
             start: match (at_start, node.mail.ended_at_rest) {
                 (false, _) => Start::No,

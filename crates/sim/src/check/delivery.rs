@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use overlane_core::replay::Refusal::Fenced;
 use overlane_core::{Did, TransactionDigest};
+use overlane_peer::Refusal;
 
 use super::{Checker, Seen, Signed};
 
@@ -15,7 +17,7 @@ pub(super) struct Delivery {
     due: BTreeMap<TransactionDigest, Signed>,
     /// Handed over before the answer that they are signed.
     early: BTreeSet<TransactionDigest>,
-    /// How many transactions each destination has refused by name since healing.
+    /// How many transactions each destination has refused since healing because its queue was full.
     turned_away: BTreeMap<Did, usize>,
 }
 
@@ -64,6 +66,16 @@ impl Checker for Delivery {
             }
             Seen::Dispatched { signed, .. } if self.due.remove(&signed.digest).is_none() => {
                 self.early.insert(signed.digest);
+            }
+            Seen::Refused {
+                refusal:
+                    Refusal::Replay(Fenced {
+                        stream, sequence, ..
+                    }),
+                ..
+            } => {
+                self.due
+                    .retain(|_, it| (it.stream, it.sequence) != (*stream, *sequence));
             }
             _ => {}
         }

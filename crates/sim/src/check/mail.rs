@@ -9,11 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 
 use super::Seen;
+use super::queues::DOWNTIME_TRUSTED_MS;
 
 /// What holders have promised is not there any more, and was not taken.
 pub(crate) const KEPT: &str = "mail is kept";
@@ -32,6 +34,14 @@ pub(crate) struct Kept {
     pub(crate) until_ms: u64,
 }
 
+impl Kept {
+    /// Whether its date has really passed, or is one that no correct clock can have given it.
+    fn may_expire(&self, true_ms: u64) -> bool {
+        let latest_ms = true_ms + MAIL_LIFE_DEFAULT_MS + CLOCK_SKEW_MS;
+        !(true_ms + DOWNTIME_TRUSTED_MS..=latest_ms).contains(&self.until_ms)
+    }
+}
+
 /// Whether a node has just started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -47,8 +57,7 @@ pub(crate) enum Start {
 pub(crate) struct Stored {
     pub(crate) node: Did,
     pub(crate) mails: BTreeMap<TransactionDigest, Kept>,
-    /// By the node's clock, the latest that it showed since the look before; and by the simulation's.
-    pub(crate) wall_ms: u64,
+    /// What a correct wall clock shows.
     pub(crate) true_ms: u64,
     pub(crate) start: Start,
 }
@@ -96,6 +105,8 @@ fn is_past(came: u64, looks: u64) -> bool {
 /// All that is known of mail from outside.
 #[derive(Default)]
 pub(crate) struct Mails {
+    /// The true time of the latest look.
+    true_ms: u64,
     hostile: BTreeSet<Did>,
     stores: BTreeMap<Did, BTreeMap<TransactionDigest, Kept>>,
     /// Mails in one inbox, at the nodes that keep fewer than the default.
@@ -227,6 +238,7 @@ impl Mails {
     /// What a node's store has now.
     pub(crate) fn look(&mut self, stored: Stored) -> Looked {
         let mut looked = Looked::default();
+        self.true_ms = stored.true_ms;
         let Stored { node, mails, .. } = &stored;
         for (&digest, mail) in mails {
             let held_ms = mail.until_ms.saturating_sub(MAIL_LIFE_DEFAULT_MS);
@@ -251,8 +263,7 @@ impl Mails {
             let full = u64::try_from(full).is_ok_and(|mails| mails >= capacity);
             if self.gone.contains(&digest) {
                 looked.let_go += 1;
-            } else if mail.until_ms < stored.wall_ms || full {
-                // By the only clock that counts; or others' mail takes its share.
+            } else if mail.may_expire(stored.true_ms) || full {
                 self.over.insert(digest);
             } else {
                 match self.handed_on(digest, mail, &stored) {
@@ -306,7 +317,9 @@ impl Mails {
         let honest = honest.filter(|it| !self.hostile.contains(it.0));
         let mails = honest.flat_map(|it| it.1);
         let owed = mails.filter(|(digest, mail)| {
-            let over = self.gone.contains(digest) || self.alone.contains(digest);
+            // After a long downtime, holders keep expired mail until they trust their clock.
+            let expired = mail.until_ms < self.true_ms;
+            let over = expired || self.gone.contains(digest) || self.alone.contains(digest);
             !over && !self.ahead.contains(digest) && !self.hostile.contains(&mail.owner)
         });
         owed.map(|it| *it.0).collect()
@@ -368,7 +381,6 @@ mod tests {
         Stored {
             node: did(node),
             mails: has.then_some((MAIL, kept)).into_iter().collect(),
-            wall_ms: 1,
             true_ms: 1,
             start: Start::No,
         }

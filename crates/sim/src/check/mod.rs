@@ -180,7 +180,7 @@ impl Checks {
         self.delivery.told(digest)
     }
 
-    /// A node refused one transaction by name, because of its fence or its full receive queue.
+    /// A node refused one transaction because its receive queue is full.
     pub(super) fn turned_away(&mut self, by: Did) {
         self.delivery.turned_away(by);
     }

@@ -107,6 +107,14 @@ impl World<'_> {
                     stage,
                 )
             }
+            // Leftover mail would share the slow line.
+            Stage::Drain
+                if elapsed_ms < DELIVER_WITHIN_MS
+                    && self.lives_with(Condition::SlowLines)
+                    && self.mail_owed() > 0 =>
+            {
+                (PROGRESS, Some("mail is not fetched".to_owned()), stage)
+            }
             Stage::Drain => (
                 PROGRESS,
                 self.backlog().or_else(|| self.unconsumed()),

@@ -111,12 +111,89 @@ fn each_broken_variant_is_caught_by_its_checker() {
     }
 }
 
+/// A small world under these conditions.
+fn living(
+    seed: u64,
+    faults: &str,
+    conditions: &str,
+    broken: Option<BrokenDelivery>,
+) -> Sim<'static> {
+    let config = SimConfig {
+        nodes: 3,
+        minutes: 1,
+        faults: faults.parse().unwrap(),
+        ..config(seed)
+    };
+    let deliveries = Deliveries {
+        broken,
+        ..Deliveries::new(12).with_conditions(&conditions.parse().unwrap())
+    };
+    Sim::new(config)
+        .unwrap()
+        .with_deliveries(deliveries)
+        .unwrap()
+}
+
+#[test]
+fn sim_the_invariants_hold_under_every_condition() {
+    let deliveries = Deliveries::new(12).with_conditions(&Conditions::all());
+    let mut met = BTreeSet::new();
+    for seed in [1, 2, 5] {
+        let sim = Sim::new(config(seed)).unwrap().with_deliveries(deliveries);
+        let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
+        assert_eq!(report.first, [], "{}", deliveries.command(&report.config));
+        met.extend(counts.conditions.into_keys());
+    }
+    assert_eq!(met, Condition::ALL.iter().map(|it| it.name()).collect());
+}
+
+/// Asserts that a seed violates an invariant with the broken variant, and none without it.
+fn assert_caught(broken: BrokenDelivery, conditions: &str, invariant: &str) {
+    let sim = |seed, broken| living(seed, "none", conditions, broken);
+    let seed = (1..=20).find(|&seed| violates(sim(seed, Some(broken)), invariant));
+    let seed = seed.unwrap_or_else(|| panic!("{broken} does not violate \"{invariant}\""));
+    println!("{broken}: seed {seed}");
+    assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");
+}
+
+#[test]
+fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
+    assert_caught(
+        BrokenDelivery::OldCredit,
+        "round-trips,bulk",
+        "no flow stands still",
+    );
+}
+
+#[test]
+fn sim_a_store_that_ignores_its_volume_is_caught() {
+    assert_caught(
+        BrokenDelivery::BlindDisk,
+        "bulk,small-disks",
+        "full means wait",
+    );
+}
+
+#[test]
+fn sim_an_outbox_that_is_not_told_of_a_restore_is_caught() {
+    assert_caught(
+        BrokenDelivery::UnmarkedRestore,
+        "restores",
+        "accepted is durable",
+    );
+}
+
 #[test]
 fn a_workload_that_cannot_run_is_refused() {
     let (rate, broken) = (DELIVERIES_PER_MINUTE_MAX + 1, BrokenDelivery::AckOnRead);
     assert_eq!(
         Deliveries::new(rate).check(&config(1)),
         Err(DeliveriesError::Rate(rate))
+    );
+    let idle = Deliveries::default().with_conditions(&Conditions::all());
+    assert_eq!(
+        idle.check(&config(1)),
+        Err(DeliveriesError::ConditionsWithoutWorkload)
     );
     let off = Deliveries {
         broken: Some(broken),

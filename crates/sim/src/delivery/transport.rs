@@ -39,6 +39,7 @@ impl World<'_> {
             match &input {
                 Input::Arrival(arrival) => self.watch_arrival(node, arrival),
                 Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
+                Input::Key(_) => {}
                 other => self.note_delivery(node, &format!("{other:?}")),
             }
             self.give_work(node, Work::Input(input));

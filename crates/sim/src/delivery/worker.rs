@@ -101,8 +101,8 @@ impl World<'_> {
         }
         let now = self.now_at(node);
         let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.chance), now)
-            .and_then(|mut queues| Ok((queues.receiptable()?, queues)));
-        let (stored, mut queues) = opened
+            .and_then(|mut queues| Ok((queues.receiptable()?, queues.account_keys()?, queues)));
+        let (stored, keys, mut queues) = opened
             .map_err(|error| {
                 self.broke(
                     "a store opens after any crash",
@@ -114,6 +114,7 @@ impl World<'_> {
         let (seed, now_ms) = (*seed_of(&mut self.chance), self.now_ms);
         let running = self.running(node)?;
         running.peer.attach_queues(stored, seed, now);
+        keys.iter().for_each(|key| running.peer.learn(key, now));
         running.queues = Some(Worker {
             queues,
             work: VecDeque::new(),

@@ -154,6 +154,10 @@ impl Invariant for Ordered {
                     return (id != message.id)
                         .then(|| format!("queued as {id} and as {}", message.id));
                 }
+                // A restored sender cannot make new messages wait for mail that it has forgotten.
+                if sent.forgotten {
+                    return None;
+                }
                 let latest = self.latest.entry((sent.from, node)).or_default();
                 if *latest > (sent.request, Some(serial))
                     && (latest.0 > sent.request || !sent.may_be_replaced)
