@@ -13,7 +13,7 @@ use super::ice::{ICE_SERVERS_MAX, IceServer, IceServers};
 use super::ports::Ports;
 use super::relay::{ALLOCATION_REFRESH, RELAY_ACCEPTED_AFTER};
 use super::sdp::CANDIDATES_MAX;
-use super::socket::RECEIVE_BUFFER_WANTED_BYTES;
+use super::socket::{RECEIVE_BUFFER_WANTED_BYTES, REPLAY_WINDOW_RECORDS};
 
 /// SCTP's receive window. It is fixed before the path is known, so it covers the largest link window.
 pub(super) const SCTP_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
@@ -115,6 +115,7 @@ pub(super) fn settings(config: &ConnectionConfig) -> SettingEngine {
         .with_turn_allocation_refresh_interval_cap(ALLOCATION_REFRESH)
         .with_include_loopback_candidate(true)
         .with_multicast_dns_mode(MulticastDnsMode::Disabled)
+        .with_dtls_replay_protection_window(REPLAY_WINDOW_RECORDS)
         .with_sctp_max_receive_buffer_size(SCTP_WINDOW_BYTES)
         .with_sctp_max_message_size(SctpMaxMessageSize::Bounded(FRAME_MAX_BYTES as u32))
         .build()

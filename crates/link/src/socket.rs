@@ -44,7 +44,7 @@ pub(crate) use checks::CheckPacer;
 use datagrams::LinkSocket;
 pub(crate) use datagrams::PeerPath;
 use endpoint::Endpoint;
-pub(crate) use flow::Flow;
+pub(crate) use flow::{Flow, REPLAY_WINDOW_RECORDS};
 pub(crate) use keepalive::Keepalives;
 
 /// The receive buffer that every link socket asks for.

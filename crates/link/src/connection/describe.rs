@@ -25,6 +25,9 @@ const REBIND_PAUSE: Duration = Duration::from_millis(25);
 /// Offers version 1 of loss recovery. An answer with this line accepts it.
 const FLOW: &str = "a=x-overlane-flow:1";
 
+/// Says that this end accepts reordered records.
+const REORDER: &str = "a=x-overlane-reorder:1";
+
 impl Connection {
     pub(super) async fn make_offer(&self) -> Result<String, TransportError> {
         let reach = self.scope.expects;
@@ -33,7 +36,7 @@ impl Connection {
         let offer = self.peer_connection.create_offer(None).await;
         let offer = offer.map_err(negotiation("create an offer"))?;
         let offer = self.gather(offer, &advertised, reach).await?;
-        Ok(format!("{offer}{FLOW}\r\n"))
+        Ok(format!("{offer}{FLOW}\r\n{REORDER}\r\n"))
     }
 
     pub(super) async fn make_answer(&self, offer: &str) -> Result<String, TransportError> {
@@ -46,7 +49,7 @@ impl Connection {
         let answer = answer.map_err(negotiation("create an answer"))?;
         let answer = self.gather(answer, &advertised, reach).await?;
         Ok(match self.runtime.has_flow() {
-            true => format!("{answer}{FLOW}\r\n"),
+            true => format!("{answer}{FLOW}\r\n{REORDER}\r\n"),
             false => answer,
         })
     }
@@ -75,7 +78,13 @@ impl Connection {
         let on_network = on_network || self.runtime.cable.is_long();
         // Loopback loses nothing, so recovery would only cost processor time.
         let agreed = sdp.lines().any(|line| line == FLOW) && (on_network || !answering);
-        let flow = |tag| Box::new(Flow::new(self.mtu_tag, tag, Instant::now()));
+        let flow = |tag| {
+            let mut flow = Box::new(Flow::new(self.mtu_tag, tag, Instant::now()));
+            if sdp.lines().any(|line| line == REORDER) {
+                flow.allow_reordering();
+            }
+            flow
+        };
         self.runtime.set_peer(PeerPath {
             flow: remote.mtu_tag.filter(|_| agreed).map(flow),
             flow_via: None,

@@ -32,6 +32,8 @@ pub(super) struct Activity {
     pong_at: Instant,
     /// When bytes last arrived that showed a slow path.
     slow_at: Option<Instant>,
+    /// When part of a slow record last arrived.
+    trickled_at: Option<Instant>,
 }
 
 impl Activity {
@@ -42,6 +44,7 @@ impl Activity {
             partial: None,
             pong_at: now,
             slow_at: None,
+            trickled_at: None,
         }
     }
 
@@ -51,7 +54,11 @@ impl Activity {
     }
 
     fn on_bytes(&mut self, now: Instant) {
-        self.partial = Some((self.partial.map_or(now, |(first, _)| first), now));
+        let first = self.partial.map_or(now, |(first, _)| first);
+        if now >= first + SLOW {
+            self.trickled_at = Some(now);
+        }
+        self.partial = Some((first, now));
     }
 
     pub(super) fn on_record(&mut self, now: Instant) {
@@ -83,9 +90,9 @@ impl Activity {
             .or(self.observed_slow_at())
     }
 
-    /// Whether the path was slow when the peer was last heard.
+    /// Whether records were arriving slowly when the peer was last heard.
     pub(super) fn is_slow(&self) -> bool {
-        self.observed_slow_at()
+        self.trickled_at
             .is_some_and(|at| self.heard_at() < at + SLOW_LIFETIME)
     }
 
@@ -164,11 +171,6 @@ mod tests {
         activity.on_record(at(30));
         activity.on_pong(at(30));
         assert_eq!(activity.progress_at(at(31)), Some(at(30)));
-        for seconds in [34, 38, 42] {
-            assert!(activity.is_slow());
-            activity.on_record(at(seconds));
-            activity.on_pong(at(seconds));
-        }
-        assert!(!activity.is_slow(), "the path has recovered");
+        assert!(!activity.is_slow(), "only the pong was late");
     }
 }

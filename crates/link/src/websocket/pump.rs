@@ -25,7 +25,7 @@ use crate::transport::{Ended, TransportEvent};
 /// How long a closed transport may take to flush its queue and exchange close frames.
 const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
 
-/// How many times the usual silence a slow path gets. TCP takes up to 8 s to repair a loss at 16 kbit/s.
+/// How many times the usual silence the receiver of a slow transfer accepts. TCP takes up to 8 s to repair a loss at 16 kbit/s.
 const SLOW_PATIENCE: u32 = 2;
 
 /// What the transport tells its pump.

@@ -6,7 +6,8 @@
 //! loss, and the [`model`] of the path decides the rate.
 //!
 //! Invariant: every record that [`Flow::send`] accepts is delivered once and in order, if the path
-//! eventually passes packets in both directions. SCTP still repairs a record that is not accepted.
+//! eventually passes packets in both directions. SCTP still repairs a record that is not accepted. Only
+//! its acknowledgements may overtake other records ([`Flow::allow_reordering`]).
 
 mod model;
 mod packet;
@@ -24,6 +25,9 @@ use sender::{SMALL_PACKET_MAX_BYTES, Sender};
 
 /// The fewest bytes that DTLS and SCTP add to the user data in a record.
 const RECORD_OVERHEAD_MIN_BYTES: usize = 29 + 28;
+
+/// The DTLS replay window of a node that allows reordering.
+pub(crate) const REPLAY_WINDOW_RECORDS: usize = 512;
 
 /// SCTP has reacted to its input by this time after its driver went idle.
 const REACTION_MAX: Duration = Duration::from_millis(20);
@@ -65,6 +69,11 @@ impl Flow {
             expected_bytes: 0,
             no_input_since: None,
         }
+    }
+
+    /// The peer's replay window is [`REPLAY_WINDOW_RECORDS`], so acknowledgements may overtake data.
+    pub(crate) fn allow_reordering(&mut self) {
+        self.sender.may_reorder = true;
     }
 
     /// Whether so little waits to be sent that SCTP should get another message. Control messages

@@ -301,7 +301,8 @@ impl Model {
         let fitting = bytes as f64 * target.div_duration_f64(rtt.max(JITTER));
         if rtt > target {
             self.queue_limit_bytes = fitting.max(QUEUE_LIMIT_MIN_BYTES);
-        } else {
+        } else if self.phase != Phase::Refresh {
+            // A refresh starts from a shortest round trip that includes the queue.
             self.queue_limit_bytes = fitting.max(self.queue_limit_bytes);
         }
     }

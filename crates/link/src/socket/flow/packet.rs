@@ -77,6 +77,20 @@ pub(super) fn data(tag: Tag, number: u64, record: &[u8]) -> Vec<u8> {
     write(DATA, tag, number, body)
 }
 
+/// Gives a data packet another number.
+pub(super) fn renumber(packet: &mut [u8], number: u64) {
+    let [.., a, b, c] = number.to_be_bytes();
+    if let [_, _, _, _, _, x, y, z, ..] = packet {
+        [*x, *y, *z] = [a, b, c];
+    }
+}
+
+/// The DTLS sequence number of the record in a data packet.
+pub(super) fn record_sequence(packet: &[u8]) -> Option<u64> {
+    let &[_, _, _, _, _, _, _, _, a, b, c, d, e, f] = packet.first_chunk()?;
+    Some(u64::from_be_bytes([0, 0, a, b, c, d, e, f]))
+}
+
 pub(super) fn ack(tag: Tag, next: u64, bitmap: &[u8]) -> Vec<u8> {
     write(ACK, tag, next, bitmap)
 }

@@ -6,9 +6,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use super::Status;
 use super::model::{Model, Stamp};
 use super::packet::{self, Number, Tag, WINDOW_PACKETS};
+use super::{REPLAY_WINDOW_RECORDS, Status};
 
 /// Packets that wait for their first transmission. More are dropped, and SCTP sends them again.
 pub(super) const UNSENT_MAX: usize = 4_096;
@@ -18,6 +18,9 @@ const PACING_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A packet up to this size holds an acknowledgement of SCTP or a control frame.
 pub(super) const SMALL_PACKET_MAX_BYTES: usize = 200;
+
+/// A record up to this size holds an acknowledgement of SCTP, and is too short for any message.
+const ACK_RECORD_MAX_BYTES: usize = 69;
 
 /// The backlog that is always allowed, unless the path is slow.
 const BACKLOG_MIN_BYTES: usize = 16 * 1024;
@@ -37,7 +40,12 @@ pub(super) struct Sender {
     base: u64,
     /// Transmitted packets from `base` on; `None` once acknowledged.
     sent: VecDeque<Option<Sent>>,
+    /// Numbered when they leave.
     unsent: VecDeque<Vec<u8>>,
+    /// The first so many of them have overtaken the others.
+    overtakers: usize,
+    /// The peer accepts records that [`REPLAY_WINDOW_RECORDS`] newer ones have not yet overtaken.
+    pub(super) may_reorder: bool,
     unsent_bytes: usize,
     /// The number and serial of each transmission, oldest first. The first is still in flight.
     flight: VecDeque<(u64, u64)>,
@@ -47,8 +55,8 @@ pub(super) struct Sender {
     serial: u64,
     /// The newest transmission that is known to have arrived.
     acknowledged_serial: u64,
-    /// The newest packet that is not small.
-    newest_large: Option<u64>,
+    /// Unacknowledged packets that are not small.
+    large_packets: usize,
     probes: u32,
     query: Query,
     /// When the oldest packet or a large one was last acknowledged, or the sender left idle. Small
@@ -92,13 +100,15 @@ impl Sender {
             base: 0,
             sent: VecDeque::new(),
             unsent: VecDeque::new(),
+            overtakers: 0,
+            may_reorder: false,
             unsent_bytes: 0,
             flight: VecDeque::new(),
             flight_bytes: 0,
             lost: BTreeSet::new(),
             serial: 0,
             acknowledged_serial: 0,
-            newest_large: None,
+            large_packets: 0,
             probes: 0,
             query: Query::None,
             progress_at: now,
@@ -129,20 +139,35 @@ impl Sender {
 
     /// Whether user data is still to be delivered on a path that is slow or has stopped.
     pub(super) fn is_delaying_data(&self, now: Instant) -> bool {
-        self.newest_large.is_some_and(|it| it >= self.base)
+        self.large_packets > 0
             && (self.model.is_slow() || now >= self.progress_at + PROBE_INTERVAL_MAX)
     }
 
     pub(super) fn push(&mut self, record: &[u8]) {
-        if self.unsent.len() < UNSENT_MAX {
-            let number = self.base + (self.sent.len() + self.unsent.len()) as u64;
-            let packet = packet::data(self.tag, number, record);
-            if packet.len() > SMALL_PACKET_MAX_BYTES {
-                self.newest_large = Some(number);
-            }
-            self.unsent_bytes += packet.len();
+        if self.unsent.len() >= UNSENT_MAX {
+            return;
+        }
+        let packet = packet::data(self.tag, 0, record);
+        self.large_packets += usize::from(packet.len() > SMALL_PACKET_MAX_BYTES);
+        self.unsent_bytes += packet.len();
+        if record.len() <= ACK_RECORD_MAX_BYTES && self.may_overtake(&packet) {
+            self.unsent.insert(self.overtakers, packet);
+            self.overtakers += 1;
+        } else {
             self.unsent.push_back(packet);
         }
+    }
+
+    /// Behind the backlog of a slow path, SCTP's acknowledgements would stop the peer's sending until
+    /// this end has finished its own.
+    fn may_overtake(&self, packet: &[u8]) -> bool {
+        let oldest = self.unsent.get(self.overtakers);
+        let sequences = oldest
+            .and_then(|it| packet::record_sequence(it))
+            .zip(packet::record_sequence(packet));
+        self.may_reorder
+            && self.model.is_slow()
+            && sequences.is_some_and(|(oldest, own)| own < oldest + REPLAY_WINDOW_RECORDS as u64)
     }
 
     pub(super) fn acknowledge(&mut self, next: Number, bitmap: &[u8], now: Instant) {
@@ -160,7 +185,9 @@ impl Sender {
             let Some(sent) = slot.take_if(|_| arrived) else {
                 continue;
             };
-            if number == self.base || sent.packet.len() > SMALL_PACKET_MAX_BYTES {
+            let is_large = sent.packet.len() > SMALL_PACKET_MAX_BYTES;
+            self.large_packets -= usize::from(is_large);
+            if number == self.base || is_large {
                 self.progress_at = now;
             }
             packets += 1;
@@ -264,12 +291,15 @@ impl Sender {
         if self.sent.len() >= WINDOW_PACKETS {
             return None;
         }
-        let packet = self.unsent.pop_front()?;
+        let mut packet = self.unsent.pop_front()?;
+        self.overtakers = self.overtakers.saturating_sub(1);
         self.unsent_bytes -= packet.len();
         if self.sent.is_empty() {
             self.progress_at = now;
         }
-        let (serial, stamp) = self.launch(self.base + self.sent.len() as u64, now);
+        let number = self.base + self.sent.len() as u64;
+        packet::renumber(&mut packet, number);
+        let (serial, stamp) = self.launch(number, now);
         self.sent.push_back(Some(Sent {
             packet: packet.clone(),
             serial,

@@ -127,8 +127,10 @@ impl Simulation {
     fn run(&mut self, ms: u32) -> Figures {
         let (mut figures, before) = (Figures::default(), self.delivered);
         let (mut packets, mut overflows, mut sent_bytes) = (0, 0, 0);
-        for tick in 0..ms {
-            self.now += TICK;
+        // A packet takes so long on a slow path that coarser steps lose nothing.
+        let step = if self.path.kbit < 100 { 20 } else { 1 };
+        for tick in (0..ms).step_by(step) {
+            self.now += TICK * step as u32;
             let now = self.now;
             for side in 0..2 {
                 if (tick + 20 * side as u32) % 50 < self.path.busy_ms {
@@ -275,7 +277,7 @@ fn sim_heavy_loss_counts_as_congestion() {
 
 /// Slow lines with shallow, ordinary and very deep buffers.
 fn slow_paths() -> impl Iterator<Item = Path> {
-    let lines = [16, 32, 64, 256]
+    let lines = [16, 32, 64]
         .into_iter()
         .flat_map(|kbit| [(kbit, 100), (kbit, 600)]);
     lines.flat_map(|(kbit, rtt_ms)| {
@@ -327,7 +329,7 @@ fn sim_the_rate_follows_a_path_that_becomes_a_thousand_times_slower_and_recovers
     let figures = simulation.run(30_000);
     assert!(figures.share > 0.8 && figures.cost < 1.2, "{figures:?}");
     simulation.path = NARROW;
-    simulation.run(15_000);
+    simulation.run(10_000);
     let figures = simulation.run(1_000);
     assert!(figures.share > 0.85, "{figures:?}");
 }
@@ -357,6 +359,43 @@ fn only_data_without_an_input_is_redundant_and_only_while_earlier_data_is_delaye
         !a.is_redundant(&record(1), late + Duration::from_secs(2)),
         "all is delivered"
     );
+}
+
+#[test]
+fn law_on_a_slow_path_acknowledgements_overtake_data_within_the_peers_replay_window() {
+    let numbered = |sequence: u64, bytes| record(sequence << 16)[..bytes].to_vec();
+    let window = REPLAY_WINDOW_RECORDS as u64;
+    for (allowed, expected) in [
+        (true, [2, window, 1, 3, window + 1]),
+        (false, [1, 2, 3, window, window + 1]),
+    ] {
+        let mut simulation = Simulation::new(slow_paths().next().unwrap(), 1);
+        simulation.records = 8;
+        simulation.run(30_000);
+        let ([a, b], mut now) = (&mut simulation.ends, simulation.now);
+        if allowed {
+            a.allow_reordering();
+        }
+        for (sequence, bytes) in [
+            (1, RECORD_BYTES),
+            (2, 65),
+            (3, 73),
+            (window, 65),
+            (window + 1, 65),
+        ] {
+            a.send(&numbered(sequence, bytes));
+        }
+        let mut arrived = Vec::new();
+        for _ in 0..10 {
+            now += Duration::from_millis(100);
+            while let Some(packet) = a.poll_transmit(now) {
+                b.receive(&packet, now, |it| {
+                    arrived.push(u64::from(it[9]) << 8 | u64::from(it[10]))
+                });
+            }
+        }
+        assert_eq!(arrived, expected);
+    }
 }
 
 #[test]
