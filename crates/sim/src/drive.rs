@@ -549,13 +549,18 @@ impl World<'_> {
 
 /// What the bytes of a payload frame say they are.
 pub(super) fn signed(frame: &[u8]) -> Option<Signed> {
-    says(Payload::from_frame(frame).ok()?).map(|(signed, _)| signed)
+    let payload = Payload::from_frame(frame).or_else(|_| Payload::from_whole(frame));
+    says(payload.ok()?).map(|(signed, _)| signed)
 }
 
 /// What a payload says it is, and how it travels.
 fn says(payload: Payload) -> Option<(Signed, RelayFields)> {
     let relay = *payload.relay();
     let transaction = payload.into_transaction();
+    // A chunk is no message, and has the sequence of the one that it is part of.
+    if transaction.data().chunk().is_some() {
+        return None;
+    }
     let (stream, digest) = transaction.claims().ok()?;
     let sequence = transaction.sequence();
     let signed = Signed {
