@@ -69,7 +69,7 @@ pub(super) struct Progress {
     /// Envelopes that the peer acknowledged.
     acknowledged: BTreeSet<EnvelopeId>,
     /// Envelopes that were evicted while their frame was queued.
-    pub(super) vanished: Vec<EnvelopeId>,
+    pub(super) vanished: Vec<(EnvelopeId, &'static str)>,
     /// For an inbox, the mail that one side had no room for.
     pub(super) overflow: Option<Overflow>,
 }

@@ -576,11 +576,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// Records that an envelope was evicted before its frame was sent, so the peer will not answer
     /// it.
     pub(super) fn note_vanished(&mut self, log: LogId, with: Did, id: EnvelopeId) {
-        let evicts = self.differences.contains_key(&(log, with));
-        if let Some(exchange) = self.exchanges.get_mut(&(log, with))
-            && evicts
-        {
-            exchange.progress.vanished.push(id);
+        if self.differences.contains_key(&(log, with)) {
+            self.note_unsent(log, with, id, NOT_SENT);
+        }
+    }
+
+    /// Lets an exchange go on without an envelope that was not sent.
+    pub(super) fn note_unsent(&mut self, log: LogId, with: Did, id: EnvelopeId, why: &'static str) {
+        if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
+            exchange.progress.vanished.push((id, why));
         }
     }
 
@@ -589,9 +593,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         for (log, with) in keys {
             let exchange = self.exchanges.get_mut(&(log, with));
             let vanished = exchange.map(|it| std::mem::take(&mut it.progress.vanished));
-            for id in vanished.unwrap_or_default() {
+            for (id, why) in vanished.unwrap_or_default() {
                 if let Some((initiator, set)) = self.opened(log, with) {
-                    initiator.handle_send_refused(set, id, NOT_SENT.into(), now_ms);
+                    initiator.handle_send_refused(set, id, why.into(), now_ms);
                 }
                 self.say_due(log, with, now_ms)?;
                 self.end_if_ended(log, with);

@@ -114,6 +114,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         is_ahead && (gives_way || clock.is_confirmed() && self.is_stamped_ahead(entry))
     }
 
+    /// Whether an envelope is only kept in case the wall clock is wrong. Peers would refuse it.
+    pub(super) fn is_withheld(&mut self, log: &LogId, seq: u64) -> Closing<bool, S> {
+        let in_doubt = self.clock.as_ref().filter(|it| it.date_ms().is_none());
+        let Some(wall_ms) = in_doubt.map(AgeClock::wall_ms) else {
+            return Ok(false);
+        };
+        let entry = self.store.entry(log, seq).map_err(LogsError::Store)?;
+        Ok(entry.is_some_and(|it| it.expires_ms.saturating_add(CLOCK_SKEW_MS) < wall_ms))
+    }
+
     /// Whether it was stored during an apparent downtime that turned out to be a wrong clock.
     fn is_stamped_ahead(&self, entry: &Entry) -> bool {
         let stamp_ms = self.clock.as_ref().map_or(u64::MAX, AgeClock::stamp_ms);

@@ -163,7 +163,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     /// Encodes a queued frame, reading its envelope now. Returns `None` if the envelope is gone or
-    /// the peer has lost access.
+    /// withheld, or the peer has lost access.
     pub(super) fn frame(&mut self, to: Did, owed: Owed) -> Closing<Option<Vec<u8>>, S> {
         let frame = match owed {
             Owed::Ack(log, id, seq) => Frame::SendAck { log, id, seq }.to_bytes(),
@@ -193,6 +193,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 .to_bytes()
             }
             Owed::Push(log, seq) => {
+                if self.is_withheld(&log, seq)? {
+                    return Ok(None);
+                }
                 // A member removed during a reconciliation receives nothing more.
                 let allowed = self.rules.access(&log, &to) != Access::None
                     || self.is_broken(Mutant::ServeTheRemoved);
@@ -215,7 +218,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 Frame::Named { log, items }.to_bytes()
             }
             Owed::Send(log, id) => {
-                let envelope = match self.find(&log, &id)? {
+                let seq = self.find(&log, &id)?;
+                if let Some(seq) = seq
+                    && self.is_withheld(&log, seq)?
+                {
+                    // It counts as refused, so a hand-off does not delete it.
+                    self.note_unsent(log, to, id, "withheld");
+                    return Ok(None);
+                }
+                let envelope = match seq {
                     Some(seq) => self.store.envelope(&log, seq).map_err(LogsError::Store)?,
                     None => None,
                 };
