@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use overlane_core::Backoff;
 use overlane_core::identity::AccountKey;
@@ -348,13 +349,16 @@ impl<S, I: 'static> Recovering<S, I> {
         if let Err(error) = (self.opener.check)() {
             return self.failure = Some(Failure::Store(error));
         }
+        let started = Instant::now();
         let more = match self.call(|machine| machine.maintain()) {
             Some(Err(failure)) => return self.failure = Some(failure),
             step => matches!(step, Some(Ok(true))),
         };
+        // Otherwise a slow step would be due again after every round.
+        let took_ms = started.elapsed().as_millis() as u64;
         self.state = State::Open {
             since_ms,
-            maintain_at_ms: more.then_some(now_ms + TICK_MS),
+            maintain_at_ms: more.then_some(now_ms + took_ms + TICK_MS),
         };
     }
 }
