@@ -34,18 +34,37 @@ pub fn bind(home: &Home, _held: &HomeLock) -> Result<LocalListener, HomeError> {
         });
     }
     let private = home.dir().join(".bind");
-    bind_through(&private, &path).map_err(HomeError::io("listen on", &path))
+    let bound = bind_through(&private, &path).or_else(|error| {
+        // A directory takes a disk block and a socket does not, so a full disk uses an existing one.
+        let is_private = |folder: &PathBuf| {
+            fs::metadata(folder).is_ok_and(|it| it.permissions().mode() & 0o077 == 0)
+        };
+        let folders = [home.dir().to_owned(), home.queues_path()];
+        match (error.kind(), folders.into_iter().find(is_private)) {
+            (ErrorKind::StorageFull | ErrorKind::QuotaExceeded, Some(folder)) => {
+                bind_as(&folder.join(".bind.sock"), &path)
+            }
+            _ => Err(error),
+        }
+    });
+    bound.map_err(HomeError::io("listen on", &path))
 }
 
 fn bind_through(private: &Path, path: &Path) -> io::Result<LocalListener> {
     remove(fs::remove_dir_all(private))?;
     DirBuilder::new().mode(0o700).create(private)?;
-    let first = private.join("s");
-    let short = ShortPath::to(&first)?;
-    let listener = UnixListener::bind(&short.path)?;
-    fs::set_permissions(&first, Permissions::from_mode(0o600))?;
-    fs::rename(&first, path)?;
+    let listener = bind_as(&private.join("s"), path)?;
     fs::remove_dir(private)?;
+    Ok(listener)
+}
+
+/// `first` must be in a private directory.
+fn bind_as(first: &Path, path: &Path) -> io::Result<LocalListener> {
+    remove(fs::remove_file(first))?;
+    let short = ShortPath::to(first)?;
+    let listener = UnixListener::bind(&short.path)?;
+    fs::set_permissions(first, Permissions::from_mode(0o600))?;
+    fs::rename(first, path)?;
     Ok(LocalListener {
         listener,
         user: rustix::process::geteuid().as_raw(),
