@@ -80,7 +80,8 @@ async fn collect(client: &Client, wait: Duration) -> Result<InboxReport, ClientE
             false => report.holders.iter().all(|holder| holder.drained),
         };
         let stored = report.fetched == 0 && report.waiting == before.waiting;
-        if report.full_until_ms.is_some() || (answered && stored) {
+        let stuck = is_full(&report) && report == before;
+        if report.full_until_ms.is_some() || stuck || (answered && stored) {
             break;
         }
         if started.elapsed() >= ANNOUNCE_AFTER && !std::mem::replace(&mut announced, true) {
@@ -123,7 +124,7 @@ fn in_words(report: &InboxReport, output: &Output) -> Text {
             "{missing} will be collected again from the holders"
         ));
     }
-    if report.full_until_ms.is_some() {
+    if is_full(report) {
         text.line(mailbox_full(report));
     } else if report.fetched > 0 {
         text.line(format_args!(
@@ -164,11 +165,20 @@ fn in_words(report: &InboxReport, output: &Output) -> Text {
     text
 }
 
+/// Whether fetched mail waits for a slot, or for room in the receive queue.
+pub(super) fn is_full(report: &InboxReport) -> bool {
+    let answered = report.holders.iter().all(|holder| holder.drained);
+    report.full_until_ms.is_some() || report.fetched > 0 && report.custody == 0 && answered
+}
+
 /// Explains why mail stays with its holders.
 pub(super) fn mailbox_full(report: &InboxReport) -> String {
+    let cause = match report.full_until_ms {
+        Some(_) => format!("all {} mail slots are in use", report.custody_max),
+        None => "the receive queue is full for a sender".to_owned(),
+    };
     let mut text = format!(
-        "all {} mail slots are in use; at least {} will stay with the holders until you read some",
-        report.custody_max,
+        "{cause}; at least {} will stay with the holders until you read some",
         counted(report.fetched, "more message"),
     );
     if let Some(ms) = report.waits_until_ms {

@@ -254,13 +254,17 @@ fn cli_metrics_each_moves_by_what_it_tells() {
     let waiting = flood(&here, &to, 250, false);
     b.until(
         &families,
-        &[
-            "lane_untaken",
-            "dispatch_held",
-            "dispatch_held_high_water",
-            "queue_blocked_senders",
-        ],
+        &["dispatch_held_high_water", "queue_blocked_senders"],
     );
+    // A full queue holds no frame, so these move only while messages are being processed.
+    for _ in 0..LOOKS {
+        let _floods = [(); 4].map(|()| flood(&there, &own, 25, false));
+        a.look(&families);
+        let names = ["overlane_lane_untaken", "overlane_dispatch_held"];
+        if names.iter().all(|name| a.moved.contains(*name)) {
+            break;
+        }
+    }
     receiver.signal("-STOP");
     fs::write(here.dir.path().join("large"), vec![7; 40_000_000]).expect("written");
     let mut upload = here.command(["send", &to, "--file", "large", "--no-hold"]);

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use crate::mail_node::{Node, ring_of};
 use axum::http::Method;
 use overlane_core::replay::CUSTODY_CAPACITY;
-use overlane_node::api::{ArrivedReport, SendReceipt, SendRequest, StatusReport, instant};
+use overlane_node::api::{ArrivedReport, SendReceipt, SendRequest, StatusReport};
 use tokio::task::{JoinSet, block_in_place};
 
 /// Mails that a holder of these keeps for one account.
@@ -88,43 +88,31 @@ impl Sends {
     }
 }
 
-/// So large that all of them exceed the smallest receive queue and custody together.
+/// So large that all of them exceed the smallest receive queue.
 fn letter(number: usize) -> String {
     format!("letter {number:06000}")
 }
 
-/// Custody is full: mail waits at its holders, and whoever asks is told until when.
+/// The sender's part of the queue is full: mail waits at its holders, and whoever asks is told until when.
 async fn says_until_when_mail_waits(node: &Node) {
-    // Custody stays full only once the sender's share of the receive queue is full too.
-    let inbox = loop {
+    let run = |args: &[&str]| block_in_place(|| node.place.overlane(args));
+    let says = |text: &str| {
+        text.contains("the receive queue is full for a sender")
+            && text.contains("until you read some; the first of them expires on ")
+    };
+    loop {
         let inbox = node.inbox().await;
-        let queued: usize = inbox
-            .waiting
-            .iter()
-            .skip(CUSTODY_CAPACITY)
-            .map(|it| it.bytes)
-            .sum();
-        if queued > 400_000 && inbox.full_until_ms.is_some() && inbox == node.inbox().await {
-            break inbox;
+        let queued: usize = inbox.waiting.iter().map(|it| it.bytes).sum();
+        if queued > 600_000 && says(&run(&["inbox", "list"]).out) && inbox == node.inbox().await {
+            // It holds no slot that another sender's mail would need.
+            assert_eq!(inbox.custody, 0, "{inbox:?}");
+            break;
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    };
-    assert_eq!(inbox.custody, CUSTODY_CAPACITY, "{inbox:?}");
-    assert!(inbox.waits_until_ms.is_some(), "{inbox:?}");
-    let spent = inbox.full_until_ms.expect("it is full");
-    let run = |args: &[&str]| block_in_place(|| node.place.overlane(args));
-    // Another holder may have given some since that are held not so long.
-    let waits = "until you read some; the first of them expires on ";
-    let spent = format!(" GMT; a slot is freed on {} at the latest", instant(spent));
-    let says = |text: &str| text.contains(waits) && text.contains(&spent);
-    let list = run(&["inbox", "list"]);
-    assert!(says(&list.out), "{list:?}");
+    }
     let doctor = run(&["doctor", "mail"]);
     assert!(says(&doctor.out), "{doctor:?}");
     assert!(doctor.out.contains("inbox take --all"), "{doctor:?}");
-    // Nothing more may come, so nothing is tried with.
-    let probe = run(&["inbox", "probe", "--json"]);
-    probe.is_refused(3, "inbox/custody_full");
 }
 
 #[tokio::test(flavor = "multi_thread")]

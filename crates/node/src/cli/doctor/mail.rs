@@ -4,7 +4,7 @@ use axum::http::Method;
 use overlane_node::api::{Client, InboxReport, ProbeReport};
 use overlane_node::home::Home;
 
-use super::super::inbox::mailbox_full;
+use super::super::inbox::{is_full, mailbox_full};
 use super::super::output::{Failure, Output};
 use super::super::{ask, only_if_running};
 use super::{Finding, Step};
@@ -25,7 +25,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     ];
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
     // Where nothing more may come, it proves nothing that what is left does not.
-    if tried && report.custody < report.custody_max {
+    if tried && report.custody < report.custody_max && !is_full(&report) {
         steps.push(probe(&client, output));
     }
     Ok(steps)
@@ -98,16 +98,16 @@ fn custody(report: &InboxReport, output: &Output) -> Step {
         found,
     );
     let take = format!("{} inbox take --all", output.overlane);
-    match report.full_until_ms {
-        Some(_) => {
+    match is_full(report) {
+        true => {
             let meaning = mailbox_full(report);
             step.but(Finding::Warning, meaning, take)
         }
-        None if held > 0 => Step {
+        false if held > 0 => Step {
             next: Some(take),
             ..step
         },
-        None => step,
+        false => step,
     }
 }
 
