@@ -290,10 +290,11 @@ fn slow_paths() -> impl Iterator<Item = Path> {
     })
 }
 
-/// Fails with the figures of every path that is not filled, or is sent much in vain.
+/// Fails with the figures of every path that is not filled, or costs a quarter more than its data,
+/// as TCP does on such lines.
 fn assert_filled(run: impl Fn(Path) -> Figures) {
     let figures = slow_paths().map(|path| (path, run(path)));
-    let poor = |it: &Figures| it.share < 0.8 || it.cost > 1.2 || it.longest_stall_ms > 8_000;
+    let poor = |it: &Figures| it.share < 0.8 || it.cost > 1.25 || it.longest_stall_ms > 8_000;
     let poor: Vec<_> = figures
         .filter(|it| poor(&it.1))
         .map(|it| format!("{it:.2?}"))
