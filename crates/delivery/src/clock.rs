@@ -73,6 +73,8 @@ record! {
         wall_ms: u64,
         /// The latest time that the wall clock has shown. An earlier one is suspect.
         latest_ms: u64,
+        /// The last time that a peer confirmed, plus the time that has certainly passed since.
+        confirmed_ms: Option<u64>,
     }
 }
 
@@ -137,6 +139,7 @@ impl Clock {
     pub(crate) fn pass(&mut self, ms: u64) {
         self.state.now = self.after(ms);
         self.state.earlier.iter_mut().for_each(|era| era.pass(ms));
+        self.state.confirmed_ms = self.state.confirmed_ms.map(|it| it.saturating_add(ms));
         self.set_wall(self.state.wall_ms.saturating_add(ms));
     }
 
@@ -169,9 +172,16 @@ impl Clock {
             era.pass(era.downtime_ms(state.wall_ms));
             settled |= era.wall_ms.take().is_some();
         }
-        // Two nodes can be behind together, so a smaller lead is left to be outlived.
-        if state.latest_ms.saturating_sub(state.wall_ms) > TTL_MAX_MS {
+        // The later time was wrong if no peer ever agreed with it. Otherwise two nodes can be behind
+        // together, so a smaller lead is left to be outlived.
+        let reach_ms = state.wall_ms.saturating_add(TRUSTED_DOWNTIME_MS);
+        if state.confirmed_ms.is_some_and(|it| it <= reach_ms)
+            || state.latest_ms.saturating_sub(state.wall_ms) > TTL_MAX_MS
+        {
             state.latest_ms = state.wall_ms;
+        }
+        if state.latest_ms <= reach_ms {
+            state.confirmed_ms = Some(state.wall_ms);
         }
         settled
     }
@@ -280,6 +290,7 @@ impl State {
             earlier: eras.into_values().map(era).collect(),
             wall_ms,
             latest_ms: wall_ms,
+            confirmed_ms: None,
         }
     }
 }

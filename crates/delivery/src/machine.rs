@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::mem::take;
 
-use overlane_core::identity::AccountKey;
+use overlane_core::identity::{AccountKey, CLOCK_SKEW_MS};
 use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
 use overlane_core::store::StoreError;
 use overlane_core::{Did, TransactionDigest};
@@ -346,8 +346,12 @@ impl Queues {
                 self.confirm_clock();
                 self.queue.mailed_acks.hurry();
             }
-            Input::Arrival(it) if it.source.mail.is_none() && self.cx.clock.is_unsettled() => {
-                self.confirm_clock();
+            Input::Arrival(it) if it.source.mail.is_none() => {
+                // One that was admitted before a step proves nothing about the new time.
+                let recent = it.source.received_ms.abs_diff(now.wall_ms) <= CLOCK_SKEW_MS;
+                if self.cx.clock.is_unsettled() || (recent && self.cx.clock.is_behind()) {
+                    self.confirm_clock();
+                }
             }
             _ => {}
         }

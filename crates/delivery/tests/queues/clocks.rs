@@ -99,6 +99,26 @@ fn downtime_counts_once_the_clock_is_confirmed_and_only_for_older_messages() {
 }
 
 #[test]
+fn downtime_counts_after_a_clock_that_was_ahead_is_corrected() {
+    let mut pair = apart();
+    let confirm = |pair: &mut Pair| {
+        pair.a.input(Input::Linked(crate::pair::HOLDER));
+        pair.a.input(Input::Unlinked(crate::pair::HOLDER));
+    };
+    confirm(&mut pair);
+    let right_ms = pair.a.now.wall_ms;
+    set_clock(&mut pair, right_ms + 20 * DAY_MS, false);
+    set_clock(&mut pair, right_ms + 5_000, false);
+    confirm(&mut pair);
+    pair.run(2);
+    let id = keyed(&mut pair).id;
+    set_clock(&mut pair, right_ms + 8 * DAY_MS, true);
+    confirm(&mut pair);
+    pair.run(2);
+    assert_eq!(pair.a.status(id).state, SendState::ExpiredUnconfirmed);
+}
+
+#[test]
 fn running_time_short_downtime_and_suspends_count_without_a_peer() {
     type Wait = fn(&mut Pair);
     let waits: [Wait; 3] = [
