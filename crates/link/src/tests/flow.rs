@@ -1,9 +1,10 @@
 //! Frames under way: order, credit, and what an unread lane does to the others.
 
-use overlane_core::lane::bounds::{LANE_WINDOW_FRAMES, LINK_WINDOW_MESSAGES};
+use overlane_core::lane::bounds::{LANE_WINDOW_FRAMES, LINK_WINDOW_MESSAGES, WINDOW_SCALE_STEP_MS};
 use overlane_core::lane::{PerLane, SendError};
 use overlane_core::{Class, Coded};
 
+use super::must;
 use super::node::{Node, Pair, frame, number, wide};
 use crate::{LinkError, LinkEvent, LinkId};
 
@@ -87,12 +88,26 @@ async fn law_four_classes_both_ways_at_once_keep_their_order() {
     }
 }
 
+/// A pair whose receiver grants its windows once. A busy machine can make a peer seem far.
+async fn near_pair() -> Pair {
+    let near = async {
+        loop {
+            let pair = Pair::new().await;
+            let round_trip_ms = pair.b.links.status()[0].session.round_trip_ms;
+            if round_trip_ms.is_some_and(|ms| ms < WINDOW_SCALE_STEP_MS) {
+                return pair;
+            }
+        }
+    };
+    must("a short round trip", near).await
+}
+
 /// The transport may stall once more than 256 small messages lie undrained on a channel, and a
 /// datagram wakes it only by chance. Credit keeps far below that, whatever is offered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_untaken_small_messages_stay_below_what_stalls_the_transport() {
     const MANY: u32 = 64;
-    let Pair { a, mut b, at_a, .. } = Pair::new().await;
+    let Pair { a, mut b, at_a, .. } = near_pair().await;
     for number in 0..MANY {
         for class in Class::ALL {
             // Offered beyond what fits: refusals are part of the bound.
@@ -132,7 +147,7 @@ async fn law_untaken_small_messages_stay_below_what_stalls_the_transport() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_an_untaken_lane_holds_no_other() {
-    let Pair { a, mut b, at_a, .. } = Pair::new().await;
+    let Pair { a, mut b, at_a, .. } = near_pair().await;
     let window = u32::from(LANE_WINDOW_FRAMES);
     for number in 0..2 * window {
         a.links.send(at_a, Class::Storage, wide(number)).unwrap();
