@@ -302,9 +302,8 @@ impl Coded for BackupError {
             Self::There(_) | Self::IsCopy(_) | Self::NoPlace { .. } | Self::ClockBehind { .. } => {
                 Fault::Usage
             }
-            Self::Denied(_) => Fault::Usage,
             Self::Interrupted => Fault::Unreachable,
-            Self::NotWhole { .. } => Fault::StoreFailedClosed,
+            Self::NotWhole { .. } | Self::Denied(_) => Fault::StoreFailedClosed,
             Self::NotRipe { .. } => Fault::RefusedByBound,
             Self::Home(error) => error.fault(),
             Self::Store(error) => error.fault(),

@@ -66,7 +66,8 @@ impl BackupWriter {
         if let Piece::Begin { did, taken_ms } = piece {
             (self.did, self.taken_ms) = (did.map(str::to_owned), taken_ms);
         }
-        self.tree.write(piece).map_err(|cause| self.failed(cause))
+        let written = self.tree.write(piece);
+        Ok(written.map_err(HomeError::io("write", &self.dir))?)
     }
 
     /// Verifies the stores of the snapshot, and completes the backup.
@@ -90,7 +91,7 @@ impl BackupWriter {
         }
         let mut listed = Vec::new();
         for name in COPIED {
-            list(&self.dir, Path::new(name), &mut listed).map_err(|cause| self.failed(cause))?;
+            list(&self.dir, Path::new(name), &mut listed)?;
         }
         let backup = Backup {
             form: FORM,
@@ -125,14 +126,11 @@ impl BackupWriter {
     }
 
     fn commit(&self, list: &[u8]) -> Result<(), BackupError> {
-        let flush = || -> Result<(), HomeError> {
-            tree::flush(&self.dir)?;
-            files::replace(&self.dir.join(LIST), list, files::PRIVATE)?;
-            self.hand_over();
-            let mut created = self.created.iter();
-            created.try_for_each(|(dir, _)| files::flush_entry(dir))
-        };
-        flush().map_err(|cause| self.failed(cause))
+        tree::flush(&self.dir)?;
+        files::replace(&self.dir.join(LIST), list, files::PRIVATE)?;
+        self.hand_over();
+        let mut created = self.created.iter();
+        Ok(created.try_for_each(|(dir, _)| files::flush_entry(dir))?)
     }
 
     /// Gives the backup to the owner of the home, who must read it to restore it. A file system
@@ -146,7 +144,7 @@ impl BackupWriter {
         }
     }
 
-    /// The caller chose the destination, so its errors are not faults of the home.
+    /// The caller chose the destination, so a failure to create it is not a fault of the home.
     fn failed(&self, cause: impl ToString) -> BackupError {
         BackupError::NoPlace {
             path: self.dir.clone(),
