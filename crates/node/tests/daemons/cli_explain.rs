@@ -73,7 +73,11 @@ fn in_sources() -> BTreeSet<String> {
         }
     }
     // The codes of retention are constants.
-    for file in ["peer/src/groups/refused.rs", "relay/src/log/evicted.rs"] {
+    for file in [
+        "peer/src/groups/refused.rs",
+        "relay/src/log/evicted.rs",
+        "relay/src/log/refusal.rs",
+    ] {
         let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
         for line in source.lines().filter(|line| line.contains("const ")) {
             codes_in(line, &mut codes);

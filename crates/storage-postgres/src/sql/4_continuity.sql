@@ -165,6 +165,53 @@ LANGUAGE sql AS $$
     SELECT * FROM refused
 $$;
 
+-- As in schema 3, but a key whose send never arrives passes to the repeat.
+CREATE OR REPLACE FUNCTION overlane.send(
+    destination text, body bytea, namespace text DEFAULT 'text', key text DEFAULT NULL,
+    ttl interval DEFAULT '7 days', file_name text DEFAULT NULL
+) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_column
+DECLARE
+    target text := lower(btrim(send.destination, E' \t\r\n'));
+    moment timestamptz := clock_timestamp();
+    hash bytea;
+    earlier bytea;
+    never_arrives boolean;
+    issued bigint;
+BEGIN
+    PERFORM overlane_node.sql_check_send(target, send.body, send.namespace, send.key, send.ttl, send.file_name);
+    IF send.key IS NOT NULL THEN
+        hash := sha256(sha256(send.body) || convert_to(ARRAY[send.namespace, send.file_name]::text, 'UTF8'));
+    END IF;
+    LOOP
+        INSERT INTO overlane_node.sql_sends (sent_at, expires_at, destination, namespace, file_name, key, content, body)
+        VALUES (moment, moment + make_interval(secs => extract(epoch FROM send.ttl)), target, send.namespace,
+            send.file_name, send.key, hash, send.body)
+        ON CONFLICT (destination, key) WHERE key IS NOT NULL DO NOTHING
+        RETURNING ticket INTO issued;
+        IF FOUND THEN
+            PERFORM overlane_node.sql_check_room(target, issued, octet_length(send.body));
+            PERFORM pg_notify('overlane_sends', '');
+            RETURN issued;
+        END IF;
+        SELECT s.ticket, s.content, s.state IN ('cancelled', 'expired', 'rejected') INTO issued, earlier, never_arrives
+        FROM overlane_node.sql_sends s WHERE s.destination = target AND s.key = send.key;
+        -- The row may have been pruned between the two statements.
+        CONTINUE WHEN NOT FOUND;
+        EXIT WHEN earlier <> hash OR NOT never_arrives;
+        UPDATE overlane_node.sql_sends s SET key = NULL WHERE s.ticket = issued;
+    END LOOP;
+    IF earlier <> hash THEN
+        PERFORM overlane_node.sql_raise('invalid_parameter_value', 'delivery/key_reused',
+            format('the idempotency key %L was already used for a different message to this destination', send.key),
+            'Use a new key.');
+    END IF;
+    RETURN issued;
+END $$;
+
 -- No function resolves a name in a schema in which another role can create objects.
 DO $$
 DECLARE

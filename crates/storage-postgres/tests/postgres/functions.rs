@@ -372,6 +372,21 @@ fn a_key_names_one_send_and_a_rollback_sends_nothing() {
     let pending = table.pending(&BTreeSet::new()).unwrap();
     let bodies: Vec<_> = pending.iter().map(|it| &it.message.body[..]).collect();
     assert_eq!(bodies, [b"once"]);
+
+    let mut repeat_after = |ticket, state| {
+        let outcome = Outcome {
+            ticket,
+            to: PEER,
+            state,
+            id: None,
+            problem: None,
+        };
+        table.record(&[outcome]).unwrap();
+        worker.send("'once', key => 'k'")
+    };
+    let again = repeat_after(ticket, SendState::Expired);
+    assert_ne!(again, ticket, "a send that never arrives is repeated");
+    assert_eq!(repeat_after(again, SendState::ExpiredUnconfirmed), again);
 }
 
 #[test]
