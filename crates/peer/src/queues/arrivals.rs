@@ -143,6 +143,7 @@ impl Peer {
             held_ms: hold.held_ms(),
         });
         let origin = payload.origin();
+        self.note_account(origin, payload.origin_delegation().account(), now);
         let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
         self.enqueue(
             input,
