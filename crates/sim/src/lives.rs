@@ -1,6 +1,5 @@
 //! Nodes that start and stop: in order, killed, without power, and again.
 
-use super::clock::DAY_MS;
 use super::drive::is_settled;
 use super::names::{Broken, Fault};
 use super::node::Running;
@@ -202,8 +201,7 @@ impl World<'_> {
 
     /// Every node is killed, and starts again this much later.
     pub(super) fn switch_off(&mut self, for_ms: u64) {
-        let days = for_ms / DAY_MS;
-        self.note_fault("outage", || format!("all nodes are off for {days} days"));
+        self.note_fault("outage", || format!("all nodes are off for {for_ms} ms"));
         for node in 0..self.nodes.len() {
             self.kill(node);
         }

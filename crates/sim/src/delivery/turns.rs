@@ -3,6 +3,7 @@
 //! During the faults, one pair alternates at random. After healing, another follows a script in
 //! which every visit has a goal.
 
+use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_delivery::SendState;
 
 use super::conditions::Change;
@@ -111,6 +112,11 @@ impl World<'_> {
         script.extend([Visit::Receive, Visit::Confirm, Visit::Both]);
         script.reverse();
         let (sender, receiver) = self.delivery.turns.pair;
+        // A restored node refuses mail until its fence has passed, by the clocks of both nodes.
+        let restored = |node: &usize| self.nodes.get(*node).is_some_and(|it| it.restored);
+        if [sender, receiver].iter().any(restored) {
+            self.switch_off(3 * CLOCK_SKEW_MS);
+        }
         // Without this, some nodes could know only the two that are offline.
         let hub = (0..self.nodes.len()).find(|it| ![sender, receiver].contains(it));
         for node in 0..self.nodes.len() {
