@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import { required, scratch } from "./support.mjs";
 
 const PROGRAM = required("OVERLANE");
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("OVERLANE_")));
+const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("OVERLANE_")));
 
 // The network namespace is private, so fixed ports are free, and a restarted daemon keeps its URL.
 let nextPort = 7500;
@@ -17,6 +17,7 @@ export class Daemon {
   port = nextPort++;
   url = `http://10.0.0.2:${this.port}`;
   did = "";
+  env = inherited;
   /** The daemon's standard error, which a failed test prints. */
   log = "";
   /** @type {import("node:child_process").ChildProcess | undefined} */
@@ -51,7 +52,7 @@ export class Daemon {
 
   /** @param {string[]} args */
   spawn(...args) {
-    const child = spawn(PROGRAM, ["--home", this.home, ...args], { env });
+    const child = spawn(PROGRAM, ["--home", this.home, ...args], { env: this.env });
     child.stderr.on("data", (chunk) => (this.log += chunk));
     return child;
   }
@@ -62,7 +63,7 @@ export class Daemon {
    * @param {string} [input]
    */
   async text(args, input = "") {
-    const running = promisify(execFile)(PROGRAM, ["--home", this.home, ...args], { env, maxBuffer: 1 << 28 });
+    const running = promisify(execFile)(PROGRAM, ["--home", this.home, ...args], { env: this.env, maxBuffer: 1 << 28 });
     // A command that reads no input may exit before this write.
     running.child.stdin?.on("error", () => {}).end(input);
     try {

@@ -6,13 +6,14 @@ import faults from "./faults.test.mjs";
 import links from "./links.test.mjs";
 import messages from "./messages.test.mjs";
 import packaging from "./package.test.mjs";
+import released from "./released.test.mjs";
 import services from "./services.test.mjs";
 import stores from "./stores.test.mjs";
 import { TIMEOUT_MS } from "./support.mjs";
 import { World } from "./world.mjs";
 
 const filters = process.argv.slice(2);
-const all = [...messages, ...links, ...services, ...stores, ...faults, ...packaging, ...example];
+const all = [...messages, ...links, ...services, ...stores, ...faults, ...packaging, ...released, ...example];
 const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));
 if (selected.length === 0) {
   console.error(`No test matches. The tests are:\n${all.map(({ name }) => `  ${name}`).join("\n")}`);

@@ -64,9 +64,14 @@ export class World {
 
   /** @param {string[]} options Options of `overlane init`. */
   daemon(...options) {
+    return this.stoppedDaemon().init(...options);
+  }
+
+  /** A daemon without a home yet. */
+  stoppedDaemon() {
     const daemon = new Daemon();
     this.#daemons.push(daemon);
-    return daemon.init(...options);
+    return daemon;
   }
 
   /** Opens a page without opening a node. */

@@ -1,0 +1,188 @@
+// The browser's part of the compatibility gate: released tabs' data, and released types. See compat/README.md.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { typeComparer } from "./released-types.mjs";
+import { required, scratch, until } from "./support.mjs";
+
+/** @import { Tab } from "./browser.mjs" */
+/** @import { Test, World } from "./world.mjs" */
+
+const COMPAT = join(import.meta.dirname, "../../../compat");
+const ARCHIVE = "browser.tar.xz";
+const TYPES = "npm";
+/** 2026-01-01. The messages have expired by the real clock, so a broken clock shift fails at once. */
+const RECORDING_MS = 1_767_225_600_000;
+/** The tab has saved this port. Other tests count upwards from the next. */
+const PORT = 7499;
+/** Four parts, which differ so that their order shows. */
+const LARGE = [0, 1, 2, 3].map((part) => `part ${part}\n`.repeat(4_000)).join("");
+
+const releases = readdirSync(COMPAT).filter((version) => existsSync(join(COMPAT, version, ARCHIVE)));
+
+/**
+ * A stopped daemon and a page without a node, whose wall clocks start at `startMs`.
+ * @param {World} world
+ * @param {number} startMs
+ */
+async function pairAt(world, startMs) {
+  const offsetSeconds = Math.ceil((startMs - Date.now()) / 1000);
+  const library = readdirSync("/usr/lib").map((it) => `/usr/lib/${it}/faketime/libfaketimeMT.so.1`).find(existsSync);
+  assert.ok(library, "libfaketime is missing; run this through scripts/wasm");
+  const daemon = world.stoppedDaemon();
+  daemon.port = PORT;
+  daemon.url = `http://10.0.0.2:${PORT}`;
+  daemon.env = { ...daemon.env, LD_PRELOAD: library, FAKETIME: String(offsetSeconds), FAKETIME_DONT_FAKE_MONOTONIC: "1", NO_FAKE_STAT: "1" };
+  const tab = await world.page();
+  await tab.page.evaluate((offsetMs) => {
+    const now = Date.now;
+    Date.now = () => now() + offsetMs;
+  }, offsetSeconds * 1000);
+  return { daemon, tab };
+}
+
+/**
+ * Sends under the idempotency key `key`.
+ * @param {Tab} tab
+ * @param {string} to
+ * @param {string} key
+ */
+const send = (tab, to, key) => tab.run((node, to, key, body) => node.send(to, body, { key }), to, key, key === "large" ? LARGE : key);
+
+/** @param {{ id: string, text: string }[]} messages */
+const idsAndTexts = (messages) => messages.map(({ id, text }) => ({ id, text: text === LARGE ? "large" : text }));
+
+/**
+ * @param {World} world
+ * @param {string} release
+ */
+async function record(world, release) {
+  const { daemon, tab } = await pairAt(world, RECORDING_MS);
+  await daemon.init("--private");
+  await tab.open("tab");
+  await tab.join(await daemon.invite());
+  await daemon.json("group", "create", "team");
+  await daemon.json("group", "post", "team", "from the daemon");
+  await tab.run(async (node, ticket) => {
+    const posts = (await node.joinGroup(ticket)).posts();
+    await posts.next();
+    await (await node.groups())[0].post("from the tab");
+    await posts.next();
+  }, await daemon.text(["group", "invite", "team", tab.didKey]));
+
+  const deliver = async (/** @type {string} */ text) => {
+    const { id } = JSON.parse(await daemon.text(["--json", "send", tab.did], text === "large" ? LARGE : text));
+    await daemon.json("outbox", "show", id, "--wait", "60s");
+    return { id, text };
+  };
+  await deliver("acknowledged");
+  await tab.receive(1);
+  const parked = await deliver("parked");
+  await tab.run(async (node) => {
+    while ((await node.queue({ parked: true })).length === 0) await (await node.receive()).nack();
+  });
+  const waiting = [await deliver("leased"), await deliver("large"), await deliver("waiting")];
+  await tab.run(async (node) => void (await node.receive()));
+
+  const delivered = (await send(tab, daemon.did, "delivered")).id;
+  await tab.run((node, id) => node.outcome(id), delivered);
+  await daemon.receive(1);
+  await daemon.kill("SIGTERM");
+  await until("the link is closed", async () => (await tab.links()).length === 0);
+  const pending = [];
+  for (const text of ["pending", "large"]) pending.push({ id: (await send(tab, daemon.did, text)).id, text });
+  const cancelled = await tab.run(async (node, to) => node.cancel((await node.send(to, "cancelled")).id), "0f".repeat(20));
+
+  // The node is not closed, as in a killed tab.
+  const writtenMs = await tab.run(() => Date.now());
+  await tab.page.reload();
+  const databases = await tab.page.evaluate('import("./databases.js").then((it) => it.exportAll())');
+  const root = dirname(daemon.home);
+  const expected = { did: tab.did, daemon: daemon.did, writtenMs, parked, waiting, delivered, pending, cancelled };
+  writeFileSync(join(root, "expected.json"), JSON.stringify(expected));
+  writeFileSync(join(root, "indexeddb.json"), JSON.stringify(databases));
+  execFileSync("tar", ["-cJf", join(release, ARCHIVE), "-C", root, ...readdirSync(root)]);
+  for (const name of readdirSync(required("PACKAGE"))) {
+    if (name === "package.json" || name.endsWith(".d.ts")) cpSync(join(required("PACKAGE"), name), join(release, TYPES, name));
+  }
+}
+
+/**
+ * @param {World} world
+ * @param {string} release
+ */
+async function verify(world, release) {
+  const root = scratch();
+  execFileSync("tar", ["--no-same-owner", "-xf", join(release, ARCHIVE), "-C", root]);
+  const read = (/** @type {string} */ name) => readFileSync(join(root, name), "utf8");
+  const expected = JSON.parse(read("expected.json"));
+  const { daemon, tab } = await pairAt(world, expected.writtenMs + 2_000);
+  daemon.home = join(root, "home");
+  await tab.page.evaluate(`import("./databases.js").then((it) => it.importAll(${read("indexeddb.json")}))`);
+
+  // The daemon is still stopped, so a retransmission cannot hide lost data.
+  assert.equal(await tab.open("tab"), false);
+  assert.equal(tab.did, expected.did);
+  const { overlay, peers } = await tab.run((node) => node.status());
+  assert.deepEqual([overlay?.owner, overlay?.admitted, peers.map(({ url }) => url)], [expected.daemon, true, [daemon.url]]);
+  const posts = await tab.run(async (node) => {
+    const texts = [];
+    for await (const post of (await node.groups())[0].posts()) if (texts.push(post.text()) === 2) break;
+    return texts;
+  });
+  assert.deepEqual(posts, ["from the daemon", "from the tab"]);
+  assert.deepEqual(idsAndTexts(await tab.receive(expected.waiting.length)), expected.waiting);
+  await tab.run(async (node) => node.retry((await node.queue({ parked: true })).map(({ id }) => id)));
+  assert.deepEqual(idsAndTexts(await tab.receive(1)), [expected.parked]);
+  assert.equal((await tab.run((node, id) => node.sendStatus(id), expected.cancelled.id)).state, expected.cancelled.state);
+  const repeats = [await send(tab, expected.daemon, "delivered"), await send(tab, expected.daemon, "pending")];
+  assert.deepEqual(repeats.map(({ id, duplicate }) => [id, duplicate]), [[expected.delivered, true], [expected.pending[0].id, true]]);
+  assert.equal(repeats[0].state, "delivered");
+
+  await daemon.start();
+  const { id } = await send(tab, daemon.did, "new");
+  assert.deepEqual(idsAndTexts(await daemon.receive(expected.pending.length + 1)), [...expected.pending, { id, text: "new" }]);
+  assert.equal((await tab.run((node, id) => node.outcome(id), id)).state, "delivered");
+  await daemon.json("send", tab.did, "answer");
+  assert.equal((await tab.receive(1))[0].text, "answer");
+  const { outbox, queue } = await tab.run((node) => node.usage());
+  assert.deepEqual([outbox.messages, queue.messages], [0, 0]);
+}
+
+/**
+ * Copies released types, with edits to one file.
+ * @param {string} released
+ * @param {[string, string][]} edits
+ */
+function edited(released, edits) {
+  const copy = scratch();
+  cpSync(released, copy, { recursive: true });
+  const path = join(copy, "records.d.ts");
+  writeFileSync(path, edits.reduce((text, [from, to]) => text.replace(from, to), readFileSync(path, "utf8")));
+  return copy;
+}
+
+function verifyTypes() {
+  assert.notDeepEqual(releases, []);
+  const first = join(COMPAT, "0.2.0", TYPES);
+  const extended = edited(first, [["receipt?:", "priority?: number; receipt?:"], ["unread:", "uptimeMs: number; unread:"], ["| Blob", "| Blob | number"]]);
+  const broken = edited(first, [["ttlMs?:", "ttl?:"], ["relayOnly?:", "region: string; relayOnly?:"], ["unread:", "unread?:"], [" | Blob", ""]]);
+  const released = releases.map((version) => join(COMPAT, version, TYPES));
+  const breaks = typeComparer([required("PACKAGE"), extended, broken, ...released]);
+  for (const types of released) assert.deepEqual(breaks(types, required("PACKAGE")), [], `changes since ${types}`);
+
+  assert.deepEqual(breaks(first, extended), []);
+  const found = breaks(first, broken).join("\n");
+  for (const problem of ["ttlMs: removed", "region: now required", "status().unread: number became", "send(body): "]) {
+    assert.ok(found.includes(problem), `${problem} is not among:\n${found}`);
+  }
+}
+
+const recording = process.env.RECORD_RELEASE;
+
+/** @type {Test[]} */
+export default recording ? [{ name: "released: record", run: (world) => record(world, join(COMPAT, recording)) }] : [
+  ...releases.map((version) => /** @type {Test} */ ({ name: `released: a tab of ${version}`, run: (world) => verify(world, join(COMPAT, version)) })),
+  { name: "released: the types stay compatible", run: async () => verifyTypes() },
+];
