@@ -154,7 +154,7 @@ export class OverlaneNode {
    * Sends the body of an expired message as a new message. If it was `expired_unconfirmed`, both may arrive.
    * @param {string} id
    */
-  retry(id) {
+  resend(id) {
     return call(() => this.#node.retry(id));
   }
 
