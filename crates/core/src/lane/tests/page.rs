@@ -99,6 +99,7 @@ fn the_page_names_every_law() {
         include_str!("frames.rs"),
         include_str!("delegations.rs"),
         include_str!("missing.rs"),
+        include_str!("slow.rs"),
         include_str!("../queue.rs"),
         include_str!("../batch.rs"),
     ];
