@@ -22,6 +22,11 @@ const LINK_WAIT_MS: u64 = 5_000;
 /// Attempts in one run of the node. After that the sender deposits again and so asks for another.
 const TRIES_MAX: u32 = 8;
 
+/// A node that is still joining the ring finds no holder but itself, and may stop before it has
+/// handed the mail off. It tries again this often, after a delay that doubles.
+const JOINING_TRIES: u32 = 3;
+const JOINING_MS: u64 = 1_000;
+
 /// A sender and its epoch.
 type Key = (Did, u64);
 
@@ -87,7 +92,12 @@ impl MailedAcks {
         let Some((key, retries)) = self.mailing.remove(&token) else {
             return;
         };
-        if let Outcome::Failed(_) = outcome {
+        let only_here =
+            matches!(outcome, Outcome::Held(_, holds) if holds.iter().all(|it| it.by == cx.own));
+        if only_here && retries < JOINING_TRIES && cx.linked.iter().any(|it| *it != key.0) {
+            let again = (cx.after(JOINING_MS << retries), retries + 1);
+            self.due.entry(key).or_insert(again);
+        } else if let Outcome::Failed(_) = outcome {
             if retries < TRIES_MAX {
                 let again = (cx.after(REDEPOSIT.delay_ms(retries)), retries + 1);
                 self.due.entry(key).or_insert(again);
