@@ -369,9 +369,25 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
 }
 
 #[test]
-fn broken_parts_are_caught_by_the_checker_of_the_law_they_break() {
+fn checkers_catch_the_first_third_of_the_broken_parts() {
+    assert_caught(0);
+}
+
+#[test]
+fn checkers_catch_the_second_third_of_the_broken_parts() {
+    assert_caught(1);
+}
+
+#[test]
+fn checkers_catch_the_last_third_of_the_broken_parts() {
+    assert_caught(2);
+}
+
+/// One test for all of them would outlast the runner's limit on a busy machine.
+fn assert_caught(third: usize) {
     let mut clean = BTreeSet::new();
-    for &broken in Broken::ALL {
+    let size = Broken::ALL.len().div_ceil(3);
+    for &broken in Broken::ALL.iter().skip(third * size).take(size) {
         let (law, config) = caught(broken);
         let found = (config.seed..config.seed + 30).find_map(|seed| {
             let report = run(SimConfig {
