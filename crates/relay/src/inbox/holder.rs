@@ -124,6 +124,8 @@ pub struct Inboxes<S: LogStore> {
     handed: BTreeSet<(Did, TransactionDigest)>,
     /// Frames to release after the next transaction.
     staged: Vec<Transmit>,
+    /// The index of each receipt in `staged`, and its mail.
+    receipts: Vec<(usize, LogId, EnvelopeId)>,
     due: VecDeque<Transmit>,
     events: VecDeque<Event>,
 }
@@ -168,6 +170,7 @@ impl<S: LogStore> Inboxes<S> {
             fresh: BTreeMap::new(),
             handed: BTreeSet::new(),
             staged: Vec::new(),
+            receipts: Vec::new(),
             due: VecDeque::new(),
             events: VecDeque::new(),
             logs,
@@ -326,14 +329,14 @@ impl<S: LogStore> Inboxes<S> {
             return Err(InboxRefusal::Removed { digest }.into());
         }
         let mail = match self.held_mail(&log, &id)? {
-            Some(hold) => return self.stage_receipt(origin, hold),
+            Some(hold) => return self.stage_receipt(origin, log, hold),
             None => Mail::hold(payload, holder, now_ms, self.lifetime_ms),
         };
         let mail = mail.map_err(InboxRefusal::from)?;
         let bytes = mail.to_held().to_bytes();
         self.logs
             .keep(log, judged(&mail), &bytes, by.slot, now_ms)?;
-        self.stage_receipt(origin, mail.hold_proof().clone())
+        self.stage_receipt(origin, log, mail.hold_proof().clone())
     }
 
     /// Processes a peer's frame for an inbox's log.
@@ -459,6 +462,13 @@ impl<S: LogStore> Inboxes<S> {
         self.stage_outcomes(now_ms);
         self.logs.flush(now_ms)?;
         self.handed.clear();
+        // Mail that a later deposit of the same transaction evicted was never stored.
+        for (index, log, id) in std::mem::take(&mut self.receipts).into_iter().rev() {
+            let is_taken = self.logs.rules().removal_of(&log, &id).is_some();
+            if !is_taken && self.logs.entry_of(&log, &id)?.is_none() {
+                self.staged.remove(index);
+            }
+        }
         self.due.extend(std::mem::take(&mut self.staged));
         for (origin, outcomes) in std::mem::take(&mut self.fresh) {
             self.tell_outcomes(origin, &outcomes);
@@ -500,7 +510,9 @@ impl<S: LogStore> Inboxes<S> {
         Ok(mail.map(|it| it.hold().clone()))
     }
 
-    fn stage_receipt(&mut self, origin: Did, hold: HoldProof) -> Result<(), S> {
+    fn stage_receipt(&mut self, origin: Did, log: LogId, hold: HoldProof) -> Result<(), S> {
+        let id = crate::log::mail_id(hold.digest());
+        self.receipts.push((self.staged.len(), log, id));
         let frame = Frame::Held(Box::new(hold)).to_bytes();
         self.staged.push(Transmit { to: origin, frame });
         Ok(())
