@@ -1,4 +1,4 @@
-//! The laws of `wire::cbor`, with `ciborium` as the oracle.
+//! Property tests of `wire::cbor`, with `ciborium` as the oracle.
 
 #![allow(
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! RFC 8949's own examples, both ways, and the forms that have a better one.
+//! Encodes and decodes the examples of RFC 8949, and refuses non-canonical forms.
 
 #![allow(
     clippy::expect_used,

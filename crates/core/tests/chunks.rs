@@ -1,4 +1,4 @@
-//! Messages in chunks: what an envelope costs, and the bounds of reassembly.
+//! Chunked messages: their framing overhead, and the limits of reassembly.
 
 #![allow(
     clippy::expect_used,
@@ -48,7 +48,7 @@ fn signer(account: &Account) -> Signer {
     Signer::new(delegatee, delegation.verify(&context()).unwrap()).unwrap()
 }
 
-/// A signed payload that says `body`, and what it is written as.
+/// A signed payload with this body, and its encoding.
 fn payload(signer: &Signer, body: &[u8]) -> (Payload, Vec<u8>) {
     let destination = Did([3; 20]);
     let message = Message::Storage(body);
@@ -66,7 +66,7 @@ fn payload(signer: &Signer, body: &[u8]) -> (Payload, Vec<u8>) {
     (payload, whole)
 }
 
-/// The largest that two numbers of its head may shorten a frame by.
+/// The most by which shorter integers in its header can shrink a frame.
 const HEADS_BYTES: usize = 4;
 
 #[test]
@@ -102,7 +102,8 @@ fn law_measured_every_chunk_but_the_last_fills_its_frame_s19() {
                 };
                 assert_eq!(chunk.head.expiry_ms, LIFE.last_ms());
                 gathered.extend_from_slice(chunk.bytes);
-                // What was signed for a chunk is no signed header: no fork can be shown with it.
+                // A chunk's signature does not verify as a signed header, so it cannot serve as
+                // fork evidence.
                 assert!(verified.header().verify().is_err());
             }
             assert_eq!(gathered, whole);
@@ -135,7 +136,7 @@ fn only_what_is_too_large_for_a_frame_is_a_whole() {
     assert!(Payload::from_whole(&small).is_err());
     let (_, large) = payload(&signer, &vec![0; DATA_MAX_BYTES]);
     assert!(Payload::from_whole(&large).is_ok());
-    // Data over its bound in a frame that is not over its own.
+    // The data exceeds its limit although the frame does not.
     assert!(large.len() < DATA_MAX_BYTES + PAYLOAD_OVERHEAD_MAX_BYTES);
     assert_eq!(
         Payload::from_frame(&large).unwrap_err().code(),
@@ -181,7 +182,7 @@ fn law_chunks_in_any_order_and_repeated_make_one_message() {
     let whole = table.take(9, of(1), &chunk(1, 3, &[1; 3]), at(0));
     assert_eq!(whole, Ok(Gathered::Whole(vec![0, 0, 0, 1, 1, 1, 2, 2, 2])));
     assert_eq!(table.sets(), 0);
-    // It counts until it is let go, and is not made again.
+    // The message counts until it is released, and is not reassembled twice.
     assert!(table.held_bytes() > 0);
     table.release(&of(1));
     assert_eq!(table.held_bytes(), 0);
@@ -189,7 +190,7 @@ fn law_chunks_in_any_order_and_repeated_make_one_message() {
     assert_eq!(again, Err(ChunkRefusal::Finished));
 }
 
-/// A bound, the store or the link's end kept it from being admitted.
+/// Admission failed because of a limit, the store or a closed link.
 #[test]
 fn law_what_was_whole_and_not_admitted_may_come_again() {
     let mut table = Table::default();
@@ -204,7 +205,7 @@ fn law_what_was_whole_and_not_admitted_may_come_again() {
     table.release(&of(1));
     table.reopen(&of(1));
     assert_eq!(make(&mut table, 1), whole());
-    // Of the other one nothing is known but that its link is gone.
+    // The other message's link closes before it is admitted or refused.
     table.release(&of(1));
     table.drop_link(1);
     assert_eq!(table.held_bytes(), 0);
@@ -222,12 +223,12 @@ fn law_expiry_is_judged_first_and_disagreeing_chunks_are_refused() {
     let mut later = chunk(1, 3, b"b");
     later.head.expiry_ms += 1;
     assert_eq!(table.take(1, of(1), &later, at(0)), disagrees);
-    // Nobody else's chunk is the same message's.
+    // A chunk from another origin belongs to another message.
     let mut stranger = of(1);
     stranger.origin = Did([9; 20]);
     let other = table.take(1, stranger, &chunk(1, 3, b"b"), at(0));
     assert_eq!(other, Ok(Gathered::Waits));
-    // A message of this id that is over is over, whatever else is wrong.
+    // Expiry is reported first, whatever else is wrong.
     let expired = ChunkRefusal::Expired {
         expiry_ms: NOW_MS + 600_000,
     };
@@ -273,8 +274,8 @@ fn law_a_set_is_not_idle_while_its_link_moves_a_backlog() {
     assert_eq!(whole, Ok(Gathered::Whole(b"ab".to_vec())));
 }
 
-/// A sender that takes a large message back in the middle says nothing of the rest: what came of it keeps
-/// no place from the next message of its lane.
+/// A sender that cancels a large message sends no notice. Its received chunks must not block the
+/// next message of its lane.
 #[test]
 fn law_a_set_that_its_lane_has_passed_makes_room() {
     let part = vec![0; 1 << 20];
@@ -284,7 +285,8 @@ fn law_a_set_that_its_lane_has_passed_makes_room() {
             .take(1, of(1), &chunk(index, 57, &part), at(0))
             .unwrap();
     }
-    // The first one was taken back. The next is as large as a message may be, and fits with half of it.
+    // The first message was cancelled. The next has the maximum size, and fits only once the first
+    // is dropped.
     let mut at_ms = 0;
     for index in 0..57 {
         at_ms += 30;
@@ -292,7 +294,7 @@ fn law_a_set_that_its_lane_has_passed_makes_room() {
         assert!(taken.is_ok(), "chunk {index}: {taken:?}");
     }
     assert_eq!((table.sets(), table.given_up()), (0, 1));
-    // Who only stands still, is another's, came another way or is the later one, has its whole time.
+    // A set keeps the full timeout unless a later one of its origin, class and link overtakes it.
     let mut table = Table::default();
     let mut other = of(5);
     other.origin = Did([9; 20]);
@@ -317,7 +319,7 @@ fn law_sets_and_bytes_are_bounded_for_a_link_and_for_the_node() {
     }
     let refused = table.take(1, of(1 << 40), &chunk(0, 2, b"a"), at(0));
     assert_eq!(refused, Err(ChunkRefusal::LinkSets));
-    // One that is there already goes on.
+    // An existing set can still complete.
     let whole = table.take(1, of(0), &chunk(1, 2, b"b"), at(0));
     assert_eq!(whole, Ok(Gathered::Whole(b"ab".to_vec())));
     let mut number = 1_000;

@@ -279,7 +279,7 @@ const ORDER: [u8; 32] = [
 
 #[test]
 fn law_no_second_form_of_a_signature_verifies() {
-    // s + order: the same signature to a verifier that does not look.
+    // s + order is an equivalent signature to a verifier that does not check the range.
     let mut bytes = to_vec(&delegation(&accounts()[0]));
     let s_at = bytes.len() - 32;
     let mut carry = 0;

@@ -1,5 +1,5 @@
-//! Whatever the papers and the protocol page cite as a test is one, and what the page says of bounds,
-//! contexts, codes and bytes is so.
+//! Checks that every test cited by the papers and protocol pages exists, and that the pages'
+//! limits, hash contexts, codes and bytes match the code.
 
 #![allow(
     clippy::expect_used,
@@ -71,7 +71,7 @@ fn identifier(text: &str) -> usize {
     text.find(end).unwrap_or(text.len())
 }
 
-/// What stands in the braces of `\test{…}`, but for the macro's own definition.
+/// The arguments of `\test{…}`, except in the macro's own definition.
 fn cited(paper: &str) -> Vec<&str> {
     let braces = paper.split("\\test{").skip(1);
     braces.map(|it| it.split('}').next().unwrap()).collect()
@@ -469,7 +469,7 @@ fn every_marker_in_the_prose_has_the_encoders_bytes() {
     }
 }
 
-/// The hexadecimal digits of a block, whose comments stand behind three spaces.
+/// The hexadecimal digits of a block, without the comments that follow three spaces.
 fn bytes_shown(block: &str) -> String {
     let lines = block.lines().filter_map(|line| line.split("   ").next());
     lines

@@ -1,9 +1,10 @@
-//! Batches: small payload frames of one lane that share a message.
+//! Batches: several small payload frames of one lane in one channel message.
 //!
-//! A message costs a channel the same whatever it holds, and a window counts messages. So what waits
-//! in a lane when its turn comes leaves together, as far as it fits; nothing waits for company. Law
-//! (one form): a batch holds two frames or more, whole, in their lane's order, and decodes only from
-//! the bytes that encoding it gives.
+//! A channel's cost and a lane's window are both per message. When a lane's turn comes, its queued
+//! frames are therefore sent together as far as they fit. No frame is delayed to form a batch.
+//!
+//! Invariant (canonical): a batch holds two or more whole frames in lane order, and has exactly one
+//! encoding.
 
 use bytes::Bytes;
 
@@ -11,7 +12,7 @@ use crate::wire::bounds::{BATCH_MAX_BYTES, BATCH_MAX_FRAMES, MARKER_BYTES};
 use crate::wire::cbor::{CborError, Reader, Writer};
 use crate::wire::frame::{BATCH_MARKER, Frame};
 
-/// How long a message is as frames join it.
+/// Tracks the size of a message as frames are added.
 #[derive(Debug)]
 pub(super) struct Measure {
     frames: usize,
@@ -20,7 +21,7 @@ pub(super) struct Measure {
 }
 
 impl Measure {
-    /// Of a message that begins with a frame of this size, and holds at most `max_frames`.
+    /// Starts a message with a frame of `first_bytes`. It may hold up to `max_frames` frames.
     pub(super) fn of(first_bytes: usize, max_frames: usize) -> Self {
         Self {
             frames: 1,
@@ -29,7 +30,7 @@ impl Measure {
         }
     }
 
-    /// How long the message is with another frame of this size; `None` if it does not fit.
+    /// The message's size with another frame of `size_bytes`, or `None` if that does not fit.
     pub(super) fn with(&self, size_bytes: usize) -> Option<usize> {
         let frames = self.frames.saturating_add(1);
         let items = self.items_bytes.saturating_add(item_bytes(size_bytes));
@@ -37,18 +38,18 @@ impl Measure {
         (frames <= self.max_frames && whole <= BATCH_MAX_BYTES).then_some(whole)
     }
 
-    /// Another frame, which fits.
+    /// Adds a frame that is known to fit.
     pub(super) fn push(&mut self, size_bytes: usize) {
         self.frames = self.frames.saturating_add(1);
         self.items_bytes = self.items_bytes.saturating_add(item_bytes(size_bytes));
     }
 
-    /// Frames in it.
+    /// The number of frames so far.
     pub(super) fn frames(&self) -> usize {
         self.frames
     }
 
-    /// The batch of these frames, which are those that were measured, two or more.
+    /// Encodes a batch. `frames` must be the two or more frames that were measured.
     pub(super) fn join<'a>(&self, frames: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
         let head_bytes = MARKER_BYTES + head_bytes(self.frames);
         let mut message = Vec::with_capacity(head_bytes.saturating_add(self.items_bytes));
@@ -62,10 +63,10 @@ impl Measure {
     }
 }
 
-/// The frames of a batch, slices of it, from what follows its marker.
+/// Splits a batch's body, which follows its marker, into frames without copying.
 ///
 /// # Errors
-/// Not the one form of a batch, or something in it that is no payload frame.
+/// The encoding is not canonical, or an item is not a payload frame.
 pub(super) fn split(body: &Bytes) -> Result<Vec<Bytes>, CborError> {
     let mut reader = Reader::new(body);
     let at = reader.at();
@@ -148,11 +149,11 @@ mod tests {
         let one = frame(1);
         assert!(split(&written(&[&one[..]; 2])).is_ok());
         assert!(split(&written(&[&one[..]; BATCH_MAX_FRAMES])).is_ok());
-        // Alone it needs no batch; more are too many.
+        // A batch of one frame, none or too many is invalid.
         assert!(split(&written(&[&one[..]; 1])).is_err());
         assert!(split(&written(&[])).is_err());
         assert!(split(&written(&[&one[..]; BATCH_MAX_FRAMES + 1])).is_err());
-        // No batch in a batch, no control in it, nothing behind it.
+        // Nested batches, control frames and trailing bytes are invalid.
         for marker in [&BATCH_MARKER[..], &CONTROL_MARKER, b"none", b""] {
             assert!(split(&written(&[&one[..], marker])).is_err());
         }

@@ -1,156 +1,159 @@
-//! The bounds of links and lanes, checked against each other at compile time.
+//! The limits of links and lanes, checked against each other at compile time.
 //!
-//! Law (grants find a place): two sides never both wait for a place in the control window. Suppose
-//! each had filled its own with frames a1… and b1… that nothing answered, and all had arrived. No b
-//! left after a1 came, or it would have answered it; no a left after b1 came. Let the a's be the ones
-//! that were complete first. Then everything that made them due was sent before a1 came, under the
-//! grants before it, which is at most a window of each kind: fewer frames than the control window
-//! has places. The last step is checked below; the rest is that channels keep order and lose nothing.
+//! Invariant (grants find a slot): the two sides never both wait for room in the control window.
+//!
+//! Proof: suppose that both windows are full of unacknowledged frames, a1… and b1…, and that all
+//! have arrived. No b was sent after a1 arrived, or it would have acknowledged a1; likewise no a
+//! was sent after b1 arrived. Say that the a's were complete first. Then all the traffic that made
+//! them due was sent before a1 arrived, under earlier grants, so it is at most one window of each
+//! kind. That makes fewer frames due than the control window holds, as an assertion below checks.
+//! The proof relies on channels being ordered and reliable.
 
 use crate::ids::Class;
 pub use crate::wire::bounds::{BATCH_MAX_BYTES, BATCH_MAX_FRAMES};
 
 use crate::wire::bounds::FRAME_MAX_BYTES;
 
-/// Lanes of a link: one a class.
+/// The number of lanes in a link: one per class.
 pub const LANES: usize = Class::ALL.len();
 
-/// Payload frames of a lane that are handed out and not yet taken by the channel's send buffer.
-/// What the ordered channel has taken cannot be overtaken; this bounds what waits before it.
-/// Source: protocol decision 6 (outbound).
+/// The maximum number of a lane's payload messages that the driver has but the channel's send
+/// buffer has not accepted. Channels are ordered, so this bounds how much a later message waits
+/// behind.
 pub const LANE_IN_FLIGHT_MAX: usize = 8;
 
-/// Link control frames of a channel that are handed out and not yet taken by its send buffer,
-/// beside the payload frames.
+/// The same limit for a channel's link control frames, counted separately from payload.
 pub const CONTROL_IN_FLIGHT_MAX: usize = 4;
 
-/// Frames queued for one peer, over all its lanes.
+/// The maximum number of frames queued for one peer, across all its lanes.
 pub const QUEUED_MAX: usize = 256;
 
-/// Places of [`QUEUED_MAX`] that only the control lane may use.
+/// The slots of [`QUEUED_MAX`] that are reserved for the control lane.
 pub const CONTROL_RESERVE: usize = 16;
 
-/// Places of [`QUEUED_MAX`] that only one data lane may use; each has as many.
+/// The slots of [`QUEUED_MAX`] that are reserved for each data lane.
 pub const DATA_RESERVE: usize = 8;
 
-/// Places that any lane may use once its own reserve is full.
+/// The slots that any lane may use once its own reserve is full.
 pub const QUEUED_SHARED: usize = QUEUED_MAX - CONTROL_RESERVE - (LANES - 1) * DATA_RESERVE;
 
-/// Places that are free before a lane that was full tells that it has room, unless one of its own reserve is: so whoever
-/// fills it is not woken for each frame that leaves.
+/// The number of shared slots that must be free before a full lane reports room, unless one of its
+/// reserved slots is free. This avoids waking the producer for every frame that is sent.
 pub const ROOM_TOLD_PLACES: usize = BATCH_MAX_FRAMES;
 
-/// Bytes queued for one peer, over all its lanes.
+/// The maximum number of bytes queued for one peer, across all its lanes.
 pub const QUEUED_MAX_BYTES: usize = 2 * 1024 * 1024;
 
-/// Bytes of [`QUEUED_MAX_BYTES`] that each lane may queue whatever the others hold.
+/// The bytes of [`QUEUED_MAX_BYTES`] that are reserved for each lane.
 pub const LANE_RESERVE_BYTES: usize = 2 * FRAME_MAX_BYTES;
 
 /// Bytes that any lane may queue once its own reserve is full.
 pub const QUEUED_SHARED_BYTES: usize = QUEUED_MAX_BYTES - LANES * LANE_RESERVE_BYTES;
 
-/// Bytes queued for all peers of a node beyond their lanes' reserves.
+/// The maximum number of bytes queued beyond the lanes' reserves, across all peers.
 pub const NODE_QUEUED_MAX_BYTES: usize = 32 * 1024 * 1024;
 
-/// Control frames in a row, while a lower class could send, before it gets a turn.
+/// The maximum number of consecutive control-lane turns while a lower class could send.
 pub const CONTROL_BURST_MAX: u8 = 4;
 
-/// Messages of a lane that the receiving application has not yet taken, each a payload frame or a
-/// batch of them.
+/// A lane's window in messages (payload frames or batches) that the receiving application has not
+/// yet consumed.
 pub const LANE_WINDOW_FRAMES: u8 = 16;
 
-/// Messages of a link and direction that are not yet credited, control frames included, while the
-/// windows are at their smallest.
+/// The maximum number of uncredited messages per link and direction, including control frames, at
+/// window scale 1.
 pub const LINK_WINDOW_MESSAGES: u64 = 128;
 
-/// Payload frames of a lane that a sender has under way, in batches or alone, whatever the windows
-/// allow: what lies between a stream's pace and its destination's quota is bounded in messages too.
+/// The maximum number of a lane's payload frames in flight, batched or not, whatever the windows
+/// allow. It bounds the burst by which a paced stream can reach its destination's quota.
 pub const LANE_PAYLOADS_MAX: u64 = 512;
 
-/// How many times its HELLO's windows a receiver grants at most: to a peer so far away that a window
-/// would be used up long before its grant comes back.
+/// The maximum factor by which a receiver scales the windows of its HELLO. A distant peer would
+/// otherwise exhaust a window long before the next grant arrives.
 pub const WINDOW_SCALE_MAX: u8 = 4;
 
-/// A receiver grants its windows once more for each so many milliseconds of the round trip.
+/// The window scale grows by one for each this many milliseconds of round-trip time.
 pub const WINDOW_SCALE_STEP_MS: u64 = 25;
 
 /// The same step for windows above [`LINK_WINDOW_DEFAULT_BYTES`], which are meant to fill fast paths.
 pub const WINDOW_SCALE_WIDE_STEP_MS: u64 = 4;
 
-/// Bytes that a transport carries at most in a millisecond. What a sender has under way beyond that, times the
-/// round trip, only waits in the transport's queues, and what is sent next on any lane waits behind it.
+/// The highest assumed transport rate, in bytes per millisecond. Data in flight beyond this rate
+/// times the round trip only sits in the transport's queues, and delays every lane.
 pub const PIPE_BYTES_PER_MS: u64 = 128 * 1024;
 
-/// Messages undrained on one stream at which the transport of this project may stall.
+/// The number of undrained messages on one stream at which Overlane's transport may stall.
 const STREAM_STALL_MESSAGES: u64 = 256;
 
-/// FIN and FIN-ACK, once a channel each; outside every other window.
+/// One FIN and one FIN-ACK per channel. They count against no other window.
 pub const CLOSING_FRAMES_MAX: u64 = 2 * LANES as u64;
 
-/// Numbered control frames (CREDIT, PING, PONG) that the other side has not yet said it heard:
-/// what the lanes leave of [`LINK_WINDOW_MESSAGES`].
+/// The maximum number of unacknowledged numbered control frames (CREDIT, PING, PONG): the part of
+/// [`LINK_WINDOW_MESSAGES`] that the lanes do not use.
 pub const CONTROL_WINDOW_FRAMES: u64 =
     LINK_WINDOW_MESSAGES - LANES as u64 * LANE_WINDOW_FRAMES as u64 - CLOSING_FRAMES_MAX;
 
-/// Places of [`CONTROL_WINDOW_FRAMES`] that CREDIT never uses: a PING and a PONG.
+/// The slots of [`CONTROL_WINDOW_FRAMES`] that CREDIT never uses: one for a PING and one for a
+/// PONG.
 pub const PROBE_RESERVE_FRAMES: u64 = 2;
 
-/// A grant is due when this fraction of a window was used up since the last one.
+/// A grant is due once `1 / GRANT_FRACTION` of a window has been consumed since the last one.
 pub const GRANT_FRACTION: u64 = 4;
 
-/// Control frames heard that make an answer due.
+/// The number of received control frames that makes an acknowledgement due.
 pub(super) const ANSWER_DUE_FRAMES: u64 = CONTROL_WINDOW_FRAMES / GRANT_FRACTION;
 
-/// Places of [`CONTROL_WINDOW_FRAMES`] within which a CREDIT may go for the statements on it alone, or early; beyond,
-/// they wait for one that is due.
+/// An early or statement-only CREDIT may be sent only while fewer than this many of the
+/// [`CONTROL_WINDOW_FRAMES`] are unacknowledged. Otherwise it waits for a CREDIT that is due.
 pub const STATEMENTS_ALONE_MAX: u64 = 8;
 
-/// Bytes of a link that a receiver grants again early, within [`STATEMENTS_ALONE_MAX`]: the sooner a grant comes, the less
-/// a sender near by needs to have under way.
+/// The number of drained bytes after which a receiver grants early, subject to
+/// [`STATEMENTS_ALONE_MAX`]. Earlier grants let a nearby sender keep less in flight.
 pub const GRANT_EARLY_BYTES: u64 = 16 * 1024;
 
-/// Control frames heard after which a side answers early, within [`STATEMENTS_ALONE_MAX`]: so the other side's early
-/// grants find their places.
+/// The number of received control frames after which a side acknowledges early, subject to
+/// [`STATEMENTS_ALONE_MAX`]. This leaves room for the peer's early grants.
 pub const ANSWER_EARLY_FRAMES: u64 = STATEMENTS_ALONE_MAX / 2;
 
-/// Statements about delegations, KNOWN and DISCLAIM together, that one CREDIT carries.
+/// The maximum number of delegation statements, KNOWN and DISCLAIM together, in one CREDIT.
 pub const STATEMENTS_MAX: usize = 8;
 
-/// Statements that wait to be said. Of a reference to what it was never shown a receiver then says nothing.
+/// The maximum number of unsent statements. At this limit a receiver also stops asking for missing
+/// delegations.
 pub const STATEMENTS_OWED_MAX: usize = 128;
 
-/// Delegations that a sender remembers to have shown on a link; the one it used longest ago leaves, and is
-/// shown again when it is needed.
+/// The maximum number of delegations that a sender remembers having sent on a link. The least
+/// recently used is evicted, and is sent inline again when needed.
 pub const SHOWN_DELEGATIONS_MAX: usize = 64;
 
-/// Delegations that a receiver holds for a link's references. When it is full it confirms no other, and
-/// disclaims the one that was named longest ago.
+/// The maximum number of delegations that a receiver caches for a link's references. A full cache
+/// confirms no more, and disclaims its least recently used entry.
 pub const HELD_DELEGATIONS_MAX: usize = 128;
 
-/// Of them, those that are disclaimed and not yet forgotten; no other is disclaimed meanwhile.
+/// The maximum number of cached delegations that are disclaimed but not yet dropped.
 pub const DISCLAIMED_MAX: usize = 8;
 
-/// The largest delegation that is referred to; a larger one travels inline.
+/// The largest delegation that may be sent by reference. A larger one always travels inline.
 pub const REFERRED_MAX_BYTES: usize = 512;
 
-/// Delegations that a receiver says it misses at a time.
+/// The maximum number of digests in one MISSING frame.
 pub const MISSING_MAX: usize = STATEMENTS_MAX;
 
-/// How long a frame waits in its lane for a delegation that was missed and is to be shown.
+/// How long a frame waits in its lane for a missing delegation.
 pub const MISSED_WAITS_MS: u64 = FORGETS_AFTER_MS;
 
-/// How long a message may be under way on a channel: B.
+/// The longest time that a message is assumed to be in flight on a channel.
 pub const DELIVERY_BOUND_MS: u64 = 25_000;
 
-/// How long a receiver holds a delegation that it disclaimed, after it said so and after the last frame that
-/// named it.
+/// How long a receiver keeps a disclaimed delegation, counted from the later of the DISCLAIM and
+/// the last frame that used it.
 pub const FORGETS_AFTER_MS: u64 = 2 * DELIVERY_BOUND_MS;
 
-/// Before KNOWN is said again of a delegation that is still shown.
+/// The minimum interval before KNOWN is repeated for a delegation that still arrives inline.
 pub const KNOWN_AGAIN_MS: u64 = 1_000;
 
-/// The default byte window of a link: what one receiver lets lie between the channels and itself.
-/// It fits a socket buffer of 4 MiB.
+/// The default byte window of a link: the data that a receiver allows in flight on its channels. It
+/// fits a socket buffer of 4 MiB.
 pub const LINK_WINDOW_DEFAULT_BYTES: u32 = 512 * 1024;
 
 /// The byte window of a link whose transport paces its packets, so that they need not fit the socket buffer. At the
@@ -163,16 +166,16 @@ pub const LINK_WINDOW_MIN_BYTES: u32 = 128 * 1024;
 /// The largest byte window that a HELLO may announce, for a link or a lane.
 pub const WINDOW_MAX_BYTES: u32 = 16 * 1024 * 1024;
 
-/// The default byte window of a lane: what one receiver holds of it for its application.
+/// The default byte window of a lane: the data that a receiver buffers for its application.
 pub const LANE_WINDOW_DEFAULT_BYTES: u32 = 256 * 1024;
 
 /// The smallest byte window of a lane.
 pub const LANE_WINDOW_MIN_BYTES: u32 = 128 * 1024;
 
-/// What a receiver with the default windows holds at most for one link.
+/// The most that a receiver with the default windows buffers for one link.
 pub const HELD_DEFAULT_MAX_BYTES: u64 = LANES as u64 * LANE_WINDOW_DEFAULT_BYTES as u64;
 
-/// What a receiver with the default windows holds at most for the link of the farthest peer.
+/// The same limit at the maximum window scale.
 pub const HELD_FAR_MAX_BYTES: u64 = HELD_DEFAULT_MAX_BYTES * WINDOW_SCALE_MAX as u64;
 
 /// Shortest wait before an unanswered HELLO is sent again.
@@ -181,26 +184,26 @@ pub const HELLO_RESEND_MIN_MS: u64 = 50;
 /// Longest wait before an unanswered HELLO is sent again.
 pub const HELLO_RESEND_MAX_MS: u64 = 100;
 
-/// HELLOs of a channel that are sent at the quick pace; later ones come at the slow one, so that a
-/// peer that reads nothing is not sent more than a link's window.
+/// The number of HELLOs per channel that are sent at the quick interval. Later ones use the slow
+/// interval, so that a peer that reads nothing is sent no more than a link's window.
 pub const HELLO_QUICK_MAX: u32 = 16;
 
 /// Wait before an unanswered HELLO is sent again, after the quick ones.
 pub const HELLO_RESEND_SLOW_MS: u64 = 1_000;
 
-/// HELLOs that one channel takes from a peer; more are a violation.
+/// The maximum number of HELLOs accepted per channel. More are a protocol violation.
 pub const HELLOS_TAKEN_MAX: u32 = 64;
 
-/// How long a link may take from its first call to four answered HELLOs.
+/// The time allowed from a session's creation until all four HELLOs are acknowledged.
 pub const HANDSHAKE_DEADLINE_MS: u64 = 10_000;
 
 /// How long queued frames and FINs may take once a link is closing.
 pub const FIN_DEADLINE_MS: u64 = 5_000;
 
-/// How long the side that answered last stays, so that its answers leave the transport.
+/// How long the side that acknowledged last stays open, so that its FIN-ACKs leave the transport.
 pub const LINGER_MS: u64 = 250;
 
-/// Without an answer for this long, a link is probed.
+/// A link is probed after this long without an acknowledgement.
 pub const PROBE_IDLE_MS: u64 = 15_000;
 
 /// A probe unanswered for this long means that the peer is gone.
@@ -246,9 +249,9 @@ const _: () = assert!(
     LANES as u64 * LANE_WINDOW_FRAMES as u64 + CONTROL_WINDOW_FRAMES + CLOSING_FRAMES_MAX
         == LINK_WINDOW_MESSAGES
 );
-/// CREDITs that one side can owe while the other has heard none of its frames: a lane's frames and
-/// bytes each make four due, the link's bytes four, heard control frames four, larger windows one each,
-/// and a rest.
+/// The most CREDITs that can become due while the peer has received none of them: four each for
+/// every lane's messages, every lane's bytes, the link's bytes and received control frames; one per
+/// scale increase; and one for a remainder.
 const GRANTS_OWED_MAX: u64 = LANES as u64 * 2 * GRANT_FRACTION
     + GRANT_FRACTION
     + GRANT_FRACTION
@@ -271,9 +274,9 @@ const _: () = assert!(
     (LANE_WINDOW_FRAMES as u64).is_multiple_of(GRANT_FRACTION),
     "a quarter of the lane window is a whole number of frames"
 );
-/// Bytes of a link's window that a sender of data uses however near the other side is: grants may lag by just
-/// under a quarter, or by [`GRANT_EARLY_BYTES`] where they come early and some more of them are under way, and the largest
-/// frame finds room all the same.
+/// The bytes of a link's window that a data sender may use however near the peer is: the lag of
+/// grants plus one largest frame. The lag is a quarter of the window, or a small multiple of
+/// [`GRANT_EARLY_BYTES`] if grants come early.
 pub(super) const fn near(link_bytes: u64, early: bool) -> u64 {
     let quarter = link_bytes / GRANT_FRACTION;
     let lag = if early && NEAR_EARLY_BYTES < quarter {
@@ -283,9 +286,9 @@ pub(super) const fn near(link_bytes: u64, early: bool) -> u64 {
     };
     lag + FRAME_MAX_BYTES as u64
 }
-/// What is under way to a near peer beside a largest frame while grants come early.
+/// The lag allowed for early grants from a near peer.
 const NEAR_EARLY_BYTES: u64 = 2 * GRANT_EARLY_BYTES;
-/// Whether a peer so far away is near: its way asks for less than what is used however near it is.
+/// Whether a peer is near: its bandwidth-delay product is below the minimum that `near` allows.
 pub(super) const fn is_near(link_bytes: u64, round_trip_ms: u64) -> bool {
     // A wide window must not make a longer path count as near.
     let default_bytes = LINK_WINDOW_DEFAULT_BYTES as u64;
@@ -296,8 +299,8 @@ pub(super) const fn is_near(link_bytes: u64, round_trip_ms: u64) -> bool {
     };
     PIPE_BYTES_PER_MS.saturating_mul(round_trip_ms) < near(link_bytes, false)
 }
-/// What a sender can use at least of a byte window when everything was taken: grants may lag by
-/// just under a quarter.
+/// The part of a byte window that a sender can always use once everything has been consumed. Grants
+/// may lag by just under a quarter.
 const fn usable(window_bytes: u32) -> u64 {
     window_bytes as u64 - window_bytes as u64 / GRANT_FRACTION
 }
@@ -311,7 +314,7 @@ const _: () = assert!(
 const _: () = assert!(LINK_WINDOW_MIN_BYTES <= LINK_WINDOW_DEFAULT_BYTES);
 const _: () = assert!(LANE_WINDOW_MIN_BYTES <= LANE_WINDOW_DEFAULT_BYTES);
 const _: () = assert!(HELLO_RESEND_MIN_MS < HELLO_RESEND_MAX_MS);
-/// HELLOs that one channel sends at most before the deadline.
+/// The most HELLOs that one channel sends before the deadline.
 const HELLOS_SENT_MAX: u64 =
     HELLO_QUICK_MAX as u64 + HANDSHAKE_STRETCH_MAX * HANDSHAKE_DEADLINE_MS / HELLO_RESEND_SLOW_MS;
 const _: () = assert!(

@@ -1,12 +1,17 @@
-//! Reassembly: chunks of messages that are too large for one frame, until they are whole.
+//! Reassembles messages that are too large for one frame from their chunks.
 //!
-//! Chunks come verified, so a message's set is its origin's alone: nobody else adds to it. Law
-//! (bounded): sets and bytes are bounded for each link and for the node, a message by
-//! [`MESSAGE_MAX_BYTES`], a set in time by [`CHUNKS_IDLE_MS`] without a chunk, by
-//! [`CHUNKS_PASSED_MS`] behind a later message of its lane, and by the message's expiry; what is held of a whole message counts until its user lets it go. Law (once): a message
-//! becomes whole once; its id is remembered in [`TOMBSTONES_MAX`] tombstones, and the replay window
-//! knows it for ever. Law (again): one that was whole and not admitted, for a reason that may pass, may
-//! come again. Expiry is judged first. Source: protocol decision 6 (chunks), seed 1.
+//! A **set** is the chunks of one incomplete message. Chunks are verified first, so only a
+//! message's origin can add to its set. Expiry is checked before anything else.
+//!
+//! Invariants:
+//!
+//! - **Bounded.** Sets and bytes are limited per link and per node, and a message to
+//!   [`MESSAGE_MAX_BYTES`]. A set is dropped after [`CHUNKS_IDLE_MS`] without a chunk, after
+//!   [`CHUNKS_PASSED_MS`] behind a later message of its lane, or when its message expires. A
+//!   complete message counts against the limits until it is released.
+//! - **Once.** A message completes once. Its ID stays among the last [`TOMBSTONES_MAX`] tombstones,
+//!   and the replay window refuses it after that.
+//! - **Again.** A complete message that was refused for a transient reason may be sent again.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,32 +21,32 @@ use crate::replay::Now;
 use crate::transaction::{Chunk, ChunkHead};
 use crate::wire::bounds::{MESSAGE_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES};
 
-/// Messages that one link brought in part.
+/// The maximum number of incomplete messages per link.
 pub const SETS_PER_LINK_MAX: usize = 64;
 
-/// Messages that all links brought in part.
+/// The maximum number of incomplete messages across all links.
 pub const SETS_MAX: usize = 512;
 
-/// Bytes of messages, in part or whole and not yet let go, that one link brought.
+/// The maximum bytes per link of messages that are incomplete or not yet released.
 pub const LINK_CHUNKS_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Bytes of messages, in part or whole and not yet let go, that all links brought.
+/// The maximum bytes across all links of messages that are incomplete or not yet released.
 pub const CHUNKS_MAX_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Finished messages whose ids are remembered.
+/// The number of finished messages whose IDs are remembered.
 pub const TOMBSTONES_MAX: usize = 1_024;
 
-/// A set that got no chunk for this long is given up.
+/// A set is dropped after this long without a chunk.
 pub const CHUNKS_IDLE_MS: u64 = 30_000;
 
-/// A set that got no chunk for this long is given up where chunks of a later message of its origin and
-/// class came since over its link: a lane keeps its order, so the rest of it was taken back.
+/// The shorter timeout for a set that a later message of the same origin, class and link has
+/// overtaken. Lanes are ordered, so the rest of the set must have been cancelled.
 pub const CHUNKS_PASSED_MS: u64 = 500;
 
-/// What a chunk costs beside its bytes.
+/// The accounting overhead of one chunk.
 const CHUNK_COST_BYTES: u64 = 64;
 
-/// The most that a whole payload is.
+/// The maximum size of a reassembled payload.
 const WHOLE_MAX_BYTES: u64 = (MESSAGE_MAX_BYTES + PAYLOAD_OVERHEAD_MAX_BYTES) as u64;
 
 const _: () = assert!(
@@ -52,61 +57,61 @@ const _: () = assert!(
 const _: () = assert!(LINK_CHUNKS_MAX_BYTES * 2 <= CHUNKS_MAX_BYTES);
 const _: () = assert!(SETS_PER_LINK_MAX < SETS_MAX);
 
-/// Names the message that chunks are of.
+/// Identifies the message that a chunk belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChunksOf {
-    /// Who signed it.
+    /// Its origin.
     pub origin: Did,
     /// Its class.
     pub class: Class,
     /// The sequence that was reserved for it.
     pub sequence: u64,
-    /// Its own name.
+    /// Its transaction ID.
     pub tx_id: TxId,
 }
 
-/// What a chunk made of its message.
+/// The result of adding a chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Gathered {
-    /// Others are missing.
+    /// More chunks are needed.
     Waits,
-    /// This one came before.
+    /// The chunk is a duplicate.
     Again,
-    /// The message is whole: its payload. What it holds counts until [`Chunks::release`].
+    /// The complete payload. It counts against the limits until [`Chunks::release`].
     Whole(Vec<u8>),
 }
 
 /// Why a chunk was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkRefusal {
-    /// The message can be verified no more.
+    /// The message has expired.
     #[error("chunk belongs to a message that expired at {expiry_ms}")]
     Expired {
-        /// When it did.
+        /// Its expiry time.
         expiry_ms: u64,
     },
-    /// The message was whole already, or was given up.
+    /// The message is already complete, or was rejected.
     #[error("chunk belongs to a message that is already complete")]
     Finished,
-    /// It says another total or expiry than the chunks before it, or other bytes in its place.
+    /// The chunk's total, expiry or bytes conflict with an earlier chunk.
     #[error("chunk conflicts with earlier chunks of its message")]
     Disagrees,
-    /// The chunks are more than a message may be.
+    /// The chunks exceed the maximum message size.
     #[error("chunked message too large (limit {MESSAGE_MAX_BYTES} bytes)")]
     TooLarge,
-    /// The link brought as many messages in part as it may.
+    /// The link has its maximum number of incomplete messages.
     #[error("too many incomplete messages on this link (limit {SETS_PER_LINK_MAX})")]
     LinkSets,
-    /// All links did.
+    /// The node has its maximum number of incomplete messages.
     #[error("too many incomplete messages on this node (limit {SETS_MAX})")]
     NodeSets,
-    /// The link brought as many bytes as it may.
+    /// The link's reassembly buffer is full.
     #[error("reassembly buffer of this link is full (limit {LINK_CHUNKS_MAX_BYTES} bytes)")]
     LinkBytes,
-    /// All links did.
+    /// The node's reassembly buffer is full.
     #[error("reassembly buffer of this node is full (limits.chunks_max_bytes)")]
     NodeBytes,
-    /// What the chunks gave together is no such payload.
+    /// The reassembled bytes are not a valid payload from the chunks' sender.
     #[error("reassembled chunks are not a valid payload from their sender")]
     NotWhole,
 }
@@ -134,11 +139,11 @@ impl Coded for ChunkRefusal {
     }
 }
 
-/// Messages in part, by their links `L`.
+/// The reassembly buffer. `L` identifies the link that is charged for a message.
 #[derive(Debug)]
 pub struct Chunks<L> {
     sets: BTreeMap<ChunksOf, Set<L>>,
-    /// What whole messages hold that were not let go.
+    /// The link and cost of each complete message that has not been released.
     wholes: BTreeMap<ChunksOf, (L, u64)>,
     held: BTreeMap<L, Held>,
     held_bytes: u64,
@@ -167,7 +172,7 @@ impl<L> Set<L> {
     }
 }
 
-/// What one link brought.
+/// One link's usage.
 #[derive(Debug, Default)]
 struct Held {
     sets: usize,
@@ -190,17 +195,17 @@ impl<L> Default for Chunks<L> {
 }
 
 impl<L: Copy + Ord> Chunks<L> {
-    /// Holds so many bytes at most instead of [`CHUNKS_MAX_BYTES`]; never fewer than two links may bring.
+    /// Replaces the limit [`CHUNKS_MAX_BYTES`]. It is never below twice the limit of one link.
     pub fn set_max_bytes(&mut self, max_bytes: u64) {
         self.max_bytes = max_bytes.max(2 * LINK_CHUNKS_MAX_BYTES);
     }
 
-    /// The most bytes that may be held, and that were held at once.
+    /// The byte limit, and the peak usage.
     pub fn max_and_high_water_bytes(&self) -> (u64, u64) {
         (self.max_bytes, self.high_water_bytes)
     }
 
-    /// Takes a chunk of the message `of` that `link` brought.
+    /// Adds a chunk of message `of` that arrived on `link`.
     ///
     /// # Errors
     /// [`ChunkRefusal`]; nothing of the chunk is kept.
@@ -238,7 +243,7 @@ impl<L: Copy + Ord> Chunks<L> {
         Ok(self.add(link, of, chunk, now))
     }
 
-    /// Whether a chunk of so many bytes fits every bound. A message that is too large is given up.
+    /// Checks that a chunk of `bytes` fits every limit. A message that is too large is dropped.
     fn has_room(&mut self, link: L, of: &ChunksOf, bytes: u64) -> Result<(), ChunkRefusal> {
         let set = self.sets.get(of);
         let of_set = set.map_or(0, |set| set.bytes);
@@ -301,7 +306,7 @@ impl<L: Copy + Ord> Chunks<L> {
         }
         self.wholes.insert(of, (set.link, set.cost_bytes()));
         self.bury(of);
-        // Each part is let go as it is copied.
+        // Free each part as it is copied.
         let mut payload = Vec::with_capacity(usize::try_from(set.bytes).unwrap_or_default());
         for (_, part) in set.parts {
             payload.extend_from_slice(&part);
@@ -309,20 +314,20 @@ impl<L: Copy + Ord> Chunks<L> {
         Gathered::Whole(payload)
     }
 
-    /// A whole message is held no more: it was admitted, or refused.
+    /// Releases a complete message once it has been admitted or refused.
     pub fn release(&mut self, of: &ChunksOf) {
         if let Some((link, cost)) = self.wholes.remove(of) {
             self.uncharge(link, cost, 0);
         }
     }
 
-    /// As [`release`](Self::release), of a message that was not admitted and may be when it comes again.
+    /// Like [`release`](Self::release), but lets the message be sent again.
     pub fn reopen(&mut self, of: &ChunksOf) {
         self.release(of);
         self.tombstones.retain(|finished| finished != of);
     }
 
-    /// The whole messages of a link are dropped; they may come again.
+    /// Releases the complete messages of a link, and lets them be sent again.
     pub fn drop_link(&mut self, link: L) {
         let of_link = self.wholes.iter().filter(|(_, (of, _))| *of == link);
         let of_link: Vec<_> = of_link.map(|(&of, _)| of).collect();
@@ -339,12 +344,12 @@ impl<L: Copy + Ord> Chunks<L> {
         }
     }
 
-    /// Gives up what expired, what got no chunk for [`CHUNKS_IDLE_MS`], and what a later message of its
-    /// lane has passed for [`CHUNKS_PASSED_MS`].
+    /// Drops the sets that have expired, been idle for [`CHUNKS_IDLE_MS`], or been overtaken for
+    /// [`CHUNKS_PASSED_MS`].
     pub fn give_up(&mut self, now: Now) {
         let mut over = Vec::new();
         let mut later: Option<(&ChunksOf, &Set<L>)> = None;
-        // Of one origin and class they are in the order of their sequences.
+        // Within one origin and class, sets are ordered by sequence.
         for (of, set) in self.sets.iter().rev() {
             let passed = later.is_some_and(|(later, its)| {
                 (later.origin, later.class, its.link) == (of.origin, of.class, set.link)
@@ -367,25 +372,25 @@ impl<L: Copy + Ord> Chunks<L> {
         }
     }
 
-    /// When [`give_up`](Self::give_up) has something to do, by the steady clock; expiry is judged by
-    /// the wall clock when a chunk comes.
+    /// The earliest idle deadline for [`give_up`](Self::give_up), on the monotonic clock. Expiry is
+    /// checked against the wall clock when a chunk arrives.
     pub fn due_ms(&self) -> Option<u64> {
         let sets = self.sets.values();
         sets.map(|set| set.idle_since_ms.saturating_add(CHUNKS_IDLE_MS))
             .min()
     }
 
-    /// Messages in part.
+    /// The number of incomplete messages.
     pub fn sets(&self) -> usize {
         self.sets.len()
     }
 
-    /// Bytes of messages, in part or whole and not let go.
+    /// The bytes of messages that are incomplete or not yet released.
     pub fn held_bytes(&self) -> u64 {
         self.held_bytes
     }
 
-    /// Messages given up in part, since the start.
+    /// The total number of incomplete messages that were dropped.
     pub fn given_up(&self) -> u64 {
         self.given_up
     }

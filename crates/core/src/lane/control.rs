@@ -1,9 +1,11 @@
-//! Link control frames: what the two ends of one link generation say about the link itself.
+//! Link control frames, with which the two ends of one link generation manage the link.
 //!
-//! They are unsigned and idempotent, and mean something only on the generation they arrive on. HELLO, FIN and their
-//! answers ride the channel they speak of; CREDIT, PING and PONG ride the control channel and are
-//! numbered from 1 without a gap, and each says how many of the other side's were heard.
-//! Law (one form): a frame decodes only from the bytes that encoding it gives.
+//! They are unsigned and idempotent, and apply only to the generation that they arrive on. HELLO,
+//! FIN and their acknowledgements travel on the channel that they concern. CREDIT, PING and PONG
+//! travel on the control channel. Those are numbered consecutively from 1, and each acknowledges
+//! the highest number received.
+//!
+//! Invariant (canonical): each frame has exactly one encoding.
 
 use super::bounds::{
     LANE_WINDOW_DEFAULT_BYTES, LANE_WINDOW_FRAMES, LANE_WINDOW_MIN_BYTES, LANES,
@@ -16,7 +18,7 @@ use crate::ids::{Class, NetworkId};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
 use crate::wire::frame::CONTROL_MARKER;
 
-/// How much one receiver lets a sender have under way.
+/// A receiver's flow-control windows: how much a sender may have in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Windows {
     lane_bytes: u32,
@@ -24,8 +26,8 @@ pub struct Windows {
 }
 
 impl Windows {
-    /// Windows for a link byte window, which is brought into its bounds. A lane gets half of the
-    /// link's, and never less than [`LANE_WINDOW_MIN_BYTES`].
+    /// Derives the windows from a link byte window, which is clamped to its limits. A lane gets
+    /// half of it, and at least [`LANE_WINDOW_MIN_BYTES`].
     pub fn sized(link_bytes: u32) -> Self {
         let link_bytes = link_bytes.clamp(LINK_WINDOW_MIN_BYTES, WINDOW_MAX_BYTES);
         Self {
@@ -34,22 +36,22 @@ impl Windows {
         }
     }
 
-    /// Messages of a lane that the application has not yet taken.
+    /// The limit on a lane's messages that the application has not yet consumed.
     pub const fn lane_frames(self) -> u64 {
         LANE_WINDOW_FRAMES as u64
     }
 
-    /// Payload bytes of a lane that the application has not yet taken.
+    /// The limit on a lane's payload bytes that the application has not yet consumed.
     pub const fn lane_bytes(self) -> u64 {
         self.lane_bytes as u64
     }
 
-    /// Payload bytes of the link that have not yet come off the channels.
+    /// The limit on the link's payload bytes that have not yet been read from the channels.
     pub const fn link_bytes(self) -> u64 {
         self.link_bytes as u64
     }
 
-    /// These windows so many times.
+    /// These windows multiplied by `scale`.
     pub(super) const fn times(self, scale: u8) -> Scaled {
         let scale = scale as u64;
         Scaled {
@@ -60,7 +62,7 @@ impl Windows {
     }
 }
 
-/// Windows as they are granted.
+/// Windows after scaling.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scaled {
     pub(super) lane_frames: u64,
@@ -106,22 +108,22 @@ impl<'a> Decode<'a> for Windows {
     }
 }
 
-/// The origin quota that a destination keeps for each stream, told to its direct peers so that an
-/// honest sender paces itself before it signs. Source: protocol decision 4 (origin quota).
+/// The quota that a destination applies to each stream. It is announced to direct peers so that an
+/// honest sender can pace itself before signing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuotaHint {
-    /// Messages a second.
+    /// Messages per second.
     pub messages_per_s: u32,
-    /// Messages at once.
+    /// The burst size, in messages.
     pub burst_messages: u32,
-    /// Bytes a second.
+    /// Bytes per second.
     pub bytes_per_s: u32,
-    /// Bytes at once.
+    /// The burst size, in bytes.
     pub burst_bytes: u32,
 }
 
 impl Default for QuotaHint {
-    /// The quota of a destination that was not told otherwise.
+    /// The quota of a destination with the default configuration.
     fn default() -> Self {
         Self {
             messages_per_s: 256,
@@ -155,14 +157,14 @@ impl<'a> Decode<'a> for QuotaHint {
     }
 }
 
-/// What one end tells the other before any data, the same on every channel.
+/// The parameters that one end announces before any data. They are the same on every channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Hello {
-    /// The network; a link never joins two.
+    /// The network. Both ends must be on the same one.
     pub network: NetworkId,
-    /// How much this end lets the other have under way.
+    /// This end's receive windows.
     pub windows: Windows,
-    /// The quota that this end keeps as a destination.
+    /// The quota that this end applies as a destination.
     pub quota: QuotaHint,
 }
 
@@ -187,23 +189,23 @@ impl<'a> Decode<'a> for Hello {
     }
 }
 
-/// What a receiver has let through since the link opened. Cumulative, so a repeated or a late one
-/// changes nothing.
+/// A receiver's consumption since the link opened. The counts are cumulative, so a repeated or late
+/// credit changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Credit {
-    /// Messages, frames or batches, that the application took, a lane each.
+    /// Messages (frames or batches) that the application has consumed, per lane.
     pub taken_frames: [u64; LANES],
-    /// Payload bytes that the application took, a lane each.
+    /// Payload bytes that the application has consumed, per lane.
     pub taken_bytes: [u64; LANES],
-    /// Payload bytes of all lanes that came off the channels.
+    /// Payload bytes of all lanes that were read from the channels.
     pub drained_bytes: u64,
-    /// How many times its HELLO's windows the receiver lets be under way, from 1 to
-    /// [`WINDOW_SCALE_MAX`]. It never falls.
+    /// The factor applied to the windows of the receiver's HELLO, from 1 to [`WINDOW_SCALE_MAX`].
+    /// It never decreases.
     pub scale: u8,
 }
 
 impl Default for Credit {
-    /// Nothing let through yet, and the windows of the HELLO.
+    /// Nothing consumed, and unscaled windows.
     fn default() -> Self {
         Self {
             taken_frames: [0; LANES],
@@ -270,18 +272,18 @@ fn shown(reader: &mut Reader<'_>) -> Result<Vec<u8>, CborError> {
     }
 }
 
-/// What a numbered control frame says.
+/// The body of a numbered control frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Numbered {
-    /// What the receiver has let through.
+    /// A flow-control grant.
     Credit(Credit),
-    /// The same, and what the receiver says of delegations.
+    /// A grant, with statements about cached delegations.
     Delegations(Credit, Statements),
-    /// Frames wait for these delegations, which they refer to and which are not held.
+    /// Requests delegations that waiting frames refer to but that are not cached.
     Missing(Vec<DelegationDigest>),
-    /// A delegation that is missed.
+    /// A delegation that the peer reported missing.
     Show(Vec<u8>),
-    /// Are you there?
+    /// A liveness probe.
     Ping,
     /// The answer to the PING of this number.
     Pong(u64),
@@ -290,13 +292,13 @@ pub enum Numbered {
 /// A link control frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControlFrame {
-    /// `[0, class, hello]`: the channel's first frame, sent again until it is answered.
+    /// `[0, class, hello]`: the channel's first frame, retransmitted until it is acknowledged.
     Hello(Class, Hello),
-    /// `[1, class]`: the channel's HELLO came through.
+    /// `[1, class]`: acknowledges the channel's HELLO.
     HelloAck(Class),
     /// `[2, class, frames]`: the lane's last frame; it carried `frames` payload frames in all.
     Fin(Class, u64),
-    /// `[3, class]`: the lane's FIN came through, and everything before it.
+    /// `[3, class]`: acknowledges the lane's FIN and everything before it.
     FinAck(Class),
     /// `[4, number, heard, credit]`, `[5, number, heard]` (PING), `[6, number, heard, ping]` (PONG),
     /// `[7, number, heard, credit, [[known digest, …], [disclaimed digest, …]]]` (CREDIT with KNOWN and DISCLAIM),
@@ -304,25 +306,25 @@ pub enum ControlFrame {
     Numbered {
         /// This frame's number, from 1.
         number: u64,
-        /// The highest number heard from the other side.
+        /// The highest number received from the peer.
         heard: u64,
-        /// What it says.
+        /// The body.
         says: Numbered,
     },
 }
 
 impl ControlFrame {
-    /// The whole frame, its marker included.
+    /// Encodes the frame, including its marker.
     pub fn to_frame(&self) -> Vec<u8> {
         let mut writer = Writer::append(CONTROL_MARKER.to_vec());
         self.encode(&mut writer);
         writer.into_bytes()
     }
 
-    /// Reads the body of a control frame: what follows its marker.
+    /// Decodes the body of a control frame, which follows its marker.
     ///
     /// # Errors
-    /// Bytes that [`ControlFrame::to_frame`] does not give.
+    /// The bytes are not an encoding that [`ControlFrame::to_frame`] produces.
     pub fn from_body(body: &[u8]) -> Result<Self, CborError> {
         from_slice(body)
     }

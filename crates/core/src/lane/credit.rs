@@ -1,23 +1,31 @@
-//! Credit: what a sender may have under way, and what a receiver has let through.
+//! Credit-based flow control, for both the sender and the receiver.
 //!
-//! Two windows, for two places where frames lie. A **lane's** window (frames and bytes) counts what
-//! the application has not yet taken, so a slow handler holds its own lane, and what a receiver
-//! holds is bounded. The **link's** byte window counts what has not yet come off the channels, so
-//! bytes under way fit the socket buffer whatever the handlers do. The link's message window is
-//! their sum and is checked at compile time.
+//! There are two kinds of window. A **lane** window, in messages and bytes, counts what the
+//! application has not yet consumed. A slow handler therefore stalls only its own lane, and the
+//! receiver's memory is bounded. The **link** byte window counts what has not yet been read from
+//! the channels, so that data in flight fits the socket buffer whatever the handlers do. The link's
+//! message window is the sum of the others, which is checked at compile time.
 //!
-//! Of the link's byte window a sender of data uses what the round trip asks for
-//! ([`PIPE_BYTES_PER_MS`]): more would only wait in the transport, with the control lane behind it. Law
-//! (short queues): to a near peer no more data is under way than [`near`] says. It says less while that peer's grants
-//! come early, each [`GRANT_EARLY_BYTES`]. That it makes such grants it shows with a CREDIT that nothing made due and
-//! that is no early acknowledgement. The ends need not agree on the round trip. Early grants come while few of its control frames wait for an answer, which the sender knows: once all
-//! that was sent is there, what it heard and did not answer is what waits. Law (no wait for what does not come): a
-//! sender holds no frame back for an early grant that will not come.
+//! A data sender uses only as much of the link window as the round trip needs
+//! ([`PIPE_BYTES_PER_MS`]). More would queue in the transport, ahead of the control lane.
 //!
-//! Law (credit): an honest sender never passes what was granted; a receiver knows at once when one
-//! does. Law (no deadlock): a grant is due as soon as a quarter of any window was used up, so when
-//! everything is taken a sender can use three quarters of each window, which holds the largest
-//! frame; and grants find a place (see [`super::bounds`]). Stories 2, 16 and 17.
+//! A receiver may also grant **early**, every [`GRANT_EARLY_BYTES`]. It signals this with a CREDIT
+//! that is neither due nor an early acknowledgement, so the two ends need not agree on the round
+//! trip. It grants early only while few of its control frames are unacknowledged. The sender can
+//! tell: once everything has arrived, those are the frames that it has received but not
+//! acknowledged.
+//!
+//! Invariants:
+//!
+//! - **Short queues.** Data in flight to a near peer never exceeds [`near`], which is lower while
+//!   that peer grants early.
+//! - **No wait for what does not come.** A sender never holds a frame back for an early grant that
+//!   will not be sent.
+//! - **Credit.** An honest sender never exceeds its grant, and a receiver detects at once if one
+//!   does.
+//! - **No deadlock.** A grant is due once a quarter of any window is consumed. When everything has
+//!   been consumed, a sender can thus use three quarters of each window, which fits the largest
+//!   frame. Grants always fit the control window (see [`super::bounds`]).
 
 use std::collections::VecDeque;
 
@@ -33,24 +41,25 @@ use super::reason::Violation;
 use super::rules::Rules;
 use crate::ids::Class;
 
-/// A sender's view: what it sent, and what the receiver said it let through.
+/// The sender's state: what it has sent, and what the receiver has credited ("passed").
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     frames: PerLane<u64>,
     bytes: PerLane<u64>,
     link_bytes: u64,
-    /// Payload frames that were sent, in all, and those of each message that was not yet passed.
+    /// The total number of payload frames sent. `unpassed` has the count of each uncredited
+    /// message.
     payloads: PerLane<u64>,
     unpassed: PerLane<VecDeque<u64>>,
     unpassed_payloads: PerLane<u64>,
     passed: Credit,
-    /// The receiver showed that it grants early.
+    /// The receiver has signalled that it grants early.
     early: bool,
 }
 
 impl Outgoing {
-    /// Whether the receiver's windows have room for a message of this size and so many payload frames, and
-    /// the way to it does, which is so long if that is known; and whether its grants come early.
+    /// Whether a message of `size_bytes` and `payloads` frames fits the receiver's windows and the
+    /// path. `early` says whether early grants can be relied on.
     pub(super) fn has_room(
         &self,
         (windows, round_trip_ms, early): (Windows, Option<u64>, bool),
@@ -81,7 +90,7 @@ impl Outgoing {
             && self.undrained_bytes().saturating_add(size) <= link_bytes
     }
 
-    /// A message of so many payload frames leaves.
+    /// Records a sent message of `payloads` frames.
     pub(super) fn sent(&mut self, class: Class, size_bytes: usize, payloads: usize) {
         let size = size_bytes as u64;
         let payloads = payloads as u64;
@@ -96,7 +105,7 @@ impl Outgoing {
         self.link_bytes = self.link_bytes.saturating_add(size);
     }
 
-    /// Takes a grant of these windows; what it brought. An older one changes nothing.
+    /// Applies a grant from a receiver with these windows. An outdated grant changes nothing.
     pub(super) fn granted(
         &mut self,
         credit: &Credit,
@@ -132,12 +141,12 @@ impl Outgoing {
         })
     }
 
-    /// Payload frames of a lane that were sent, in all.
+    /// The total number of payload frames sent on a lane.
     pub(super) fn payloads(&self, class: Class) -> u64 {
         *self.payloads.of(class)
     }
 
-    /// Payload frames of each lane whose message the receiver said was taken.
+    /// The number of credited payload frames, per lane.
     pub(super) fn passed(&self) -> PerLane<u64> {
         let passed = |class| {
             let payloads = self.payloads(class);
@@ -146,33 +155,33 @@ impl Outgoing {
         PerLane(Class::ALL.map(passed))
     }
 
-    /// Payload frames of a lane whose message the receiver has not said was taken.
+    /// The number of a lane's uncredited payload frames.
     pub(super) fn unpassed_payloads(&self, class: Class) -> u64 {
         *self.unpassed_payloads.of(class)
     }
 
-    /// Messages of a lane that the receiver has not said were taken.
+    /// The number of a lane's uncredited messages.
     pub(super) fn unpassed_frames(&self, class: Class) -> u64 {
         let passed = PerLane(self.passed.taken_frames);
         self.frames.of(class).saturating_sub(*passed.of(class))
     }
 
-    /// The receiver granted without anything that made it due.
+    /// Records the signal for early grants: a grant that was not due.
     pub(super) fn shows_early(&mut self) {
         self.early = true;
     }
 
-    /// Whether the receiver showed that it grants early.
+    /// Whether the receiver has signalled that it grants early.
     pub(super) fn is_early(&self) -> bool {
         self.early
     }
 
-    /// How many times its HELLO's windows the receiver granted.
+    /// The window scale that the receiver has granted.
     pub(super) fn scale(&self) -> u8 {
         self.passed.scale
     }
 
-    /// Payload bytes of the link that the receiver has not said came off the channels.
+    /// The link's payload bytes that the receiver has not yet reported as read.
     pub(super) fn undrained_bytes(&self) -> u64 {
         self.link_bytes.saturating_sub(self.passed.drained_bytes)
     }
@@ -183,17 +192,17 @@ impl Outgoing {
     }
 }
 
-/// What a grant brought to a sender.
+/// The effect of a grant on the sender.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Grant {
-    /// Anything at all.
+    /// It credited something new.
     pub(super) is_new: bool,
-    /// Enough for it to be due.
+    /// It credited enough to have been due.
     pub(super) was_due: bool,
 }
 
-/// Whether what was let through since `granted`, which is all of `now`, makes a grant of these windows due: so large a part
-/// of any of them, or larger ones.
+/// Whether a grant is due: `1 / fraction` of any window was consumed between `granted` and `now`,
+/// or the scale has grown.
 fn due(granted: &Credit, now: &Credit, windows: Windows, fraction: u64) -> bool {
     let part = |window: u64| (window / fraction).max(1);
     let windows = windows.times(granted.scale);
@@ -217,7 +226,7 @@ fn raise(to: &mut [u64], from: &[u64]) {
         .for_each(|(to, from)| *to = (*to).max(*from));
 }
 
-/// A receiver's view: what came, what waits, what the application took, and what it granted.
+/// The receiver's state: what has arrived, been consumed and been granted.
 #[derive(Debug)]
 pub(super) struct Incoming {
     windows: Windows,
@@ -225,7 +234,7 @@ pub(super) struct Incoming {
     lanes: PerLane<IncomingLane>,
     drained_bytes: u64,
     granted: Credit,
-    /// How many times the windows are to be granted.
+    /// The window scale for the next grant.
     scale: u8,
 }
 
@@ -237,31 +246,31 @@ struct IncomingLane {
     received_payloads: u64,
     taken_frames: u64,
     taken_bytes: u64,
-    /// Messages that came and were not yet handed to the application's side.
+    /// Received messages that have not yet been handed to the application.
     waiting: VecDeque<Waiting>,
-    /// What was handed out and not yet taken is charged.
+    /// The charges for frames that were handed out but not yet consumed.
     handed_out: VecDeque<Charge>,
 }
 
-/// What waits of a message in its lane.
+/// The part of a message that still waits in its lane.
 #[derive(Debug)]
 struct Waiting {
-    /// Its payload frames, never none.
+    /// Its payload frames. Never empty.
     frames: Vec<Came>,
-    /// What they hold of the lane's window.
+    /// Their charge against the lane's window.
     bytes: u64,
 }
 
 impl Waiting {
-    /// How many of its first frames wait for no delegation.
+    /// The number of leading frames that are not missing a delegation.
     fn complete(&self) -> usize {
         let misses = self.frames.iter().position(|came| came.misses);
         misses.unwrap_or(self.frames.len())
     }
 }
 
-/// What frames that were handed out together hold of their lane's window until all of them are taken: their
-/// share of their message's bytes, and the message itself if its last frame is among them.
+/// The window charge of frames that were handed out together, released once all are consumed. It is
+/// their share of the message's bytes, plus the message itself if they include its last frame.
 #[derive(Debug, Clone, Copy)]
 struct Charge {
     frames: usize,
@@ -281,14 +290,13 @@ impl Incoming {
         }
     }
 
-    /// The peer is so far away that the windows are to be granted so many times. Never less than
-    /// before.
+    /// Raises the window scale for a distant peer. It never decreases.
     pub(super) fn scale_to(&mut self, scale: u8) {
         self.scale = self.scale.max(scale);
     }
 
-    /// Takes the payload frames of a message of this size off its channel into their lane, unless
-    /// the message was not granted.
+    /// Queues the payload frames of a received message of `size_bytes`, unless it exceeds the
+    /// grant.
     pub(super) fn receive(
         &mut self,
         class: Class,
@@ -327,8 +335,8 @@ impl Incoming {
         Ok(())
     }
 
-    /// Hands the lane's next frames to the application's side: at most so many of one message, as far as
-    /// they wait for no delegation, the first one in any case.
+    /// Hands the application up to `most` frames of the lane's next message. Stops before a frame
+    /// that is missing a delegation, but always includes the first.
     pub(super) fn hand_out(&mut self, class: Class, most: usize) -> Option<Vec<Bytes>> {
         let lane = self.lanes.of_mut(class);
         let mut message = lane.waiting.pop_front()?;
@@ -336,7 +344,7 @@ impl Incoming {
         let together = together.min(message.frames.len());
         let rest = message.frames.split_off(together);
         let frames: Vec<_> = message.frames.into_iter().map(|came| came.frame).collect();
-        // The last ones carry what the message adds to its frames.
+        // The last frames are charged the message's framing overhead.
         let ends_message = rest.is_empty();
         let own: u64 = frames.iter().map(|frame| frame.len() as u64).sum();
         let bytes = if ends_message {
@@ -357,7 +365,7 @@ impl Incoming {
         Some(frames)
     }
 
-    /// Since when the lane's next frame waits for a delegation, if it does.
+    /// When the lane's next frame began to wait for a delegation, if it is waiting.
     pub(super) fn head_missed_since_ms(&self, class: Class) -> Option<u64> {
         let head = self.lanes.of(class).waiting.front()?.frames.first()?;
         head.misses.then_some(head.at_ms)
@@ -370,13 +378,13 @@ impl Incoming {
         waiting.any(|came| came.misses)
     }
 
-    /// Since when the first lane waits for a delegation.
+    /// The earliest time at which any lane began to wait for a delegation.
     pub(super) fn missed_since_ms(&self) -> Option<u64> {
         let heads = Class::ALL.map(|class| self.head_missed_since_ms(class));
         heads.into_iter().flatten().min()
     }
 
-    /// Every frame that waits for a delegation, for `again` to write out once more.
+    /// Applies `again` to every frame that is waiting for a delegation.
     pub(super) fn write_out_missed(&mut self, mut again: impl FnMut(Came) -> Came) {
         let waiting = self.lanes.each_mut();
         let waiting = waiting.flat_map(|(_, lane)| lane.waiting.iter_mut());
@@ -386,7 +394,8 @@ impl Incoming {
         }
     }
 
-    /// The application took so many of the oldest frames that were handed out; how many fewer there were.
+    /// Marks the oldest `frames` handed-out frames as consumed. Returns the excess, if fewer were
+    /// outstanding.
     pub(super) fn taken(&mut self, class: Class, mut frames: usize) -> usize {
         let lane = self.lanes.of_mut(class);
         while frames > 0
@@ -407,7 +416,7 @@ impl Incoming {
         frames
     }
 
-    /// Whether a quarter of any window was used up since the last grant, or larger ones are due.
+    /// Whether a quarter of any window was consumed since the last grant, or the scale has grown.
     pub(super) fn grant_due(&self) -> bool {
         due(
             &self.granted,
@@ -417,7 +426,7 @@ impl Incoming {
         )
     }
 
-    /// Whether so much was let through since the last grant that another goes if it finds a place early.
+    /// Whether enough was drained since the last grant for an early one.
     pub(super) fn grant_early(&self) -> bool {
         let since = self
             .let_through()
@@ -425,18 +434,18 @@ impl Incoming {
         since >= GRANT_EARLY_BYTES
     }
 
-    /// Whether anything came.
+    /// Whether any payload has arrived.
     pub(super) fn has_received(&self) -> bool {
         self.drained_bytes > 0
     }
 
-    /// Grants everything that was let through so far.
+    /// Grants everything consumed so far.
     pub(super) fn grant(&mut self) -> Credit {
         self.granted = self.now();
         self.granted
     }
 
-    /// Everything that was let through so far.
+    /// The credit for everything consumed so far.
     fn now(&self) -> Credit {
         Credit {
             taken_frames: self.lanes.0.each_ref().map(|lane| lane.taken_frames),
@@ -446,7 +455,7 @@ impl Incoming {
         }
     }
 
-    /// What the link's byte window no longer counts.
+    /// The bytes that no longer count against the link's window.
     fn let_through(&self) -> u64 {
         if self.rules.link_waits_for_taking {
             return self.lanes.iter().map(|lane| lane.taken_bytes).sum();
@@ -454,24 +463,24 @@ impl Incoming {
         self.drained_bytes
     }
 
-    /// Payload frames of a lane that came, in all.
+    /// The total number of payload frames received on a lane.
     pub(super) fn received_payloads(&self, class: Class) -> u64 {
         self.lanes.of(class).received_payloads
     }
 
-    /// Messages of a lane that came and were not taken.
+    /// The number of a lane's received messages that are not yet consumed.
     pub(super) fn untaken_frames(&self, class: Class) -> usize {
         let lane = self.lanes.of(class);
         let untaken = lane.received_frames.saturating_sub(lane.taken_frames);
         usize::try_from(untaken).unwrap_or(usize::MAX)
     }
 
-    /// How many times the windows were granted.
+    /// The window scale of the last grant.
     pub(super) fn granted_scale(&self) -> u8 {
         self.granted.scale
     }
 
-    /// Bytes of the frames that came and were not taken, on all lanes.
+    /// The bytes received but not yet consumed, across all lanes.
     pub(super) fn untaken_bytes(&self) -> u64 {
         let untaken = |lane: &IncomingLane| lane.received_bytes.saturating_sub(lane.taken_bytes);
         self.lanes.iter().map(untaken).sum()

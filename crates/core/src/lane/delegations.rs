@@ -1,19 +1,21 @@
-//! Delegations by reference: what crossed a link once is named by its digest from then on.
+//! Delegation compression: after a delegation has crossed a link once, frames refer to it by
+//! digest.
 //!
-//! A sender keeps the delegations it **showed**, a receiver those it **holds**, both for one link generation
-//! and one direction. Frames are shortened as they leave and written out as they come off the channel,
-//! before they wait in their lane, so nobody beyond the session sees a reference. A reference stands
-//! for bytes that came on this very link and whose digest this side took itself: whether the delegation
-//! counts is judged with the frame, each time, as ever.
+//! For each link generation and direction, the sender remembers the delegations that it has
+//! **shown** (sent inline), and the receiver caches those that it **holds**. Frames are shortened
+//! as they are sent and expanded as they arrive, so nothing outside the session sees a reference. A
+//! reference stands for bytes that arrived on this link and that the receiver hashed itself. The
+//! delegation is still verified with every frame.
 //!
-//! Law (lease): a sender refers to a delegation only after the receiver said KNOWN and before it said
-//! DISCLAIM; a receiver forgets one only `FORGETS_AFTER_MS` after it said DISCLAIM, and after the last
-//! frame that named it. What is under way no longer than `DELIVERY_BOUND_MS` so never misses. Law (a miss
-//! loses nothing): a frame that misses keeps its place in its lane, and what is behind it there, no
-//! other lane, waits with it; the receiver says MISSING, and the sender, which keeps what it refers to
-//! until the frame is taken, answers SHOW. Only a sender that does not is waited for no longer than
-//! `MISSED_WAITS_MS`; the frame then goes on as it is, to be refused where it is read.
-//! Source: protocol decision 6 (delegation references), failure story 3.
+//! Invariant (lease): a sender refers to a delegation only between the receiver's KNOWN and its
+//! DISCLAIM. The receiver drops one only `FORGETS_AFTER_MS` after both the DISCLAIM and the last
+//! frame that used it. A frame that is in flight for at most `DELIVERY_BOUND_MS` therefore never
+//! misses the cache.
+//!
+//! Invariant (a miss loses nothing): a frame that misses keeps its position and blocks only its own
+//! lane. The receiver sends MISSING. The sender, which keeps a referenced delegation until the
+//! frame is credited, replies with SHOW. Without a reply in `MISSED_WAITS_MS`, the frame is
+//! delivered unexpanded, and its reader refuses it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,17 +33,17 @@ use crate::ids::Class;
 use crate::transaction::{NamedBy, named};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// What a receiver says of the delegations that it was shown.
+/// A receiver's statements about the delegations that it has cached.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Statements {
-    /// May be referred to.
+    /// Digests that the sender may refer to.
     pub known: Vec<DelegationDigest>,
-    /// May not be referred to any more.
+    /// Digests that the sender must stop referring to.
     pub disclaimed: Vec<DelegationDigest>,
 }
 
 impl Statements {
-    /// How many there are.
+    /// The total number of statements.
     pub fn count(&self) -> usize {
         self.known.len().saturating_add(self.disclaimed.len())
     }
@@ -68,30 +70,30 @@ impl<'a> Decode<'a> for Statements {
     }
 }
 
-/// Where a frame leaves.
+/// The position of an outgoing frame.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Leaves<'a> {
     /// Its lane.
     pub(super) class: Class,
-    /// How many payload frames left in that lane before it.
+    /// The number of payload frames sent before it on that lane.
     pub(super) number: u64,
-    /// How many of each lane's the receiver said were taken.
+    /// The number of credited payload frames, per lane.
     pub(super) passed: &'a PerLane<u64>,
 }
 
-/// A frame that came.
+/// A received frame.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Came {
-    /// As far as it could be written out.
+    /// The frame, expanded as far as possible.
     pub(super) frame: Bytes,
-    /// Whether it refers to what is not held.
+    /// Whether it refers to a delegation that is not cached.
     pub(super) misses: bool,
-    /// When it came.
+    /// When it arrived.
     pub(super) at_ms: u64,
 }
 
 impl Came {
-    /// As it came off its channel.
+    /// A frame that has just arrived and is not yet expanded.
     pub(super) fn now(frame: Bytes, at_ms: u64) -> Self {
         Self {
             frame,
@@ -101,12 +103,12 @@ impl Came {
     }
 }
 
-/// What a sender showed.
+/// The delegations that a sender has sent inline.
 #[derive(Debug)]
 pub(super) struct Shown {
-    /// By their bytes, so that nothing is hashed for a frame whose delegations are here.
+    /// Keyed by their bytes, so that a frame with known delegations needs no hashing.
     delegations: BTreeMap<Vec<u8>, ShownOne>,
-    /// Those that are to be shown again.
+    /// The delegations to resend in SHOW frames.
     to_show: BTreeSet<DelegationDigest>,
     uses: u64,
     rules: Rules,
@@ -117,15 +119,15 @@ pub(super) struct Shown {
 #[derive(Debug)]
 struct ShownOne {
     digest: DelegationDigest,
-    /// The receiver said that it knows it.
+    /// The receiver has confirmed it with KNOWN.
     known: bool,
     used: u64,
-    /// How many payload frames of each lane had left with the last one that refers to it.
+    /// For each lane, the payload frame count as of the last frame that refers to it.
     referred: PerLane<u64>,
 }
 
 impl ShownOne {
-    /// Whether a frame that refers to it was not taken yet.
+    /// Whether a frame that refers to it is still uncredited.
     fn is_under_way(&self, passed: &PerLane<u64>) -> bool {
         let mut lanes = self.referred.each();
         lanes.any(|(class, &referred)| referred > *passed.of(class))
@@ -143,7 +145,7 @@ impl Shown {
         }
     }
 
-    /// The frame with references in place of what the receiver knows; `None` if it stays as it is.
+    /// Replaces the delegations that the receiver knows by references. `None` if there are none.
     pub(super) fn shorten(&mut self, frame: &[u8], leaves: &Leaves<'_>) -> Option<Vec<u8>> {
         let [origin, hop] = named(frame)?;
         let edits = [origin, hop].map(|named| match named.by {
@@ -168,7 +170,7 @@ impl Shown {
         Some(short)
     }
 
-    /// The receiver may be referred to it. One that was not shown, or was since forgotten, is shown first.
+    /// Applies a KNOWN or DISCLAIM. Digests that this sender does not remember are ignored.
     pub(super) fn known(&mut self, digest: DelegationDigest, known: bool) {
         let shown = self.delegations.values_mut();
         for one in shown.filter(|one| one.digest == digest) {
@@ -176,8 +178,8 @@ impl Shown {
         }
     }
 
-    /// Frames wait at the receiver for this delegation. What no frame under way refers to, no honest
-    /// receiver misses.
+    /// Handles MISSING. It is ignored unless a frame in flight refers to the delegation, because an
+    /// honest receiver misses no other.
     pub(super) fn missed(&mut self, digest: DelegationDigest, passed: &PerLane<u64>) {
         let shown = self.delegations.values_mut();
         for one in shown.filter(|one| one.digest == digest && one.is_under_way(passed)) {
@@ -188,7 +190,7 @@ impl Shown {
         }
     }
 
-    /// The next delegation that is to be shown again.
+    /// The next delegation to resend.
     pub(super) fn next_to_show(&mut self) -> Option<Vec<u8>> {
         while let Some(digest) = self.to_show.pop_first() {
             let mut shown = self.delegations.iter();
@@ -199,7 +201,7 @@ impl Shown {
         None
     }
 
-    /// The digest, if the receiver knows it.
+    /// Records a use of a delegation, and returns its digest if the receiver knows it.
     fn refer(&mut self, bytes: &[u8], leaves: &Leaves<'_>) -> Option<DelegationDigest> {
         if bytes.len() > REFERRED_MAX_BYTES {
             return None;
@@ -220,7 +222,8 @@ impl Shown {
             let free = self.delegations.iter();
             let free = free.filter(|(_, one)| !keeps || !one.is_under_way(leaves.passed));
             let oldest = free.min_by_key(|(_, one)| one.used);
-            // Where frames under way refer to all of them, a newcomer travels inline until one is free.
+            // If frames in flight refer to every entry, a new delegation stays inline and
+            // untracked.
             let oldest = oldest.map(|(bytes, _)| bytes.clone())?;
             self.delegations.remove(&oldest);
         }
@@ -240,27 +243,27 @@ impl Shown {
     }
 }
 
-/// What a receiver holds.
+/// The receiver's delegation cache.
 #[derive(Debug)]
 pub(super) struct Held {
     delegations: BTreeMap<DelegationDigest, HeldOne>,
-    /// What it has yet to say of them: KNOWN, or DISCLAIM.
+    /// Unsent statements: `true` for KNOWN, `false` for DISCLAIM.
     owed: BTreeMap<DelegationDigest, bool>,
-    /// What it has yet to say it misses.
+    /// The digests for the next MISSING frames.
     missing: BTreeSet<DelegationDigest>,
     rules: Rules,
-    /// References that came to what is not held.
+    /// The number of references that missed the cache.
     pub(super) missed: u64,
-    /// Frames that went on without what they refer to.
+    /// The number of frames delivered with an unresolved reference.
     pub(super) lost: u64,
 }
 
 #[derive(Debug)]
 struct HeldOne {
     bytes: Vec<u8>,
-    /// When a frame named it last.
+    /// When a frame last used it.
     named_ms: u64,
-    /// When KNOWN or DISCLAIM was said of it last.
+    /// When KNOWN or DISCLAIM was last sent for it.
     said_ms: u64,
     lease: Lease,
 }
@@ -269,9 +272,9 @@ struct HeldOne {
 enum Lease {
     /// The sender may refer to it.
     Known,
-    /// DISCLAIM is owed.
+    /// DISCLAIM is waiting to be sent.
     Ending,
-    /// DISCLAIM was said.
+    /// DISCLAIM was sent.
     Disclaimed,
 }
 
@@ -287,8 +290,7 @@ impl Held {
         }
     }
 
-    /// The frame as it was before it was shortened, or what it misses is asked for. What it shows is held
-    /// from now on.
+    /// Expands a frame's references, requests the missing delegations, and caches the inline ones.
     pub(super) fn write_out(&mut self, came: Came, now_ms: u64) -> Came {
         self.write_out_asking(came, true, now_ms)
     }
@@ -299,7 +301,7 @@ impl Held {
         };
         let of_origin = self.take(&origin.by, asks, now_ms);
         let of_hop = match hop.by {
-            // It refers to the origin's in its own frame, as it always may.
+            // The hop may always refer to the origin's delegation in the same frame.
             NamedBy::Digest(digest) if digest == origin.by.digest() => Take::Stays,
             by => self.take(&by, asks, now_ms),
         };
@@ -317,7 +319,7 @@ impl Held {
         }
     }
 
-    /// A frame that missed `digest`, which is `shown` now.
+    /// Expands a waiting frame with `shown`, the newly arrived delegation of `digest`.
     pub(super) fn write_out_shown(
         &mut self,
         came: Came,
@@ -338,7 +340,7 @@ impl Held {
             None => None,
         };
         match frame {
-            // What else it misses was asked for, and is not shown with this.
+            // Any other missing delegation has already been requested.
             Some(frame) => {
                 let frame = frame.into();
                 self.write_out_asking(Came { frame, ..came }, false, now_ms)
@@ -347,7 +349,7 @@ impl Held {
         }
     }
 
-    /// What is missed, to be said next.
+    /// Takes the digests for the next MISSING frame.
     pub(super) fn missing(&mut self) -> Option<Vec<DelegationDigest>> {
         let mut missing = Vec::new();
         while missing.len() < MISSING_MAX
@@ -358,12 +360,12 @@ impl Held {
         (!missing.is_empty()).then_some(missing)
     }
 
-    /// Whether there is something to say.
+    /// Whether any statement is waiting to be sent.
     pub(super) fn owes(&self) -> bool {
         !self.owed.is_empty()
     }
 
-    /// What is to be said next.
+    /// Takes the statements for the next CREDIT.
     pub(super) fn statements(&mut self, now_ms: u64) -> Option<Statements> {
         let mut statements = Statements::default();
         while statements.count() < STATEMENTS_MAX
@@ -383,7 +385,7 @@ impl Held {
         (statements.count() > 0).then_some(statements)
     }
 
-    /// What a frame names.
+    /// Resolves one delegation field of a frame.
     fn take(&mut self, by: &NamedBy<'_>, asks: bool, now_ms: u64) -> Take {
         match *by {
             NamedBy::Inline(bytes) => {
@@ -397,7 +399,7 @@ impl Held {
                 }
                 if asks {
                     self.missed = self.missed.saturating_add(1);
-                    // A sender that names what it never showed is asked for no more than this.
+                    // Bound the requests that a sender can cause with bogus references.
                     if self.missing.len() >= STATEMENTS_OWED_MAX {
                         self.lost = self.lost.saturating_add(1);
                         return Take::Stays;
@@ -409,7 +411,7 @@ impl Held {
         }
     }
 
-    /// The sender showed this one.
+    /// Caches a delegation that the sender sent inline.
     pub(super) fn hold(&mut self, bytes: &[u8], now_ms: u64) {
         if bytes.len() > REFERRED_MAX_BYTES {
             return;
@@ -417,7 +419,7 @@ impl Held {
         let digest = DelegationDigest::of(bytes);
         if let Some(one) = self.delegations.get_mut(&digest) {
             one.named_ms = now_ms;
-            // What is still shown was on its way when it was first confirmed, or the sender forgot.
+            // It still arrives inline: either the frame crossed the KNOWN, or the sender forgot.
             let again = one.said_ms.saturating_add(KNOWN_AGAIN_MS) <= now_ms;
             if one.lease != Lease::Known || again {
                 one.lease = Lease::Known;
@@ -439,7 +441,7 @@ impl Held {
         self.owe(digest, true);
     }
 
-    /// Makes a place, if a lease is over.
+    /// Evicts an entry whose lease has ended, if there is one.
     fn forget_one(&mut self, now_ms: u64) -> bool {
         let after_ms = self.rules.forgets_after_ms;
         let over = |one: &HeldOne| {
@@ -453,7 +455,7 @@ impl Held {
             .is_some()
     }
 
-    /// Disclaims the one that was named longest ago.
+    /// Disclaims the least recently used entry.
     fn disclaim_one(&mut self) {
         let ending = |one: &&HeldOne| one.lease != Lease::Known;
         if self.delegations.values().filter(ending).count() >= DISCLAIMED_MAX {
@@ -468,7 +470,7 @@ impl Held {
     }
 
     fn owe(&mut self, digest: DelegationDigest, known: bool) {
-        // No more than are held; the bound holds whatever else is told.
+        // There should be no more than cache entries, but enforce the limit regardless.
         if self.owed.len() < STATEMENTS_OWED_MAX || self.owed.contains_key(&digest) {
             self.owed.insert(digest, known);
         }
@@ -481,14 +483,14 @@ impl Held {
     }
 }
 
-/// What becomes of a name in a frame.
+/// How to handle one delegation field of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Take {
     /// It stays as it is.
     Stays,
-    /// It is written out.
+    /// Expand it from the cache.
     Held(DelegationDigest),
-    /// It is not held.
+    /// It is not cached.
     Missed,
 }
 
@@ -509,7 +511,7 @@ impl NamedBy<'_> {
     }
 }
 
-/// The frame with these delegations written out; `None` if there is none of them.
+/// The frame with these delegations inlined, or `None` if there are none.
 fn inlined(frame: &[u8], held: [Option<(Range<usize>, &[u8])>; 2]) -> Option<Vec<u8>> {
     let mut whole = Vec::new();
     let mut copied = 0;
@@ -525,7 +527,7 @@ fn inlined(frame: &[u8], held: [Option<(Range<usize>, &[u8])>; 2]) -> Option<Vec
     Some(whole)
 }
 
-/// `[0, delegation]` behind what is there.
+/// Appends `[0, delegation]`.
 fn inline(out: Vec<u8>, delegation: &[u8]) -> Vec<u8> {
     let mut writer = Writer::append(out);
     writer.array(2).uint(0);
@@ -534,7 +536,7 @@ fn inline(out: Vec<u8>, delegation: &[u8]) -> Vec<u8> {
     out
 }
 
-/// `[1, digest]` behind what is there.
+/// Appends `[1, digest]`.
 fn by_digest(out: Vec<u8>, digest: DelegationDigest) -> Vec<u8> {
     let mut writer = Writer::append(out);
     writer.array(2).uint(1).value(&digest);

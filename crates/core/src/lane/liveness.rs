@@ -1,9 +1,11 @@
-//! Liveness: a link lives while the other side answers.
+//! Link liveness, detected by acknowledgements and probes.
 //!
-//! Only an **answer** counts: a frame that shows the other side heard this one (a PONG, fresh
-//! credit, a control number heard). So a link cut one way is found by both. Law (liveness): without
-//! an answer for [`PROBE_IDLE_MS`] a probe is due, and a probe unanswered for [`GONE_MS`] after it
-//! was due ends the link, whether or not the transport let the probe out.
+//! Only an **answer** counts: a frame that proves that the peer received something (a PONG, new
+//! credit, or a new control acknowledgement). Both sides therefore detect a link that is cut in one
+//! direction.
+//!
+//! Invariant (liveness): a probe is due after [`PROBE_IDLE_MS`] without an answer. If it is
+//! unanswered [`GONE_MS`] after it was due, the link ends, whether or not the transport sent it.
 //!
 //! On a slow path a probe and its answer queue behind payload. The wait therefore starts again
 //! whenever the transport reports that it moved a backlog, but lasts no longer than that payload
@@ -12,7 +14,7 @@
 use super::bounds::{BACKLOG_RATE_MIN_BYTES_PER_S, GONE_MS, PROBE_IDLE_MS};
 use crate::wire::bounds::FRAME_MAX_BYTES;
 
-/// What one side knows about the other's life.
+/// The liveness state of one link.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
     answered_ms: u64,
@@ -21,8 +23,7 @@ pub(super) struct Liveness {
     progress_ms: Option<u64>,
     /// When payload last arrived.
     payload_ms: u64,
-    /// How long the last answered probe took, from its sending; a HELLO's answer before there was
-    /// one.
+    /// The round trip of the last answered probe, or of a HELLO before the first probe.
     round_trip_ms: Option<u64>,
 }
 
@@ -59,8 +60,8 @@ impl Liveness {
         self.payload_ms = now_ms;
     }
 
-    /// A HELLO was answered after so long: the shortest counts, as the others waited for more than
-    /// the way.
+    /// Records a HELLO's round trip. The shortest is kept, because longer ones include other
+    /// delays.
     pub(super) fn took(&mut self, round_trip_ms: u64) {
         let shortest_ms = self
             .round_trip_ms
@@ -68,7 +69,7 @@ impl Liveness {
         self.round_trip_ms = Some(shortest_ms);
     }
 
-    /// The other side answered the probe with this number; whether that is the one that waits.
+    /// Handles a PONG, and returns whether it answers the outstanding probe.
     pub(super) fn pong(&mut self, number: u64, now_ms: u64) -> bool {
         let sent = self.probe.and_then(|probe| probe.sent);
         let Some(sent) = sent.filter(|sent| sent.number == number) else {
@@ -79,7 +80,7 @@ impl Liveness {
         true
     }
 
-    /// Makes a probe due now, if no HELLO told how far away the other side is.
+    /// Makes a probe due now if no HELLO gave a round-trip time.
     pub(super) fn opened(&mut self, now_ms: u64) {
         if self.round_trip_ms.is_none() {
             let due_ms = now_ms;
@@ -101,20 +102,20 @@ impl Liveness {
         self.probe.is_some_and(|probe| probe.sent.is_none())
     }
 
-    /// The probe left with this number.
+    /// Records that the probe was sent with this number.
     pub(super) fn probe_sent(&mut self, number: u64, at_ms: u64) {
         if let Some(probe) = &mut self.probe {
             probe.sent = Some(SentProbe { number, at_ms });
         }
     }
 
-    /// For how long a probe has gone unanswered, once that is too long.
+    /// How long the probe has been unanswered, if it has timed out.
     pub(super) fn gone(&self, now_ms: u64, undrained_bytes: u64) -> Option<u64> {
         let unanswered_ms = now_ms.saturating_sub(self.probe?.due_ms);
         (now_ms >= self.timeout_ms(undrained_bytes)).then_some(unanswered_ms)
     }
 
-    /// When something is next due, with so much payload sent and not yet granted again.
+    /// The next deadline, given the payload bytes that are sent but not yet credited.
     pub(super) fn timeout_ms(&self, undrained_bytes: u64) -> u64 {
         let Some(Probe { due_ms, .. }) = self.probe else {
             return self.answered_ms.saturating_add(PROBE_IDLE_MS);

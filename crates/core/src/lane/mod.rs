@@ -1,8 +1,7 @@
-//! Links and lanes: four ordered channels between two nodes, one a class, and how they share.
+//! Links and lanes: four ordered channels between two nodes, one per class, with flow control.
 //!
-//! A **link** is one admitted connection generation; [`Session`] is its state machine. A **lane** is
-//! what one class has of it: a queue, a place in turn, and credit. Source: protocol decision 6
-//! (links and lanes).
+//! A **link** is one generation of an admitted connection, and [`Session`] is its state machine. A
+//! **lane** is one class's share of a link: a queue, a scheduling turn, and credit.
 
 mod batch;
 pub mod bounds;

@@ -1,53 +1,55 @@
-//! The numbers of control frames: both sides count, so that every control frame is an answer.
+//! Sequence numbers of control frames. Every control frame also acknowledges the peer's.
 //!
-//! CREDIT, PING and PONG are numbered from 1 on the ordered control channel, and each says the
-//! highest number it heard. A repeated frame is known by its number and changes nothing. Law
-//! (bounded control): at most [`CONTROL_WINDOW_FRAMES`] of a side's frames are unheard at any time.
+//! CREDIT, PING and PONG are numbered from 1 on the ordered control channel, and each carries the
+//! highest number received. A duplicate is recognised by its number and ignored.
+//!
+//! Invariant (bounded control): at most [`CONTROL_WINDOW_FRAMES`] of a side's frames are
+//! unacknowledged at any time.
 
 use super::bounds::{
     ANSWER_DUE_FRAMES, ANSWER_EARLY_FRAMES, CONTROL_WINDOW_FRAMES, STATEMENTS_ALONE_MAX,
 };
 use super::reason::Violation;
 
-/// The numbers of one link, both directions.
+/// The control sequence state of one link, in both directions.
 #[derive(Debug, Default)]
 pub(super) struct Numbers {
     /// The last number this side sent.
     sent: u64,
-    /// The highest number of this side that the other said it heard.
+    /// The highest number that the peer has acknowledged.
     answered: u64,
-    /// The last number that came.
+    /// The last number received.
     heard: u64,
-    /// The highest number that this side told the other it heard.
+    /// The highest number that this side has acknowledged.
     told: u64,
 }
 
-/// What a number that came says about its frame.
+/// The classification of a received control frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// It came before; its frame changes nothing.
+    /// A duplicate, to be ignored.
     Repeated,
     /// It is the next one.
     Next {
-        /// Frames of this side that it answers and that nothing answered before.
+        /// The number of this side's frames that it newly acknowledges.
         answers: u64,
     },
 }
 
 impl Numbers {
-    /// Whether another frame may be sent that leaves `reserve` places free.
+    /// Whether another frame may be sent while leaving `reserve` slots free.
     pub(super) const fn has_room(&self, reserve: u64) -> bool {
         self.unanswered().saturating_add(reserve) < CONTROL_WINDOW_FRAMES
     }
 
-    /// Numbers a frame to send: its number, and the number it says was heard.
+    /// Returns the number and the acknowledgement for the next outgoing frame.
     pub(super) fn next(&mut self) -> (u64, u64) {
         self.sent = self.sent.saturating_add(1);
         self.told = self.heard;
         (self.sent, self.heard)
     }
 
-    /// Takes the numbers of a frame that came.
+    /// Validates and records the number and acknowledgement of a received frame.
     pub(super) fn receive(&mut self, number: u64, heard: u64) -> Result<Arrival, Violation> {
         if heard > self.sent {
             return Err(Violation::HeardUnsent);
@@ -68,27 +70,27 @@ impl Numbers {
         Ok(Arrival::Next { answers })
     }
 
-    /// Whether so many frames were heard that the other side needs an answer to go on.
+    /// Whether the peer needs an acknowledgement to continue.
     pub(super) const fn answer_due(&self) -> bool {
         self.untold() >= ANSWER_DUE_FRAMES
     }
 
-    /// Whether so many frames were heard that an answer goes if it finds a place early.
+    /// Whether enough frames have arrived for an early acknowledgement.
     pub(super) const fn answer_early(&self) -> bool {
         self.untold() >= ANSWER_EARLY_FRAMES
     }
 
-    /// Whether the other side's early grants find their places, once all that it sent is here.
+    /// Whether the peer has room for early grants, assuming that all its frames have arrived.
     pub(super) const fn hears_early(&self) -> bool {
         self.untold() < STATEMENTS_ALONE_MAX
     }
 
-    /// Whether a frame finds a place early.
+    /// Whether this side has room for an early frame.
     pub(super) const fn has_room_early(&self) -> bool {
         self.unanswered() < STATEMENTS_ALONE_MAX
     }
 
-    /// Frames that were heard and that the other side was not told of.
+    /// The number of received frames that this side has not acknowledged.
     const fn untold(&self) -> u64 {
         self.heard.saturating_sub(self.told)
     }
@@ -98,7 +100,7 @@ impl Numbers {
         self.sent
     }
 
-    /// Frames of this side that the other has not said it heard.
+    /// The number of sent frames that the peer has not acknowledged.
     pub(super) const fn unanswered(&self) -> u64 {
         self.sent.saturating_sub(self.answered)
     }

@@ -1,4 +1,4 @@
-//! One value a lane.
+//! An array with one value per lane.
 
 use super::bounds::LANES;
 use crate::ids::Class;
@@ -19,7 +19,7 @@ impl<T> PerLane<T> {
         }
     }
 
-    /// The value of this class's lane, to change.
+    /// Mutable access to the value of this class's lane.
     pub const fn of_mut(&mut self, class: Class) -> &mut T {
         let [control, storage, e2e, application] = &mut self.0;
         match class {
@@ -35,7 +35,7 @@ impl<T> PerLane<T> {
         self.0.iter()
     }
 
-    /// All values with their classes, in channel order, to change.
+    /// Mutable access to all values with their classes, in channel order.
     pub fn each_mut(&mut self) -> impl Iterator<Item = (Class, &mut T)> {
         Class::ALL.into_iter().zip(&mut self.0)
     }

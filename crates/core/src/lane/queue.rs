@@ -1,10 +1,12 @@
-//! Outbound lanes: one FIFO a class, and whose turn it is.
+//! The outbound queues, one FIFO per class, and their scheduler.
 //!
-//! Law (order): frames of one class leave in the order they were pushed; nothing is dropped or
-//! taken twice. Law (reserve): no lane, however full, keeps another from its reserve of places and
-//! bytes, and no other peer does. Law (turns):
-//! control goes first, but at most [`CONTROL_BURST_MAX`](super::bounds::CONTROL_BURST_MAX) times in
-//! a row while a lower class could send; lower classes take turns.
+//! Invariants:
+//!
+//! - **Order.** Frames of one class are sent in the order they were pushed, each exactly once.
+//! - **Reserve.** No other lane or peer can keep a lane from using its reserved slots and bytes.
+//! - **Turns.** Control goes first, but at most
+//!   [`CONTROL_BURST_MAX`](super::bounds::CONTROL_BURST_MAX) times in a row while a lower class
+//!   could send. The lower classes are served round robin.
 
 use super::bounds::{LANES, QUEUED_MAX, QUEUED_MAX_BYTES, ROOM_TOLD_PLACES};
 use super::per_lane::PerLane;
@@ -13,19 +15,19 @@ use super::rules::Rules;
 use super::waiting::{Leaving, Waiting};
 use crate::ids::Class;
 
-/// The frames that wait for one peer.
+/// The frames queued for one peer.
 #[derive(Debug)]
 pub(super) struct Outbound {
     lanes: PerLane<Waiting>,
-    /// Bytes that wait, a lane.
+    /// The queued bytes, per lane.
     bytes: PerLane<usize>,
-    /// Bytes beyond the reserves that the node lets this peer's lanes hold.
+    /// The bytes beyond the reserves that the node allows this peer's lanes.
     spare_bytes: usize,
-    /// Control frames in a row while a lower class could have gone.
+    /// Consecutive control turns while a lower class could have sent.
     control_run: u8,
     /// The lower class whose turn is next.
     next: Class,
-    /// Lanes that refused a frame of this size and have not told since that they have room.
+    /// The size of the frame that each lane last refused, until the lane has reported room.
     refused: PerLane<Option<usize>>,
     rules: Rules,
 }
@@ -43,7 +45,7 @@ impl Outbound {
         }
     }
 
-    /// Appends a frame to its lane, if the lane's reserve or the shared places have room.
+    /// Appends a frame to its lane, if the lane's reserve or the shared slots have room.
     pub(super) fn push(&mut self, class: Class, frame: Vec<u8>) -> Result<(), SendError> {
         let size = frame.len();
         if let Some(full) = self.full(class, size) {
@@ -55,28 +57,28 @@ impl Outbound {
         Ok(())
     }
 
-    /// What the node lets these lanes hold beyond their reserves.
+    /// Sets how many bytes the node allows these lanes beyond their reserves.
     pub(super) fn spare(&mut self, bytes: usize) {
         self.spare_bytes = bytes;
     }
 
-    /// Bytes that wait beyond the lanes' reserves.
+    /// The bytes queued beyond the lanes' reserves.
     pub(super) fn shared_bytes(&self) -> usize {
         let over = |class| self.over_bytes(class, 0);
         Class::ALL.into_iter().map(over).sum()
     }
 
-    /// Whether a lane would hold more bytes than its reserve with so many more.
+    /// Whether `more` bytes would take a lane over its reserve.
     pub(super) fn exceeds_reserve(&self, class: Class, more: usize) -> bool {
         self.over_bytes(class, more) > 0
     }
 
-    /// Whether a lane refused a frame and waits to tell that it has room.
+    /// Whether a lane has refused a frame and not yet reported room.
     pub(super) fn has_refused(&self) -> bool {
         self.refused.iter().any(Option::is_some)
     }
 
-    /// A lane that refused a frame and now has room, for it and some more; told once for any number of refusals.
+    /// Returns a lane that refused a frame and now has ample room, once for any number of refusals.
     pub(super) fn poll_room(&mut self) -> Option<Class> {
         let roomy = |&class: &Class| {
             let size = *self.refused.of(class);
@@ -87,7 +89,7 @@ impl Outbound {
         Some(class)
     }
 
-    /// Whether places are free for as many frames as leave together, or one of the lane's own is.
+    /// Whether a reserved slot is free, or enough shared slots for a whole batch.
     fn has_places(&self, class: Class) -> bool {
         let shared = self.shared().saturating_sub(self.shared_used());
         self.queued(class) < self.reserve(class) || shared >= ROOM_TOLD_PLACES
@@ -111,16 +113,18 @@ impl Outbound {
         (more > 0 && shared > self.spare_bytes).then_some(SendError::NodeFull { class })
     }
 
-    /// Bytes that the lane would hold beyond its reserve with so many more.
+    /// The bytes by which the lane would exceed its reserve after adding `more`.
     fn over_bytes(&self, class: Class, more: usize) -> usize {
         let bytes = self.bytes.of(class).saturating_add(more);
         bytes.saturating_sub(self.rules.reserve_bytes)
     }
 
-    /// Takes the next message among the lanes whose head `may_leave`, being of so many bytes and
-    /// frames: the lane's first frame, and what else of the lane fits in one batch that may leave.
-    /// `shorten` may give another form of a frame, told its lane and how many frames of the message go
-    /// before it.
+    /// Takes the next message: the first frame of the lane whose turn it is, batched with as many
+    /// following frames as fit.
+    ///
+    /// `may_leave(class, bytes, frames)` says whether such a message may be sent now.
+    /// `shorten(class, index, frame)` may return a compressed form of the message's frame at
+    /// `index`.
     pub(super) fn take(
         &mut self,
         may_leave: impl Fn(Class, usize, usize) -> bool,
@@ -156,33 +160,33 @@ impl Outbound {
         Some((class, leaving))
     }
 
-    /// Frames of a lane that wait.
+    /// The number of frames queued in a lane.
     pub(super) fn queued(&self, class: Class) -> usize {
         self.lanes.of(class).len()
     }
 
-    /// Bytes of a lane that wait.
+    /// The bytes queued in a lane.
     pub(super) fn queued_lane_bytes(&self, class: Class) -> usize {
         *self.bytes.of(class)
     }
 
-    /// Frames of all lanes that wait.
+    /// The number of frames queued in all lanes.
     pub(super) fn queued_total(&self) -> usize {
         self.lanes.iter().map(Waiting::len).sum()
     }
 
-    /// Bytes of all lanes that wait.
+    /// The bytes queued in all lanes.
     pub(super) fn queued_bytes(&self) -> usize {
         self.bytes.iter().sum()
     }
 
-    /// Forgets everything that waits.
+    /// Drops all queued frames.
     pub(super) fn clear(&mut self) {
         self.lanes = PerLane::default();
         self.bytes = PerLane::default();
     }
 
-    /// Places that only this class may use.
+    /// The slots reserved for this class.
     const fn reserve(&self, class: Class) -> usize {
         match class {
             Class::Control => self.rules.control_reserve,
@@ -190,7 +194,7 @@ impl Outbound {
         }
     }
 
-    /// Places that any class may use beyond its reserve.
+    /// The slots that any class may use beyond its reserve.
     fn shared(&self) -> usize {
         let reserved: usize = Class::ALL
             .into_iter()
@@ -275,7 +279,7 @@ mod tests {
         }
         outbound.take(|_, _, _| true, |_, _, _| None).unwrap();
         assert_eq!(outbound.poll_room(), Some(Class::E2e));
-        // Another holds all that is shared.
+        // Another lane holds all the shared slots.
         let mut outbound = Outbound::new(rules);
         fill(&mut outbound, Class::Application);
         fill(&mut outbound, Class::Storage);
@@ -298,8 +302,8 @@ mod tests {
         assert_eq!(fill(&mut outbound, Class::Control), 0);
     }
 
-    /// Takes everything from full lanes; the longest run of control while others waited, and the
-    /// longest wait of a data lane between its turns.
+    /// Drains full lanes. Returns the longest run of control while others waited, and the longest
+    /// wait of a data lane between its turns.
     fn runs(rules: Rules) -> (usize, usize) {
         // Turns are counted in messages.
         let rules = Rules {

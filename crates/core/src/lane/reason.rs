@@ -6,17 +6,17 @@ use crate::ids::{Class, NetworkId};
 use crate::wire::cbor::CborError;
 use crate::wire::frame::FrameError;
 
-/// Why a frame was not queued. The frame is the caller's to offer again or to give up.
+/// Why a frame was not queued. The caller may retry or give up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// The lane's reserve and the shared places are full.
+    /// The lane's reserve and the shared slots are full.
     #[error(
         "send queue is full: the {class} lane holds {queued} frames (limit {QUEUED_MAX} per peer)"
     )]
     LaneFull {
         /// The lane.
         class: Class,
-        /// Frames that wait in it.
+        /// The number of queued frames.
         queued: usize,
     },
     /// The lane's reserve of bytes and the shared bytes are full.
@@ -27,17 +27,16 @@ pub enum SendError {
     LaneFullBytes {
         /// The lane.
         class: Class,
-        /// Bytes that wait in it.
+        /// The queued bytes.
         queued_bytes: usize,
     },
-    /// The lane's reserve of bytes is full, and so is what all lanes of the node may hold beyond
-    /// theirs.
+    /// The lane's byte reserve and the node-wide shared budget are both full.
     #[error("the send queues of this node are full (limits.queued_max_bytes)")]
     NodeFull {
         /// The lane.
         class: Class,
     },
-    /// Not a payload frame of this protocol, or larger than one may be.
+    /// The frame is not a payload frame of this protocol, or is too large.
     #[error("not a payload frame: {0}")]
     NotPayload(FrameError),
     /// The link is closing or closed.
@@ -46,8 +45,7 @@ pub enum SendError {
 }
 
 impl SendError {
-    /// Whether the lane takes the frame later: [`SessionEvent::Room`](super::SessionEvent::Room)
-    /// says when.
+    /// Whether a retry can succeed after [`SessionEvent::Room`](super::SessionEvent::Room).
     pub fn is_full(&self) -> bool {
         self.fault() == Fault::RefusedByBound
     }
@@ -78,10 +76,10 @@ impl Coded for SendError {
 /// Why a link generation ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
-    /// This end closed it, and the other took everything that was queued.
+    /// This end closed it, and the peer received everything that was queued.
     #[error("closed by this node")]
     Local,
-    /// The other end closed it, and each took everything that the other had queued.
+    /// The peer closed it, and both ends received everything that was queued.
     #[error("closed by the peer")]
     Peer,
     /// Not every channel answered its HELLO in time.
@@ -89,7 +87,7 @@ pub enum CloseReason {
     HandshakeTimeout {
         /// The deadline.
         deadline_ms: u64,
-        /// The lanes that wait, by name.
+        /// The names of the lanes that were not ready.
         waiting: String,
     },
     /// A closing link did not deliver what was queued in time.
@@ -106,10 +104,10 @@ pub enum CloseReason {
         /// How long the probe went unanswered.
         unanswered_ms: u64,
     },
-    /// The transport ended under the link.
+    /// The underlying transport closed.
     #[error("connection lost: {0}")]
     Transport(String),
-    /// The other end did what no honest one does.
+    /// The peer violated the protocol.
     #[error("link protocol violation by the peer: {0}")]
     Violation(#[from] Violation),
 }
@@ -137,29 +135,29 @@ impl Coded for CloseReason {
     }
 }
 
-/// What the other end did that no honest one does.
+/// A violation of the link protocol, which an honest peer never commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// Bytes that are no frame.
+    /// The bytes are not a frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// A control frame that is not in its one form.
+    /// A control frame is malformed or not canonical.
     #[error("malformed link control frame: {0}")]
     Control(#[from] CborError),
     /// A control frame on a channel that it does not belong to.
     #[error("control frame for the {belongs} channel arrived on the {arrived} channel")]
     WrongChannel {
-        /// Where it belongs.
+        /// The channel that it belongs to.
         belongs: Class,
-        /// Where it came.
+        /// The channel that it arrived on.
         arrived: Class,
     },
-    /// The other end is of another network.
+    /// The peer is on another network.
     #[error("the peer is on network {theirs}, but this node is on network {ours}")]
     WrongNetwork {
         /// This end's network.
         ours: NetworkId,
-        /// The other end's.
+        /// The peer's network.
         theirs: NetworkId,
     },
     /// A HELLO that differs from the first.
@@ -168,23 +166,23 @@ pub enum Violation {
     /// More HELLOs on one channel than an honest end sends.
     #[error("too many HELLO frames on the {0} channel (limit {HELLOS_TAKEN_MAX})")]
     HelloFlood(Class),
-    /// Anything before the channel's HELLO.
+    /// A frame before the channel's HELLO.
     #[error("frame arrived before HELLO on the {0} channel")]
     BeforeHello(Class),
-    /// An answer to a HELLO or a FIN that this end has not sent.
+    /// An acknowledgement of a HELLO or FIN that this end has not sent.
     #[error("unsolicited reply on the {0} channel")]
     Unasked(Class),
     /// A payload frame after the lane's FIN.
     #[error("payload frame arrived after FIN on the {0} lane")]
     AfterFin(Class),
-    /// A FIN that tells another number of frames than came.
+    /// A FIN whose frame count differs from the number received.
     #[error("FIN on the {class} lane announced {announced} frames, but {received} arrived")]
     FinCount {
         /// The lane.
         class: Class,
-        /// What the FIN, or an earlier one, tells.
+        /// The count in the FIN.
         announced: u64,
-        /// What came.
+        /// The number of frames received.
         received: u64,
     },
     /// More messages with payload on a lane than were granted.
@@ -204,21 +202,21 @@ pub enum Violation {
         /// The link's window.
         window_bytes: u64,
     },
-    /// More control frames than the window allows before an answer.
+    /// More unacknowledged control frames than the window allows.
     #[error("too many unacknowledged control frames (limit {CONTROL_WINDOW_FRAMES})")]
     OverControl,
-    /// Control frame numbers that do not follow each other.
+    /// A gap in the control frame numbers.
     #[error("control frame {number} is out of order; the previous one was {heard}")]
     ControlGap {
-        /// The number that came.
+        /// The number received.
         number: u64,
         /// The one before it.
         heard: u64,
     },
-    /// Credit for what was never sent.
+    /// Credit for data that was never sent.
     #[error("credit on the {0} lane exceeds the data sent")]
     CreditUnsent(Class),
-    /// The other end says it heard, drained or answers what was never sent.
+    /// The peer acknowledged a control frame, a PING or link bytes that were never sent.
     #[error("the peer acknowledged a control frame that was never sent")]
     HeardUnsent,
 }

@@ -1,4 +1,4 @@
-//! What a session does with a message that came.
+//! Handles a session's incoming messages.
 
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use crate::ids::Class;
 use crate::wire::frame::Frame;
 
 impl Session {
-    /// Takes one message off a channel.
+    /// Handles one message from a channel.
     pub(super) fn receive(&mut self, class: Class, message: Bytes) -> Result<(), Violation> {
         let frame = match Frame::split(&message)? {
             Frame::Payload(_) => {
@@ -39,7 +39,7 @@ impl Session {
                 if channel.hellos_sent == 0 {
                     return Err(Violation::Unasked(class));
                 }
-                // Which of several HELLOs this answers, nobody knows.
+                // After a retransmission the round trip is ambiguous, so it is not sampled.
                 if !channel.hello_answered && channel.hellos_sent == 1 {
                     let round_trip_ms = self.now_ms.saturating_sub(channel.hello_sent_ms);
                     self.liveness.took(round_trip_ms);

@@ -1,34 +1,34 @@
-//! The numbers a session goes by, as data, so that a test can break one and see its law fail.
+//! A session's protocol parameters as data, so that tests can break one and see an invariant fail.
 
 use super::bounds::{
     ANSWER_EARLY_FRAMES, BATCH_MAX_FRAMES, CONTROL_BURST_MAX, CONTROL_RESERVE, DATA_RESERVE,
     FORGETS_AFTER_MS, GRANT_FRACTION, HELLO_QUICK_MAX, LANE_IN_FLIGHT_MAX, LANE_RESERVE_BYTES,
 };
 
-/// What a session goes by. Outside tests and the simulator there is only [`Rules::PROTOCOL`].
+/// The protocol parameters. Outside tests and the simulator there is only [`Rules::PROTOCOL`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rules {
-    /// Payload frames of a lane handed out and not yet taken by the send buffer.
+    /// The limit on a lane's payload messages that await the send buffer.
     pub(super) lane_in_flight: usize,
-    /// Control frames in a row while a lower class could send.
+    /// The limit on consecutive control turns while a lower class could send.
     pub(super) control_burst: u8,
-    /// Queue places of the control lane alone.
+    /// The queue slots reserved for the control lane.
     pub(super) control_reserve: usize,
-    /// Queue places of each data lane alone.
+    /// The queue slots reserved for each data lane.
     pub(super) data_reserve: usize,
-    /// Bytes of the queue that each lane has alone.
+    /// The queue bytes reserved for each lane.
     pub(super) reserve_bytes: usize,
-    /// Payload frames that share a message at most.
+    /// The maximum number of payload frames in one message.
     pub(super) batch_frames: usize,
     /// A grant is due after a window divided by this.
     pub(super) grant_fraction: u64,
-    /// Whether a receiver grants early, and shows it.
+    /// Whether a receiver grants early, and signals it.
     pub(super) grants_early: bool,
-    /// Whether a side answers early, so that the other's early grants find their places.
+    /// Whether a side acknowledges early, which leaves room for the peer's early grants.
     pub(super) answers_early: bool,
-    /// Whether a sender relies on early grants only of who showed that it makes them.
+    /// Whether a sender relies on early grants only after the peer has signalled them.
     pub(super) early_if_shown: bool,
-    /// Whether a sender relies on early grants only while they find their places.
+    /// Whether a sender relies on early grants only while the peer has room to send them.
     pub(super) early_if_heard: bool,
     /// Whether a side grants early after every plain CREDIT that was not due, including an early
     /// acknowledgement.
@@ -36,33 +36,32 @@ pub(super) struct Rules {
     /// A plain CREDIT that is not due signals early grants if it acknowledges fewer control frames
     /// than this.
     pub(super) signal_answers_below: u64,
-    /// Whether the link's byte window counts what the application took, not what came off the
-    /// channels.
+    /// Whether link bytes are credited when the application consumes them, instead of on arrival.
     pub(super) link_waits_for_taking: bool,
-    /// HELLOs a channel sends at the quick pace; with none, a HELLO is sent once.
+    /// The number of HELLOs sent at the quick interval. With zero, a HELLO is sent only once.
     pub(super) hello_quick: u32,
-    /// Whether a sender heeds what the receiver granted.
+    /// Whether a sender respects the receiver's grants.
     pub(super) heeds_credit: bool,
-    /// Whether a sender keeps what is under way to a near peer short.
+    /// Whether a sender limits the data in flight to a near peer.
     pub(super) short_queues: bool,
     /// Whether a closing end waits for its queues and its FINs.
     pub(super) fin_waits: bool,
-    /// Whether probes pass the frames that wait in the control lane.
+    /// Whether probes overtake the frames queued in the control lane.
     pub(super) probes_first: bool,
-    /// Whether delegations are referred to.
+    /// Whether delegations are sent by reference.
     pub(super) refers: bool,
     /// How long a delegation is held after it was disclaimed.
     pub(super) forgets_after_ms: u64,
     /// Whether a delegation is disclaimed before it is forgotten.
     pub(super) disclaims: bool,
-    /// Whether a delegation that the receiver misses is shown once more.
+    /// Whether a sender resends a delegation that the receiver reports missing.
     pub(super) shows_again: bool,
-    /// Whether a sender keeps what a frame refers to that was not taken yet.
+    /// Whether a sender keeps the delegations that uncredited frames refer to.
     pub(super) keeps_referred: bool,
 }
 
 impl Rules {
-    /// The protocol's numbers.
+    /// The real protocol's parameters.
     pub(super) const PROTOCOL: Self = Self {
         lane_in_flight: LANE_IN_FLIGHT_MAX,
         control_burst: CONTROL_BURST_MAX,

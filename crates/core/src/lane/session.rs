@@ -1,12 +1,12 @@
-//! A session: one link generation, from its first HELLO to its last FIN.
+//! The state machine of one link generation, from its first HELLO to its last FIN.
 //!
-//! The driver tells it what happened on four ordered, reliable channels (`handle_…`), its user
-//! queues frames and says what was taken, and it says what it wants done (`poll_…`, each drained
-//! until it gives nothing). Payload frames pass through it unread.
+//! The driver reports events on four ordered, reliable channels with the `handle_…` methods. The
+//! user queues frames and reports those that it has consumed. The `poll_…` methods return the
+//! session's outputs; call each until it returns `None`. Payload frames are not interpreted.
 //!
-//! Laws, each with a test of that name: order per class, nothing lost or repeated while the link is
-//! open, credit, progress, a stalled handler holds only its lane, liveness, bounded memory under any
-//! peer.
+//! Tests check these invariants: order per class, no loss or duplication while the link is open,
+//! credit, progress, liveness, bounded memory with any peer, and that a stalled handler blocks only
+//! its own lane.
 
 use bytes::Bytes;
 
@@ -30,19 +30,19 @@ use super::status::{Counters, LaneStatus, SessionStatus};
 use crate::ids::{Class, NetworkId};
 use crate::wire::frame::{Frame, FrameError};
 
-/// What a session is made with.
+/// The configuration of a session.
 #[derive(Debug, Clone)]
 pub struct SessionConfig {
     /// This node's network.
     pub network: NetworkId,
-    /// What this side lets the other have under way.
+    /// This side's receive windows.
     pub windows: Windows,
-    /// The quota this node keeps as a destination.
+    /// The quota that this node applies as a destination.
     pub quota: QuotaHint,
-    /// How many times its windows this side grants a far peer at most; a socket's buffer may hold
-    /// less than [`WINDOW_SCALE_MAX`] of them.
+    /// The maximum window scale for a distant peer. Lower it if the socket buffer cannot hold
+    /// [`WINDOW_SCALE_MAX`] windows.
     pub window_scale_max: u8,
-    /// Any number; spreads the times at which HELLOs are sent again.
+    /// An arbitrary seed for the jitter of HELLO retransmissions.
     pub jitter_seed: u64,
     /// How long the handshake may take.
     pub handshake_deadline_ms: u64,
@@ -73,8 +73,8 @@ impl SessionConfig {
     }
 }
 
-/// A message that the session wants on a channel. The driver calls
-/// [`Session::handle_accepted`] once for each, in their order, when the send buffer has it.
+/// A message to send on a channel. The driver calls [`Session::handle_accepted`] once for each, in
+/// order, when the send buffer has accepted it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transmit {
     /// The channel.
@@ -83,20 +83,20 @@ pub struct Transmit {
     pub bytes: Vec<u8>,
 }
 
-/// What a session tells its user.
+/// An event for the session's user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionEvent {
-    /// All four channels carry data both ways. Comes once, before any frame.
+    /// All four channels work in both directions. Emitted once, before any frame.
     Open {
-        /// What the other side said of itself.
+        /// The peer's parameters.
         peer: Hello,
     },
-    /// Payload frames, unread, in their lane's order. The user tells of each
-    /// ([`Session::taken`]) when its own side has taken it.
+    /// Received payload frames, in lane order. The user must report each with [`Session::taken`]
+    /// once it is consumed.
     Frames {
-        /// The lane they came on.
+        /// The lane that they arrived on.
         class: Class,
-        /// Each whole, its marker included; one or more.
+        /// One or more whole frames, including their markers.
         frames: Vec<Bytes>,
     },
     /// A lane that refused a frame ([`SendError::LaneFull`]) has room again.
@@ -104,28 +104,28 @@ pub enum SessionEvent {
         /// The lane.
         class: Class,
     },
-    /// The link ended; the driver closes the transport. Comes once, last, after every frame that
-    /// came.
+    /// The link has ended, and the driver must close the transport. Emitted once, after every
+    /// received frame.
     Closed {
-        /// Why.
+        /// The reason.
         reason: CloseReason,
     },
 }
 
-/// How far a session came.
+/// The lifecycle phase of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// HELLOs are being exchanged.
     Opening,
     /// Data flows.
     Open,
-    /// What is queued leaves, then the link ends.
+    /// Queued frames are being sent, and then the link ends.
     Closing,
-    /// Nothing leaves any more.
+    /// Nothing more is sent.
     Ended,
 }
 
-/// Who began the closing of a link, and until when.
+/// The initiator and deadlines of a graceful close.
 #[derive(Debug, Clone)]
 pub(super) struct Closing {
     pub(super) clean: CloseReason,
@@ -133,7 +133,8 @@ pub(super) struct Closing {
     pub(super) linger_until_ms: Option<u64>,
 }
 
-/// One link generation. See the module.
+/// The state machine of one link generation. The driver feeds it with the `handle_…` methods and
+/// drains the `poll_…` methods.
 #[derive(Debug)]
 pub struct Session {
     pub(super) config: SessionConfig,
@@ -150,14 +151,14 @@ pub struct Session {
     pub(super) outbound: Outbound,
     pub(super) outgoing: Outgoing,
     pub(super) incoming: Incoming,
-    /// The delegations that this side showed, and those it was shown.
+    /// The delegations that this side has sent inline. `held` has those that it has received.
     pub(super) shown: Shown,
     pub(super) held: Held,
     pub(super) numbers: Numbers,
-    /// The other side was shown that this one grants early, and relies on it.
+    /// This side has signalled that it grants early, so the peer relies on that.
     pub(super) early_shown: bool,
     pub(super) liveness: Liveness,
-    /// The PING to answer: the latest, which answers those before it.
+    /// The latest PING received. One PONG also answers all earlier ones.
     pub(super) pong_owed: Option<u64>,
     pub(super) jitter: u64,
     pub(super) next_out: usize,
@@ -165,7 +166,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// A session whose transport is being made.
+    /// Creates a session whose transport is still connecting.
     pub fn new(config: SessionConfig, now_ms: u64) -> Self {
         let rules = config.rules;
         Self {
@@ -194,7 +195,7 @@ impl Session {
         }
     }
 
-    // What happened.
+    // Inputs from the driver.
 
     /// The transport can send on this class's channel.
     pub fn handle_channel_open(&mut self, class: Class, now_ms: u64) {
@@ -207,7 +208,7 @@ impl Session {
         }
     }
 
-    /// A message came on this class's channel. Every message is taken at once, whatever waits.
+    /// Handles a message from this class's channel. It is always accepted at once.
     pub fn handle_message(&mut self, class: Class, message: impl Into<Bytes>, now_ms: u64) {
         self.take_message(class, message.into(), now_ms);
     }
@@ -225,7 +226,7 @@ impl Session {
         }
     }
 
-    /// The channel's send buffer took the oldest message that was handed out for it.
+    /// The channel's send buffer has accepted the oldest message that was handed out for it.
     pub fn handle_accepted(&mut self, class: Class, now_ms: u64) {
         self.advance(now_ms);
         self.channels.of_mut(class).accepted();
@@ -238,7 +239,7 @@ impl Session {
         self.liveness.progressed(at_ms);
     }
 
-    /// Time passed. Called at [`Session::poll_timeout`] or later.
+    /// Runs the timers. Call it at or after [`Session::poll_timeout`].
     pub fn handle_timeout(&mut self, now_ms: u64) {
         self.advance(now_ms);
         match self.phase {
@@ -261,7 +262,7 @@ impl Session {
         }
     }
 
-    /// The transport ended. What came before is still told.
+    /// The transport has closed. Frames that have already arrived are still delivered.
     pub fn handle_transport_closed(&mut self, reason: String, now_ms: u64) {
         self.advance(now_ms);
         let clean = self.closing.as_ref().filter(|_| self.is_finished());
@@ -272,7 +273,7 @@ impl Session {
         self.end(reason);
     }
 
-    // What the user wants.
+    // Calls from the user.
 
     /// Queues a payload frame, its marker included. Never waits; may be called before the link is
     /// open.
@@ -295,13 +296,13 @@ impl Session {
         pushed
     }
 
-    /// How many bytes beyond their lanes' reserves this link's queues may hold, where a node has a
-    /// bound on all its links together.
+    /// Sets how many bytes this link may queue beyond its lanes' reserves, so that a node can bound
+    /// all its links together.
     pub fn spare(&mut self, bytes: usize) {
         self.outbound.spare(bytes);
     }
 
-    /// The application's side took so many of the oldest frames of this lane that were handed to it.
+    /// Reports that the application has consumed the oldest `frames` delivered frames of a lane.
     pub fn taken(&mut self, class: Class, frames: usize, now_ms: u64) {
         self.advance(now_ms);
         let without = self.incoming.taken(class, frames) as u64;
@@ -321,14 +322,14 @@ impl Session {
         self.settle();
     }
 
-    // What it wants done.
+    // Outputs.
 
-    /// The next thing to tell the user; frames come one by one, the lanes in turns.
+    /// Returns the next event for the user. Frames come one at a time, round robin across lanes.
     pub fn poll_event(&mut self) -> Option<SessionEvent> {
         self.next_event(1)
     }
 
-    /// As [`poll_event`](Self::poll_event), but the frames that came in one message come together.
+    /// Like [`poll_event`](Self::poll_event), but returns the frames of one message together.
     pub fn poll_event_together(&mut self) -> Option<SessionEvent> {
         self.next_event(BATCH_MAX_FRAMES)
     }
@@ -387,8 +388,8 @@ impl Session {
         }
     }
 
-    /// The lane's next frames, unless they wait for a delegation: until that is shown, the time is over,
-    /// or the link is.
+    /// The lane's next frames. A frame that is missing a delegation is held until the delegation
+    /// arrives, the wait times out, or the link ends.
     fn next_frames(&mut self, class: Class, most: usize) -> Option<Vec<Bytes>> {
         if let Some(since_ms) = self.incoming.head_missed_since_ms(class) {
             let waits = since_ms.saturating_add(MISSED_WAITS_MS) > self.now_ms;
@@ -400,14 +401,14 @@ impl Session {
         self.incoming.hand_out(class, most)
     }
 
-    // What it is.
+    // State queries.
 
-    /// How far it came.
+    /// The current phase.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// What the other side said of itself, once it did.
+    /// The peer's parameters, once its HELLO has arrived.
     pub fn peer(&self) -> Option<&Hello> {
         self.peer.as_ref()
     }
@@ -422,35 +423,34 @@ impl Session {
         sent.saturating_add(self.outbound.queued_total() as u64)
     }
 
-    /// Bytes that wait to be sent beyond their lanes' reserves.
+    /// The bytes queued beyond the lanes' reserves.
     pub fn shared_queued_bytes(&self) -> usize {
         self.outbound.shared_bytes()
     }
 
-    /// Whether a frame of this size would make the lane hold more than its reserve: of others no node needs
-    /// to know.
+    /// Whether a frame of this size would take the lane over its reserve. Only such frames count
+    /// against the node's budget.
     pub fn exceeds_reserve(&self, class: Class, size_bytes: usize) -> bool {
         self.outbound.exceeds_reserve(class, size_bytes)
     }
 
-    /// Frames of a lane that wait to be sent.
+    /// The number of frames queued in a lane.
     pub fn queued(&self, class: Class) -> usize {
         self.outbound.queued(class)
     }
 
-    /// Whether what was taken is to be granted again, or the link is not simply open: its driver then asks
-    /// what it wants sent.
+    /// Whether a grant is due or the link is not in the open phase. The driver should then poll for
+    /// messages to send.
     pub fn owes_grant(&self) -> bool {
         self.phase != Phase::Open || self.incoming.grant_due()
     }
 
-    /// Whether a lane refused a frame and has not told since that it has room.
+    /// Whether a lane has refused a frame and not yet reported room.
     pub fn owes_room(&self) -> bool {
         self.takes_frames() && self.outbound.has_refused()
     }
 
-    /// Bytes this session holds for the other side and for its user: what waits to be sent, and what
-    /// came and was not taken.
+    /// The bytes that this session buffers: queued for sending, or received but not yet consumed.
     pub fn held_bytes(&self) -> u64 {
         let queued = self.outbound.queued_bytes() as u64;
         queued.saturating_add(self.incoming.untaken_bytes())
@@ -489,13 +489,13 @@ impl Session {
         }
     }
 
-    // How it moves on.
+    // State transitions.
 
     pub(super) fn advance(&mut self, now_ms: u64) {
         self.now_ms = self.now_ms.max(now_ms);
     }
 
-    /// Moves to the next phase when what it waits for is there.
+    /// Moves to the next phase if its conditions are met.
     pub(super) fn settle(&mut self) {
         if self.phase == Phase::Opening && self.channels.iter().all(Channel::is_ready) {
             self.phase = Phase::Open;
@@ -526,8 +526,8 @@ impl Session {
         });
     }
 
-    /// Ends a closing link: at once if the other side is known to have everything, after a while if
-    /// only this side's last answers may still be on their way, and at the deadline in any case.
+    /// Ends a closing link: at once if the peer is known to have everything, after a linger if only
+    /// this side's last FIN-ACKs may be in flight, and at the deadline in any case.
     fn settle_closing(&mut self) {
         let finished = self.is_finished();
         let known = self.channels.iter().all(Channel::is_known_finished);
@@ -558,8 +558,8 @@ impl Session {
         }
     }
 
-    /// Ends the link, once, for the first reason there was. What waits to be sent is counted and
-    /// given up; what came is still told if the link was open.
+    /// Ends the link, keeping the first reason. Queued frames are counted and dropped. Received
+    /// frames are still delivered if the link was open.
     pub(super) fn end(&mut self, reason: CloseReason) {
         if self.phase == Phase::Ended {
             return;
@@ -574,7 +574,7 @@ impl Session {
         self.ended = Some(reason);
     }
 
-    /// Grants the windows as often as the round trip asks for.
+    /// Scales the receive windows to the round-trip time.
     pub(super) fn widen(&mut self) {
         let round_trip_ms = self.liveness.round_trip_ms().unwrap_or(0);
         let step_ms = match self.config.windows.link_bytes() > u64::from(LINK_WINDOW_DEFAULT_BYTES)
@@ -615,7 +615,7 @@ impl Session {
         names.join(", ")
     }
 
-    /// When a HELLO that leaves now is sent again, if it is not answered.
+    /// The delay before a HELLO that is sent now is retransmitted.
     pub(super) fn hello_wait_ms(&mut self, hellos_sent: u32) -> u64 {
         if hellos_sent >= self.config.rules.hello_quick {
             return HELLO_RESEND_SLOW_MS;

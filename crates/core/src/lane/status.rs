@@ -1,4 +1,4 @@
-//! What an operator sees of a link.
+//! A link's status, for operators.
 
 use super::per_lane::PerLane;
 use super::session::Phase;
@@ -6,15 +6,15 @@ use super::session::Phase;
 /// One lane of a link, both directions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LaneStatus {
-    /// Frames that wait to be sent.
+    /// Frames queued for sending.
     pub queued: usize,
-    /// Bytes of them.
+    /// The bytes of those frames.
     pub queued_bytes: usize,
-    /// Messages, frames or batches, handed out that the channel's send buffer has not yet taken.
+    /// Messages (frames or batches) that the channel's send buffer has not yet accepted.
     pub in_flight: usize,
     /// Messages that the receiver's lane window still allows.
     pub credit: u64,
-    /// Messages that came and that the application has not taken.
+    /// Received messages that the application has not yet consumed.
     pub untaken: usize,
     /// Frames sent since the link was made.
     pub sent: u64,
@@ -25,28 +25,28 @@ pub struct LaneStatus {
 /// Queues, windows and counters of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionStatus {
-    /// How far it came.
+    /// The current phase.
     pub phase: Phase,
     /// Its lanes.
     pub lanes: PerLane<LaneStatus>,
-    /// Bytes sent that the receiver has not said came off the channels.
+    /// Sent bytes that the receiver has not yet reported as read.
     pub undrained_bytes: u64,
-    /// Control frames sent that the receiver has not said it heard.
+    /// Sent control frames that the receiver has not yet acknowledged.
     pub unanswered_control: u64,
-    /// How long the last answered probe took, or a HELLO before there was one.
+    /// The round trip of the last answered probe, or of a HELLO before the first probe.
     pub round_trip_ms: Option<u64>,
-    /// How many times its windows this side granted, and how many times its windows the other did.
+    /// The window scales granted by this side and by the peer, in that order.
     pub window_scales: (u8, u8),
-    /// What happened so far.
+    /// The event counters.
     pub counters: Counters,
 }
 
-/// What happened on a link since it was made.
+/// Event counts since the link was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Messages that came, of any kind.
+    /// Messages received, of any kind.
     pub messages_received: u64,
-    /// Messages that came after the link ended, dropped.
+    /// Messages dropped because they arrived after the link ended.
     pub messages_after_end: u64,
     /// HELLOs sent, the first of each channel included.
     pub hellos_sent: u64,
@@ -54,9 +54,9 @@ pub struct Counters {
     pub batches_sent: u64,
     /// Grants sent.
     pub credits_sent: u64,
-    /// Grants that came.
+    /// Grants received.
     pub credits_received: u64,
-    /// Numbered control frames that came again, ignored.
+    /// Duplicate numbered control frames, which were ignored.
     pub control_repeated: u64,
     /// Probes sent.
     pub probes_sent: u64,
@@ -64,16 +64,16 @@ pub struct Counters {
     pub probes_answered: u64,
     /// Frames refused because their lane was full.
     pub sends_refused: u64,
-    /// Calls of `taken` for no frame, ignored.
+    /// Frames reported to `taken` that were not outstanding, and were ignored.
     pub takes_without_frame: u64,
     /// Delegations sent by reference.
     pub references_sent: u64,
-    /// References that came to delegations that are not held; their frames wait until those are shown.
+    /// Received references to uncached delegations. Their frames wait for the delegation.
     pub references_missed: u64,
-    /// Frames that went on without a delegation they refer to, because it was not shown in time; the
-    /// node refuses them.
+    /// Frames delivered without a delegation that they refer to, because it did not arrive in time.
+    /// The node refuses them.
     pub references_lost: u64,
-    /// Violations of the other side: none or one.
+    /// Protocol violations by the peer: zero or one.
     pub violations: u64,
     /// Frames unconfirmed when the link ended.
     pub unconfirmed_at_end: u64,

@@ -1,8 +1,9 @@
-//! What a session sends next.
+//! Chooses the message that a session sends next.
 //!
-//! Answers and HELLOs first, then what keeps the link alive and moving (PONG, PING, CREDIT), then
-//! payload by the lanes' turns, and a lane's FIN when nothing of it waits. Law (probes): a probe
-//! waits for no payload frame and no grant. Story 15.
+//! The priority is: acknowledgements and HELLOs; then PONG, PING and CREDIT; then payload, by the
+//! lanes' turns; then the FIN of each lane whose queue is empty.
+//!
+//! Invariant (probes): a probe never waits for a payload frame or a grant.
 
 use super::bounds::{CONTROL_IN_FLIGHT_MAX, PROBE_RESERVE_FRAMES, is_near};
 use super::channel::{Fin, Kind};
@@ -40,7 +41,7 @@ impl Session {
         Transmit { class, bytes }
     }
 
-    /// A channel's HELLO or an answer, if one is due.
+    /// A channel's HELLO, HELLO-ACK or FIN-ACK, if one is due.
     fn greeting(&mut self, class: Class) -> Option<ControlFrame> {
         let quick = self.config.rules.hello_quick;
         let hello = Hello {
@@ -66,7 +67,8 @@ impl Session {
             self.counters.hellos_sent += 1;
             return Some(ControlFrame::Hello(class, hello));
         }
-        // What waits for a delegation did not come through: the other side, which has it, stays.
+        // Withhold the FIN-ACK while a frame is missing a delegation, so that the peer stays to
+        // resend it.
         if channel.fin_ack_owed && !self.incoming.misses(class) {
             channel.fin_ack_owed = false;
             channel.fin_ack_sent = true;
@@ -75,7 +77,7 @@ impl Session {
         None
     }
 
-    /// A PONG, a PING or a CREDIT, if one is due and the other side hears them.
+    /// The next numbered control frame, if one is due and the control window has room.
     fn numbered(&mut self) -> Option<ControlFrame> {
         let channel = self.channels.of(Class::Control);
         let in_flight = channel.in_flight(Kind::Control);
@@ -128,7 +130,7 @@ impl Session {
         None
     }
 
-    /// Whether the other side is to be shown that this one grants early: it sends, and is near.
+    /// Whether to signal early grants: the peer has sent payload and is near.
     fn shows_early(&self) -> bool {
         let link_bytes = self.config.windows.link_bytes();
         let round_trip_ms = self.liveness.round_trip_ms();
@@ -177,7 +179,7 @@ impl Session {
         self.outbound.take(may_leave, shorten)
     }
 
-    /// The FIN of a closing link's lane in which nothing waits any more.
+    /// The FIN of a closing link's lane whose queue is empty.
     fn fin(&mut self) -> Option<(Class, ControlFrame)> {
         if self.phase != Phase::Closing {
             return None;

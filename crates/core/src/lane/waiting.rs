@@ -1,46 +1,47 @@
-//! The frames of one lane that wait to leave, in their order.
+//! The send queue of one lane.
 //!
-//! Small ones lie one behind the other in blocks of the lane, out of which a batch is written. Each kept in the
-//! allocation that its sender made, it would be given back by the link's driver, mostly on another thread, and the
-//! two would wait for the allocator's locks message by message (`docs/measuring.md`, lanes).
+//! Small frames are copied into contiguous blocks, from which batches are written. If each kept its
+//! producer's allocation, the link's driver would free it, usually on another thread, and the two
+//! would contend for the allocator's locks on every message (`docs/measuring.md`, lanes).
 //!
-//! Law (little more than waits): the blocks hold at most a third more than the frames in them, and three blocks.
+//! Invariant (bounded overhead): the blocks' capacity is at most 4/3 of their frames, plus three
+//! blocks.
 
 use std::collections::VecDeque;
 
 use super::batch::Measure;
 use crate::wire::bounds::{BATCH_MAX_BYTES, BATCH_MAX_FRAMES};
 
-/// The largest frame that is copied into the lane's blocks: of these at least a few leave together.
+/// The largest frame that is copied into the blocks. Several frames of this size fit one batch.
 const COPIED_MAX_BYTES: usize = BATCH_MAX_BYTES / 4;
 
-/// A block of a lane in which more waits.
+/// The size of every block but the first.
 const BLOCK_BYTES: usize = BATCH_MAX_BYTES;
 
-/// The block of a lane in which nothing waited, unless its frame is longer.
+/// The size of an empty lane's first block, unless its frame is larger.
 const FIRST_BLOCK_BYTES: usize = 2 * 1024;
 
-/// A message that leaves.
+/// A message that is ready to send.
 #[derive(Debug)]
 pub(super) struct Leaving {
     /// A payload frame, or a batch of them.
     pub(super) message: Vec<u8>,
-    /// How many.
+    /// The number of payload frames in it.
     pub(super) frames: usize,
 }
 
-/// What waits in a lane.
+/// The queued frames of a lane.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     frames: VecDeque<Place>,
-    /// Those that were copied, in order.
+    /// The bytes of the copied frames, in order.
     copied: Blocks,
 }
 
-/// Where a frame lies.
+/// Where a frame's bytes are stored.
 #[derive(Debug)]
 enum Place {
-    /// In the lane's blocks, so many bytes long, behind those before it there.
+    /// The next bytes in the lane's blocks, of this length.
     Copied(usize),
     Own(Vec<u8>),
 }
@@ -55,17 +56,17 @@ impl Place {
 }
 
 impl Waiting {
-    /// Frames that wait.
+    /// The number of queued frames.
     pub(super) fn len(&self) -> usize {
         self.frames.len()
     }
 
-    /// The length of the first one.
+    /// The length of the first frame.
     pub(super) fn head_bytes(&self) -> Option<usize> {
         self.frames.front().map(Place::len)
     }
 
-    /// Another one, behind the others.
+    /// Appends a frame.
     pub(super) fn push(&mut self, frame: Vec<u8>) {
         let place = if frame.is_empty() || frame.len() > COPIED_MAX_BYTES {
             Place::Own(frame)
@@ -76,9 +77,9 @@ impl Waiting {
         self.frames.push_back(place);
     }
 
-    /// Takes the first frame and what else fits behind it, in at most `max_frames`, as long as `may_leave` says so of the
-    /// message's bytes and frames. `shorten` may give another form of a frame, told how many of the
-    /// message go before it. Gives the message, and how many bytes of what waited it took.
+    /// Takes the first frame, batched with up to `max_frames` in all while
+    /// `may_leave(bytes, frames)` allows. `shorten(index, frame)` may return a compressed form of a
+    /// frame. Returns the message and the number of queued bytes that it removed.
     pub(super) fn take(
         &mut self,
         max_frames: usize,
@@ -115,7 +116,7 @@ impl Waiting {
         Some((Leaving { message, frames }, bytes))
     }
 
-    /// All of them, in order.
+    /// All queued frames, in order.
     fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let mut blocks = self.copied.blocks.iter();
         let mut rest: &[u8] = &[];
@@ -146,7 +147,7 @@ impl Waiting {
         Some(frame)
     }
 
-    /// Lets go of so many of the first; how many bytes they were.
+    /// Drops the first `frames` frames, and returns their total size.
     fn drop_first(&mut self, frames: usize) -> usize {
         let mut all: usize = 0;
         for place in self.frames.drain(..frames.min(self.frames.len())) {
@@ -159,7 +160,7 @@ impl Waiting {
         all
     }
 
-    /// Where nothing waits, nothing is kept.
+    /// Frees the blocks once the queue is empty.
     fn settle(&mut self) {
         if self.frames.is_empty() {
             self.copied = Blocks::default();
@@ -167,18 +168,18 @@ impl Waiting {
     }
 }
 
-/// Frames one behind the other, each whole in one block.
+/// Contiguous storage for frames. No frame spans two blocks.
 #[derive(Debug, Default)]
 struct Blocks {
     blocks: VecDeque<Block>,
-    /// One that is empty, for the next.
+    /// An empty block, kept for reuse.
     spare: Option<Vec<u8>>,
 }
 
 #[derive(Debug, Default)]
 struct Block {
     bytes: Vec<u8>,
-    /// How many of its first bytes have left.
+    /// The number of leading bytes that have been sent.
     passed: usize,
 }
 
@@ -208,7 +209,7 @@ impl Blocks {
         self.blocks.push_back(Block { bytes, passed: 0 });
     }
 
-    /// So many of the first bytes left: a frame.
+    /// Consumes the first frame, which has this length.
     fn pass(&mut self, bytes: usize) {
         let Some(first) = self.blocks.front_mut() else {
             return;
@@ -241,7 +242,8 @@ mod tests {
     }
 
     proptest! {
-        /// Pushed and taken in turns, of sizes on both sides of what is copied, some shortened.
+        /// Interleaves pushes and takes, with sizes on both sides of the copy limit and some frames
+        /// shortened.
         #[test]
         fn prop_what_waits_leaves_in_its_order_and_whole(
             steps in proptest::collection::vec((1_usize..2 * COPIED_MAX_BYTES, 0_usize..3), 1..120)

@@ -1,4 +1,4 @@
-//! Records that do not restore: stories 5, 6 and 7.
+//! Damaged and missing records block their own stream and no other.
 
 use overlane_core::replay::record::Table;
 use overlane_core::replay::{Bad, Introducer, Outcome, Refusal, Share};

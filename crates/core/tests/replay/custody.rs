@@ -1,4 +1,4 @@
-//! Custody of mail: story 12, the bound, and what ends it.
+//! Custody of mail: it survives restarts, is bounded, and ends only by being taken or expiring.
 
 use overlane_core::replay::record::{Record, Table};
 use overlane_core::replay::{CUSTODY_CAPACITY, Custodial, Introducer, Outcome, Refusal};
@@ -27,8 +27,8 @@ pub(crate) fn law_custody_mail_enters_window_and_custody_in_one_batch_and_comes_
             take(&mut node, mail);
         }
     }
-    // The application took none of it before the restart. A drain that reads no mail at all
-    // changes nothing, because nothing but a take and the spent instant does.
+    // The application took nothing before the restart. Only a take or expiry ends custody, so an
+    // empty inbox poll changes nothing.
     node = node.restarted();
     assert_eq!(node.engine.custody(), 3);
     let first = hold(&mut node, 1, 5);
@@ -100,7 +100,7 @@ fn law_custody_sixty_four_mails_in_the_whole_store() {
         None,
         "a refusal costs nothing"
     );
-    // Live traffic is not concerned, and what is held comes again.
+    // Live traffic is unaffected, and mail in custody may arrive again.
     let item = node.item(stream(3), 500, 1);
     assert_eq!(word(&node.admit(item, Introducer::Own)), "advance");
     hold(&mut node, 7, 100 + 63);

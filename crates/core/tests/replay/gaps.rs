@@ -1,4 +1,4 @@
-//! Mail below the window: what a stream passed over comes once, and what it forgot is refused.
+//! Mail below the window: a skipped sequence is admitted once, and one in a dropped gap is refused.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ fn law_gaps_mail_that_live_messages_overtook_comes_once_and_a_live_copy_is_stale
     for sequence in 164..1_164 {
         assert_eq!(live(&mut node, sequence), "advance");
     }
-    // Below the baseline, and at both ends and in the middle of what a restart of the origin passed over.
+    // Below the first sequence, and at both ends and in the middle of the gap left by a restart of
+    // the origin.
     for sequence in [0, 99, 130, 101, 163, 131] {
         assert_eq!(live(&mut node, sequence), "replay/stale");
         assert!(!is_done_with(&node, sequence));

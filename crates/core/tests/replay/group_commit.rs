@@ -1,4 +1,4 @@
-//! The laws of group commit.
+//! The invariants of group commit.
 
 use overlane_core::replay::record::{Record, Table};
 use overlane_core::replay::{
@@ -20,7 +20,7 @@ fn law_release_nothing_comes_out_before_its_batch_is_durable() {
     assert!(node.drain().is_empty());
     let batch = node.engine.take_batch().unwrap();
     assert!(node.drain().is_empty());
-    // These gather while the batch is written, and write nothing themselves.
+    // These are staged while the batch is in flight, and write nothing themselves.
     let late_replay = node.offer(node.item(stream(7), 5, 1), Introducer::Own);
     let late_inside = node.engine.stage_reservation(outgoing(1), 1, node.now);
     assert!(node.drain().is_empty());
@@ -126,7 +126,7 @@ fn law_fail_closed_a_failed_batch_fails_all_that_is_pending_and_counts_once() {
     assert_eq!(node.engine.next_sequence(&outgoing(2)), None);
     assert_eq!(node.engine.pending(), 0);
     assert_eq!(node.engine.failure(), Some(&io_error()));
-    // Until the store is scanned again nothing is believed, not even what was durable before.
+    // Until the store is rescanned, even previously durable state is not trusted.
     let again = node.item(stream(7), 5, 1);
     assert_eq!(
         word(&node.admit(again, Introducer::Own)),
@@ -200,7 +200,7 @@ fn law_fail_closed_a_batch_reported_after_a_new_scan_changes_nothing() {
     assert_eq!(node.engine.receiver(&stream(7)).unwrap().window.high(), 5);
     let again = node.item(stream(7), 6, 1);
     assert_eq!(word(&node.admit(again, Introducer::Own)), "advance");
-    // And a batch is done once.
+    // A batch can be reported only once.
     node.offer(node.item(stream(7), 7, 1), Introducer::Own);
     let batch = node.engine.take_batch().unwrap();
     assert_eq!(node.engine.batch_done(batch.id, Ok(())), Ok(()));
@@ -242,12 +242,12 @@ fn law_bounded_wait_a_batch_goes_when_nobody_is_verified_or_after_sixteen_result
             node.offer(node.item(stream(origin), 5, 1), Introducer::Own);
         }
     };
-    // Alone: at once.
+    // A lone transaction is written at once.
     verified(&mut node, &mut gather, 1, true);
     let batch = gather.take_batch(&mut node.engine, 0).unwrap();
     assert_eq!(batch.changes.len(), 1);
     node.engine.batch_done(batch.id, Ok(())).unwrap();
-    // In company: with those who were verified meanwhile, bad ones among them.
+    // Otherwise the batch waits for the results in progress, counting invalid ones too.
     for result in 1..GATHER_RESULTS {
         verified(
             &mut node,
@@ -260,7 +260,7 @@ fn law_bounded_wait_a_batch_goes_when_nobody_is_verified_or_after_sixteen_result
     verified(&mut node, &mut gather, 200, true);
     let batch = gather.take_batch(&mut node.engine, 1).unwrap();
     assert_eq!(batch.changes.len(), 9);
-    // The count begins with the batch, also for what comes while it is written.
+    // The count restarts when a batch is taken, and includes results that arrive during its write.
     for result in 1..=GATHER_RESULTS {
         verified(&mut node, &mut gather, 300 + u64::from(result), false);
     }

@@ -1,8 +1,8 @@
-//! Lease reuse at every crash point of the engine: enumerated, not sampled.
+//! Checks every crash point of the engine for reused sequences.
 //!
-//! A script is a word over reservations of two streams and the writer's steps. After every prefix of
-//! every script, and for every subset of the records of the batch then in flight, the process
-//! crashes and starts again; what it hands out then must never have been handed out before.
+//! A script is a series of reservations on two streams and writer steps. The process crashes and
+//! restarts after every prefix of every script, with every subset of the in-flight records durable.
+//! It must then never hand out a sequence again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ enum Letter {
     /// Reserve this many sequences of this stream.
     Reserve(u64, u64),
     TakeBatch,
-    /// The batch in flight is durable, and the engine hears so.
+    /// The batch in flight becomes durable, and the engine is notified.
     Done,
     /// The batch in flight fails with its first record durable.
     Fail,
@@ -34,7 +34,7 @@ const ALPHABET: [Letter; 6] = [
 ];
 const LENGTH: u32 = 5;
 
-/// A node, and every sequence that came out of it. What came out may have been signed.
+/// A node, and every sequence that it has handed out and may therefore have signed.
 struct Sender {
     node: Node,
     in_flight: Option<Batch>,

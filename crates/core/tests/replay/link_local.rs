@@ -1,4 +1,4 @@
-//! Link-local windows: what they are for, and what they are not.
+//! Link-local windows, and the traffic that must not use them.
 
 use overlane_core::Class;
 use overlane_core::replay::{DELEGATING_NAMESPACES, Introducer, Slot, VOLATILE_STREAMS};
@@ -153,7 +153,7 @@ fn law_quota_a_stream_charged_both_ways_is_given_back_exactly() {
         if link_local_first {
             items.reverse();
         }
-        // Something to be written, without which a link-local answer waits for nothing.
+        // Stage a write first, or a link-local outcome would not wait for the batch.
         node.offer(node.item(stream(1), 1, 1), own);
         for item in items {
             node.offer(item, own);

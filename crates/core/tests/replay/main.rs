@@ -1,4 +1,4 @@
-//! The laws of replay protection, on the production engine.
+//! The invariants of replay protection, tested on the real engine.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -15,8 +15,8 @@ use crate::support::*;
 /// One thing that happens to a node.
 #[derive(Debug, Clone)]
 enum Step {
-    /// A transaction of one of four streams, this far from the stream's highest, of one of two
-    /// tags, out of the inbox or over the connection.
+    /// A transaction: its stream (one of four), its offset from the highest sequence, its tag (one
+    /// of two), and whether it is mail.
     Offer(u64, i64, u8, bool),
     /// The application takes a mail it was given.
     Take,
@@ -45,7 +45,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What each call should answer, from histories that forget nothing.
+/// The expected outcome of each call, computed from complete histories.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Model {
     admitted: BTreeMap<StreamKey, BTreeMap<u64, u8>>,
@@ -91,7 +91,7 @@ impl Model {
     }
 }
 
-/// Everything a node shows of its state.
+/// All of a node's observable state.
 #[derive(Debug, PartialEq)]
 struct View {
     receivers: Vec<ReceiverRecord>,
@@ -129,8 +129,8 @@ struct Run {
     node: Node,
     slot: Slot,
     model: Model,
-    /// The state to which a failure goes back, and the model's: as of the start of the batch in
-    /// flight, or of the open one where none is.
+    /// The state and model that a failure rolls back to: as of the start of the batch in flight, or
+    /// else of the open batch.
     base: (View, Model),
     /// As of the start of the open batch, while one is in flight.
     open: Option<(View, Model)>,
@@ -263,7 +263,7 @@ impl Run {
             .for_each(|call| call.expected = "replay/store_failed");
     }
 
-    /// Every answer comes in order, is the model's, and came within two batches.
+    /// Checks that every outcome comes in order, matches the model, and takes at most two batches.
     fn answers(&mut self) {
         for (ticket, outcome) in self.node.drain() {
             assert!(!self.abandoned.contains(&ticket));

@@ -135,11 +135,11 @@ fn a_fork_is_evidenced_by_both_signatures_while_the_header_is_held() {
     let Some(Record::Fork(record)) = here.disk.record(Table::Fork, &stream) else {
         panic!("the evidence is a record")
     };
-    // What is kept convicts by itself, on any machine.
+    // The stored evidence is self-contained, so any machine can verify it.
     let kept: ForkEvidence = from_slice(&record.evidence).unwrap();
     assert_eq!(kept.verify().unwrap().facts(), evidence.facts());
-    // After a restart the header is no longer held: the next evidence is the reporter's word, and
-    // the log keeps the first.
+    // A restart loses the header, so later evidence rests on the reporter's claim. The log keeps
+    // the first.
     let scan = here.disk.scan();
     here.engine = Engine::restore(EngineConfig::default(), scan, START);
     assert_eq!(here.engine.forks().count(), 1);

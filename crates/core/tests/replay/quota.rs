@@ -1,4 +1,4 @@
-//! The origin quota beside the window.
+//! The origin quota, and how it interacts with the window.
 
 use overlane_core::replay::{
     Bucket, Introducer, Outcome, QUOTA_RECORDS, QuotaLimits, QuotaRefusal, Refusal,
@@ -122,8 +122,7 @@ fn law_quota_only_a_rested_record_is_reused() {
     while node.write() {}
     node.drain();
     let item = heavy(&node, 5_000, Class::Storage);
-    // Every record of the class is in use by a stream that has not rested; other classes are not
-    // concerned.
+    // No tracked stream of the class has refilled its buckets. Other classes are unaffected.
     let slot = Introducer::Slot(node.engine.claim_slot(did(4)).unwrap());
     assert_eq!(
         refusal(node.admit(item.clone(), slot)),
@@ -148,8 +147,8 @@ fn law_quota_only_a_rested_record_is_reused() {
 }
 
 proptest! {
-    /// Over any stretch of time a bucket lets through its burst and what came in, and no more;
-    /// and it never refuses what both levels of a naive meter would allow.
+    /// Over any interval a bucket allows at most its burst plus the refill, and it never refuses
+    /// what a naive meter would allow.
     #[test]
     fn law_quota_agrees_with_a_naive_meter(
         steps in prop::collection::vec((0..20u64, 0..40u64), 1..300),

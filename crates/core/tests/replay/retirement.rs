@@ -1,4 +1,4 @@
-//! Spent streams, two-clock retirement and the mail floor.
+//! Stream expiry, retirement by both clocks, and the mail floor.
 
 use overlane_core::Class;
 use overlane_core::replay::record::Table;
@@ -32,7 +32,7 @@ impl Watched {
         watched
     }
 
-    /// A fresh transaction of the peer: the admission that retires what is spent.
+    /// Admits a fresh transaction from the peer, which triggers the retirement of expired streams.
     fn tick(&mut self) -> Outcome<Item> {
         self.ticks += 1;
         let item = self.node.item(stream(50), self.ticks, 1);
@@ -83,7 +83,7 @@ fn law_two_clocks_a_stream_retires_only_by_both_clocks_and_a_witness() {
         if witness {
             watched.witness();
         } else {
-            // A proof of yesterday does not say what time it is.
+            // A day-old proof does not confirm the clock.
             let mut item = watched.node.item(stream(50), watched.ticks + 1, 1);
             item.issued_ms -= DAY_MS;
             watched.admit(item, Introducer::Slot(watched.slot));
@@ -161,7 +161,7 @@ fn law_retirement_rides_in_the_batch_of_the_admission_that_triggered_it() {
         .iter()
         .filter(|it| matches!(it.effect, Effect::Remove));
     assert_eq!((removed.count(), batch.changes.len()), (10, 12));
-    // A refusal of a store that is full fails it all, and the streams are there again.
+    // A full store refuses the batch, and the rollback restores the streams.
     let full = overlane_core::store::StoreError::BudgetExhausted {
         budget_bytes: 0,
         needed_bytes: 1,
@@ -216,7 +216,7 @@ fn law_mail_floor_a_clock_that_jumps_forward_and_comes_back_reopens_no_replay() 
         assert_eq!(watched.admit(live, Introducer::Own), "first");
         watched.node.now.wall_ms += jump_ms;
         watched.node.now.steady_ms += RIPE_MS;
-        // Everyone who is heard has the wrong time too.
+        // All peers have the same wrong time.
         watched.witness();
         assert!(!watched.holds(7, Class::E2e));
         watched.node.now.wall_ms -= jump_ms;
@@ -254,7 +254,7 @@ fn law_mail_floor_a_stream_that_started_again_admits_nothing_of_its_former_life(
     assert!(!watched.holds(7, Class::Application));
     watched.node.now.wall_ms -= 8 * DAY_MS;
     watched.witness();
-    // Its origin goes on: the window that starts with this has a free place for the mail.
+    // The origin continues, and the new window has an empty slot for the mail's sequence.
     let fresh = watched.node.item(stream(7), 6, 1);
     let slot = Introducer::Slot(watched.slot);
     assert_eq!(watched.admit(fresh, slot), "first");
@@ -272,7 +272,7 @@ fn law_mail_floor_a_stream_that_started_again_admits_nothing_of_its_former_life(
         watched.admit(mail.clone(), Introducer::Own),
         "replay/clock_suspect"
     );
-    // Nor out of the gap below the new baseline, when the window has moved on.
+    // Nor is it admitted from the gap below the new window, once that has moved on.
     let later = watched.node.item(stream(7), 600, 1);
     assert_eq!(watched.admit(later, Introducer::Own), "advance");
     assert_eq!(watched.admit(mail, Introducer::Inbox), "replay/spent_mail");

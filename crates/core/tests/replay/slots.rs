@@ -1,4 +1,5 @@
-//! Connection slots: story 4, the shares, and slots that come and go.
+//! Connection slots: one party cannot exhaust the stream table, each share is enforced, and slots
+//! are reused.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,7 @@ impl Crowd {
         let charged = self.node.engine.charged(introducer);
         self.origins += 1;
         let mut item = self.node.item(stream(self.origins), 1, 1);
-        // Small, so that the quota record rests at once.
+        // Keep it small, so that its quota bucket refills at once.
         item.data_bytes = 0;
         self.node.pass(4);
         let ticket = self.node.offer(item, introducer);
@@ -67,8 +68,8 @@ impl Crowd {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// A party of `k` connections with any number of origins, connections of the party coming
-    /// and going, and others that stay within their floors.
+    /// An attacker with `k` changing connections and any number of origins, and honest peers that
+    /// stay within their floors.
     #[test]
     fn law_slots_a_party_is_refused_on_its_own_slots_only_s04(
         party in 1..8usize,
@@ -83,14 +84,14 @@ proptest! {
         let restart_at = restart_at.index(moves.len());
         for (at, (whose, count, kind)) in moves.into_iter().enumerate() {
             match kind {
-                // One of the party's connections leaves, and comes back as another.
+                // One of the attacker's connections closes and reconnects.
                 0 => {
                     let slot = party.swap_remove(whose.index(party.len()));
                     crowd.node.engine.release_slot(slot);
                     party.push(crowd.connect());
                     party_ever.extend(&party);
                 }
-                // Another connection brings up to its floor.
+                // An honest connection introduces streams up to its floor.
                 1..=3 => {
                     let index = whose.index(others.len());
                     let (slot, held) = &mut others[index];
@@ -101,7 +102,7 @@ proptest! {
                         prop_assert_eq!(admitted, Ok(()));
                     }
                 }
-                // The party brings as many origins as it likes.
+                // The attacker introduces many origins.
                 _ => {
                     let slot = *whose.get(&party);
                     for _ in 0..count * 8 {
@@ -137,14 +138,14 @@ pub(crate) fn law_slots_every_share_is_filled_and_none_spills_s04() {
     let slots: Vec<_> = (0..SLOTS).map(|_| crowd.connect()).collect();
     assert_eq!(crowd.node.engine.claim_slot(did(5)), None);
     let (party, honest) = slots.split_first().unwrap();
-    // One party takes its floor and the whole pool: nobody else wants any of it yet.
+    // One party takes its floor and the whole pool, which nobody else needs yet.
     let (admitted, full) = crowd.flood(Introducer::Slot(*party));
     assert_eq!(admitted, SLOT_FLOOR + SLOT_POOL);
     assert_eq!(
         (full.share, full.limit),
         (Share::FairClaim, SLOT_FLOOR + SLOT_POOL)
     );
-    // Still everybody has a floor, the inbox and this node have their shares.
+    // Every other slot still has its floor, and the inbox and this node have their shares.
     for slot in honest {
         let (admitted, full) = crowd.flood(Introducer::Slot(*slot));
         assert_eq!((admitted, full.share), (SLOT_FLOOR, Share::Pool));
@@ -214,7 +215,7 @@ fn law_slots_claims_on_the_pool_are_fair() {
     for slot in slots {
         let (_, full) = crowd.flood(Introducer::Slot(slot));
         let fair = SLOT_FLOOR + SLOT_POOL.div_ceil(3);
-        // The last of them is a stream short: a third of the pool is no whole number.
+        // The last slot is one stream short, because the pool is not divisible by three.
         let pool = (Share::Pool, SLOT_POOL);
         assert!([(Share::FairClaim, fair), pool].contains(&(full.share, full.limit)));
         let charged = crowd.node.engine.charged(Introducer::Slot(slot));
@@ -265,7 +266,7 @@ fn law_slots_where_slots_shrink_their_streams_count_in_the_table_alone() {
     for _ in 0..324 {
         assert_ne!(engine.claim_slot(did(3)), Some(slots[327]));
     }
-    // Streams of a slot that is gone are judged like any other.
+    // Streams charged to a slot that no longer exists are checked like any other.
     let again = Item::new(stream(15), 1, 1, crowd.node.now);
     engine.stage_admission(again, Introducer::Slot(slots[0]), crowd.node.now);
     assert_eq!(word(&engine.poll_outcome().unwrap().1), "replay/replay");

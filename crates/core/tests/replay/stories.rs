@@ -1,6 +1,6 @@
-//! Each story's test fails once the story's fault is put back. Stories 2, 3 and 14 are shown so where
-//! they are tested: among the broken sessions of `lane`, the broken meshes and hand-offs of the
-//! node, and the broken engines of `replay::explore`.
+//! Each regression test must fail when its known fault is injected. The numbers match the `_sNN`
+//! suffixes of the test names. Faults 2, 3 and 14 are injected elsewhere: in the broken sessions of
+//! `lane`, the node's broken meshes and hand-offs, and the broken engines of `replay::explore`.
 
 use crate::support::{Fault, fails_with};
 use crate::{bad_records, custody, group_commit, leases, slots, window};
@@ -69,7 +69,7 @@ fn law_every_story_fails_with_its_fault() {
             bad_records::law_one_record_an_admission_writes_its_own_stream_alone_s13,
         ),
     ];
-    // Without the fault each of them passes: it is a test of its own.
+    // Each of these also runs as its own test, without the fault.
     for (story, fault, law) in stories {
         assert!(fails_with(fault, law), "story {story} with {fault:?}");
     }

@@ -50,27 +50,26 @@ pub(crate) fn outgoing(destination: u64) -> StreamKey {
     }
 }
 
-/// What went wrong elsewhere (failure stories), put back between the engine and its surroundings:
-/// the story's law has to fail.
+/// A known design fault, injected around the engine to prove that its regression test can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// One sequence for all classes (story 1).
+    /// All classes share one sequence counter.
     OneSequenceForAllClasses,
-    /// Every newcomer is charged to one share (story 4).
+    /// Every new stream is charged to the same share.
     OneShareForAll,
-    /// A record that does not restore, or is gone, is as if it had never been (stories 5 and 7).
+    /// A damaged or missing record is treated as if it had never existed.
     BadIsAbsent,
-    /// One bad record fails the scan (story 6).
+    /// One damaged record fails the whole scan.
     OneBadFailsAll,
-    /// A flushed write a transition (story 8).
+    /// Every transition is flushed separately.
     AWriteEach,
-    /// What was durable is gone after a restart (story 10).
+    /// A restart loses all durable state.
     StoreInMemory,
-    /// A durable write a sequence (story 11).
+    /// Every sequence needs a durable write.
     AWriteASequence,
-    /// An application that takes nothing empties custody (story 12).
+    /// An inbox poll that returns nothing empties custody.
     EmptyDrainDropsCustody,
-    /// An admission writes every stream (story 13).
+    /// Every admission rewrites every stream.
     WritesEveryStream,
 }
 
@@ -81,7 +80,7 @@ pub(crate) fn faulty(fault: Fault) -> bool {
     FAULT.get() == Some(fault)
 }
 
-/// Runs a law's test with a fault, and tells whether it failed.
+/// Runs a test with a fault, and returns whether it failed.
 pub(crate) fn fails_with(fault: Fault, law: fn()) -> bool {
     FAULT.set(Some(fault));
     let said = catch_unwind(AssertUnwindSafe(law));
@@ -228,7 +227,7 @@ impl Node {
         }
     }
 
-    /// The store was opened again, and this is what it found.
+    /// Handles the scan of a reopened store.
     pub(crate) fn rescan(&mut self, scan: Scan) {
         let is_bad = |(_, found): &(RecordName, Found)| !matches!(found, Found::Bytes(_));
         let scan = match faulty(Fault::OneBadFailsAll) && scan.records.iter().any(is_bad) {
@@ -273,7 +272,7 @@ impl Node {
         }
     }
 
-    /// The answer to a ticket, writing whatever has to be written for it.
+    /// Writes batches until the ticket's outcome is ready, and returns it.
     pub(crate) fn answer(&mut self, ticket: Ticket) -> Outcome<Item> {
         loop {
             while let Some((answered, outcome)) = self.engine.poll_outcome() {

@@ -12,7 +12,7 @@ fn digest(tag: u8) -> TransactionDigest {
     TransactionDigest([tag; 32])
 }
 
-/// Every admission ever made, and the six verdicts read off it.
+/// A model that derives the six verdicts from every admission ever made.
 #[derive(Default)]
 struct Naive {
     admitted: BTreeMap<u64, TransactionDigest>,
@@ -134,7 +134,7 @@ fn law_window_moves_past_mail_in_custody_and_it_is_still_the_same_mail_s12() {
     assert_eq!(offer(&mut node, mails - 1, 2), "replay/fork");
 }
 
-/// How many transactions of a lane are on the way together.
+/// The number of a lane's transactions that are in flight together.
 const LANE_WINDOW: usize = 8;
 
 /// Offers bursts of the classes, as the lanes let them through.
@@ -194,8 +194,8 @@ pub(crate) fn a_backlog_is_overtaken() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Bursts of every class, one class's backlog overtaken by the others' as far as they like, and
-    /// within a lane what was in flight together arriving in any order.
+    /// Bursts of every class, where any class may overtake another's backlog, and a lane's
+    /// in-flight transactions arrive in any order.
     #[test]
     fn law_window_no_interleaving_of_classes_makes_a_transaction_stale_s01(
         bursts in prop::collection::vec((0..4usize, 1..80usize), 1..6),

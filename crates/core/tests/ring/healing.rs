@@ -1,4 +1,4 @@
-//! Joining, failing, leaving, coming together again.
+//! The ring recovers from joins, failures, departures and partitions.
 
 use overlane_core::Did;
 use overlane_core::ring::{PathEnd, RingAnswer};
@@ -7,7 +7,7 @@ use super::world::World;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// A ring of so many, joined one by one by way of the first.
+/// A ring of `nodes` nodes that joined one by one via the first.
 fn ring_of(nodes: usize, seed: u64) -> (World, Vec<Did>) {
     let mut world = World::new(seed);
     let dids: Vec<Did> = (0..nodes).map(|_| world.chance.did()).collect();

@@ -1,4 +1,4 @@
-//! Nodes that lie: what they say changes nothing, and has its code.
+//! False claims by other nodes change nothing, and are refused with a code.
 
 use overlane_core::Did;
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
@@ -11,7 +11,7 @@ fn did(first: u8) -> Did {
     Did(bytes)
 }
 
-/// Node 100, linked to 150, which it takes for its successor, with what it asked last.
+/// Node 100, whose successor is the linked node 150.
 struct Node {
     ring: Ring,
     now_ms: u64,
@@ -45,7 +45,7 @@ impl Node {
         self.ring.handle_timeout(self.now_ms);
     }
 
-    /// The number of what was asked of `to`; everything else that it wants is let go.
+    /// The ID of the request named `what` that was sent to `to`. All other output is discarded.
     fn asked(&mut self, to: Did, what: &str) -> Option<RequestId> {
         let sent = self.drain();
         let mut asked = sent
@@ -224,7 +224,8 @@ impl Node {
         self.ring.handle_unlinked(did(node), self.now_ms);
     }
 
-    /// So long, in which these nodes alone answer, each with its successors. This node's own afterwards.
+    /// Runs for `for_ms` while only these nodes answer, each with its successors. Returns this
+    /// node's successors.
     fn lives(&mut self, for_ms: u64, answering: &[(u8, &[u8])]) -> Vec<u8> {
         for _ in 0..for_ms / 100 {
             for (to, message) in self.drain() {

@@ -1,7 +1,7 @@
-//! Many nodes' parts of the ring on virtual time: the tests' world, and the benches'.
+//! A simulated ring of many nodes on virtual time, for tests and benchmarks.
 //!
-//! A message takes the delivery rule's way, hop by hop, over the links that nodes asked for. Links
-//! come up when both ends live; a node that fails says nothing, and its links go down later.
+//! Messages are routed hop by hop over the links that the nodes requested. A link comes up if both
+//! ends are alive. A failed node goes silent, and its links go down later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +12,11 @@ use overlane_core::ring::{
 };
 use overlane_core::transaction::HOP_BUDGET_MAX;
 
-/// A hop takes so long at least, and up to twice that.
+/// The minimum latency of a hop. The maximum is twice that.
 const HOP_MS: u64 = 20;
-/// From wanting a link to having it.
+/// The time to establish a link.
 const CONNECT_MS: u64 = 500;
-/// From a node's end to its links'.
+/// The time from a node's failure until its links go down.
 const DETECT_MS: u64 = 10_000;
 
 /// SplitMix64.
@@ -39,7 +39,7 @@ impl Chance {
     }
 }
 
-/// What is on its way.
+/// A message in flight.
 #[derive(Debug, Clone)]
 struct Parcel {
     origin: Did,
@@ -61,7 +61,7 @@ enum Event {
     Timeout(Did),
 }
 
-/// Counts of a world.
+/// The simulation's counters.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Sent {
     pub(crate) messages: u64,
@@ -71,13 +71,13 @@ pub(crate) struct Sent {
     pub(crate) refused: u64,
 }
 
-/// Everything.
+/// The whole simulation.
 pub(crate) struct World {
     pub(crate) now_ms: u64,
     pub(crate) chance: Chance,
     pub(crate) nodes: BTreeMap<Did, Ring>,
     pub(crate) sent: Sent,
-    /// Messages are lost, one in so many; none at zero.
+    /// One in this many messages is lost. Zero disables loss.
     pub(crate) loses_one_in: u64,
     /// Nodes that no link can be made to but from `middle`.
     pub(crate) unlinkable: BTreeSet<Did>,
@@ -114,7 +114,7 @@ impl World {
         self.drain(did);
     }
 
-    /// The node ends without a word.
+    /// The node crashes silently.
     pub(crate) fn fail(&mut self, did: Did) {
         let Some(ring) = self.nodes.remove(&did) else {
             return;
@@ -124,7 +124,7 @@ impl World {
         }
     }
 
-    /// The node leaves in order.
+    /// The node leaves gracefully.
     pub(crate) fn leave(&mut self, did: Did) {
         if let Some(ring) = self.nodes.get_mut(&did) {
             ring.leave();
@@ -152,7 +152,7 @@ impl World {
         self.drain(other);
     }
 
-    /// What a user asks of a node.
+    /// Makes a user's call on a node.
     pub(crate) fn ask<T>(&mut self, did: Did, ask: impl FnOnce(&mut Ring, u64) -> T) -> T {
         let now_ms = self.now_ms;
         let asked = ask(self.nodes.get_mut(&did).unwrap(), now_ms);

@@ -37,7 +37,7 @@ fn signer(seed: u8) -> Signer {
     Signer::new(delegatee, delegation.verify(&CONTEXT).unwrap()).unwrap()
 }
 
-/// A message of `origin`'s with 100 bytes, carried by `hop`.
+/// A 100-byte message from `origin`, forwarded by `hop`.
 fn payload(origin: &Signer, hop: &Signer, sequence: u64) -> Payload {
     let draft = Draft {
         destination: Did([3; 20]),
@@ -51,7 +51,7 @@ fn payload(origin: &Signer, hop: &Signer, sequence: u64) -> Payload {
     Payload::carry(transaction, relay, hop, LIFE).unwrap()
 }
 
-/// A frame with the outline of a payload, and two things in the place of its delegations.
+/// A frame shaped like a payload, with arbitrary bytes as its two delegations.
 pub(super) fn outline(origin: &[u8], hop: &[u8]) -> Vec<u8> {
     let mut writer = Writer::append(PAYLOAD_MARKER.to_vec());
     writer.array(3).array(5).uint(1).uint(2).uint(3).bytes(b"4");
@@ -65,7 +65,7 @@ pub(super) fn outline(origin: &[u8], hop: &[u8]) -> Vec<u8> {
     writer.into_bytes()
 }
 
-/// What stands for the delegation of this number, larger than a digest.
+/// A numbered stand-in for a delegation, larger than a digest.
 pub(super) fn delegation(number: u64) -> Vec<u8> {
     let mut delegation = vec![0; 100];
     delegation[..8].copy_from_slice(&number.to_be_bytes());
@@ -83,7 +83,7 @@ pub(super) fn digest(number: u64) -> DelegationDigest {
     DelegationDigest::of(&item(number))
 }
 
-/// A frame as it leaves, where everything that left before was taken.
+/// Shortens a frame as if all earlier frames had been credited.
 fn shorten(shown: &mut Shown, frame: &[u8]) -> Option<Vec<u8>> {
     let leaves = Leaves {
         class: Class::Storage,
@@ -93,7 +93,7 @@ fn shorten(shown: &mut Shown, frame: &[u8]) -> Option<Vec<u8>> {
     shown.shorten(frame, &leaves)
 }
 
-/// A frame as it comes off its channel.
+/// Expands a received frame.
 fn out(held: &mut Held, frame: Vec<u8>, now_ms: u64) -> Vec<u8> {
     let came = held.write_out(Came::now(frame.into(), now_ms), now_ms);
     came.frame.into()
@@ -108,11 +108,11 @@ fn hear(shown: &mut Shown, statements: Statements) {
     }
 }
 
-/// Frames under way: when each arrives, as it was sent, as it was before.
+/// Frames in flight: the arrival time, the frame as sent, and the original frame.
 type Lane = VecDeque<(u64, Vec<u8>, Vec<u8>)>;
 
-/// Frames of changing origins to a receiver whose messages may take as long as is allowed, both ways;
-/// how many references missed.
+/// Sends frames from changing origins, with delays up to the delivery bound. Returns the number of
+/// references that missed.
 fn lease(seed: u64, rules: Rules) -> u64 {
     let mut rng = Rng(seed);
     let (mut shown, mut held) = (Shown::new(Rules::PROTOCOL), Held::new(rules));
@@ -141,7 +141,7 @@ fn lease(seed: u64, rules: Rules) -> u64 {
             let at_ms = due(&mut rng, now_ms, false, control.back().map(|it| it.0));
             control.push_back((at_ms, statements));
         }
-        // Those who send change, faster than a slow message arrives.
+        // The origins change faster than a slow message arrives.
         let origin = step / 2 + rng.below(12);
         let whole = outline(&delegation(origin), &delegation(1_000_000));
         let sent = shorten(&mut shown, &whole).unwrap_or_else(|| whole.clone());
@@ -220,7 +220,7 @@ fn law_a_receiver_that_does_not_hold_one_asks_for_it_and_is_shown_it_again() {
     let short = shorten(&mut shown, &whole).unwrap();
     assert_eq!(out(&mut held, short, 2), whole);
 
-    // What no frame under way refers to, nobody misses.
+    // MISSING is ignored for a delegation that no frame in flight refers to.
     shown.missed(digest(1), &PerLane([1; LANES]));
     assert_eq!(shown.next_to_show(), None);
 }
@@ -241,7 +241,7 @@ fn the_tables_are_bounded_and_a_full_one_disclaims_what_was_named_longest_ago() 
     assert!(known.iter().all(|it| it.count() <= STATEMENTS_MAX));
     let known: usize = known.iter().map(|it| it.known.len()).sum();
     assert_eq!(known, HELD_DELEGATIONS_MAX);
-    // Newcomers are not confirmed; so many leases end at a time, the least recently named first.
+    // New delegations are not confirmed. A bounded number of leases end, least recently used first.
     for number in 1_000..1_100 {
         show(&mut held, number, 300);
     }
@@ -260,7 +260,7 @@ fn the_tables_are_bounded_and_a_full_one_disclaims_what_was_named_longest_ago() 
     let known = said(&mut held, 300 + FORGETS_AFTER_MS);
     assert!(known.iter().any(|it| it.known.contains(&digest(2_001))));
 
-    // What was never shown is asked for up to a bound.
+    // Requests for unknown delegations are bounded.
     for number in 10_000..20_000_u64 {
         let mut frame = Writer::append(PAYLOAD_MARKER.to_vec());
         frame.array(3).array(5).uint(1).uint(2).uint(3).uint(4);
@@ -276,7 +276,7 @@ fn the_tables_are_bounded_and_a_full_one_disclaims_what_was_named_longest_ago() 
     }
     assert_eq!(held.sizes().2, STATEMENTS_OWED_MAX);
     assert_eq!(held.missed, 10_000);
-    // Both names of a frame are its origin's; those over the bound are not waited for.
+    // Both references in a frame are the origin's. Frames over the limit do not wait.
     assert_eq!(held.lost, 10_000 - STATEMENTS_OWED_MAX as u64);
     let asked: Vec<_> = std::iter::from_fn(|| held.missing()).collect();
     assert!(asked.iter().all(|asked| asked.len() <= MISSING_MAX));

@@ -1,4 +1,5 @@
-//! Early grants: while they come a sender near by has little under way, and it waits for none that does not come.
+//! Early grants: they keep a nearby sender's data in flight small, and a sender never waits for one
+//! that will not come.
 
 use super::laws::{HONEST, broken, caught, fill, for_each_seed};
 use super::pair::{Broken, Net, Pair, Rng};
@@ -22,18 +23,18 @@ const NEAR: Net = Net {
     overtakes: false,
 };
 
-/// A side of before there were early grants.
+/// The rules of a version without early grants.
 const OLDER: Rules = Rules {
     grants_early: false,
     answers_early: false,
     ..Rules::PROTOCOL
 };
 
-/// The most bytes under way of lanes that are full all the time, to a near peer.
+/// The peak bytes in flight to a near peer while the lanes are kept full.
 fn kept_full(seed: u64, rules: [Rules; 2]) -> Result<u64, Broken> {
     let mut rng = Rng(seed);
     let mut pair = Pair::opened(seed, NEAR, rules)?;
-    // By which it is shown that grants come early.
+    // This makes the receiver signal early grants.
     pair.send(0, Class::Application, 100).ok();
     pair.settle()?;
     for _ in 0..20 {
@@ -76,11 +77,11 @@ fn who_answers_only_when_it_is_due_has_more_under_way() -> Result<(), Broken> {
     Ok(())
 }
 
-/// Three lanes bring a near peer less than makes a grant due, of each; after so much both ways that all that is
-/// ever due was.
+/// After warm-up traffic in both directions, each of three lanes sends a near peer too little to
+/// make a grant due.
 fn spread(rules: [Rules; 2]) -> Result<(), Broken> {
     let mut pair = Pair::opened(5, NEAR, rules)?;
-    // First one way alone: what the receiver then says of its own is an answer and nothing else.
+    // Send one way first, so that the receiver's only control frames are replies.
     for senders in [1..2, 0..2] {
         for _ in 0..2 * ANSWER_DUE_FRAMES {
             for side in senders.clone() {
@@ -89,7 +90,7 @@ fn spread(rules: [Rules; 2]) -> Result<(), Broken> {
             pair.settle()?;
         }
     }
-    // What is left of it to be granted, is.
+    // Flush any remaining credit.
     for class in DATA {
         fill(&mut pair, 0, class, 4, 16 * 1024);
         pair.settle()?;
@@ -120,8 +121,8 @@ fn a_sender_that_was_not_shown_early_grants_and_relies_on_them_waits() {
     assert_eq!(waits, Err("no wait"));
 }
 
-/// Grants of both sides cross, more than find a place early; then three lanes bring less than makes one due. Whether
-/// so many crossed.
+/// More grants cross than fit the early limit, and then three lanes send too little to make one
+/// due. Returns whether that many crossed.
 fn crossed(seed: u64, rules: [Rules; 2]) -> Result<bool, Broken> {
     let mut rng = Rng(seed ^ 0x0065_6172_6c79);
     let net = Net {

@@ -1,4 +1,4 @@
-//! A session opposite a peer that does what it likes.
+//! Tests a session against a misbehaving peer.
 
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ use crate::lane::{
 use crate::wire::bounds::{CONTROL_FRAME_MAX_BYTES, FRAME_MAX_BYTES};
 use crate::wire::frame::{CONTROL_MARKER, FrameError};
 
-/// A session, and by hand what its peer sends.
+/// A session whose peer is scripted by the test.
 struct Lone(Session);
 
 const HELLO: fn() -> Hello = || Hello {
@@ -69,7 +69,7 @@ impl Lone {
         self.0.handle_message(class, frame, 0);
     }
 
-    /// Everything it wants sent goes into the send buffer.
+    /// Accepts every outgoing message into the send buffer.
     fn flush(&mut self) -> usize {
         let mut sent = 0;
         while let Some(message) = self.0.poll_transmit(0) {
@@ -79,7 +79,7 @@ impl Lone {
         sent
     }
 
-    /// Why it ended, and how many frames it told before.
+    /// The close reason, and the number of frames delivered before it.
     fn ended(&mut self) -> (Option<CloseReason>, usize) {
         let mut frames = 0;
         loop {
@@ -111,7 +111,7 @@ fn law_over_credit_closes_the_link() {
         assert_eq!(lone.0.phase(), Phase::Open, "a full window is no violation");
         lone.payload(class, 100);
         assert_eq!(lone.0.status().lanes.of(class).untaken, 16);
-        // what came before is still told
+        // Frames that arrived earlier are still delivered.
         let (reason, frames) = lone.ended();
         let over = Violation::OverLaneFrames(class);
         assert_eq!((reason, frames), (Some(over.into()), 16));
@@ -150,7 +150,7 @@ fn a_grant_reopens_exactly_what_was_taken() {
     for _ in 0..LANE_WINDOW_FRAMES {
         lone.payload(Class::E2e, 100);
     }
-    // A CREDIT that shows early grants; nothing was taken, so it brings none of the lane's window.
+    // This CREDIT only signals early grants. Nothing was consumed, so it frees no lane window.
     assert_eq!(lone.flush(), 1);
     assert_eq!(lone.ended(), (None, 16));
     for taken in 1..=4 {
@@ -363,7 +363,7 @@ fn law_a_reader_of_nothing_is_held_to_the_windows_s16() {
 
 #[test]
 fn law_probes_pass_a_full_control_window_s15() {
-    // the peer keeps sending, and never says that it heard a grant
+    // The peer keeps sending, and never acknowledges a grant.
     let mut lone = Lone::opened(Windows::default());
     let mut frames = 0;
     while lone.0.status().unanswered_control < CONTROL_WINDOW_FRAMES - PROBE_RESERVE_FRAMES {
@@ -372,7 +372,7 @@ fn law_probes_pass_a_full_control_window_s15() {
         lone.0.taken(Class::E2e, 1, 0);
         lone.flush();
     }
-    // The first one shows that grants come early.
+    // The first CREDIT is the signal for early grants.
     assert_eq!(frames, 1 + 4 * 53);
     for _ in 0..4 {
         lone.payload(Class::E2e, 100);
@@ -389,7 +389,7 @@ fn law_probes_pass_a_full_control_window_s15() {
     assert_eq!(lone.flush(), 1, "the grant");
 }
 
-/// What can happen to a session.
+/// An input to a session.
 #[derive(Debug, Clone)]
 enum Step {
     Opened(Class),

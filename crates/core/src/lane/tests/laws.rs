@@ -1,5 +1,5 @@
-//! The laws of a link between honest ends, and for each a session with one rule broken that it
-//! catches.
+//! The invariants of a link between honest ends. Each is also shown to catch a session with one
+//! broken rule.
 
 use super::pair::{self, Broken, Net, Pair, Rng, Takes};
 use crate::ids::Class;
@@ -14,10 +14,10 @@ use crate::wire::bounds::FRAME_MAX_BYTES;
 
 pub(super) const HONEST: [Rules; 2] = [Rules::PROTOCOL; 2];
 
-/// Seeds of a law's runs.
+/// The number of seeds per invariant.
 pub(super) const SEEDS: u64 = 24;
 
-/// Runs a law's scenario for every seed; the seed is in the message of a failure.
+/// Runs a scenario for every seed, and reports the seed on failure.
 pub(super) fn for_each_seed(run: impl Fn(u64) -> Result<(), Broken>) {
     for seed in 0..SEEDS {
         if let Err(broken) = run(seed) {
@@ -26,7 +26,7 @@ pub(super) fn for_each_seed(run: impl Fn(u64) -> Result<(), Broken>) {
     }
 }
 
-/// The law that some seed's run of a broken session is caught by.
+/// The first invariant that a broken session violates for any seed.
 pub(super) fn caught(run: impl Fn(u64) -> Result<(), Broken>) -> Option<&'static str> {
     (0..SEEDS)
         .find_map(|seed| run(seed).err())
@@ -56,7 +56,8 @@ fn closed(pair: &Pair, side: usize) -> Option<&CloseReason> {
 
 // Traffic: order, nothing lost, nothing repeated, progress.
 
-/// Bursts on all lanes both ways, over channels with every fault but an end; then one side closes.
+/// Sends bursts on all lanes in both directions, over channels with every fault except
+/// disconnection. Then one side closes.
 fn traffic(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
     let overtakes = false;
     traffic_over(seed, rules, overtakes)
@@ -118,7 +119,7 @@ fn traffic_over(seed: u64, rules: [Rules; 2], overtakes: bool) -> Result<(), Bro
     Ok(())
 }
 
-/// While the receivers take, everything that was queued comes.
+/// Checks that everything queued arrives while the receivers keep consuming.
 fn progress(pair: &mut Pair) -> Result<(), Broken> {
     pair.run_until(600_000, |pair| pair.all_came(0) && pair.all_came(1))?;
     pair.both_live()?;
@@ -223,7 +224,7 @@ fn law_a_window_is_filled_each_round_trip_s17() -> Result<(), Broken> {
     Ok(())
 }
 
-/// Small frames that wait in one lane, and how many messages they took.
+/// Queues small frames in one lane, and returns the number of messages that carried them.
 fn small_frames(rules: Rules, frames: usize) -> Result<u64, Broken> {
     let mut pair = Pair::opened(1, Net::default(), [rules; 2])?;
     let before = pair.ends[1].session.status().counters.messages_received;
@@ -243,7 +244,7 @@ fn law_small_frames_share_messages_and_none_waits_for_another() -> Result<(), Br
     assert_eq!(small_frames(Rules::PROTOCOL, QUEUED_FOR_BATCHES)?, batches);
     let alone = small_frames(alone, QUEUED_FOR_BATCHES)?;
     assert!(alone >= QUEUED_FOR_BATCHES as u64, "{alone}");
-    // One that is alone leaves at once, and as itself.
+    // A lone frame is sent at once, unbatched.
     let mut pair = Pair::opened(1, Net::default(), HONEST)?;
     fill(&mut pair, 0, Class::Application, 1, 100);
     pair.run_for(pair.net.latency_ms)?;
@@ -252,17 +253,17 @@ fn law_small_frames_share_messages_and_none_waits_for_another() -> Result<(), Br
     Ok(())
 }
 
-/// As many as leave without a grant.
+/// A number of frames that can be sent without a grant.
 const QUEUED_FOR_BATCHES: usize = 8 * BATCH_MAX_FRAMES / 2;
 
-/// How long so many chunks take to a peer this far away, and how often its windows were granted.
+/// The time to send `frames` chunks at this latency, and the window scale reached.
 fn far(latency_ms: u64, frames: usize) -> Result<(u64, u8), Broken> {
     let net = Net {
         latency_ms,
         ..Net::default()
     };
     let mut pair = Pair::opened(1, net, HONEST)?;
-    // What a probe and the grant of larger windows take.
+    // Allow time for a probe and for the grant of larger windows.
     pair.run_for(4 * latency_ms)?;
     let start_ms = pair.now_ms;
     let mut queued = 0;
@@ -281,7 +282,7 @@ fn far(latency_ms: u64, frames: usize) -> Result<(u64, u8), Broken> {
     Ok((pair.now_ms - start_ms, scale))
 }
 
-/// A window goes each round trip, so a far peer's windows are as many times larger.
+/// One window is sent per round trip, so a distant peer needs proportionally larger windows.
 #[test]
 fn law_a_far_peer_has_larger_windows_s17() -> Result<(), Broken> {
     let frames = 600;
@@ -319,8 +320,8 @@ fn wide_windows_let_one_lane_fill_200_mbit_at_40_ms() -> Result<(), Broken> {
     progress(&mut pair)
 }
 
-/// A pair so far apart that carried something, whose data lanes are full and whose channels bring nothing, and the bytes
-/// under way.
+/// A warmed-up pair at this latency, with full data lanes and stalled channels, and its bytes in
+/// flight.
 fn under_way(latency_ms: u64, rules: [Rules; 2]) -> Result<(Pair, u64), Broken> {
     let net = Net {
         latency_ms,
@@ -352,7 +353,7 @@ fn law_short_queues_a_near_peer_has_no_more_under_way_than_its_way_needs() -> Re
     pair.settle()?;
     let with_control = pair.ends[0].session.status().undrained_bytes;
     assert_eq!(with_control, bytes + FRAME_MAX_BYTES as u64);
-    // Two milliseconds there and back ask for more, and ten for all of it.
+    // A round trip of 2 ms needs more of the window, and one of 10 ms needs all of it.
     let (_, bytes) = under_way(1, HONEST)?;
     let most = 2 * PIPE_BYTES_PER_MS;
     assert!((most - frame..=most).contains(&bytes), "{bytes} of {most}");
@@ -399,7 +400,8 @@ fn law_a_link_at_rest_sends_only_probes() -> Result<(), Broken> {
 
 // Isolation: a stalled handler holds its own lane.
 
-/// Some lanes' handlers never return; the others' frames all come. Then they return after all.
+/// Stalls some lanes' handlers and checks that the other lanes deliver everything. Then it resumes
+/// the handlers.
 fn isolation(stalled: &[Class], rules: [Rules; 2]) -> Result<(), Broken> {
     let small = [Windows::sized(LINK_WINDOW_MIN_BYTES); 2];
     let mut pair = Pair::with_windows(3, Net::default(), rules, small);
@@ -573,7 +575,7 @@ fn law_a_channel_that_takes_nothing_grows_no_queue_s18() -> Result<(), Broken> {
             .all(|lane| lane.in_flight <= LANE_IN_FLIGHT_MAX)
     );
     assert_eq!(session.held_bytes(), (QUEUED_MAX * 1_000) as u64);
-    // each lane refused a frame, so each tells when it has room, and then takes one
+    // Each lane refused a frame, so each reports room and then accepts one.
     let told = pair.ends[0].rooms;
     pair.net.buffer = 64;
     pair.run_for(10_000)?;
@@ -612,8 +614,8 @@ fn law_a_channel_that_takes_nothing_holds_no_more_bytes_than_its_bound_s18() -> 
     progress(&mut pair)
 }
 
-/// What other links of the node hold leaves every lane its reserve, and one that was refused is told
-/// when the node has room.
+/// Other links cannot use up a lane's reserve, and a refused lane is notified when the node has
+/// room.
 #[test]
 fn law_a_full_node_keeps_no_lane_from_its_reserve() -> Result<(), Broken> {
     let mut pair = Pair::opened(5, Net::default(), HONEST)?;
@@ -638,7 +640,7 @@ fn law_a_full_node_keeps_no_lane_from_its_reserve() -> Result<(), Broken> {
 
 // Opening and closing.
 
-/// Channels are dialled at times far apart: what came before vanished.
+/// Channels open at very different times, and messages sent before that are lost.
 fn late_dials(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
     let net = Net {
         dials_ms: 4_000,

@@ -1,4 +1,4 @@
-//! A node with several links, on one virtual clock: what it sends while it handles a message.
+//! A node with several links on one virtual clock, which forwards while it handles messages.
 
 use super::pair::{Broken, Net, Pair, Takes, broken};
 use crate::ids::Class;
@@ -8,7 +8,7 @@ use crate::lane::rules::Rules;
 /// The hub is side 0 of every link; its peers are the sides 1.
 struct Mesh {
     links: Vec<Pair>,
-    /// Frames that the hub could not pass on, by link.
+    /// Frames that the hub could not forward, by link.
     refused: Vec<u64>,
     passed_on: u64,
 }
@@ -31,8 +31,8 @@ impl Mesh {
         })
     }
 
-    /// The hub handles what came on its first link: it passes each frame on over one of the others
-    /// and then has taken it, whether that link had room or not.
+    /// Forwards each frame from the first link over one of the others, and marks it consumed
+    /// whether or not that link had room.
     fn pass_on(&mut self) -> bool {
         let mut moved = false;
         while self.links[0].take_one(HUB, LANE) {

@@ -1,5 +1,4 @@
-//! Frames that refer to what the receiver holds no more: nothing of them is lost, and only their lane
-//! waits.
+//! Frames that refer to an evicted delegation are not lost, and block only their own lane.
 
 use std::collections::VecDeque;
 
@@ -10,18 +9,18 @@ use crate::lane::bounds::*;
 use crate::lane::rules::Rules;
 use crate::lane::{CloseReason, Session, SessionConfig, SessionEvent};
 
-/// Two open sessions. What the first sends on storage is under way for as long as the test wants.
+/// Two open sessions. The test controls when the first one's storage messages arrive.
 struct Slow {
     ends: [Session; 2],
     now_ms: u64,
     slow: bool,
     under_way: VecDeque<Vec<u8>>,
-    /// What came to the second, with its lane.
+    /// The frames that the second session received, with their lanes.
     came: Vec<(Class, Vec<u8>)>,
     closed: Option<CloseReason>,
 }
 
-/// A frame of this origin's.
+/// A frame from this origin.
 fn frame(origin: u64) -> Vec<u8> {
     outline(&delegation(origin), &delegation(0))
 }
@@ -86,7 +85,7 @@ impl Slow {
         self.settle();
     }
 
-    /// What was under way for so long arrives.
+    /// Delivers the delayed messages.
     fn arrives(&mut self) {
         for message in std::mem::take(&mut self.under_way) {
             let now_ms = self.now_ms;
@@ -99,8 +98,8 @@ impl Slow {
         came.map(|(_, frame)| frame.clone()).collect()
     }
 
-    /// Two frames on storage that refer to one delegation, and so many others on another lane that the
-    /// receiver forgets it before they arrive.
+    /// Delays two storage frames that refer to one delegation, while traffic on another lane makes
+    /// the receiver evict it.
     fn forgotten(rules: Rules) -> Self {
         let mut slow = Self::new(rules);
         slow.sends(Class::Application, frame(1));
@@ -120,11 +119,11 @@ impl Slow {
     }
 }
 
-/// What came on storage, where the first frame's delegation was forgotten while it was under way.
+/// The frames received on the storage lane, after their delegation was evicted in flight.
 fn late(rules: Rules) -> (Vec<Vec<u8>>, Slow) {
     let mut slow = Slow::forgotten(rules);
     slow.arrives();
-    // Before anything is said about it the other lanes go on.
+    // The other lanes continue even before MISSING is sent.
     slow.take(slow.now_ms);
     assert!(slow.came_on(Class::Storage).is_empty(), "its lane waits");
     slow.ends[0].send(Class::E2e, frame(2)).unwrap();
@@ -164,7 +163,7 @@ fn a_sender_that_forgets_what_it_refers_to_or_does_not_show_it_again_is_caught()
     }
 }
 
-/// The other side stays until it has shown what is missed.
+/// The sender stays until it has resent the missing delegation.
 #[test]
 fn law_a_link_that_closes_while_a_frame_misses_loses_nothing() {
     let mut slow = Slow::forgotten(Rules::PROTOCOL);
@@ -182,7 +181,8 @@ fn law_a_link_that_closes_while_a_frame_misses_loses_nothing() {
     assert_eq!(slow.closed, Some(CloseReason::Peer));
 }
 
-/// Who refers to what it never shows holds one lane of its own link, for a time.
+/// A sender that never resends a delegation blocks only one lane of its own link, for a limited
+/// time.
 #[test]
 fn law_a_frame_that_misses_for_good_goes_on_as_it_is_after_its_time() {
     let silent = Rules {

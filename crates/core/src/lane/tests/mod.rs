@@ -1,8 +1,8 @@
-//! The laws of links and lanes, driven on virtual time.
+//! Tests of links and lanes, on virtual time.
 //!
-//! [`pair`] drives two sessions over four simulated channels each way and checks, at every step,
-//! what must always hold. A run returns the first law that it saw broken; the laws' tests want none,
-//! and for each law a session with one rule broken must be caught.
+//! [`pair`] drives two sessions over four simulated channels in each direction, and checks the
+//! invariants at every step. A run returns the first violation. Honest sessions must have none, and
+//! each invariant must catch a session with one broken rule.
 
 mod delegations;
 mod early;

@@ -1,4 +1,4 @@
-//! The protocol page tells the bounds, the frames and the laws as they are.
+//! Checks that the protocol page lists the real limits, frames and invariant tests.
 
 use super::frames::golden_vectors;
 use crate::lane::bounds::*;

@@ -1,7 +1,7 @@
-//! Two sessions, four ordered channels each way, virtual time.
+//! Two sessions joined by four ordered channels in each direction, on virtual time.
 //!
-//! The channels have the faults of the transport: what arrives before a channel is dialled vanishes;
-//! closing drops what is still on its way; the send buffer takes a few messages only.
+//! The channels have the real transport's faults: messages that arrive before a channel opens are
+//! lost, closing drops what is in flight, and the send buffer holds only a few messages.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,7 +19,7 @@ use crate::wire::frame::{BATCH_MARKER, CONTROL_MARKER, PAYLOAD_MARKER};
 
 pub(super) const NETWORK: NetworkId = NetworkId(7);
 
-/// The first law that a run saw broken.
+/// The first invariant violation in a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Broken {
     pub(super) law: &'static str,
@@ -37,7 +37,7 @@ pub(super) fn broken(law: &'static str, what: impl fmt::Display) -> Broken {
     Broken { law, what }
 }
 
-/// A small generator, so that one seed replays a run.
+/// A small PRNG, so that one seed reproduces a run.
 #[derive(Debug, Clone)]
 pub(super) struct Rng(pub(super) u64);
 
@@ -64,15 +64,15 @@ impl Rng {
 struct Pipe {
     /// Handed out by the session, not yet in the send buffer.
     offered: VecDeque<Vec<u8>>,
-    /// In the send buffer or on the way, each with the time it arrives.
+    /// In the send buffer or in flight, each with its arrival time.
     under_way: VecDeque<(u64, Vec<u8>)>,
     /// Nothing arrives before this.
     stalled_until_ms: u64,
-    /// Nothing arrives any more, and nobody is told.
+    /// The channel silently drops everything.
     cut: bool,
 }
 
-/// How an application takes from a lane.
+/// How fast an application consumes a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Takes {
     AtOnce,
@@ -89,12 +89,12 @@ pub(super) struct End {
     dialled: PerLane<bool>,
     pub(super) takes: PerLane<Takes>,
     takes_next_ms: PerLane<u64>,
-    /// Frames handed to the application's side and not taken.
+    /// Frames delivered to the application and not yet consumed.
     pub(super) held: PerLane<usize>,
-    /// Payload frames queued, and payload frames that came, a lane.
+    /// Payload frames queued, per lane. `came` counts those received.
     pub(super) queued: PerLane<u64>,
     pub(super) came: PerLane<u64>,
-    /// How often a lane that had refused told that it has room.
+    /// The number of `Room` events, per lane.
     pub(super) rooms: PerLane<u64>,
     pub(super) opened_ms: Option<u64>,
     pub(super) closed: Option<(u64, CloseReason)>,
@@ -112,8 +112,7 @@ pub(super) struct Net {
     pub(super) repeats_percent: u64,
     /// The latest time at which a channel is dialled.
     pub(super) dials_ms: u64,
-    /// Lets a payload pass the one before it: what several channels a class, taken in turn, would do
-    /// (story 2).
+    /// Lets a payload overtake the previous one, as it could with several channels per class.
     pub(super) overtakes: bool,
 }
 
@@ -130,19 +129,19 @@ impl Default for Net {
     }
 }
 
-/// Two ends and what lies between them.
+/// Two ends and the channels between them.
 #[derive(Debug)]
 pub(super) struct Pair {
     pub(super) now_ms: u64,
     pub(super) ends: [End; 2],
     pipes: [PerLane<Pipe>; 2],
-    /// When each end hears that the other closed the transport.
+    /// When each end learns that the other closed the transport.
     hangs_up_ms: [Option<u64>; 2],
     pub(super) net: Net,
     rng: Rng,
     /// The larger link byte window of the two.
     window_bytes: u64,
-    /// The most messages, and payload bytes, that were under way in one direction.
+    /// The peak number of messages in flight in one direction. `most_bytes` is the same for bytes.
     pub(super) most_messages: u64,
     pub(super) most_bytes: u64,
 }
@@ -227,7 +226,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Nothing of this direction arrives any more, on one channel or on all.
+    /// Silently drops everything that `from` sends, on all channels.
     pub(super) fn cut(&mut self, from: usize) {
         self.pipes[from]
             .each_mut()
@@ -239,7 +238,7 @@ impl Pair {
         self.pipes[from].of_mut(class).stalled_until_ms = until_ms;
     }
 
-    /// The newest payload message on this channel's way is lost.
+    /// Drops the newest payload message in flight on this channel.
     pub(super) fn lose_one(&mut self, from: usize, class: Class) -> bool {
         let pipe = self.pipes[from].of_mut(class);
         let newest = pipe.under_way.back();
@@ -263,7 +262,7 @@ impl Pair {
         true
     }
 
-    /// Runs until `done`, nothing is left to happen, or so much time has passed.
+    /// Runs until `done`, until nothing is pending, or for `for_ms`.
     pub(super) fn run_until(
         &mut self,
         for_ms: u64,
@@ -290,12 +289,12 @@ impl Pair {
         self.run_until(for_ms, |_| false)
     }
 
-    /// Everything that was queued on one side came on the other, in order and once.
+    /// Whether everything that `from` queued has arrived.
     pub(super) fn all_came(&self, from: usize) -> bool {
         self.ends[from].queued == self.ends[1 - from].came
     }
 
-    /// Lets happen all that is due now, until nothing more is.
+    /// Runs everything that is due now, until nothing is.
     pub(super) fn settle(&mut self) -> Result<(), Broken> {
         for _ in 0..STEPS_MAX {
             let mut moved = false;
@@ -349,7 +348,7 @@ impl Pair {
         due
     }
 
-    /// Delivers what is due to this side, a message of each channel at a time.
+    /// Delivers the messages that are due at this side, one per channel.
     fn arrive(&mut self, side: usize) -> Result<bool, Broken> {
         let mut moved = false;
         for (class, pipe) in self.pipes[1 - side].each_mut() {
@@ -388,7 +387,7 @@ impl Pair {
     fn tell(&mut self, side: usize) -> Result<bool, Broken> {
         let mut moved = false;
         loop {
-            // One side is told of frames one by one, the other as they came.
+            // One side polls frames one at a time, and the other by message.
             let session = &mut self.ends[side].session;
             let event = match side {
                 0 => session.poll_event(),
@@ -440,7 +439,7 @@ impl Pair {
         Ok(moved)
     }
 
-    /// The side closes its transport: what it sent and has not arrived is dropped.
+    /// Closes this side's transport, which drops everything in flight.
     fn drop_transport(&mut self, side: usize) {
         let cut = self.pipes[side].iter().any(|pipe| pipe.cut);
         self.pipes = Default::default();
@@ -514,7 +513,7 @@ impl Pair {
         self.most_bytes = self.most_bytes.max(payload);
     }
 
-    /// What holds at every step, whatever the other side does.
+    /// Checks the invariants that hold at every step, whatever the peer does.
     fn check(&self, side: usize) -> Result<(), Broken> {
         let status = self.ends[side].session.status();
         for (class, lane) in status.lanes.each() {
@@ -605,12 +604,12 @@ fn is_payload(message: &[u8]) -> bool {
     message.starts_with(&PAYLOAD_MARKER) || message.starts_with(&BATCH_MARKER)
 }
 
-/// HELLO and HELLO-ACK, which no window holds: their tags are 0 and 1.
+/// HELLO and HELLO-ACK (tags 0 and 1), which count against no window.
 fn is_greeting(message: &[u8]) -> bool {
     message.starts_with(&CONTROL_MARKER) && matches!(message.get(5), Some(0 | 1))
 }
 
-/// A payload frame of at least 13 bytes that tells its class and its number.
+/// A payload frame of at least 13 bytes that contains its class and number.
 pub(super) fn numbered_frame(class: Class, number: u64, size: usize) -> Vec<u8> {
     let mut frame = PAYLOAD_MARKER.to_vec();
     frame.push(class.index());
