@@ -1,7 +1,7 @@
-//! What an operator may ask of a store while the node is stopped.
+//! Operator access to a store while the node is stopped.
 //!
-//! A store is opened under its lock, so whoever holds a [`StoreAdmin`] knows that no node runs
-//! on it. Nothing here destroys a record: clearing moves it aside.
+//! A store is opened under its lock, so the holder of a [`StoreAdmin`] knows that no node is using
+//! it. Nothing here destroys a record: clearing archives it.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,40 +10,40 @@ use overlane_core::store::{Found, RecordName, RecordStore, StoreError};
 
 use crate::StoreKind;
 
-/// Figures of an open store.
+/// Statistics of an open store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreSummary {
-    /// Which store it is.
+    /// The kind of store.
     pub kind: StoreKind,
-    /// Where it is.
+    /// Its directory.
     pub folder: PathBuf,
-    /// How many names it holds or has witnessed, bad ones among them.
+    /// The number of records that it holds or knows it should hold, including damaged ones.
     pub records: usize,
-    /// What counts against the budget.
+    /// The bytes that count against the budget.
     pub held_bytes: u64,
     /// The budget.
     pub budget_bytes: u64,
-    /// Entries of the folder that are nobody's: left alone, and not counted as records.
+    /// Unrecognised directory entries. They are left alone and not counted as records.
     pub foreign_entries: usize,
-    /// Records that were cleared and are kept aside; they count against no bound.
+    /// Cleared records that are archived. They count against no limit.
     pub cleared_kept: usize,
-    /// Leftovers of an earlier process that were removed at open.
+    /// Temporary files of an earlier process that were removed at open.
     pub leftovers_removed: usize,
 }
 
-/// What clearing a record did.
+/// The result of clearing a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cleared {
     /// What was found under the name.
     pub found: Found,
-    /// Where what was there is kept. It is also the tombstone: it says that the record was
-    /// cleared, and stays until an operator removes it.
+    /// The archived copy. It also records that the clear happened, and stays until an operator
+    /// removes it.
     pub kept: PathBuf,
 }
 
-/// A store that an operator can inspect and mend. [`RecordStore::scan`] lists it.
+/// A store that an operator can inspect and repair. [`RecordStore::scan`] lists its records.
 pub trait StoreAdmin: RecordStore + fmt::Debug {
-    /// Figures of the store.
+    /// The store's statistics.
     fn summary(&self) -> StoreSummary;
 
     /// Reads one record again from the disk.
@@ -52,8 +52,8 @@ pub trait StoreAdmin: RecordStore + fmt::Debug {
     /// [`StoreError::UnknownRecord`] when there is none of this name.
     fn show(&mut self, name: RecordName) -> Result<Found, StoreError>;
 
-    /// Moves one record aside and forgets that it was ever made durable: its stream starts
-    /// again. What that may replay or lose is the caller's to say before it calls.
+    /// Archives one record and forgets that it existed, so that its stream starts again. The caller
+    /// must first warn about what may be replayed or lost.
     ///
     /// # Errors
     /// [`StoreError::UnknownRecord`] when there is none of this name.

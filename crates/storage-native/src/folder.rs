@@ -1,4 +1,4 @@
-//! A store's folder: made durable, held by one process, and of one kind.
+//! A store's directory: durable, locked by one process, and marked with the store's kind.
 
 use std::fmt;
 use std::io;
@@ -12,17 +12,17 @@ use crate::journal;
 use crate::mutant::broken;
 use crate::vfs::{Entry, OpenMode, Vfs, VfsFile, failed, read_whole, write_all_at};
 
-/// Names the kind of store a folder holds; written last when a store is made.
+/// Names the kind of store in a folder. It is written last when a store is created.
 pub(crate) const KIND_FILE: &str = "kind";
-/// Held while a process has the store open; its pid is inside.
+/// Locked while a process has the store open. It contains the PID.
 pub(crate) const LOCK_FILE: &str = "lock";
-/// A file being written; never read, removed at open.
+/// The suffix of a file being written. Such files are never read, and are removed at open.
 pub(crate) const TEMP_SUFFIX: &str = ".tmp";
 
 const KIND_FILE_BYTES_MAX: usize = 256;
 const CLEARED_INFIX: &str = ".cleared-";
 
-/// How often one name can be cleared before its kept copies must be taken away.
+/// The maximum number of archived copies of one record.
 const CLEARED_COPIES_MAX: u32 = 1_000;
 
 const PID_DIGITS: usize = 10;
@@ -30,14 +30,14 @@ const PID_DIGITS: usize = 10;
 /// The kinds of store a folder can hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum StoreKind {
-    /// One file a record.
+    /// One file per record.
     Files,
     /// A journal with a snapshot.
     Journal,
 }
 
 impl StoreKind {
-    /// The kind's one name, in configuration, in the `kind` file and on the command line.
+    /// The kind's stable name, used in configuration, in the `kind` file and on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Files => "files",
@@ -59,20 +59,19 @@ impl fmt::Display for StoreKind {
     }
 }
 
-/// A folder that this process holds.
+/// A store directory that this process has locked.
 #[derive(Debug)]
 pub(crate) struct Folder {
     pub(crate) vfs: Arc<dyn Vfs>,
     pub(crate) path: PathBuf,
-    /// The settings lines of the `kind` file; `None` when the store is yet to be made.
+    /// The settings lines of the `kind` file, or `None` if the store has not been created yet.
     pub(crate) settings: Option<String>,
     _lock: Box<dyn VfsFile>,
 }
 
 impl Folder {
-    /// Makes the folder if need be, takes its lock and checks its kind. `is_of_a_store` tells
-    /// the names that a store gives its files: a folder that has some and no `kind` file is
-    /// not taken for a new one.
+    /// Creates the folder if needed, locks it and checks its kind. `is_of_a_store` recognises the
+    /// store's file names: a folder with such files but no `kind` file is damaged, not new.
     pub(crate) fn open(
         vfs: Arc<dyn Vfs>,
         path: &Path,
@@ -100,7 +99,7 @@ impl Folder {
         Ok((folder, entries))
     }
 
-    /// Writes the `kind` file: from here on the folder is a store.
+    /// Writes the `kind` file, which makes the folder a store.
     pub(crate) fn mark_kind(&mut self, kind: &str, settings: &str) -> Result<(), StoreError> {
         let text = format!("overlane {kind}\n{settings}");
         self.replace(KIND_FILE, text.as_bytes())?;
@@ -109,7 +108,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Puts a whole file in the place of another; durable after the folder's flush.
+    /// Atomically replaces a file. The change is durable after the folder is flushed.
     pub(crate) fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         self.write_temp(name, bytes)?;
         self.rename_temp(name)
@@ -134,7 +133,7 @@ impl Folder {
         self.path.join(format!("{name}{TEMP_SUFFIX}"))
     }
 
-    /// Gives a written and flushed file its name; durable after the folder's flush.
+    /// Renames a flushed temporary file to `name`. This is durable after the folder is flushed.
     pub(crate) fn rename_temp(&self, name: &str) -> Result<(), StoreError> {
         self.rename(&format!("{name}{TEMP_SUFFIX}"), name)
     }
@@ -149,7 +148,7 @@ impl Folder {
         self.vfs.remove(&path).map_err(failed("remove", &path))
     }
 
-    /// Removes what may already be gone.
+    /// Removes a file if it exists.
     pub(crate) fn remove_if_there(&self, name: &str) -> Result<(), StoreError> {
         let path = self.path.join(name);
         match self.vfs.remove(&path) {
@@ -158,7 +157,7 @@ impl Folder {
         }
     }
 
-    /// The first free name for a record that is set aside.
+    /// The first unused archive name for a cleared record.
     pub(crate) fn free_cleared_name(&self, name: RecordName) -> Result<String, StoreError> {
         let entries = self
             .vfs
@@ -189,11 +188,11 @@ impl Folder {
     }
 }
 
-/// The kind of store a folder holds, as its `kind` file says; `None` when it holds none.
+/// Reads the kind of store from a folder's `kind` file. Returns `None` if there is no store.
 ///
 /// # Errors
-/// [`StoreError`] when the file cannot be read, names no known kind, or is gone and what a store
-/// wrote is there.
+/// [`StoreError`] if the file cannot be read, names an unknown kind, or is missing from a folder
+/// that contains store data.
 pub fn kind_of(vfs: &dyn Vfs, path: &Path) -> Result<Option<StoreKind>, StoreError> {
     let Some((name, _)) = kind_text(vfs, path)? else {
         let entries = match vfs.list(path) {
@@ -236,8 +235,8 @@ fn kind_text(vfs: &dyn Vfs, path: &Path) -> Result<Option<(String, String)>, Sto
     Ok(Some((kind.to_owned(), settings.to_owned())))
 }
 
-/// A folder with what a store wrote and without its `kind` file is no new store's: what it holds
-/// would count as never written.
+/// The error for store data without a `kind` file. Treating the folder as new would silently
+/// discard that data.
 pub(crate) fn kind_lost(path: &Path, found: &str) -> StoreError {
     StoreError::Damaged {
         path: path.display().to_string(),
@@ -252,7 +251,7 @@ fn no_known_store(path: &Path) -> StoreError {
     }
 }
 
-/// Makes the folder and every missing one above it.
+/// Creates the folder and its missing ancestors.
 fn create_folders(vfs: &dyn Vfs, path: &Path) -> Result<(), StoreError> {
     match vfs.create_folder(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -266,9 +265,8 @@ fn create_folders(vfs: &dyn Vfs, path: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Makes the folder durable in its parent, and so on upwards, whoever made them: an earlier
-/// process may have ended between making them and flushing. A folder above that may not be
-/// read is not one that a node made.
+/// Flushes every ancestor, because an earlier process may have created them and crashed before
+/// flushing. It stops at an unreadable ancestor, which no node can have created.
 fn flush_above(vfs: &dyn Vfs, path: &Path) -> Result<(), StoreError> {
     for folder in path.ancestors().skip(1) {
         let folder = match folder.as_os_str().is_empty() {
@@ -299,7 +297,7 @@ fn take_lock(vfs: &dyn Vfs, folder: &Path) -> Result<Box<dyn VfsFile>, StoreErro
     Ok(lock)
 }
 
-/// Who holds the lock. The lock ends with its process, so this one is alive.
+/// The PID of the lock's holder. That process is alive, because the lock ends with it.
 fn lock_holder(vfs: &dyn Vfs, path: &Path) -> Option<u32> {
     let bytes = read_whole(vfs, path, PID_DIGITS).ok()?;
     String::from_utf8_lossy(bytes.get(..PID_DIGITS)?)
@@ -308,12 +306,12 @@ fn lock_holder(vfs: &dyn Vfs, path: &Path) -> Option<u32> {
         .ok()
 }
 
-/// The record that a file of this name is, or is the marker of.
+/// Parses a file name that consists of a record's name and `suffix`.
 pub(crate) fn record_of(name: &str, suffix: &str) -> Option<RecordName> {
     name.strip_suffix(suffix)?.parse().ok()
 }
 
-/// A record that an operator cleared, kept aside.
+/// Whether this is the name of an archived record.
 pub(crate) fn is_cleared(name: &str) -> bool {
     name.split_once(CLEARED_INFIX)
         .is_some_and(|(record, _)| record_of(record, "").is_some())

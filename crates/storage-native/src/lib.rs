@@ -1,10 +1,11 @@
 //! Durable stores on a native file system.
 //!
-//! Two record stores implement one contract ([`overlane_core::store::RecordStore`]) and pass one
-//! conformance and crash suite: [`files`], one file a record, and [`journal`], the default.
-//! [`RefsStore`] keeps the rows of a node's references in an embedded database, [`LogsStore`] logs
-//! and mail. What each of them
-//! puts on the disk is described in `docs/store-format.md`.
+//! There are two replay stores: [`files`], with one file per record, and [`journal`], the default.
+//! Both implement [`overlane_core::store::RecordStore`] and pass the same conformance and crash
+//! suites.
+//!
+//! [`RefsStore`] keeps a node's references in an embedded database, and [`LogsStore`] its logs and
+//! mail. `docs/store-format.md` specifies every store's format.
 
 mod admin;
 mod database;
@@ -42,9 +43,8 @@ pub use marked::{MARKER_LOG_MAX_BYTES, MarkedStore, MarkerFile};
 pub use queues::{QUEUES_CACHE_BYTES, QueuesStore};
 pub use refs::{REFS_CACHE_BYTES, RefsStore};
 
-/// Opens the store of this kind in this folder of the platform's file system, and makes it if
-/// the folder has none. The [`StoreAdmin`] it gives an operator is
-/// also the `RecordStore` that a node runs on.
+/// Opens the store of this kind in a folder of the real file system, creating it if there is none.
+/// The returned [`StoreAdmin`] is also the `RecordStore` that a node runs on.
 ///
 /// # Errors
 /// As [`FilesStore::open`] and [`JournalStore::open`].

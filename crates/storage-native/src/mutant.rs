@@ -1,7 +1,7 @@
-//! Deliberately broken variants of the stores, for the suites that must catch them. Without the
-//! test kit there are none, and the questions below are answered by the compiler.
+//! Deliberately broken variants of the stores, which the test suites must catch. Without the test
+//! kit, `broken!` is the constant `false`.
 
-/// One way to break a store. Each is a line that one could take for superfluous.
+/// One way to break a store. Each omits a step that might look unnecessary.
 #[cfg(any(test, feature = "testkit"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
@@ -11,37 +11,37 @@ pub enum Mutant {
     NoValueFlush,
     /// A marker is made before its record's rename is flushed.
     MarkerFirst,
-    /// A removed record's marker is left to the flush that carries the removal.
+    /// A marker's removal is not flushed before its record is removed.
     MarkerWithRecord,
     /// Frames are not flushed.
     NoFrameFlush,
-    /// The first frame that does not read whole ends the journal.
+    /// Recovery stops at the first bad frame.
     StopAtFirstBad,
-    /// The first frame of an epoch follows the last one instead of taking its place.
+    /// The first frame of an epoch follows the last frame instead of replacing it.
     TrustLastFrame,
     /// A segment counts as free while its newest frame is the one that may not be durable.
     FreeSuperseded,
-    /// Segments are free when the checkpoint begins.
+    /// Segments are freed when a checkpoint begins, instead of when it ends.
     FreeAtBegin,
-    /// The old snapshot goes before the new one is durable.
+    /// The old snapshot is removed before the new one is durable.
     OldSnapshotFirst,
-    /// What a frame says about a record is not bound to its name.
+    /// A cell's checksum does not cover its record's name.
     AnyName,
-    /// A failed write is tried again.
+    /// A failed flush is retried.
     RetryFlush,
     /// The database's file is not flushed.
     NoDatabaseFlush,
-    /// What the database's file shows at open is taken to be on the device.
+    /// The database's cached contents at open are assumed to be on the device.
     TrustCache,
-    /// The kind is said before the database that is made is durable.
+    /// The `kind` file is written before the new database is durable.
     KindFirst,
-    /// The form is said before what makes it of the older one is durable.
+    /// The new format version is written before the migration is durable.
     FormFirst,
     /// A log's index changes in a transaction of its own.
     IndexApart,
-    /// Names that are not filed yet are in memory alone.
+    /// Recent names are kept only in memory.
     RecentInMemory,
-    /// The rows of recent names stay when those are filed.
+    /// The rows of recent names are not deleted when they are filed.
     RecentStays,
 }
 
@@ -79,7 +79,7 @@ mod active {
             Self::RecentStays,
         ];
 
-        /// Runs `with` this thread's stores broken so.
+        /// Runs `with` while this variant is enabled on the current thread.
         pub fn run<T>(self, with: impl FnOnce() -> T) -> T {
             ACTIVE.set(Some(self));
             let done = with();
@@ -96,7 +96,7 @@ mod active {
 #[cfg(any(test, feature = "testkit"))]
 pub(crate) use active::is;
 
-/// Whether this variant of the store is the one named; `false` in every build but a test's.
+/// Whether the named variant is enabled. Always `false` outside test builds.
 macro_rules! broken {
     ($mutant:ident) => {{
         #[cfg(any(test, feature = "testkit"))]

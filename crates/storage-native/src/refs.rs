@@ -1,9 +1,10 @@
-//! What is kept of references: the rows of a node's tables, in an embedded database.
+//! The store for a node's reference tables, in an embedded database.
 //!
-//! Law (durable first): `commit` returns when all rows of a step are durable, and a step that it
-//! did not return from is whole or absent after the next open. The rows say where each link is
-//! (its epoch, what was sent, processed and acknowledged), so that after a restart both ends can
-//! tell which of them forgot something, if one did. Source: seed 3, protocol decision 9.
+//! Invariant (durable first): `commit` returns once all its rows are durable. An interrupted commit
+//! is either whole or absent after the next open.
+//!
+//! The rows record each link's epoch and what was sent, processed and acknowledged. After a
+//! restart, both ends can therefore tell whether either has lost state.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,25 +27,24 @@ pub(crate) const FORM: Form = Form {
     older: None,
 };
 
-/// How much of the file is kept in memory: its rows are read once, at open.
+/// The size of the page cache. It is small because the rows are read only once, at open.
 pub const REFS_CACHE_BYTES: usize = 4 * 1024 * 1024;
 
-/// The store of a node's references. One owner at a time; dropping it gives up its lock.
+/// The store of a node's references. It locks its folder until it is dropped.
 #[derive(Debug)]
 pub struct RefsStore(pub(crate) Database);
 
 impl RefsStore {
-    /// Opens the store in this folder of the platform's file system, and makes it if the folder
-    /// has none.
+    /// Opens the store in a folder of the real file system, creating it if there is none.
     ///
     /// # Errors
-    /// [`StoreError`]: the folder cannot be written, is held by another process, is another kind
-    /// of store or of another program's form, or the file is damaged.
+    /// [`StoreError`] if the folder is unwritable, locked, damaged, or of another kind or format
+    /// version.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_on(Arc::new(RealVfs), path)
     }
 
-    /// The same behind any door to a disk.
+    /// Opens the store on any file system.
     ///
     /// # Errors
     /// As [`RefsStore::open`].

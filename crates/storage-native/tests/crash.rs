@@ -18,8 +18,8 @@ const PLAN: CrashPlan = CrashPlan {
     crash_recovery_every: 500,
 };
 
-/// Runs the twelve scenarios, the long one, and drawn ones from seed zero on until so many
-/// images differed.
+/// Runs the fixed scenarios, and then random ones from seed zero, until `distinct_min` distinct
+/// images have been checked.
 fn enumerate(subject: &dyn Subject, distinct_min: u64) {
     let mut all = scenarios();
     all.push(long_scenario());

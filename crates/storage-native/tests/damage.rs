@@ -1,6 +1,6 @@
-//! A flipped bit and a cut at every byte of everything a store writes: a record is then as it
-//! was, or bad by name, or the store refuses to open; it is never wrong and never gone. The
-//! one residual, the last frame before its seal, is held to its own bounds.
+//! Flips a bit and truncates at every byte of a store's files. Each record must then be intact or
+//! reported as damaged, or the store must refuse to open; a record is never silently wrong or gone.
+//! The one exception, an unsealed last frame, has its own test.
 
 #![expect(
     clippy::unwrap_used,
@@ -19,7 +19,8 @@ use overlane_storage_native::testkit::{
     Disk, FilesSubject, Image, JournalSubject, STORE_FOLDER, Step, Subject, name,
 };
 
-/// Zeros that nothing was ever written over: a flip there is found when a frame is.
+/// The number of bytes that are damaged past a file's last non-zero byte. A flip in the unused
+/// zeros is found once a frame is written there.
 const UNUSED_AFTER: usize = 3;
 
 fn put(record: u64, fill: u8, length: usize) -> (RecordName, Option<Vec<u8>>) {
@@ -44,7 +45,7 @@ fn written(subject: &dyn Subject, seal: bool) -> (Disk, Model) {
     (disk, model)
 }
 
-/// What is wrong with what the store shows now, if anything.
+/// Checks the store in `image` against the model.
 fn judge(
     subject: &dyn Subject,
     image: &Image,
@@ -74,8 +75,7 @@ fn judge(
     }
 }
 
-/// Harms each byte of each file the store reads, in turn; gives up each harm that leaves a
-/// wrong store to `residual`.
+/// Damages each byte of each file in turn. `residual` decides whether a wrong result is acceptable.
 fn harm_every_byte(subject: &dyn Subject, seal: bool, residual: impl Fn(&Path, &str) -> bool) {
     let (disk, model) = written(subject, seal);
     let image = disk.image();
@@ -94,7 +94,7 @@ fn harm_every_byte(subject: &dyn Subject, seal: bool, residual: impl Fn(&Path, &
         for at in 0..whole.len().min(used + UNUSED_AFTER) {
             let mut flipped = whole.clone();
             flipped[at] ^= 1 << (at % 8);
-            // One flipped bit closes no store, but in the file that says what it is.
+            // One flipped bit may prevent opening only if it is in the `kind` file.
             let is_kind = path.ends_with("kind");
             for (harmed, may_refuse) in [(flipped, is_kind), (whole[..at].to_vec(), true)] {
                 let mut image = image.clone();
@@ -138,7 +138,7 @@ fn law_residual_without_its_seal_the_last_frame_alone_may_roll_back() {
         rolled_back.get() > 0,
         "the residual that is stated is there"
     );
-    // And what rolls back is that frame's batch, whole: each record at its value before it.
+    // The rollback covers exactly that frame's batch: each record has its previous value.
     let (disk, model) = written(&subject, false);
     let before: Model = [
         (name(0), vec![1; 300]),

@@ -1,4 +1,5 @@
-//! The disk of tests and simulations: what it forgets changes nothing, what it draws can happen.
+//! Tests the in-memory disk: trimming its log changes no result, and every sampled crash is
+//! possible.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -119,13 +120,13 @@ fn a_file_without_a_name_is_kept_for_who_has_it_open_and_no_longer() {
     assert!(kept.contains(&Some(1_000)), "{kept:?}");
 }
 
-/// One drawn change of a disk of a few files, and of which some are never flushed.
+/// Applies one random operation to a disk with a few files, some of which are never flushed.
 fn change(disk: &Disk, drawn: [u64; 3]) {
     let path = |number: u64| format!("/{}", number % 4);
     let (of, at) = (path(drawn[1]), drawn[2]);
     let (of, to) = (Path::new(&of), path(at));
     let file = || disk.open(of, OpenMode::Update);
-    // A call that meets nothing under its name does nothing.
+    // An operation on a missing file does nothing.
     let _ = match drawn[0] % 16 {
         0 => disk.open(of, OpenMode::Create).map(drop),
         1..=5 => {
@@ -133,7 +134,7 @@ fn change(disk: &Disk, drawn: [u64; 3]) {
         }
         6 => file().and_then(|mut it| it.resize(at % 2_000)),
         7..=10 => file().and_then(|mut it| it.flush()),
-        // What a failed flush was to make durable may be lost for ever, and what is written over it later not.
+        // Data that a failed flush covered may be lost permanently, but later overwrites are not.
         11 => {
             disk.fail(FaultPlan {
                 kind: FaultKind::FileFlush,

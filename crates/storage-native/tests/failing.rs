@@ -1,4 +1,4 @@
-//! Every N-th call fails, for every N of the twelve scenarios, once and for good.
+//! Fails every call of the twelve scenarios in turn, both once and permanently.
 
 #![expect(clippy::panic, reason = "helpers of tests")]
 
@@ -25,7 +25,7 @@ fn every_call(subject: &dyn Subject) {
         report.carried_on,
         report.images
     );
-    // Interruptions, short reads and short writes are no failures; all else is.
+    // Only interruptions, short reads and short writes are survivable.
     assert!(report.carried_on > 0 && report.runs > 2 * report.carried_on);
 }
 

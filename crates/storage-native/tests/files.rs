@@ -1,4 +1,4 @@
-//! The files store under the conformance suite, one test a law.
+//! Runs the conformance suite on the files store.
 
 use overlane_storage_native::conformance_tests;
 use overlane_storage_native::testkit::FilesSubject;

@@ -1,5 +1,5 @@
-//! What the stores put on the disk stays what `docs/store-format.md` says: a change of one byte
-//! changes these hashes, and is a cutover.
+//! Pins the on-disk format of `docs/store-format.md`. Changing one byte changes these hashes, and
+//! is an incompatible format change.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,5 +1,5 @@
-//! The journal under the conformance suite, one test a law, with its records in the journal and
-//! in the snapshot.
+//! Runs the conformance suite on the journal store, with its records in the journal and in the
+//! snapshot.
 
 use overlane_storage_native::testkit::JournalSubject;
 

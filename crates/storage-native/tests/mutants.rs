@@ -1,5 +1,5 @@
-//! Each deliberately broken variant of a store must be caught: suites that pass it prove
-//! nothing about the store that is not broken.
+//! The suites must catch each deliberately broken variant of a store, or they would prove nothing
+//! about the real one.
 
 use overlane_storage_native::testkit::conformance as law;
 use overlane_storage_native::testkit::crash::{self, CrashPlan};
@@ -15,7 +15,7 @@ const CHOICES: CrashChoices = CrashChoices {
     last_kept: false,
 };
 
-/// The part of the suites that is to catch a mutant: the whole of them would, later.
+/// The one check that should catch a mutant. Running all of them would be slower.
 #[derive(Clone, Copy)]
 enum By {
     Law(fn(&dyn Subject) -> Result<(), String>),
@@ -48,7 +48,7 @@ fn named(name: &str) -> Vec<Scenario> {
     all
 }
 
-/// The same check passes the store as it is.
+/// Asserts that the check fails the mutant and passes the real store.
 fn must_catch(mutant: Mutant, subject: &dyn Subject, by: By) {
     let caught = mutant.run(|| by.check(subject));
     println!("{mutant:?}: {caught:?}");

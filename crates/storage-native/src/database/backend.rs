@@ -1,4 +1,4 @@
-//! The database's file, behind the one door to the disk.
+//! redb's storage backend, which does all its I/O through the `Vfs`.
 
 use std::io;
 use std::ops::Range;
@@ -17,9 +17,8 @@ const STEP_BYTES: usize = 256 * 1024;
 
 /// The file of a database. Clones share it.
 ///
-/// Law (fail-closed): after the first call that fails, every later one does. What the database
-/// tries then, closing the file among it, changes nothing more. A read that does not match its
-/// checksum fails too.
+/// Invariant (fail closed): after one call fails, every later call fails too, so nothing that redb
+/// does next, including closing, changes the file. A read that fails its checksum is a failure.
 #[derive(Debug, Clone)]
 pub(super) struct Backend {
     path: Arc<Path>,
@@ -46,7 +45,7 @@ impl Backend {
         }
     }
 
-    /// The first call that failed.
+    /// The first failure, if any.
     pub(super) fn failure(&self) -> Option<StoreError> {
         self.state().failure.clone()
     }
@@ -148,7 +147,7 @@ impl Backend {
         self.len().map_err(|error| self.named(&error))
     }
 
-    /// The failure as it was noted.
+    /// The recorded failure, or else `error` as a store error.
     fn named(&self, error: &io::Error) -> StoreError {
         self.failure().unwrap_or_else(|| StoreError::Io {
             action: "use",

@@ -1,33 +1,38 @@
-//! An embedded database in a folder of its own: tables of rows, changed in transactions.
+//! An embedded transactional database in its own directory.
 //!
 //! Invariants:
 //!
 //! - A transaction becomes durable with one flush of one file.
 //! - After a failed call the database is poisoned until it is opened again.
-//! - Data that a failed flush may have left only in the page cache is made durable before it is used.
+//! - Data that a failed flush may have left only in the page cache is made durable before it is
+//!   used.
 //! - redb never sees a page that differs from what was written.
 //!
 //! # Why redb
 //!
-//! Two databases came into question, redb and SQLite. The bench program `embedded` measures both; on
-//! a million rows of 240 bytes, on two shared cores and a virtual disk:
+//! The `embedded` benchmark compares redb and SQLite. With a million rows of 240 bytes, on two
+//! shared cores and a virtual disk:
 //!
 //! | | redb 4.6 | SQLite (WAL, FULL) |
 //! |---|---:|---:|
 //! | file | 570 MB | 298 MB |
-//! | open after an orderly end | 12 ms | below 1 ms |
+//! | open after a clean close | 12 ms | below 1 ms |
 //! | open after a kill | 2.5 s | 2 ms |
 //! | 300 ranges of 16 rows, cold, warm | 9.3, 1.7 ms | 6.4, 4.2 ms |
-//! | rows a second, 1, 64, 512 a transaction | 134, 25,574, 58,885 | 5,226, 12,918, 60,717 |
-//! | memory at most | 22 MB | 23 MB |
+//! | rows per second at 1, 64, 512 per transaction | 134, 25,574, 58,885 | 5,226, 12,918, 60,717 |
+//! | peak memory | 22 MB | 23 MB |
 //!
-//! For redb: it reads and writes through this crate's own door to the disk, so the suites that
-//! enumerate crashes and failing calls run over its real files (SQLite's door is a C interface, and
-//! the workspace has no unsafe code); every page is under a checksum that its parent page holds,
-//! so damage is noticed where a SQLite file just reads otherwise; readers go on while a
-//! transaction is written; and it is Rust alone. Against it: single rows, which is why steps are
-//! to be gathered into one transaction; the size of its files; and the open after a kill, which
-//! walks the whole file.
+//! redb was chosen because:
+//!
+//! - It does its I/O through this crate's `Vfs`, so the crash and fault-injection suites cover its
+//!   real files. SQLite's VFS is a C interface, and the workspace has no unsafe code.
+//! - Every page's checksum is stored in its parent, so damage is detected where SQLite would return
+//!   wrong data.
+//! - Reads continue while a transaction is written.
+//! - It is pure Rust.
+//!
+//! Its drawbacks are slow single-row transactions (so callers batch their changes), larger files,
+//! and a scan of the whole file after a kill.
 
 mod backend;
 mod open;
@@ -48,10 +53,10 @@ pub(crate) use open::{Check, version_of};
 use sums::Clean;
 use upkeep::Upkeep;
 
-/// A table of byte strings by byte strings.
+/// A table whose keys and values are byte strings.
 pub(crate) type Bytes = redb::TableDefinition<'static, &'static [u8], &'static [u8]>;
 
-/// Such a table, read for a while.
+/// A read-only snapshot of such a table.
 pub(crate) type ReadOnlyBytes = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 /// The database's one file.
@@ -63,22 +68,23 @@ pub(crate) const CLEAN_FILE: &str = "clean";
 /// Present from when damage is found until the database passes a full check.
 const DAMAGED_FILE: &str = "damaged";
 
-/// What a database holds.
+/// The schema and settings of one kind of database.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Form {
     /// The name of its kind.
     pub(crate) kind: &'static str,
-    /// The form of its rows: another number is another program's, and is refused.
+    /// Its format version. A database with any other version is refused, unless `older` lists it.
     pub(crate) rows: u32,
-    /// How much of it is kept in memory.
+    /// The size of its page cache.
     pub(crate) cache_bytes: usize,
-    /// Makes its tables.
+    /// Creates its tables.
     pub(crate) make: Change,
-    /// The forms of rows that are taken as well, and what makes this one of them. It may have been done before.
+    /// Older format versions that are accepted, and the migration from them, which must be
+    /// idempotent.
     pub(crate) older: Option<(&'static [u32], Change)>,
 }
 
-/// What is done in one transaction.
+/// The body of a write transaction.
 pub(crate) type Change = fn(&WriteTransaction) -> Result<(), redb::Error>;
 
 impl Form {
@@ -86,7 +92,7 @@ impl Form {
         settings(self.rows)
     }
 
-    /// What makes this form of the one that a folder's settings say, if they say an older one.
+    /// The migration for a directory with these settings, if they name an accepted older version.
     fn older_of(&self, said: &str) -> Option<Change> {
         let (rows, change) = self.older?;
         let older = rows.iter().any(|rows| said == settings(*rows));
@@ -98,7 +104,7 @@ fn settings(rows: u32) -> String {
     format!("rows {rows}\n")
 }
 
-/// A database that this process holds. Dropping it closes the file in order and gives up its lock.
+/// An open database. Dropping it closes the file cleanly and releases the lock.
 pub(crate) struct Database {
     /// `None` only while it is dropped or its free pages are released.
     redb: Option<redb::Database>,
@@ -117,7 +123,7 @@ impl Database {
         })
     }
 
-    /// Reads one state of the tables.
+    /// Runs `read` on one consistent snapshot of the tables.
     pub(crate) fn read<T>(
         &self,
         read: impl FnOnce(&ReadTransaction) -> Result<T, redb::Error>,
@@ -127,23 +133,23 @@ impl Database {
         done.map_err(|error| named(&error, &self.file, &self.folder.path))
     }
 
-    /// A table as it is now, to be read for a while; errors of it are named by [`Self::named`].
+    /// Opens a snapshot of a table. Convert its errors with [`Self::named`].
     pub(crate) fn begin(&self, table: Bytes) -> Result<ReadOnlyBytes, StoreError> {
         self.read(|transaction| Ok(transaction.open_table(table)?))
     }
 
-    /// An error of a table that is being read.
+    /// Converts an error from reading a table.
     pub(crate) fn named(&self, error: &redb::Error) -> StoreError {
         named(error, &self.file, &self.folder.path)
     }
 
-    /// What was read is not what this program wrote.
+    /// The error for data that this program cannot have written.
     pub(crate) fn damaged(&self, cause: &dyn fmt::Display) -> StoreError {
         damaged(&self.folder.path, cause)
     }
 
-    /// Changes the tables in one transaction, and returns when all of it is durable. After an
-    /// error none of it may be, or all: the database is poisoned.
+    /// Runs `change` in one transaction, and returns once it is durable. After an error, either all
+    /// or none of it is durable, and the database is poisoned.
     pub(crate) fn write<T>(
         &mut self,
         change: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
@@ -185,7 +191,7 @@ impl Database {
         self.file.length()
     }
 
-    /// Refuses what is asked of a poisoned database.
+    /// Fails if the database is poisoned or damaged.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         match (self.file.failure(), &self.poisoned) {
             (Some(damage @ StoreError::Damaged { .. }), _) => Err(damage),
@@ -226,7 +232,7 @@ fn transact<T>(
     Ok(value)
 }
 
-/// The error of a call to the disk, where one failed, or what the database says.
+/// The underlying I/O failure if there was one, or else redb's error as damage.
 fn named(error: &redb::Error, file: &Backend, folder: &Path) -> StoreError {
     file.failure().unwrap_or_else(|| damaged(folder, error))
 }

@@ -93,8 +93,8 @@ pub(super) fn mark_damaged(folder: &Folder, error: &StoreError) {
     }
 }
 
-/// Makes the database beside its name, marks the kind, and gives it its name last: a folder of
-/// this kind without the file has lost it, unless the one beside it is still there.
+/// Creates the database under a temporary name, writes the `kind` file, and renames it last. A
+/// directory with a `kind` file but neither name has therefore lost its database.
 fn make(folder: &mut Folder, form: Form) -> Result<(), StoreError> {
     let temp = format!("{DATABASE_FILE}{TEMP_SUFFIX}");
     let path = folder.path.join(&temp);
@@ -150,7 +150,7 @@ fn open_file(
         }
         folder.remove(CLEAN_FILE)?;
     }
-    // Also covers what an earlier process renamed and did not live to flush.
+    // This also makes durable what an earlier process renamed before it crashed.
     folder.flush()?;
     let scans = freed_bytes.is_none() || check == Check::Always;
     if freed_bytes.is_none() && file_bytes > SLOW_SCAN_BYTES {

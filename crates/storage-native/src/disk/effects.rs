@@ -1,9 +1,8 @@
-//! What a disk was told to do, and what a crash may leave of it.
+//! A log of a disk's operations ("effects"), and the states that a crash can leave.
 //!
-//! An effect is durable once a flush of its file or folder came after it and succeeded. A
-//! crash keeps every durable effect and any subset of the others, in order; of a write it may
-//! keep any part that the tears below cut out. What a failed flush was to make durable stays
-//! optional for ever: a later flush that succeeds says nothing about it.
+//! An effect is durable once a later flush of its file or directory has succeeded. A crash keeps
+//! every durable effect and any subset of the others, in order, and may tear a write. An effect
+//! that a failed flush covered never becomes durable, even if a later flush succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,12 +16,12 @@ const SECTOR_BYTES: usize = 512;
 
 pub(super) type Inode = u64;
 
-/// One effect, in the order of the calls.
+/// One operation on the disk.
 #[derive(Debug, Clone)]
 pub(super) enum Effect {
     MakeFolder(Key),
     Make(Key, Inode),
-    /// Cut to this length, or filled up to it with zeros.
+    /// Truncates to this length, or extends to it with zeros.
     Resize(Inode, usize),
     Write {
         inode: Inode,
@@ -31,7 +30,7 @@ pub(super) enum Effect {
     },
     Rename(Key, Key, Inode),
     Remove(Key),
-    /// A flush: no effect of its own, but a point in time.
+    /// A flush. It changes nothing, but marks a position in the log.
     Flush,
 }
 
@@ -40,7 +39,7 @@ pub(super) struct Logged {
     pub(super) effect: Effect,
     /// The position of the flush that made it durable.
     pub(super) durable_at: Option<usize>,
-    /// A failed flush was to make it durable.
+    /// A failed flush covered it, so it never becomes durable.
     pub(super) in_limbo: bool,
 }
 
@@ -52,16 +51,16 @@ pub struct Recording {
     pub(super) log: Vec<Logged>,
 }
 
-/// How much of what a crash may leave is tried.
+/// How thoroughly the possible crash states are explored.
 #[derive(Debug, Clone, Copy)]
 pub struct CrashChoices {
-    /// Up to this many effects not yet durable, every subset of them is tried.
+    /// With up to this many pending effects, every subset is tried.
     pub exhaustive_max: u32,
-    /// Above it, this many subsets are drawn.
+    /// With more, this many subsets are sampled.
     pub samples: u32,
-    /// What they are drawn from.
+    /// The seed for sampling.
     pub seed: u64,
-    /// The last effect is kept: without it, the images are those of the prefix before.
+    /// Only try states that keep the last effect. The others belong to the previous position.
     pub last_kept: bool,
 }
 
@@ -76,9 +75,9 @@ impl Default for CrashChoices {
     }
 }
 
-/// What a crash leaves of one write.
+/// The part of one write that survives a crash.
 ///
-/// All of them are tried on a write alone; in a sample, the named ones are drawn.
+/// An exhaustive search tears one write at a time. Sampling draws from the named patterns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kept {
     Nothing,
@@ -90,7 +89,7 @@ enum Kept {
     EverySecondSector,
     /// The file grew, and the bytes did not arrive.
     LengthAlone,
-    /// The sectors whose bit is set, of a write of eight at most.
+    /// A bit mask of the surviving sectors, for a write of at most eight.
     Sectors(u8),
 }
 
@@ -114,8 +113,8 @@ impl Recording {
         self.log.is_empty()
     }
 
-    /// Visits every image that a crash after the first `position` effects may leave, as far as
-    /// `choices` go.
+    /// Visits the images that a crash after the first `position` effects may leave, within the
+    /// limits of `choices`.
     pub fn crash_images(
         &self,
         position: usize,
@@ -129,7 +128,7 @@ impl Recording {
         if choices.last_kept && pending.last() != position.checked_sub(1).as_ref() {
             return;
         }
-        // Up to the first of them every crash leaves the same.
+        // Every crash state is the same up to the first pending effect.
         let first = pending.first().copied().unwrap_or(position);
         let mut settled = Replayed::of(&self.base, &self.base_inodes);
         for logged in self.log.iter().take(first.min(position)) {
@@ -175,7 +174,7 @@ impl Recording {
         })
     }
 
-    /// Each kept write torn in each way, one at a time.
+    /// Visits every tear of every kept write, one write at a time.
     fn torn(
         &self,
         pending: &[usize],
@@ -226,8 +225,8 @@ impl Recording {
     }
 }
 
-/// Every part of a write that a crash may leave, where no more than eight of its sectors
-/// change what was there; of a longer one, the six above.
+/// The ways to tear a write: every subset of its changed sectors if it overwrites at most eight, or
+/// else the six patterns in `TEARS`.
 fn tears(logged: Option<&Logged>, settled: &Replayed) -> Vec<Kept> {
     let Some(Effect::Write {
         inode,
@@ -278,9 +277,9 @@ fn draw(chance: &mut Seeded, sample: u32) -> Kept {
     }
 }
 
-/// Parts a log into what every crash from now on keeps and what is to be recorded still, each in its order. An effect that
-/// no crash loses stays where one before it does that it does not commute with: of the same file's bytes, or, for a name
-/// and for the bytes of a file that may have none yet, of any name.
+/// Splits a log into the effects that every future crash keeps and those that must stay recorded,
+/// preserving order. A durable effect stays if it does not commute with an earlier one that stays:
+/// a change to the same file's bytes, or any change of names.
 pub(super) fn split(log: Vec<Logged>) -> (Vec<Logged>, Vec<Logged>) {
     let (mut names_wait, mut files_wait) = (false, BTreeSet::new());
     let (settled, mut kept): (Vec<_>, Vec<_>) = log.into_iter().partition(|logged| {
@@ -308,14 +307,14 @@ pub(super) fn split(log: Vec<Logged>) -> (Vec<Logged>, Vec<Logged>) {
     (settled, kept)
 }
 
-/// What a disk holds, and under which inodes, once these effects are on it.
+/// Applies `settled` to `base`, and returns the new image and its inodes.
 pub(super) fn settle(
     base: Image,
     inodes: BTreeMap<Key, Inode>,
     settled: &[Logged],
 ) -> (Image, BTreeMap<Key, Inode>) {
     let mut disk = Replayed::of(&base, &inodes);
-    // The files are this disk's alone now, so that a write to one copies none.
+    // Drop the other references to the files, so that writes do not copy them.
     drop(base);
     for logged in settled {
         disk.apply(&logged.effect, Kept::Whole);
@@ -324,7 +323,7 @@ pub(super) fn settle(
     (disk.into_image(), inodes)
 }
 
-/// A disk on which a log is played again.
+/// The state of a disk while a log is replayed on it.
 #[derive(Clone)]
 struct Replayed {
     folders: Vec<Key>,

@@ -1,19 +1,19 @@
-//! Calls that fail.
+//! Fault injection for the in-memory disk.
 
 use std::io;
 
-/// What goes wrong.
+/// The kind of an injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FaultKind {
     /// Any call fails with an I/O error.
     Io,
-    /// A call that takes space finds none.
+    /// A call that needs space fails because the disk is full.
     NoSpace,
     /// A read, a write or a flush is interrupted by a signal.
     Interrupted,
     /// A read or a write does half of what was asked.
     Short,
-    /// A file's flush fails; what it was to make durable may be lost for ever.
+    /// A file flush fails, and the writes that it covered may be lost permanently.
     FileFlush,
     /// A folder's flush fails.
     FolderFlush,
@@ -61,9 +61,9 @@ impl FaultKind {
 /// Which calls fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FaultPlan {
-    /// How.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// The first of the calls it concerns that fails, from one.
+    /// The first applicable call that fails, counting from one.
     pub at: u64,
     /// Whether every later one fails too.
     pub for_good: bool,
@@ -79,7 +79,7 @@ pub(super) enum CallKind {
     FolderFlush,
 }
 
-/// What a call that goes on is told.
+/// The fault injected into a call that does not fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Injected {
     Nothing,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A path, shared: a disk in memory compares and copies many.
+/// A reference-counted path, because the in-memory disk copies many.
 pub(super) type Key = Arc<str>;
 
 pub(super) fn key(path: &Path) -> Key {
@@ -47,12 +47,12 @@ impl Image {
         files.map(|(path, _)| Path::new(&**path))
     }
 
-    /// Puts a file in place, as something outside every store would.
+    /// Creates or replaces a file, as an outside program would.
     pub fn put(&mut self, path: &Path, bytes: Vec<u8>) {
         self.nodes.insert(key(path), Node::File(Arc::new(bytes)));
     }
 
-    /// Takes a file away, as something outside every store would.
+    /// Removes a file, as an outside program would.
     pub fn take(&mut self, path: &Path) -> Option<Vec<u8>> {
         match self.nodes.remove(path.to_str()?)? {
             Node::File(bytes) => Some(bytes.to_vec()),
@@ -60,7 +60,7 @@ impl Image {
         }
     }
 
-    /// What tells this image from every other.
+    /// A hash of the whole image.
     pub fn digest(&self) -> [u8; 32] {
         let mut hasher = blake3::Hasher::new();
         for (path, node) in &self.nodes {
@@ -77,7 +77,7 @@ impl Image {
         *hasher.finalize().as_bytes()
     }
 
-    /// Drops what lies in no folder of the image.
+    /// Drops entries whose parent folder does not exist.
     pub(super) fn drop_orphans(&mut self) {
         let folders = self.nodes.iter();
         let folders = folders.filter(|(_, node)| **node == Node::Folder);

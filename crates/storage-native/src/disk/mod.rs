@@ -1,7 +1,7 @@
-//! A disk in memory that records, fails and crashes.
+//! An in-memory disk with fault injection and crash simulation.
 //!
-//! [`Disk`] is a [`Vfs`] that records every effect, fails the call it is told to, and tells what a
-//! crash may leave: for tests and for simulations. No node keeps its records on it.
+//! [`Disk`] is a [`Vfs`] that records every operation, fails calls on request, and enumerates the
+//! states that a crash can leave. It is only for tests and simulations.
 
 mod effects;
 mod faults;
@@ -26,12 +26,12 @@ use faults::{CallKind, Faults, Injected};
 use image::{Key, Node, key, parent};
 use space::Space;
 
-/// How many calls of each kind a disk has taken.
+/// The number of calls to a disk, by kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Calls {
-    /// Files opened to be read, and reads.
+    /// Read-only opens and reads.
     pub reads: u64,
-    /// Files made, writes, renames, removals.
+    /// File creations, writes, renames and removals.
     pub changes: u64,
     /// File flushes.
     pub file_flushes: u64,
@@ -55,7 +55,7 @@ struct State {
     calls: Calls,
     faults: Faults,
     locks: BTreeSet<Key>,
-    /// How often each file is open.
+    /// The number of open handles of each file.
     open: BTreeMap<Inode, usize>,
     cut_off: bool,
     /// `None` without a capacity.
@@ -68,7 +68,7 @@ impl Disk {
         Self::default()
     }
 
-    /// A disk that holds this and has nothing pending.
+    /// Creates a disk with these contents, all durable.
     pub fn from_image(image: &Image) -> Self {
         let mut state = State::default();
         for (path, node) in &image.nodes {
@@ -88,18 +88,18 @@ impl Disk {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// This disk as a store's door.
+    /// This disk as a store's file system.
     pub fn vfs(&self) -> Arc<dyn Vfs> {
         Arc::new(self.clone())
     }
 
-    /// What the disk shows now: what a process finds that starts after another one ended, with
-    /// the system still up.
+    /// The current contents, including unflushed writes. A restarted process sees these if the
+    /// machine stayed up.
     pub fn image(&self) -> Image {
         self.state().image()
     }
 
-    /// Changes what the disk holds behind every store's back, durably.
+    /// Durably changes the contents, bypassing any store.
     pub fn tamper(&self, change: impl FnOnce(&mut Image)) {
         let mut image = self.image();
         change(&mut image);
@@ -111,7 +111,7 @@ impl Disk {
         state.locks = std::mem::take(&mut fresh.locks);
     }
 
-    /// How many bytes its files have now, those without a name that somebody has open among them.
+    /// The total size of its files, including unlinked ones that are still open.
     pub fn bytes(&self) -> usize {
         self.state()
             .contents
@@ -141,10 +141,10 @@ impl Disk {
         });
     }
 
-    /// Forgets the recorded effects that every crash from now on keeps, those after one that it may lose among them: what
-    /// is never flushed, as who holds a lock, holds up nothing else. Those stay that do not commute with one before them
-    /// that does. Positions before the last are no longer to be asked for, and an image drawn for a later one is the
-    /// same as before.
+    /// Forgets every recorded effect that all future crashes keep, even after one that may be lost,
+    /// unless the two do not commute. A write that is never flushed, such as a lock file's PID,
+    /// then does not pin the log. Earlier positions become invalid; images for later ones are
+    /// unchanged.
     pub fn forget_settled(&self) {
         self.forget(effects::split);
     }
@@ -168,23 +168,22 @@ impl Disk {
         }
     }
 
-    /// How many calls it has taken.
+    /// The call counts so far.
     pub fn calls(&self) -> Calls {
         self.state().calls
     }
 
-    /// Lets calls fail from now on as planned.
+    /// Injects faults from now on, according to `plan`.
     pub fn fail(&self, plan: FaultPlan) {
         self.state().faults.plan(plan);
     }
 
-    /// Lets no call fail any more; tells whether one did since [`fail`](Self::fail).
+    /// Stops injecting faults, and returns whether one fired since [`fail`](Self::fail).
     pub fn heal(&self) -> bool {
         self.state().faults.heal()
     }
 
-    /// Runs `end`, in which a process ends without a call of it reaching the disk: its files are
-    /// given up as they are.
+    /// Runs `end` while writes and flushes fail, to drop a store as if its process had been killed.
     pub fn cut_off(&self, end: impl FnOnce()) {
         self.state().cut_off = true;
         end();
@@ -222,7 +221,7 @@ impl State {
         });
     }
 
-    /// What the call of a process that has ended comes to.
+    /// Fails if the process has been cut off.
     fn alive(&self) -> io::Result<()> {
         match self.cut_off {
             true => Err(io::ErrorKind::BrokenPipe.into()),
@@ -388,8 +387,8 @@ impl Vfs for Disk {
         let mut state = self.state();
         state.calls.folder_flushes = state.calls.folder_flushes.saturating_add(1);
         state.faults.next(CallKind::FolderFlush)?;
-        // A failed folder flush loses nothing that a later one cannot still make durable: the
-        // entries are the file system's own journal's, not pages that were given up.
+        // A later flush can make up for a failed folder flush: directory entries are in the file
+        // system's journal, not in dirty pages that were dropped.
         let inside = |path: &str| parent(path) == &*folder;
         state.flush(false, |effect| match effect {
             Effect::MakeFolder(path) | Effect::Make(path, _) | Effect::Remove(path) => inside(path),
@@ -430,7 +429,8 @@ impl State {
         inode
     }
 
-    /// What has neither a name nor a user is gone; what a crash brings back is in the record.
+    /// Frees a file that has no name and no open handle. The log can still restore it after a
+    /// crash.
     fn let_go(&mut self, inode: Inode) {
         let named = self.names.values().any(|&of| of == inode);
         if !named && !self.open.contains_key(&inode) {

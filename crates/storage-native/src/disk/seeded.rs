@@ -1,11 +1,11 @@
-//! A stand-in for chance.
+//! A seeded pseudorandom number generator.
 
-/// A stand-in for chance that one number replays exactly (splitmix64).
+/// A deterministic pseudorandom number generator (SplitMix64).
 #[derive(Debug, Clone)]
 pub struct Seeded(u64);
 
 impl Seeded {
-    /// The sequence of this seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }

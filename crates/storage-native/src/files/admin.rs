@@ -41,7 +41,7 @@ impl StoreAdmin for FilesStore {
 }
 
 impl FilesStore {
-    /// Marker first, as in every removal; then the record takes a name that is no record's.
+    /// Removes the marker first, as every removal does, then renames the record to an archive name.
     fn set_aside(&mut self, name: RecordName) -> Result<String, StoreError> {
         let kept = self.folder.free_cleared_name(name)?;
         let held = self.held.get_mut(&name).filter(|held| held.marked);

@@ -1,12 +1,15 @@
-//! The store of one file a record (seed 1, "Persistence and bounds"; protocol decision 5).
+//! A replay store with one file per record.
 //!
-//! A record's file is named by its record's 40 hex digits. A batch writes and flushes a
-//! temporary file a record, renames them all, and flushes the folder once (laws release and
-//! atomicity). Beside each durable record lies an empty marker `<name>.p`: it is made only
-//! after the record's rename is flushed and removed, with a flush of its own, before the
-//! record, so a marker without its record is a record that something outside the store took
-//! (law missing). Any failure inside a batch poisons the store (law fail-closed); a record
-//! that does not read whole is kept, named and never written over (law never-delete).
+//! A record's file is named by the record's 40 hex digits. A batch writes and flushes one temporary
+//! file per record, renames them all, and flushes the directory once. Each record thus changes
+//! atomically, and is durable when the batch returns.
+//!
+//! Each durable record has an empty marker file, `<name>.p`. The marker is created only after the
+//! record's rename is flushed, and its removal is flushed before the record is removed. A marker
+//! without its record therefore means that something outside the store deleted the record.
+//!
+//! Any failure inside a batch poisons the store. A damaged record is kept and reported, and is
+//! never overwritten.
 
 mod admin;
 #[cfg(any(test, feature = "testkit"))]
@@ -26,8 +29,8 @@ use crate::folder::{Folder, KIND_FILE, StoreKind, TEMP_SUFFIX, is_cleared, recor
 use crate::mutant::broken;
 use crate::vfs::{Entry, EntryKind, OpenMode, Vfs, failed, read_whole};
 
-/// What the node's store may hold. Never reached by a full replay table (28,692,288 bytes of
-/// records, seed 1, and their envelopes): the refusal is a bound, not an expected path.
+/// The size budget of a node's store. It is a safety limit that a full replay table (28,692,288
+/// bytes of records, plus their envelopes) never reaches.
 pub const FILES_BUDGET_BYTES: u64 = 40 * 1024 * 1024;
 
 const RECORDS_MAX: u64 = 32_768;
@@ -39,7 +42,7 @@ const _: () = assert!(
 const MARKER_SUFFIX: &str = ".p";
 const FILE_BYTES_MAX: usize = RECORD_BYTES_MAX + envelope::ENVELOPE_BYTES;
 
-/// The store of one file a record. Dropping it gives up its lock.
+/// A replay store with one file per record. Dropping it releases its lock.
 #[derive(Debug)]
 pub struct FilesStore {
     folder: Folder,
@@ -53,10 +56,10 @@ pub struct FilesStore {
     poisoned: Option<String>,
 }
 
-/// What the store knows of one name.
+/// The store's knowledge of one record.
 #[derive(Debug, Clone, Copy)]
 struct Held {
-    /// The record's file: its length, or nothing where there is none that is a plain file.
+    /// The state of the record's file.
     file: FileOf,
     marked: bool,
     state: State,
@@ -84,7 +87,7 @@ struct Staged {
 }
 
 impl FilesStore {
-    /// Opens the store in this folder, and makes it if the folder has none.
+    /// Opens the store in this folder, creating it if there is none.
     ///
     /// # Errors
     /// [`StoreError`]: the folder cannot be written, is held by another process, is another
@@ -112,8 +115,8 @@ impl FilesStore {
         };
         store.take_in(&entries)?;
         store.check_budget(store.held_bytes)?;
-        // What an earlier process renamed and did not live to flush is shown to the caller, so
-        // it must be durable first, and before any marker vouches for it.
+        // An earlier process may have crashed between a rename and its flush. Make those records
+        // durable before the caller sees them or a marker vouches for them.
         store.folder.flush()?;
         store.mark_unmarked()?;
         store.flush_markers()?;
@@ -241,9 +244,8 @@ impl FilesStore {
         }
     }
 
-    /// Every new value is durable before any record leaves (law removals-last). A marker leaves
-    /// before its record, and durably so: a crash between the two must not show a record that
-    /// is gone and still vouched for.
+    /// Makes every new value durable before it removes any record. A marker's removal is durable
+    /// before its record is removed, so that a crash in between does not look like a lost record.
     fn commit(&mut self, staged: &[Staged]) -> Result<(), StoreError> {
         let written = || {
             staged
@@ -385,7 +387,7 @@ fn make_marker(folder: &Folder, name: RecordName) -> Result<(), StoreError> {
     made.map(drop).map_err(failed("create", &path))
 }
 
-/// A file that a process was writing when it ended, or that a removal gave up (Windows).
+/// Whether this is a temporary file from an interrupted write or, on Windows, from a removal.
 fn is_leftover(entry: &Entry) -> bool {
     let Some(stem) = entry.name.strip_suffix(TEMP_SUFFIX) else {
         return false;

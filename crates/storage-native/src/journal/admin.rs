@@ -52,7 +52,7 @@ impl StoreAdmin for JournalStore {
 }
 
 impl JournalStore {
-    /// What is left of the record goes to a file of its own; then the journal forgets it.
+    /// Archives the record's remaining bytes in a file, then logs that it was cleared.
     fn set_aside(
         &mut self,
         name: RecordName,
@@ -89,7 +89,7 @@ impl JournalStore {
     }
 }
 
-/// What is found of a record, and the bytes that are left of it.
+/// Reads a record's state, and whatever bytes remain of it.
 fn read_entry(reader: &mut BlockReader, name: RecordName, entry: &Entry) -> (Found, Vec<u8>) {
     let of_bad = |bad: &Bad| (bad.found(), bad.kept.clone());
     match &entry.place {

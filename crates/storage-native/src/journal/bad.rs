@@ -1,18 +1,18 @@
-//! A record that is kept as bad: why, and what is left of it.
+//! A damaged record: the reason, and its remaining bytes.
 
 use overlane_core::store::Found;
 
 use super::fields::{Put, Take};
 
-/// Longest reason that is kept.
+/// The maximum length of a stored reason.
 const REASON_BYTES_MAX: usize = 500;
 
-/// A record that is kept as bad.
+/// A damaged record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Bad {
     pub(super) kind: BadKind,
     pub(super) reason: String,
-    /// The newest bytes that are left: an earlier value, or the damaged block.
+    /// The newest remaining bytes: an earlier value, or the damaged block.
     pub(super) kept: Vec<u8>,
 }
 
@@ -49,7 +49,7 @@ impl Bad {
         }
     }
 
-    /// `kind, reason` of a cell; what is kept stands in the snapshot alone.
+    /// Encodes `kind, reason` for a cell. The remaining bytes are stored only in the snapshot.
     pub(super) fn cell_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![self.kind as u8];
         bytes.raw(self.short_reason().as_bytes());
@@ -66,7 +66,7 @@ impl Bad {
         }
     }
 
-    /// `reason length, reason, kept` of a snapshot's block.
+    /// Encodes `reason length, reason, kept` for a snapshot block.
     pub(super) fn block_bytes(&self) -> Vec<u8> {
         let reason = self.short_reason();
         let mut bytes = Vec::with_capacity(reason.len().saturating_add(self.kept.len()));

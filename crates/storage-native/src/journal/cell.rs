@@ -1,15 +1,15 @@
-//! A cell: what one frame says about one record.
+//! Cells: a frame's entry for one record.
 
 use overlane_core::store::RecordName;
 
 use super::fields::{CHECK_BYTES, Keys, Put, Take, check, check_named};
 use crate::mutant::broken;
 
-/// `kind, old version, new version, length` before the bytes, the check behind them.
+/// The header (`kind, old version, new version, length`) and the trailing checksum.
 pub(super) const CELL_OVERHEAD_BYTES: usize = 1 + 8 + 8 + 4 + CHECK_BYTES;
 
-/// What one frame says about one record. Its bytes are the whole record, or a delta to the
-/// value of the old version, or the reason why it is bad; nothing for a removal.
+/// A frame's entry for one record. Its bytes are the whole record, a delta from the old version, or
+/// the reason why it is damaged. A removal has none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Cell {
     pub(super) kind: CellKind,
@@ -23,13 +23,13 @@ pub(super) struct Cell {
 pub(super) enum CellKind {
     /// The record takes this value.
     Whole = 0,
-    /// The record's value changes by this.
+    /// A delta to the record's value.
     Delta = 1,
-    /// The record leaves the store.
+    /// The record is removed.
     Remove = 2,
-    /// The record is kept as bad until an operator clears it.
+    /// The record is damaged until an operator clears it.
     Bad = 3,
-    /// An operator cleared the record: the tombstone.
+    /// A tombstone: an operator cleared the record.
     Clear = 4,
 }
 
@@ -48,7 +48,8 @@ impl CellKind {
 }
 
 impl Cell {
-    /// The cell that fills exactly these bytes under this name; `None` when they are damaged.
+    /// Decodes the cell of `name` that fills exactly these bytes. Returns `None` if they are
+    /// damaged.
     pub(super) fn take(keys: &Keys, name: RecordName, bytes: &[u8]) -> Option<Self> {
         let (sealed, check) = bytes.split_last_chunk::<CHECK_BYTES>()?;
         if check_named(&keys.cell, name, sealed) != *check {
@@ -68,8 +69,8 @@ impl Cell {
     }
 }
 
-/// Makes cells one after the other. The check of a cell hashes the name it stands under before it,
-/// and is cheapest over bytes that lie together: they are brought together here.
+/// Encodes cells with a reused buffer. A cell's checksum covers its record's name too, and hashing
+/// is fastest over contiguous bytes.
 #[derive(Debug, Default)]
 pub(super) struct CellMaker {
     named: Vec<u8>,

@@ -1,8 +1,8 @@
-//! A checkpoint: the next snapshot, written while the journal goes on.
+//! Checkpoints, which write the next snapshot while the journal stays in use.
 //!
-//! It is written beside the snapshot in use, a step at a time, so that one thread can run it
-//! and a test can crash between any two steps. Only when the new one is durable under its name
-//! does the old one go, and do the segments it covers become free.
+//! The new snapshot is written in steps, so that it can run on the writer's thread and a test can
+//! crash between any two. Only once it is durable under its final name is the old one removed, and
+//! the segments that it covers freed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,15 +18,14 @@ use crate::folder::TEMP_SUFFIX;
 use crate::mutant::broken;
 use crate::vfs::{Vfs, failed};
 
-/// Who runs a checkpoint.
+/// How checkpoints are run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// A thread of its own.
+    /// On a background thread.
     Background,
-    /// Each batch takes this many records further: the same effects in the same order on every
-    /// run.
+    /// One step with each batch, so that the order of disk operations is deterministic.
     Stepped {
-        /// Records a batch.
+        /// The number of records per step.
         records: usize,
     },
 }
@@ -36,7 +35,7 @@ pub enum Pace {
 pub(super) struct Old {
     pub(super) covered: u64,
     pub(super) file_bytes: u64,
-    /// It holds what cannot be read: it is set aside, not removed.
+    /// It has unreadable blocks, so it is archived instead of removed.
     pub(super) keep: bool,
 }
 
@@ -62,7 +61,7 @@ pub(super) struct Checkpoint {
     stamps: Vec<u64>,
 }
 
-/// A checkpoint under way.
+/// A checkpoint in progress.
 #[derive(Debug)]
 pub(super) enum Running {
     Thread(JoinHandle<Result<Done, StoreError>>),
@@ -96,7 +95,7 @@ impl Checkpoint {
         })
     }
 
-    /// Writes up to this many records; tells whether there are more.
+    /// Writes up to `records` records, and returns whether more remain.
     fn step(&mut self, records: usize) -> Result<bool, StoreError> {
         for Frozen { name, entry } in self.frozen.by_ref().take(records) {
             let block = match &entry.place {
@@ -151,7 +150,7 @@ impl Checkpoint {
     }
 }
 
-/// Removes a snapshot that a durable one replaces, or sets it aside.
+/// Removes a snapshot that a durable one has replaced, or archives it if `keep` is set.
 pub(super) fn give_up(
     vfs: &dyn Vfs,
     folder: &std::path::Path,
@@ -182,7 +181,7 @@ impl Running {
         }
     }
 
-    /// Goes on as far as the pace says; what it came to, once it has.
+    /// Advances according to the pace. Returns the result, or itself if it has not finished.
     pub(super) fn poll(self) -> Result<Result<Done, StoreError>, Self> {
         match self {
             Self::Thread(thread) if !thread.is_finished() => Err(Self::Thread(thread)),
@@ -195,7 +194,7 @@ impl Running {
         }
     }
 
-    /// Runs it to its end.
+    /// Runs it to completion.
     pub(super) fn wait(self) -> Result<Done, StoreError> {
         match self {
             Self::Steps(checkpoint, _) => checkpoint.run(),

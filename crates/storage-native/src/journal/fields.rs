@@ -1,7 +1,7 @@
-//! Fixed-width fields, big-endian, and the checksums over them.
+//! Fixed-width big-endian fields, and their checksums.
 //!
-//! The store's own envelope is of fixed width, and not CBOR as the records in it are, so that
-//! a frame can be found in damaged bytes and every field has one place.
+//! The journal's framing is fixed-width instead of CBOR, so that frames can be found in damaged
+//! data and every field has a known offset.
 
 use overlane_core::store::RecordName;
 
@@ -11,8 +11,8 @@ pub(super) const NAME_BYTES: usize = 20;
 pub(super) const CHECK_BYTES: usize = 16;
 pub(super) const HASH_BYTES: usize = 32;
 
-/// The first half of a BLAKE3 hash under a key of its own: notices damage, and tells one kind
-/// of content from another.
+/// The first half of a keyed BLAKE3 hash. It detects damage, and the key distinguishes kinds of
+/// content.
 pub(super) type Check = [u8; CHECK_BYTES];
 
 /// The keys that separate the kinds of content. Each is derived from a context string.
@@ -40,7 +40,7 @@ pub(super) fn check(key: &[u8; 32], bytes: &[u8]) -> Check {
     first_half(blake3::keyed_hash(key, bytes))
 }
 
-/// The check of a cell or a record's block binds the name it stands under.
+/// The checksum of a cell or snapshot block, which also covers the record's name.
 pub(super) fn check_named(key: &[u8; 32], name: RecordName, bytes: &[u8]) -> Check {
     let mut hasher = blake3::Hasher::new_keyed(key);
     if !broken!(AnyName) {
@@ -85,8 +85,7 @@ impl Put for Vec<u8> {
     }
 }
 
-/// Takes fields off the front. `None` once they run out: damaged bytes are an answer, never a
-/// panic.
+/// Reads fields from the front of a slice. Short input gives `None`, never a panic.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Take<'a>(pub(super) &'a [u8]);
 

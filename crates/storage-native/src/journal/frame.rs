@@ -1,12 +1,12 @@
-//! A frame: what one flush makes durable.
+//! Frames: the unit that one flush makes durable.
 //!
 //! ```text
 //! head | names, check | names of the frame before, check | cells | zeros | names | tail
 //! ```
 //!
-//! A frame fills whole blocks, so no flush rewrites a block that holds a released frame. Its
-//! names stand at its head, at its tail, and once more in the next frame: wherever a block is
-//! lost, the streams it concerned can be named and fail closed alone (law isolation).
+//! A frame fills whole blocks, so no flush rewrites a block of a committed frame. The names of its
+//! records are stored in its head, in its tail, and again in the next frame. Whichever block is
+//! lost, the affected streams can be identified, and only they fail closed.
 
 use overlane_core::store::RecordName;
 
@@ -14,7 +14,7 @@ use super::cell::{CELL_OVERHEAD_BYTES, Cell, CellKind, CellMaker};
 use super::fields::{CHECK_BYTES, HASH_BYTES, Keys, NAME_BYTES, Put, Take, check};
 use crate::vfs::DIRECT_BYTES;
 
-/// What a device writes whole, and what a flush never rewrites.
+/// The unit of alignment, which a device is assumed to write whole.
 pub(super) const BLOCK_BYTES: usize = 4096;
 const _: () = assert!(BLOCK_BYTES.is_multiple_of(DIRECT_BYTES));
 
@@ -31,10 +31,10 @@ const _: () = assert!(HEAD_BYTES + TAIL_BYTES + 2 * CHECK_BYTES < BLOCK_BYTES);
 pub(super) enum FrameKind {
     /// A batch.
     Batch = 0,
-    /// The end of what was written before an idle moment.
+    /// An empty frame written when idle, which shows that the frame before it was committed.
     Seal = 1,
-    /// The first of an epoch. It takes the number, and carries the cells, of the last frame
-    /// of the epoch before: the only one that may not be durable though it can be read.
+    /// The first frame of an epoch. It repeats the number and cells of the previous epoch's last
+    /// frame, which is the only one that may be readable without being durable.
     Open = 2,
 }
 
@@ -46,31 +46,31 @@ impl FrameKind {
     }
 }
 
-/// What a frame's head says.
+/// A frame's header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) kind: FrameKind,
-    /// Counts the openings of the store.
+    /// Incremented each time the store is opened.
     pub(super) epoch: u64,
     /// The number of the epoch's first frame.
     pub(super) epoch_start: u64,
     pub(super) number: u64,
-    /// The hash of the frame before.
+    /// The hash of the previous frame.
     pub(super) previous: [u8; HASH_BYTES],
 }
 
-/// A frame that was read whole.
+/// An intact frame.
 #[derive(Debug, Clone)]
 pub(super) struct Frame {
     pub(super) head: Head,
     pub(super) hash: [u8; HASH_BYTES],
     pub(super) blocks: usize,
-    /// The names of the frame before.
+    /// The record names of the previous frame.
     pub(super) witnesses: Vec<RecordName>,
     pub(super) cells: Vec<(RecordName, Cell)>,
 }
 
-/// What is left of a frame whose hash does not match.
+/// The readable parts of a frame whose hash does not match.
 #[derive(Debug, Clone)]
 pub(super) struct Broken {
     pub(super) epoch: u64,
@@ -78,20 +78,21 @@ pub(super) struct Broken {
     /// Its first block, counted from where the reading began.
     pub(super) start: usize,
     pub(super) blocks: usize,
-    /// Its names, each with its cell where that can be read; `None` when neither copy can.
+    /// Its record names, each with its cell if that is intact. `None` if both name lists are
+    /// damaged.
     pub(super) cells: Option<Vec<(RecordName, Option<Cell>)>>,
-    /// The names of the frame before, where they can be read.
+    /// The record names of the previous frame, if that list is intact.
     pub(super) witnesses: Option<Vec<RecordName>>,
 }
 
-/// What stands at a block.
+/// A frame that starts at some block.
 #[derive(Debug, Clone)]
 pub(super) enum Piece {
     Whole(Box<Frame>),
     Broken(Box<Broken>),
 }
 
-/// Gathers one frame.
+/// Builds one frame.
 #[derive(Debug)]
 pub(super) struct FrameWriter {
     keys: Keys,
@@ -112,7 +113,7 @@ impl FrameWriter {
         }
     }
 
-    /// What the frame takes as it is.
+    /// The number of blocks that the frame needs so far.
     pub(super) fn blocks(&self, witnesses: usize) -> usize {
         blocks_of(self.names.len(), witnesses, self.cells.len())
     }
@@ -126,7 +127,7 @@ impl FrameWriter {
         self.names.is_empty()
     }
 
-    /// What the frame would take with one more cell of this many bytes.
+    /// The number of blocks that it would need with another cell of `cell_bytes`.
     pub(super) fn blocks_with(&self, witnesses: usize, cell_bytes: usize) -> usize {
         let more = cell_bytes.saturating_add(CELL_OVERHEAD_BYTES);
         blocks_of(
@@ -151,8 +152,7 @@ impl FrameWriter {
         self.names.iter().map(|(name, ..)| *name)
     }
 
-    /// The frame's bytes, aligned for a direct write, and its hash. What was gathered stays until it
-    /// is cleared.
+    /// The frame's bytes, aligned for direct I/O, and its hash. The cells stay until `clear`.
     pub(super) fn finish(&mut self, head: &Head, witnesses: &[RecordName]) -> (&[u8], [u8; 32]) {
         let blocks = blocks_of(self.names.len(), witnesses.len(), self.cells.len());
         let frame_bytes = blocks.saturating_mul(BLOCK_BYTES);
@@ -201,7 +201,7 @@ impl FrameWriter {
     }
 }
 
-/// Appends the check of everything from `start` on.
+/// Appends the checksum of everything from `start` on.
 fn put_check(key: &[u8; 32], start: usize, out: &mut Vec<u8>) {
     let part = check(key, out.get(start..).unwrap_or_default());
     out.raw(&part);
@@ -284,8 +284,8 @@ fn read_head(keys: &Keys, block: &[u8]) -> Option<ReadHead> {
     (fits && whole).then_some(read)
 }
 
-/// What the frame that begins at this block is, if one does; `None` too for a frame whose
-/// number is not above `covered`: it was read before the snapshot was.
+/// Reads the frame that starts at this block. Returns `None` if there is none, or if its number is
+/// at most `covered`, so that the snapshot already includes it.
 pub(super) fn read_at(keys: &Keys, bytes: &[u8], start: usize, covered: u64) -> Option<Piece> {
     let read = read_head(keys, blocks_at(bytes, start, 1)?)?;
     let frame = blocks_at(bytes, start, read.blocks)?;
@@ -428,7 +428,7 @@ fn cells_of(keys: &Keys, frame: &[u8], names: Vec<Named>) -> Vec<(RecordName, Op
         .collect()
 }
 
-/// Where a segment holds cells of a record, in the order of the blocks.
+/// The byte ranges of a record's cells in a segment, in block order.
 #[cfg(any(test, feature = "testkit"))]
 pub(super) fn cell_ranges(
     keys: &Keys,

@@ -1,4 +1,4 @@
-//! The records of a store, from its snapshot and its journal.
+//! Rebuilds a store's records from its snapshot and journal.
 
 use std::collections::BTreeMap;
 
@@ -20,12 +20,12 @@ pub(super) struct Loaded {
 pub(super) struct Record {
     pub(super) version: u64,
     pub(super) value: Value,
-    /// The number of the frame that changed it last; nothing when the snapshot's value stands.
+    /// The number of the last frame that changed it, or `None` if the snapshot's value is current.
     pub(super) stamp: Option<u64>,
-    /// Where the snapshot has it.
+    /// Its location in the snapshot.
     pub(super) listed: Option<Listed>,
     deltas: Vec<Vec<u8>>,
-    /// It became bad by what the journal says, and no cell says so yet.
+    /// Replay found it damaged, and no cell records that yet.
     pub(super) newly_bad: bool,
 }
 
@@ -113,7 +113,7 @@ impl Loaded {
         record.version = cell.new;
     }
 
-    /// A frame that is lost changed this record.
+    /// Marks a record as damaged because its cell in frame `number` is lost.
     fn lose(&mut self, apply: ApplyDeltas, name: RecordName, number: u64) {
         let reason = format!("its entry in journal frame {number} is damaged");
         let record = self.records.entry(name).or_insert_with(|| Record {
@@ -130,7 +130,7 @@ impl Loaded {
         record.newly_bad = true;
     }
 
-    /// Brings every record to its newest value.
+    /// Applies every record's pending deltas.
     pub(super) fn settle(&mut self, apply: ApplyDeltas) {
         for record in self.records.values_mut() {
             if let Err(cause) = record.settle(apply) {
@@ -167,9 +167,9 @@ impl Record {
         Ok(())
     }
 
-    /// The newest bytes there are.
+    /// Takes the newest bytes that can be recovered.
     fn kept(&mut self, apply: ApplyDeltas) -> Vec<u8> {
-        // What cannot be brought further is kept as it is.
+        // If the deltas do not apply, keep the base value.
         let _unsettled = self.settle(apply);
         match &mut self.value {
             Value::Whole(bytes) => std::mem::take(bytes),

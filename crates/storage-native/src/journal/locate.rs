@@ -1,4 +1,4 @@
-//! Where a journal's files hold a record, for tests that harm it there.
+//! Locates a record in a journal's files, for tests that corrupt it.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use super::frame;
 use super::segment::SEGMENT_PREFIX;
 use super::snapshot::{self, SNAPSHOT_PREFIX};
 
-/// The bytes of every cell, or block of a snapshot, that this file has of the record.
+/// The byte ranges of the record's cells or snapshot block in this file.
 pub(crate) fn locate(file_name: &str, bytes: &[u8], name: RecordName) -> Vec<Range<usize>> {
     if file_name.starts_with(SEGMENT_PREFIX) {
         return frame::cell_ranges(&Keys::new(), bytes, name);

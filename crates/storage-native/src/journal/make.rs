@@ -1,4 +1,4 @@
-//! Making a journal where there is none.
+//! Creates a new journal.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use super::{JournalConfig, SEGMENT_BLOCKS_MIN, SEGMENTS_MIN};
 use crate::folder::{Folder, StoreKind, TEMP_SUFFIX, kind_lost};
 use crate::vfs::{Entry, EntryKind, Vfs, failed, read_whole};
 
-/// What a journal was made with.
+/// The geometry that a journal was created with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Made {
     pub(super) segments: usize,
@@ -27,7 +27,7 @@ impl Made {
         }
     }
 
-    /// Its last line is a check: a length that changed would hide every frame.
+    /// The last line is a checksum, because a corrupted length would hide every frame.
     fn settings(self) -> String {
         let lines = format!("segments {}\nblocks {}\n", self.segments, self.blocks);
         let hash = blake3::derive_key("overlane journal settings", lines.as_bytes());
@@ -50,7 +50,7 @@ impl Made {
     }
 }
 
-/// Makes segments and an empty snapshot, and writes the `kind` file last.
+/// Creates the segments and an empty snapshot, and writes the `kind` file last.
 pub(super) fn make(folder: &mut Folder, keys: &Keys, made: Made) -> Result<(), StoreError> {
     segment::create(folder, made.segments, made.blocks)?;
     let name = snapshot::file_name(0);
@@ -66,8 +66,8 @@ pub(super) fn make(folder: &mut Folder, keys: &Keys, made: Made) -> Result<(), S
     folder.mark_kind(StoreKind::Journal.name(), &made.settings())
 }
 
-/// A folder without a `kind` file may hold what a making that was cut short left: segments of
-/// zeros and the empty snapshot. Anything else is a journal that lost its `kind` file.
+/// Refuses a journal that has lost its `kind` file. Zeroed segments and the empty snapshot are
+/// allowed, because an interrupted creation leaves those.
 pub(crate) fn refuse_used(
     vfs: &dyn Vfs,
     folder: &Path,

@@ -1,14 +1,15 @@
-//! The journal store, the default (protocol decision 5): one append and one flush a batch.
+//! The default replay store: a journal with one append and one flush per batch.
 //!
-//! A batch becomes one `frame` appended to a zero-written `segment`; the flush of that
-//! frame is what a release waits for (law release). Each cell carries its own checksum and the
-//! versions it leads from and to (laws atomicity and order). Any failure of a write or a flush
-//! poisons the store (law fail-closed); opening it again writes once more, in an epoch of its
-//! own, the last frame: the one that may be readable and not durable. A `snapshot` compacts
-//! the journal while it runs; its directory is the presence set (law missing). What was
-//! damaged is named, kept and never written over (laws isolation and never-delete).
+//! A batch becomes one `frame`, appended to a preallocated `segment`, and is committed when that
+//! frame is flushed. Each record's cell has its own checksum and its old and new versions.
 //!
-//! `docs/store-format.md` describes it to the byte.
+//! A failed write or flush poisons the store. Reopening starts a new epoch and rewrites the last
+//! frame, which may be readable without being durable.
+//!
+//! A `snapshot` compacts the journal while it runs, and its directory lists the records that must
+//! exist. A damaged record is reported, kept and never overwritten, and affects no other.
+//!
+//! `docs/store-format.md` specifies the format.
 
 mod admin;
 mod bad;
@@ -53,10 +54,10 @@ pub(crate) use make::refuse_used;
 #[cfg(any(test, feature = "testkit"))]
 pub(crate) use snapshot::RECORD_OVERHEAD_BYTES;
 
-/// Brings a whole record and the deltas that follow it together.
+/// Applies a series of deltas to a whole record.
 pub type ApplyDeltas = fn(whole: &[u8], deltas: &[Vec<u8>]) -> Result<Vec<u8>, String>;
 
-/// What the node's journal may hold in records; a full replay table fits (seed 1).
+/// The size budget for a node's records. A full replay table fits.
 pub const JOURNAL_BUDGET_BYTES: u64 = 40 * 1024 * 1024;
 
 const RECORDS_MAX: u64 = 32_768;
@@ -66,25 +67,25 @@ const _: () = assert!(
         <= JOURNAL_BUDGET_BYTES
 );
 
-/// The fewest segments: one in use, one to go on in.
+/// The minimum number of segments: one active, and one to switch to.
 const SEGMENTS_MIN: usize = 2;
-/// The shortest segment.
+/// The minimum length of a segment.
 const SEGMENT_BLOCKS_MIN: usize = 8;
-/// A record takes half a segment at most: the names of the frame before it, which the frame
-/// that holds it repeats, take less than a quarter.
+/// A record may take at most half a segment. Its frame also repeats the previous frame's names,
+/// which take less than a quarter.
 const SEGMENT_SHARE: usize = 2;
 
-/// How a journal is made and run. What a made one was made with is written in it and stands.
+/// A journal's configuration. An existing journal keeps the geometry that it was created with.
 #[derive(Debug, Clone, Copy)]
 pub struct JournalConfig {
-    /// What its records may take together.
+    /// The maximum total size of its records.
     pub budget_bytes: u64,
-    /// How many segments it is made with, two at least.
+    /// The number of segments, at least two.
     pub segments: usize,
-    /// The length of each; a multiple of 4 KiB, 32 KiB at least. All of them together are
-    /// what the disk must have free when the store is made.
+    /// The length of each segment: a multiple of 4 KiB, and at least 32 KiB. All segments are
+    /// allocated when the store is created.
     pub segment_bytes: usize,
-    /// Who runs its checkpoints.
+    /// How its checkpoints are run.
     pub pace: Pace,
     /// How its deltas are applied.
     pub apply: ApplyDeltas,
@@ -107,8 +108,8 @@ fn apply_replay_deltas(whole: &[u8], deltas: &[Vec<u8>]) -> Result<Vec<u8>, Stri
     record::apply_all(whole, deltas.iter().map(Vec::as_slice)).map_err(|error| error.to_string())
 }
 
-/// The journal store. Dropping it waits for a checkpoint under way and gives up the lock; what
-/// was written after the last seal stays without one.
+/// The journal store. Dropping it waits for a running checkpoint and releases the lock, but does
+/// not seal the last frame.
 #[derive(Debug)]
 pub struct JournalStore {
     folder: Folder,
@@ -128,12 +129,12 @@ pub struct JournalStore {
     poisoned: Option<String>,
 }
 
-/// Where the journal stands.
+/// The journal's write position.
 #[derive(Debug)]
 struct Position {
     epoch: u64,
     epoch_start: u64,
-    /// The last frame's.
+    /// The number of the last frame. `hash`, `names` and `sealed` describe that frame too.
     number: u64,
     hash: [u8; HASH_BYTES],
     names: Vec<RecordName>,
@@ -141,17 +142,17 @@ struct Position {
 }
 
 impl JournalStore {
-    /// Opens the store in this folder, and makes it if the folder has none.
+    /// Opens the store in this folder, creating it if there is none.
     ///
     /// # Errors
-    /// [`StoreError`]: the folder cannot be written or has no room, is held by another
-    /// process, is another kind of store, holds more than the budget, or is damaged so that
-    /// the records it concerns cannot be named.
+    /// [`StoreError`] if the folder is not writable or is full, is locked by another process, holds
+    /// another kind of store, exceeds the budget, or has damage that cannot be attributed to
+    /// specific records.
     pub fn open(vfs: Arc<dyn Vfs>, path: &Path, config: JournalConfig) -> Result<Self, StoreError> {
         open::open(vfs, path, config)
     }
 
-    /// Writes a snapshot now, whatever the segments have room for.
+    /// Writes a snapshot now, even if the segments still have room.
     ///
     /// # Errors
     /// [`StoreError`]; the store is then poisoned.
@@ -160,7 +161,7 @@ impl JournalStore {
         self.checkpoint_now().map_err(|error| self.poison(error))
     }
 
-    /// One frame and one flush, or as many as the batch needs where it outgrows a segment.
+    /// Writes a batch as one frame, or as several if it does not fit a segment.
     fn commit(&mut self, stage: &Stage, batch: &[Change]) -> Result<(), StoreError> {
         let mut in_frame = stage.list();
         let mut count = 0_usize;
@@ -183,7 +184,8 @@ impl JournalStore {
         Ok(())
     }
 
-    /// The table follows each frame, so that a checkpoint never covers more than it holds.
+    /// Updates the table after each frame, so that a checkpoint contains every frame that it
+    /// covers.
     fn settle(&mut self, in_frame: &[Staged], batch: &[Change]) {
         let rows = in_frame.iter().filter_map(|staged| staged.row);
         rows.for_each(|row| self.table.fetch(row));
@@ -229,7 +231,7 @@ impl JournalStore {
         Ok(())
     }
 
-    /// Goes on in a free segment; makes one free if there is none.
+    /// Switches to a free segment, running a checkpoint first if there is none.
     fn turn(&mut self) -> Result<(), StoreError> {
         self.harvest()?;
         let freed_early = broken!(FreeAtBegin) && self.running.is_some();
@@ -263,7 +265,7 @@ impl JournalStore {
         )
     }
 
-    /// Runs the checkpoint under way to its end, and one more if it does not cover everything.
+    /// Finishes the running checkpoint, and runs another if it does not cover every frame.
     fn checkpoint_now(&mut self) -> Result<(), StoreError> {
         if let Some(running) = self.running.take() {
             let done = running.wait()?;
@@ -276,7 +278,7 @@ impl JournalStore {
         Ok(())
     }
 
-    /// Takes in a checkpoint that has ended.
+    /// Advances the running checkpoint, and installs it if it has finished.
     fn harvest(&mut self) -> Result<(), StoreError> {
         if let Some(running) = self.running.take() {
             match running.poll() {
@@ -352,8 +354,8 @@ impl RecordStore for JournalStore {
 
 impl Drop for JournalStore {
     fn drop(&mut self) {
-        // A checkpoint writes in the folder: it must end before the lock does. What came of it
-        // the next open sees.
+        // A checkpoint writes to the folder, so it must end before the lock is released. The next
+        // open picks up its result.
         if let Some(Running::Thread(thread)) = self.running.take() {
             drop(thread.join());
         }

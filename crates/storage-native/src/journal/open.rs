@@ -1,4 +1,4 @@
-//! Opening a journal: snapshot, journal, and the first frame of a new epoch.
+//! Opens a journal: loads the snapshot, replays the frames, and starts a new epoch.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,8 +49,8 @@ pub(super) fn open(
         }
     };
     let listing = Listing::of(&folder)?;
-    // What an earlier process renamed and did not live to flush must be durable before it is
-    // built on.
+    // An earlier process may have crashed between a rename and its flush, so flush before relying
+    // on it.
     folder.flush()?;
     let (reader, header, loaded) = load_snapshot(&folder, &keys, &listing)?;
     drop(reader);
@@ -66,9 +66,9 @@ pub(super) fn open(
     opening.finish(segments, recovered)
 }
 
-/// What the folder holds beside the segments.
+/// The folder's contents other than the segments.
 struct Listing {
-    /// The newest snapshot.
+    /// The last frame that the newest snapshot covers.
     covered: u64,
     file_bytes: u64,
     foreign_entries: usize,
@@ -134,7 +134,7 @@ fn is_leftover(name: &str) -> bool {
         || is_cleared(stem)
 }
 
-/// What the journal keeps of damaged blocks and snapshots.
+/// The prefix of archived damaged frames and snapshots.
 const DAMAGED_PREFIX: &str = "damaged-";
 
 fn is_own(name: &str) -> bool {
@@ -247,8 +247,7 @@ impl Opening {
         Ok(store)
     }
 
-    /// Copies the blocks of damaged frames to files of their own: the segment that holds them
-    /// will be used again.
+    /// Archives the blocks of damaged frames, because their segment will be reused.
     fn keep_damaged(&self, segments: &Segments, recovered: &Recovered) -> Result<(), StoreError> {
         let mut kept = false;
         for frame in &recovered.frames {
@@ -277,8 +276,8 @@ impl Opening {
     }
 }
 
-/// The new epoch takes the number of the last frame, and so its place: that frame alone may be
-/// readable without being durable, and what the new epoch writes does not depend on it.
+/// The new epoch reuses the last frame's number and replaces it. Only that frame may be readable
+/// without being durable, so the new epoch must not depend on it.
 fn position_after(header: &Header, last: Option<&Frame>, epoch: u64) -> Position {
     let epoch = epoch.max(header.epoch).saturating_add(1);
     let (number, hash, names) = match last {
@@ -337,9 +336,8 @@ fn entry_of(record: Record, covered: u64) -> Entry {
 }
 
 impl JournalStore {
-    /// Writes the first frame of the epoch: the cells of the last frame once more, and what
-    /// was found bad. Where it has no free segment, or does not fit one, a snapshot of
-    /// everything comes first.
+    /// Writes the epoch's first frame: the last frame's cells again, and the newly found damage. If
+    /// no segment is free or the frame does not fit one, a full snapshot is written first.
     fn begin_epoch(
         &mut self,
         last: Option<Frame>,

@@ -1,11 +1,11 @@
-//! What the segments say since the snapshot.
+//! Recovers the frames written since the snapshot.
 //!
-//! Torn or damaged? A frame that does not read whole and has a frame of its epoch, or of a
-//! later one that follows it, behind it was released: the records it concerned are lost from
-//! there on and fail closed, and reading goes on. One with nothing behind it was never
-//! released, or was the last one before its seal: the one residual, stated in
-//! `docs/store-format.md`. Stopping at the first bad checksum would roll released admissions
-//! back.
+//! A bad frame is either a torn write or later damage. If a valid frame follows it, it was
+//! committed: its records fail closed, and recovery continues. Stopping there instead would roll
+//! back committed admissions.
+//!
+//! A bad frame with no successor is treated as never committed. It could also be a committed frame
+//! that was damaged before it was sealed; `docs/store-format.md` states this remaining risk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use super::frame::{self, BLOCK_BYTES, Broken, Frame, Piece};
 use super::segment::SegmentBytes;
 use crate::mutant::broken;
 
-/// What stands where in the segments, above the snapshot's frame.
+/// The frames found in the segments that the snapshot does not cover.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     wholes: Vec<(At, Frame)>,
@@ -33,11 +33,11 @@ pub(super) struct At {
     pub(super) blocks: usize,
 }
 
-/// One number of the journal, in order.
+/// One recovered frame.
 #[derive(Debug)]
 pub(super) enum Logged {
     Whole(Frame),
-    /// It was released and does not read whole.
+    /// The frame was committed but is damaged.
     Damaged {
         number: u64,
         at: Option<At>,
@@ -49,7 +49,7 @@ pub(super) enum Logged {
 #[derive(Debug, Default)]
 pub(super) struct Recovered {
     pub(super) frames: Vec<Logged>,
-    /// Which segment holds which needed number.
+    /// The segment and number of each frame that is still needed.
     pub(super) occupied: Vec<(usize, u64)>,
     /// The highest epoch seen.
     pub(super) epoch: u64,
@@ -91,10 +91,10 @@ impl Found {
         }
     }
 
-    /// Brings what was found into order.
+    /// Orders the frames and checks their hash chain.
     ///
     /// # Errors
-    /// In words, when released frames are lost and nothing says which records they concerned.
+    /// A description, if committed frames are lost and their records cannot be identified.
     pub(super) fn recover(self, covered: u64, hash: [u8; HASH_BYTES]) -> Result<Recovered, String> {
         let epochs = self.wholes.iter().map(|(_, frame)| frame.head.epoch);
         let broken_epochs = self.broken.iter().map(|(_, broken)| broken.epoch);
@@ -102,8 +102,7 @@ impl Found {
             epoch: epochs.chain(broken_epochs).max().unwrap_or(0),
             ..Recovered::default()
         };
-        // What an earlier epoch left torn under a number was never released, and is not what a
-        // later epoch wrote under it.
+        // Ignore a torn frame whose number a later epoch has reused. It was never committed.
         let starts = starts(&self.wholes);
         let rightful = |piece: &Broken| {
             let epoch = starts
@@ -116,7 +115,7 @@ impl Found {
         let mut broken: BTreeMap<u64, (At, Broken)> = broken
             .map(|(at, piece)| (piece.number, (at, piece)))
             .collect();
-        // Superseded frames too: the one that took their place may not be durable yet.
+        // Superseded frames stay too, because their replacement may not be durable yet.
         let whole = |(at, frame): &(At, Frame)| (at.segment, frame.head.number);
         recovered.occupied.extend(self.wholes.iter().map(whole));
         let mut accepted = accept(self.wholes);
@@ -173,8 +172,7 @@ fn starts(wholes: &[(At, Frame)]) -> BTreeMap<u64, u64> {
     wholes.iter().map(start).collect()
 }
 
-/// Of frames of one number, the newest epoch's counts; and what an epoch wrote from the number
-/// on at which a later one began was never released.
+/// Drops superseded frames: those numbered at or after the start of a later epoch.
 fn accept(wholes: Vec<(At, Frame)>) -> BTreeMap<u64, (At, Frame)> {
     let starts = starts(&wholes);
     let is_superseded = |frame: &Frame| {
@@ -188,8 +186,7 @@ fn accept(wholes: Vec<(At, Frame)>) -> BTreeMap<u64, (At, Frame)> {
         .collect()
 }
 
-/// The names of a damaged frame from every copy that can be read, each with its cell where
-/// that can be.
+/// A damaged frame's record names from every readable copy, each with its cell if that is intact.
 fn names_of(
     piece: Option<&Broken>,
     witnesses: Option<&Vec<RecordName>>,
@@ -207,7 +204,7 @@ fn names_of(
     Some(cells)
 }
 
-/// A block that cannot be read where the next frame would stand may hold a released one.
+/// Refuses an unreadable block where the next frame could start, because it may be committed.
 fn refuse_unreadable(
     unreadable: &BTreeSet<(usize, usize)>,
     last: Option<At>,

@@ -1,6 +1,7 @@
-//! Segments: files of one length, written with zeros when the store is made, so that a full
-//! disk is noticed then and not in the middle of an admission, and so that a flush in use moves
-//! no file metadata. A segment is used again once a durable snapshot covers every frame in it.
+//! Segments: fixed-length files that are zero-filled when the store is created.
+//!
+//! A full disk is then detected at creation instead of during an admission, and later flushes
+//! change no file metadata. A segment is reused once a durable snapshot covers all its frames.
 
 use std::path::PathBuf;
 
@@ -20,7 +21,7 @@ const STEP_BYTES: usize = 1024 * 1024;
 struct Segment {
     path: PathBuf,
     file: Box<dyn VfsFile>,
-    /// The highest number of a frame in it that is still needed unless a snapshot covers it.
+    /// The highest number of a needed frame in it. It is free once a snapshot covers that.
     last_number: u64,
 }
 
@@ -33,7 +34,7 @@ pub(super) struct Segments {
     at_block: usize,
 }
 
-/// A segment as it was read, and the blocks of it that could not be.
+/// A segment's contents, and the blocks that could not be read.
 #[derive(Debug)]
 pub(super) struct SegmentBytes {
     pub(super) bytes: Vec<u8>,
@@ -44,7 +45,7 @@ pub(super) fn file_name(index: usize) -> String {
     format!("{SEGMENT_PREFIX}{index}")
 }
 
-/// Makes the segments, each durable before it has its name.
+/// Creates the segments, flushing each before it gets its final name.
 pub(super) fn create(folder: &Folder, count: usize, blocks: usize) -> Result<(), StoreError> {
     for index in 0..count {
         let name = file_name(index);
@@ -121,7 +122,7 @@ impl Segments {
         segment.map_or_else(PathBuf::new, |segment| segment.path.clone())
     }
 
-    /// A frame of this number is in this segment.
+    /// Records that this segment holds the frame with this number.
     pub(super) fn occupy(&mut self, index: usize, number: u64) {
         if let Some(segment) = self.list.get_mut(index) {
             segment.last_number = segment.last_number.max(number);
@@ -132,7 +133,7 @@ impl Segments {
         self.at_block.saturating_add(blocks) <= self.blocks
     }
 
-    /// How many segments hold nothing that a snapshot of `covered` does not.
+    /// The number of segments that are free, given a snapshot up to frame `covered`.
     pub(super) fn free(&self, covered: u64) -> usize {
         self.list
             .iter()
@@ -146,7 +147,7 @@ impl Segments {
         segment.last_number <= covered && !in_use
     }
 
-    /// Goes on in the first free segment, if there is one.
+    /// Switches to the first free segment. Returns `false` if there is none.
     pub(super) fn turn(&mut self, covered: u64) -> bool {
         let free = self
             .list
@@ -196,7 +197,7 @@ impl Segments {
     }
 }
 
-/// The whole segment; where that fails, block by block, with zeros for what cannot be read.
+/// Reads a whole segment. If that fails, reads block by block and zeroes the unreadable ones.
 fn read_segment(file: &mut dyn VfsFile, blocks: usize) -> SegmentBytes {
     let length = blocks.saturating_mul(BLOCK_BYTES);
     let mut bytes = vec![0; length];

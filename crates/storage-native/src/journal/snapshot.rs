@@ -4,9 +4,9 @@
 //! header | directory | a block a record | directory | header
 //! ```
 //!
-//! It is written beside the one in use and renamed when it is durable. Its directory is the
-//! presence set (law missing): a name in it without a block that reads whole is a record that
-//! was made durable and is damaged or gone. Header and directory stand at both ends.
+//! A snapshot is written under a temporary name and renamed once it is durable. Its directory lists
+//! the records that must exist: a listed name without an intact block is a damaged or missing
+//! record. The header and directory are stored at both ends of the file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,8 +23,7 @@ const HEADER_BYTES: usize = 4 + 4 + 8 + 8 + HASH_BYTES + 4 + 4 + 8 + CHECK_BYTES
 const LISTED_BYTES: usize = NAME_BYTES + 8 + 4 + 8 + 4;
 const BLOCK_HEAD_BYTES: usize = 4 + NAME_BYTES + 8 + 4 + 4;
 
-/// What the snapshot adds to a record: its block's envelope, and its place in both copies of
-/// the directory.
+/// The snapshot's overhead per record: its block's framing, and its entry in both directories.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = BLOCK_HEAD_BYTES + CHECK_BYTES + 2 * LISTED_BYTES;
 
 /// How much is written, or read, at a time.
@@ -35,7 +34,7 @@ const ENTRIES_MAX: usize = 1 << 20;
 
 pub(super) const SNAPSHOT_PREFIX: &str = "snapshot-";
 
-/// What a snapshot says about itself.
+/// A snapshot's header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Header {
     /// The epoch that wrote it.
@@ -46,19 +45,19 @@ pub(super) struct Header {
     pub(super) hash: [u8; HASH_BYTES],
 }
 
-/// Where one record stands.
+/// A directory entry: the location of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Listed {
     pub(super) name: RecordName,
     pub(super) version: u64,
-    /// Nothing for a whole record.
+    /// `None` for an intact record.
     pub(super) bad: Option<BadKind>,
     pub(super) offset: u64,
-    /// Of the whole block.
+    /// The length of the whole block.
     pub(super) length: u32,
 }
 
-/// Where the record of a name that is known stands.
+/// A directory entry without the record's name.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Spot {
     version: u64,
@@ -94,7 +93,7 @@ impl Spot {
     }
 }
 
-/// What a block holds.
+/// The content of a block.
 #[derive(Debug)]
 pub(super) enum Block {
     Whole(Vec<u8>),
@@ -183,8 +182,7 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Writes both directories and headers and flushes; the file is then whole, and durable
-    /// once it has its name.
+    /// Writes both directories and headers, and flushes. The caller then renames the file.
     pub(super) fn finish(mut self) -> Result<(Vec<Listed>, u64), StoreError> {
         let directory = self.directory();
         let head_bytes = HEADER_BYTES.saturating_add(directory_bytes(self.entries)) as u64;
@@ -238,7 +236,7 @@ impl SnapshotWriter {
     }
 }
 
-/// Reads a snapshot's blocks. In the order of the directory it reads ahead.
+/// Reads a snapshot's blocks, with read-ahead for access in directory order.
 #[derive(Debug)]
 pub(super) struct BlockReader {
     keys: Keys,
@@ -266,7 +264,7 @@ impl BlockReader {
         })
     }
 
-    /// What the snapshot says about itself and which records it lists.
+    /// Reads the header and the directory.
     pub(super) fn read_ends(&mut self, path: &Path) -> Result<(Header, Vec<Listed>), StoreError> {
         let ends = read_ends(self.file.as_mut(), &self.keys, self.file_bytes);
         ends.ok_or_else(|| StoreError::Damaged {
@@ -358,7 +356,7 @@ fn directory_bytes(entries: usize) -> usize {
         .saturating_add(CHECK_BYTES)
 }
 
-/// The header and the directory, from whichever end has them whole.
+/// The header and the directory, from whichever end has an intact copy.
 fn read_ends(
     file: &mut dyn VfsFile,
     keys: &Keys,

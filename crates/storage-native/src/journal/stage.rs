@@ -1,8 +1,8 @@
-//! Staging: a batch is checked and encoded before anything of it is written, so that a refusal
-//! leaves the store as it was.
+//! Staging: a batch is checked and encoded before any of it is written, so that a refusal leaves
+//! the store unchanged.
 //!
-//! What a batch needs stands in buffers that the next one uses again: an admission of a known
-//! stream allocates nothing here.
+//! The buffers are reused between batches, so an admission on a known stream allocates nothing
+//! here.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use overlane_core::store::{Change, Effect, Image, RecordName, Step, StoreError};
 use super::cell::CellKind;
 use super::table::{Place, Row, Table, counted};
 
-/// What the buffers keep from one batch to the next.
+/// The capacity that each buffer retains between batches.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
 /// A batch, encoded.
@@ -29,11 +29,11 @@ pub(super) struct Staged {
     pub(super) old: u64,
     pub(super) new: u64,
     pub(super) bytes_bound: u64,
-    /// Where the table has it, if it does.
+    /// Its row in the table, if the record exists.
     pub(super) row: Option<Row>,
-    /// Its place in the batch.
+    /// Its index in the batch.
     change: usize,
-    /// What the record counts now.
+    /// The record's current charge against the budget.
     counted: u64,
     /// Where its bytes begin and end.
     start: usize,
@@ -56,7 +56,7 @@ impl Stage {
         self.list.shrink_to(KEPT_BYTES_MAX / size_of::<Staged>());
         self.bytes.clear();
         self.bytes.shrink_to(KEPT_BYTES_MAX);
-        // All lookups first: those that wait for memory wait together.
+        // Do all lookups first, so that their cache misses overlap.
         for (change, Change { name, .. }) in batch.iter().enumerate() {
             self.list.push(look_up(*name, change, table)?);
         }
@@ -65,7 +65,7 @@ impl Stage {
                 encode(staged, image.as_ref(), &mut self.bytes, bytes_max)?;
             }
         }
-        // A batch that takes several frames removes in the last of them (law removals-last).
+        // Removals go last, so that they follow every write if the batch spans several frames.
         if self.list.iter().any(Staged::removes) {
             self.list.sort_by_key(Staged::removes);
         }
@@ -87,7 +87,7 @@ impl Stage {
         if table.fits(leaving, coming) {
             return Ok(());
         }
-        // Deltas were counted as if each only added.
+        // The estimate assumed that deltas only grow a record, so count exactly.
         let change: Vec<_> = self
             .list
             .iter()

@@ -1,6 +1,6 @@
-//! What the open journal knows of each record: its version, where its newest value is, and
-//! what it counts against the budget. Values that changed since the snapshot are shared images,
-//! encoded whole only when a checkpoint, or the budget, asks for them.
+//! The open journal's index: each record's version, the location of its newest value, and its
+//! charge against the budget. Values that changed since the snapshot are shared images, which are
+//! encoded whole only for a checkpoint or an exact budget check.
 
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) struct Entry {
     /// The number of the frame that changed it last.
     pub(super) stamp: u64,
     pub(super) place: Place,
-    /// Its length, or more: a delta is counted as if it only added.
+    /// An upper bound on its length, which assumes that deltas only add bytes.
     pub(super) bytes_bound: u64,
 }
 
@@ -32,14 +32,14 @@ pub(super) enum Place {
     Bad(Arc<Bad>),
 }
 
-/// One record as a checkpoint finds it.
+/// One record's state at the start of a checkpoint.
 #[derive(Debug)]
 pub(super) struct Frozen {
     pub(super) name: RecordName,
     pub(super) entry: Entry,
 }
 
-/// Where the table has a record; it stays there until it is removed.
+/// A record's row number, which is stable until the record is removed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row(u32);
 
@@ -49,8 +49,8 @@ struct Held {
     entry: Option<Entry>,
 }
 
-/// A batch looks each record up once, in an index small enough to stay in a cache; what
-/// changes stands in rows.
+/// A compact hash index over a vector of rows. A batch looks each record up once, and the index is
+/// small enough to stay in the CPU cache.
 #[derive(Debug)]
 pub(super) struct Table {
     index: HashTable<u32>,
@@ -110,15 +110,15 @@ impl Table {
         self.put_at(row, entry);
     }
 
-    /// Reads a value that is about to go. The reads of one batch overlap, where dropping the values
-    /// would wait for memory once each.
+    /// Prefetches a value that is about to be dropped. The cache misses of one batch then overlap,
+    /// instead of stalling each drop in turn.
     pub(super) fn fetch(&self, row: Row) {
         if let Some(Place::Image(image)) = self.entry_at(row).map(|entry| &entry.place) {
             let _version = image.version();
         }
     }
 
-    /// Sets a record that is there.
+    /// Replaces the entry in an existing row.
     pub(super) fn put_at(&mut self, row: Row, entry: Entry) {
         let Some(held) = self.rows.get_mut(row.0 as usize) else {
             return;
@@ -147,7 +147,7 @@ impl Table {
         let held = Held { name, entry: None };
         let row = match self.free.pop() {
             Some(row) => row,
-            // As many as `ENTRIES_MAX` of a snapshot at most.
+            // A store has at most the snapshot's `ENTRIES_MAX` rows, so this fits.
             None => u32::try_from(self.rows.len()).unwrap_or(u32::MAX),
         };
         match self.rows.get_mut(row as usize) {
@@ -168,13 +168,13 @@ impl Table {
         Row(row)
     }
 
-    /// Whether the store may hold what it does.
+    /// Checks that the current contents fit the budget.
     pub(super) fn check_budget(&self) -> Result<(), StoreError> {
         self.refuse_beyond(self.held_bound)
     }
 
-    /// Whether a batch fits that takes `leaving` bytes out and brings `coming` in. Exact
-    /// where it says yes: what is held is counted as its length or more.
+    /// Whether a batch that frees `leaving` bytes and adds `coming` bytes fits. The sizes are upper
+    /// bounds, so only `true` is conclusive.
     pub(super) fn fits(&self, leaving: u64, coming: u64) -> bool {
         let needed = self
             .held_bound
@@ -183,7 +183,7 @@ impl Table {
         needed <= self.budget_bytes || needed <= self.held_bound
     }
 
-    /// Whether these true new lengths fit: `None` for a record that leaves.
+    /// Checks the budget with exact new lengths, where `None` is a removal.
     ///
     /// # Errors
     /// [`StoreError::BudgetExhausted`].
@@ -246,7 +246,7 @@ impl Table {
         frozen
     }
 
-    /// A durable snapshot holds these: whatever has not changed since is found there now.
+    /// Points the records that are unchanged since `freeze` at the new, durable snapshot.
     pub(super) fn thaw(&mut self, stamps: &[u64], listed: &[Listed]) {
         for (stamp, listed) in stamps.iter().zip(listed) {
             let row = self
@@ -259,8 +259,8 @@ impl Table {
                 continue;
             }
             entry.place = Place::Snapshot(Spot::of(listed));
-            // Its bytes went bad under the open store. The owner still has the value: the next
-            // one is written whole and heals it.
+            // Its bytes were corrupted while the store was open. The engine still has the value, so
+            // force the next write to be whole, which repairs it.
             if listed.bad.is_some() {
                 entry.version = NO_VERSION;
             }
@@ -268,8 +268,8 @@ impl Table {
     }
 }
 
-/// A name is a hash already, but a stranger may have chosen of which key: it is mixed with what
-/// only this process knows.
+/// A name is already a hash, but a remote peer can choose its input. A per-process key prevents
+/// hash flooding.
 fn hash(state: &RandomState, RecordName(name): RecordName) -> u64 {
     let [first, ..] = name.as_chunks::<8>().0 else {
         return 0;

@@ -1,4 +1,4 @@
-//! The leaves of a log in one order, a line each, and the fingerprints of ranges that were asked before.
+//! The in-memory directory of one log's leaves in one order, and its cache of range fingerprints.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,22 +8,22 @@ use overlane_recon::{Fingerprint, Record};
 use super::order::{TOP_RECORD, floor};
 use super::recent::Unfiled;
 
-/// Fingerprints kept of a log in one order; beyond it all of them are forgotten.
+/// The maximum number of cached fingerprints per log and order. A full cache is cleared.
 pub(super) const KEPT_MAX: usize = 8_192;
 
-/// Ranges of fewer records are hashed anew.
+/// Fingerprints of shorter ranges are not cached.
 const KEPT_RECORDS_MIN: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Directory {
     /// A lower bound of each leaf's records, ascending; the first is zero.
     lowers: Vec<Record>,
-    /// Records up to the end of each leaf.
+    /// The cumulative record count at the end of each leaf.
     ends: Vec<usize>,
-    /// By the first record of a range and how many it has: law (no stale answer), one goes when a record between its
-    /// first and its last comes or goes.
+    /// Cached fingerprints, by a range's first record and length. An entry is dropped when a record
+    /// is added or removed within its range, so none is ever stale.
     kept: BTreeMap<(Record, usize), Kept>,
-    /// Which use of all directories was its last.
+    /// The store's use counter at its last use, for LRU eviction.
     pub(super) used: u64,
 }
 
@@ -33,14 +33,14 @@ struct Kept {
     fingerprint: Fingerprint,
 }
 
-/// The part of an index that one leaf is for.
+/// The key range that one leaf covers.
 #[derive(Debug)]
 pub(super) struct Span {
     /// The lower bound in the leaf's key.
     pub(super) leaf: Record,
     pub(super) lower: Record,
     pub(super) upper: Record,
-    /// Records of the index below it.
+    /// The number of index records below it.
     pub(super) before: usize,
 }
 
@@ -65,13 +65,13 @@ impl Directory {
         self.ends.push(end);
     }
 
-    /// The leaf that holds a record if any does, and the records before it.
+    /// The leaf whose range contains `record`, and the number of records before that leaf.
     pub(super) fn leaf_of(&self, record: &Record) -> Option<(Record, usize)> {
         let leaf = self.lowers.partition_point(|lower| lower <= record);
         self.leaf(leaf.checked_sub(1)?)
     }
 
-    /// The leaf in whose span the record at a position lies, with what is not filed.
+    /// The span that contains the record at `position`, taking unfiled records into account.
     pub(super) fn span_at(&self, position: usize, unfiled: &Unfiled) -> Option<Span> {
         let upper = |leaf: usize| self.lowers.get(leaf + 1).unwrap_or(&TOP_RECORD);
         let (mut leaf, mut beyond) = (0, self.ends.len());
@@ -101,7 +101,7 @@ impl Directory {
         Some((*self.lowers.get(leaf)?, before?))
     }
 
-    /// Takes over how many records leaves have now, none for one that is gone.
+    /// Applies the new record counts of changed leaves. `None` is a deleted leaf.
     pub(super) fn take_over(&mut self, changed: &BTreeMap<Record, Option<usize>>) {
         let first = changed.keys().next();
         let first = first.unwrap_or(&TOP_RECORD);
@@ -122,7 +122,7 @@ impl Directory {
         }
     }
 
-    /// These records came or went.
+    /// Drops the cached fingerprints that these added or removed records invalidate.
     pub(super) fn note_changed(&mut self, records: impl IntoIterator<Item = Record>) {
         if self.kept.is_empty() {
             return;
@@ -140,12 +140,12 @@ impl Directory {
         kept.map(|it| it.fingerprint)
     }
 
-    /// Whether the fingerprint of such a range is kept.
+    /// Whether a range is long enough for its fingerprint to be cached.
     pub(super) fn keeps(range: &Range<usize>) -> bool {
         range.len() >= KEPT_RECORDS_MIN
     }
 
-    /// Keeps the fingerprint of a range, given its first record and its last.
+    /// Caches the fingerprint of a range, given its first and last record.
     pub(super) fn keep(
         &mut self,
         first: Record,
@@ -160,7 +160,7 @@ impl Directory {
         self.kept.insert((first, range.len()), kept);
     }
 
-    /// Fingerprints kept.
+    /// The number of cached fingerprints.
     pub(super) fn fingerprints(&self) -> usize {
         self.kept.len()
     }
@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(at(&directory, 5), Some((floor(20), 5)));
         assert_eq!(directory.len(), 9);
         assert_eq!(at(&directory, 9), None);
-        // The middle leaf goes, the last is split.
+        // Delete the middle leaf and split the last.
         let changed = [
             (floor(10), None),
             (floor(20), Some(3)),

@@ -1,7 +1,7 @@
-//! The index of one log in one order, as a reconciliation reads it: leaf by leaf, and no envelope.
+//! One log's index in one order, which reconciliation reads leaf by leaf without loading envelopes.
 //!
-//! Law (what is asked is what is read): a leaf is read when a record of it is asked for, and the leaves of a range that
-//! was hashed before are not, as long as nothing in it came or went.
+//! A leaf is read only when one of its records is needed. A cached fingerprint avoids reading the
+//! leaves of its range, until that range changes.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use super::order::{Order, TOP_RECORD, floor};
 use super::recent::Unfiled;
 use crate::database::{Database, ReadOnlyBytes};
 
-/// The index of one log as it was committed when it was asked for.
+/// A snapshot of one log's committed index.
 pub struct LogIndex<'s> {
     log: LogId,
     order: Order,
@@ -51,7 +51,7 @@ impl<'s> LogIndex<'s> {
         self.rows_read
     }
 
-    /// Hands the records of a leaf to `read`, and what is not filed.
+    /// Passes a leaf's records and the unfiled changes to `read`.
     fn leaf<T>(
         &mut self,
         lower: &Record,

@@ -1,14 +1,16 @@
-//! What is kept of logs and mail: envelopes by their numbers, and an index that reconciles without
-//! reading one, in an embedded database.
+//! The store for logs and mail: envelopes by number, in an embedded database, with an index that
+//! reconciliation can use without reading them.
 //!
-//! Law (durable first): `commit` returns when all changes of a step are durable, and a step that it
-//! did not return from is whole or absent after the next open.
+//! Invariants:
 //!
-//! Law (one index): the leaves hold exactly the numbers and names of the envelopes, once in the order of the numbers and,
-//! with the recent names, once in that of the names. They change in the transaction that changes the envelopes.
-//!
-//! Law (small memory): beside the database's own cache, which is bounded, memory holds a line for each leaf of a
-//! bounded number of logs, and fingerprints and recent names up to their bounds; never an envelope, never the index itself.
+//! - **Durable first.** `commit` returns once all its changes are durable. An interrupted commit is
+//!   either whole or absent after the next open.
+//! - **One index.** The leaves hold exactly the numbers and names (IDs) of the envelopes: once
+//!   ordered by number and, together with the recent names, once by name. They change in the same
+//!   transaction as the envelopes.
+//! - **Small memory.** Besides the database's bounded cache, memory holds one entry per leaf of a
+//!   bounded number of logs, and bounded sets of fingerprints and recent names. It never holds an
+//!   envelope or a whole index.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -21,11 +23,11 @@
 //! | `recent-names` | log, records in its rows before | records of 40 bytes that neither `names` nor the `name-` tables know of yet |
 //! | `rows` | any | any |
 //!
-//! A leaf's key is a lower bound of its numbers, or names; the first leaf's is zero. A leaf goes when it is empty, and is
-//! not joined to its neighbour before.
+//! A leaf's key is a lower bound of its numbers or names, and the first leaf's is zero. An empty
+//! leaf is deleted. Leaves are never merged.
 //!
-//! Rows of form 2 had no recent names, and those of form 1 no `name-` tables either. Both could have records in leaves
-//! that are not theirs: the index is made anew in both orders as the store is opened, in one transaction.
+//! Format 2 had no recent names, and format 1 had no `name-` tables either. Both could have records
+//! in the wrong leaves, so opening such a store rebuilds both indexes in one transaction.
 
 mod directory;
 mod index;
@@ -65,35 +67,36 @@ pub(crate) const FORM: Form = Form {
     older: Some((&[1, 2], upgrade::index_anew)),
 };
 
-/// How much of the file is kept in memory: the index of a million envelopes, and some room.
+/// The size of the page cache: enough for the index of a million envelopes, and a margin.
 pub const LOGS_CACHE_BYTES: usize = 56 * 1024 * 1024;
 
-/// How much of the index is read into memory as the store is opened, so that the first question about a
-/// large log waits for no disk.
+/// How much of the index is preloaded at open, so that the first query on a large log does not wait
+/// for the disk.
 pub const LOGS_WARMED_BYTES: usize = 44 * 1024 * 1024;
 
-// Nine tenths of the cache are for what was read.
+// Nine tenths of the cache are the read cache.
 const _: () = assert!(LOGS_WARMED_BYTES < LOGS_CACHE_BYTES / 10 * 9);
 
-/// Logs whose directories are kept in memory, one for each order.
+/// The number of logs whose directories, one per order, are cached in memory.
 pub const DIRECTORIES_CACHED: usize = 64;
 
-/// Fingerprints kept of all logs; beyond it those of all but the log that is asked about are forgotten.
+/// The limit on cached fingerprints across all logs. At the limit, all but those of the queried log
+/// are dropped.
 pub const FINGERPRINTS_KEPT: usize = 65_536;
 
-/// The store of a node's logs and mail. One owner at a time; dropping it gives up its lock.
+/// The store of a node's logs and mail. It locks its folder until it is dropped.
 #[derive(Debug)]
 pub struct LogsStore {
-    // Let go of before a transaction, and before the database is closed.
+    // Dropped before each write transaction, and before the database is closed.
     reading: Option<Reading>,
     database: Database,
     directories: BTreeMap<(LogId, Order), Directory>,
-    /// How often a directory was used.
+    /// The use counter for LRU eviction of directories.
     uses: u64,
     recent: Recent,
 }
 
-/// The tables in which each envelope of a batch is looked for, opened once for all of them.
+/// Table snapshots that are kept open for the lookups of a whole batch.
 #[derive(Debug)]
 struct Reading {
     envelopes: ReadOnlyBytes,
@@ -101,17 +104,16 @@ struct Reading {
 }
 
 impl LogsStore {
-    /// Opens the store in this folder of the platform's file system, and makes it if the folder
-    /// has none.
+    /// Opens the store in a folder of the real file system, creating it if there is none.
     ///
     /// # Errors
-    /// [`StoreError`]: the folder cannot be written, is held by another process, is another kind
-    /// of store or of another program's form, or the file is damaged.
+    /// [`StoreError`] if the folder is unwritable, locked, damaged, or of another kind or format
+    /// version.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_on(Arc::new(RealVfs), path)
     }
 
-    /// The same behind any door to a disk.
+    /// Opens the store on any file system.
     ///
     /// # Errors
     /// As [`LogsStore::open`].
@@ -131,7 +133,8 @@ impl LogsStore {
         })
     }
 
-    /// With other bounds than [`LARGE_LOG_ENVELOPES`] and [`RECENT_NAMES_MAX`], for suites that cross them many times.
+    /// Overrides [`LARGE_LOG_ENVELOPES`] and [`RECENT_NAMES_MAX`], so that tests can cross them
+    /// often.
     #[cfg(any(test, feature = "testkit"))]
     #[must_use]
     pub fn filing(mut self, large_envelopes: usize, recent_max: usize) -> Self {
@@ -139,7 +142,8 @@ impl LogsStore {
         self
     }
 
-    /// Comings and goings of names that are durable and not filed yet: [`RECENT_NAMES_MAX`] at most.
+    /// The number of durable name additions and removals that are not yet merged into the name
+    /// index. It is at most [`RECENT_NAMES_MAX`].
     pub fn recent_names(&self) -> usize {
         self.recent.len()
     }
@@ -164,7 +168,7 @@ impl LogsStore {
         })
     }
 
-    /// Holds the index of a log, in both orders, against its envelopes.
+    /// Checks both indexes of a log against its envelopes.
     ///
     /// # Errors
     /// They differ, or cannot be read.
@@ -200,7 +204,7 @@ impl LogsStore {
         self.database.damaged(&cause)
     }
 
-    /// Reads the log's directory, unless it is in memory. It is the one used last.
+    /// Loads the log's directory if it is not cached, and marks it as most recently used.
     fn load_directory(&mut self, log: &LogId, order: Order) -> Result<(), StoreError> {
         self.uses += 1;
         if let Some(directory) = self.directories.get_mut(&(*log, order)) {
@@ -221,8 +225,8 @@ impl LogsStore {
         Ok(())
     }
 
-    /// Lets go of directories beyond the bound, those that were not used for longest, and of fingerprints beyond theirs;
-    /// not of those of the log in hand.
+    /// Evicts the least recently used directories and the excess fingerprints, except those of
+    /// `in_hand`.
     fn let_directories_go(&mut self, in_hand: Option<(LogId, Order)>) {
         let most = DIRECTORIES_CACHED * Order::BOTH.len();
         let over = self.directories.len().saturating_sub(most);
@@ -384,7 +388,7 @@ fn make(transaction: &WriteTransaction) -> Result<(), redb::Error> {
     Ok(())
 }
 
-/// Forgets the fingerprints of all but the log in hand, if there are so many.
+/// Drops the fingerprints of every directory but `in_hand`, if there are at least `most` in all.
 fn forget_fingerprints(
     directories: &mut BTreeMap<(LogId, Order), Directory>,
     in_hand: Option<(LogId, Order)>,
@@ -401,7 +405,7 @@ fn forget_fingerprints(
     }
 }
 
-/// Reads leaves into the database's cache, so many bytes of them at most; gives how many.
+/// Preloads up to `most_bytes` of leaves into the database's cache, and returns the bytes read.
 fn warm(transaction: &ReadTransaction, most_bytes: usize) -> Result<usize, redb::Error> {
     let mut read = 0;
     for leaf in transaction.open_table(Order::Numbers.leaves())?.iter()? {
@@ -438,7 +442,7 @@ fn named(log: &LogId, id: &EnvelopeId) -> [u8; 64] {
     key
 }
 
-/// The number at the end of a key, or a value that is one.
+/// Decodes the number at the end of a key or value.
 fn number_of(bytes: &[u8]) -> u64 {
     bytes.last_chunk().map_or(0, |it| u64::from_be_bytes(*it))
 }
@@ -479,7 +483,8 @@ mod tests {
         LogsStore::open_on(Disk::new().vfs(), Path::new("/home/logs")).unwrap()
     }
 
-    /// Each log of a transaction is changed by its own directory, however many there are, and few are kept after it.
+    /// A transaction uses each log's own directory, however many logs it changes. The cache shrinks
+    /// afterwards.
     #[test]
     fn law_logs_a_transaction_changes_more_logs_than_have_their_directories_in_memory() {
         const LOGS: usize = 2 * DIRECTORIES_CACHED + 2;
@@ -501,7 +506,7 @@ mod tests {
         assert_eq!(store.entries(&name(0), many.end, 9).unwrap().len(), 1);
     }
 
-    /// One that is used between others stays, whatever its name.
+    /// A frequently used directory stays cached, whatever its key.
     #[test]
     fn law_logs_the_directory_that_was_not_used_for_longest_goes_first() {
         let name = |log: usize| LogId([log as u8; 32]);
@@ -543,7 +548,7 @@ mod tests {
         const { assert!(directory::KEPT_MAX < FINGERPRINTS_KEPT) };
     }
 
-    /// The constant is the bound that `open` gives; filling it takes over a million envelopes.
+    /// Uses small limits, because reaching the real one takes over a million envelopes.
     #[test]
     fn law_logs_no_more_of_the_index_is_warmed_than_the_bound() {
         const LOG: LogId = LogId([3; 32]);
@@ -561,7 +566,7 @@ mod tests {
             assert!(read <= most, "{read} of {most} bytes");
             sizes.push(read);
         }
-        // It is the bound that ends it, leaf by leaf.
+        // The limit stops the preload, at a leaf boundary.
         sizes.dedup();
         assert!(sizes.len() >= 3 && sizes[0] == 0, "{sizes:?}");
     }

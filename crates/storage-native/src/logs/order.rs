@@ -1,4 +1,5 @@
-//! The two orders of a log's index: by the holder's numbers, and by the envelopes' names, which every holder shares.
+//! The two orders of a log's index: by this holder's numbers, and by envelope name, which is the
+//! same on every holder.
 
 use overlane_recon::{Item, RECORD_BYTES, Record, record_id, record_seq};
 use overlane_relay::log::{EnvelopeId, LogId, shared_place};
@@ -6,11 +7,11 @@ use redb::TableDefinition;
 
 use crate::database::Bytes;
 
-/// The most records of a leaf in the order of the numbers: with its key it fills a page of 16 KiB.
+/// The maximum number of records in a leaf ordered by number. With its key it fills a 16 KiB page.
 pub const LEAF_RECORDS: usize = 400;
 
-/// The most records of a leaf in the order of the names, where one that comes goes anywhere: with its key it fills a
-/// page of 8 KiB, which is what an envelope rewrites.
+/// The maximum number of records in a leaf ordered by name. Inserts there are random and each
+/// rewrites a page, so with its key it fills only 8 KiB.
 pub const NAME_LEAF_RECORDS: usize = 200;
 
 /// An order of a log's records.
@@ -18,11 +19,11 @@ pub const NAME_LEAF_RECORDS: usize = 200;
 pub(super) enum Order {
     /// By the holder's number.
     Numbers,
-    /// By name, each at the place that all holders give it.
+    /// By name, at the position that all holders derive from it.
     Names,
 }
 
-/// Below every record of a range that starts at this place.
+/// The smallest record at this position.
 pub(super) fn floor(place: u64) -> Record {
     record(place, &[0; 32])
 }
@@ -33,7 +34,7 @@ pub(super) const TOP_RECORD: Record = [0xff; RECORD_BYTES];
 impl Order {
     pub(super) const BOTH: [Self; 2] = [Self::Numbers, Self::Names];
 
-    /// Its leaves: by the log and a lower bound, the records.
+    /// The table of leaves, keyed by log and lower bound.
     pub(super) fn leaves(self) -> Bytes {
         TableDefinition::new(match self {
             Self::Numbers => "leaves",
@@ -41,7 +42,7 @@ impl Order {
         })
     }
 
-    /// A line for each leaf: how many records it has.
+    /// The directory table, with each leaf's record count.
     pub(super) fn lines(self) -> Bytes {
         TableDefinition::new(match self {
             Self::Numbers => "directory",
@@ -56,7 +57,7 @@ impl Order {
         }
     }
 
-    /// The record of an envelope; none of one at the top, which is in no index.
+    /// An envelope's index record, or `None` if its number is the reserved maximum.
     pub(super) fn record(self, seq: u64, id: EnvelopeId) -> Option<Record> {
         match self {
             Self::Numbers => Item { seq, id }.record().ok(),
@@ -90,7 +91,7 @@ impl Order {
         }
     }
 
-    /// The lower bound of a leaf that begins with this record: what its key says of it.
+    /// The lower bound, as stored in the key, of a leaf that begins with this record.
     pub(super) fn lower_of(self, first: &Record) -> Record {
         match self {
             Self::Numbers => floor(record_seq(first)),
@@ -139,7 +140,7 @@ mod tests {
             assert!(keys.iter().all(|it| first <= it.1));
             assert!(keys.iter().all(|it| it.1 <= order.key(&LOG, &TOP_RECORD)));
         }
-        // A number at the top is in no index; no name has its place there.
+        // The maximum number is never indexed, but every name is.
         let top = overlane_recon::Id([0xff; 32]);
         assert_eq!(Order::Numbers.record(u64::MAX, top), None);
         assert!(Order::Names.record(u64::MAX, top).is_some());

@@ -1,10 +1,15 @@
-//! Names that came to a large log, or left it, and are not filed in the order of the names yet.
+//! A write buffer for the name index of large logs.
 //!
-//! A name is a hash, so each of a batch belongs in another page of `names` and in another leaf: filed at once, 64 small
-//! envelopes rewrite most of a megabyte. A transaction writes them as one row instead, and thousands are filed together.
+//! Names are hashes, so each name in a batch lands on a different page and leaf. Indexing 64 small
+//! envelopes directly would rewrite most of a megabyte. A transaction instead writes its **recent**
+//! names as one row, and thousands are later **filed** (merged into the index) together.
 //!
-//! Law (recent is durable): the row is written in the transaction of its envelopes, and goes in the one that files it.
-//! Law (few are recent): no more than [`RECENT_NAMES_MAX`] after any transaction, and none of a log that is not large.
+//! Invariants:
+//!
+//! - **Recent is durable.** A row is written in the same transaction as its envelopes, and deleted
+//!   in the one that files it.
+//! - **Few are recent.** After any transaction there are at most [`RECENT_NAMES_MAX`], and small
+//!   logs have none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -20,38 +25,40 @@ use crate::mutant::broken;
 
 pub(super) const RECENT: Bytes = TableDefinition::new("recent-names");
 
-/// Comings and goings of names that are not filed, of all logs; beyond it those of the log that has most are filed.
+/// The maximum number of buffered name additions and removals across all logs. Above it, those of
+/// the log with the most are merged into its index.
 pub const RECENT_NAMES_MAX: usize = 8_192;
 
-/// Envelopes from which on a log's names are filed late. Those of a smaller one, as any inbox is, lie in few pages.
+/// The number of envelopes from which a log's names are buffered. A smaller log, such as any inbox,
+/// occupies few pages anyway.
 pub const LARGE_LOG_ENVELOPES: usize = 2_048;
 
-/// What stands in a row for the number of a name that left: no envelope has it.
+/// The number that marks a removed name in a row. No envelope has it.
 const GONE: u64 = 0;
 
-/// A name, and the number that it has from now on; none if it leaves.
+/// A name and its new number, or `None` if it is removed.
 pub(super) type Naming = (EnvelopeId, Option<u64>);
 
 /// The recent names of all logs.
 #[derive(Debug)]
 pub(super) struct Recent {
     logs: BTreeMap<LogId, OfLog>,
-    /// [`RECENT_NAMES_MAX`], but in tests.
+    /// [`RECENT_NAMES_MAX`], except in tests.
     pub(super) most: usize,
-    /// [`LARGE_LOG_ENVELOPES`], but in tests.
+    /// [`LARGE_LOG_ENVELOPES`], except in tests.
     pub(super) large: usize,
 }
 
 #[derive(Debug, Default)]
 struct OfLog {
     names: BTreeMap<EnvelopeId, Name>,
-    /// Records in its rows; a name that came and left has two.
+    /// The number of records in its rows. A name that was added and removed has two.
     written: usize,
-    /// Made of the names when a question first needs it.
+    /// Derived from `names` when a query first needs it.
     unfiled: OnceLock<Unfiled>,
 }
 
-/// What is so of a name by now.
+/// The current state of a recent name.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Name {
     seq: Option<u64>,
@@ -60,7 +67,7 @@ pub(super) struct Name {
 }
 
 impl Recent {
-    /// What the rows say.
+    /// Loads the recent names from their rows.
     pub(super) fn read(transaction: &ReadTransaction) -> Result<Self, redb::Error> {
         let mut this = Self {
             logs: BTreeMap::new(),
@@ -83,22 +90,22 @@ impl Recent {
         Ok(this)
     }
 
-    /// Comings and goings that are not filed.
+    /// The number of unfiled additions and removals.
     pub(super) fn len(&self) -> usize {
         self.logs.values().map(|it| it.written).sum()
     }
 
-    /// The number of a recent name, `Some(None)` if it left.
+    /// The number of a recent name, or `Some(None)` if it was removed.
     pub(super) fn seq_of(&self, log: &LogId, id: &EnvelopeId) -> Option<Option<u64>> {
         Some(self.logs.get(log)?.names.get(id)?.seq)
     }
 
-    /// What is to be filed of a log, ascending.
+    /// A log's unfiled names, ascending.
     pub(super) fn namings(&self, log: &LogId) -> impl Iterator<Item = Naming> {
         self.names(log).map(|(id, name)| (*id, name.seq))
     }
 
-    /// What the leaves of a log's names lack, and have too much.
+    /// The difference between a log's name leaves and its current names.
     pub(super) fn unfiled(&self, log: &LogId) -> &Unfiled {
         let of_log = self.logs.get(log);
         of_log.map_or(Unfiled::NONE, |it| {
@@ -118,7 +125,8 @@ impl Recent {
         unfiled
     }
 
-    /// The logs whose names a transaction files, given what it changes and how many envelopes a log has before it.
+    /// The logs whose names a transaction must file, given its changes and each log's size before
+    /// it.
     pub(super) fn due(
         &self,
         changes: &BTreeMap<LogId, Vec<Naming>>,
@@ -144,7 +152,7 @@ impl Recent {
         due
     }
 
-    /// Writes a row; what it gives is [taken over](Self::take_over) once that is durable.
+    /// Writes a row. Pass the result to [`take_over`](Self::take_over) once it is durable.
     pub(super) fn write(
         &self,
         transaction: &WriteTransaction,
@@ -163,7 +171,8 @@ impl Recent {
         look_up(&filed, log, namings.iter().copied())
     }
 
-    /// Removes the rows of a log that is filed; it is [forgotten](Self::forget) once that is durable.
+    /// Deletes the rows of a log that is being filed. Call [`forget`](Self::forget) once that is
+    /// durable.
     pub(super) fn erase(
         &self,
         transaction: &WriteTransaction,
@@ -193,7 +202,7 @@ impl Recent {
     }
 }
 
-/// Finds out which of these are filed.
+/// Looks up which of these names are already filed.
 fn look_up(
     filed: &impl ReadableTable<&'static [u8], &'static [u8]>,
     log: &LogId,
@@ -209,9 +218,9 @@ fn look_up(
 /// How an index differs from its leaves.
 #[derive(Debug, Default)]
 pub(super) struct Unfiled {
-    /// In no leaf, ascending.
+    /// Added records that are in no leaf yet, ascending.
     came: Vec<Record>,
-    /// Still in a leaf, ascending.
+    /// Removed records that are still in a leaf, ascending.
     went: Vec<Record>,
 }
 
@@ -221,14 +230,15 @@ impl Unfiled {
         went: Vec::new(),
     };
 
-    /// Records of the index below a bound, of which the leaves have so many.
+    /// The number of index records below `bound`, given that the leaves have `filed` of them.
     pub(super) fn below(&self, bound: &Record, filed: usize) -> usize {
         let (came, went) = (split(&self.came, bound).0, split(&self.went, bound).0);
         (filed + came.len()).saturating_sub(went.len())
     }
 
-    /// Hands the records from `lower` up to `upper` to `each`, run by run, given the leaf that lies there. The work is
-    /// bounded by the leaf, however many names somebody aimed at it.
+    /// Passes the records from `lower` up to `upper` to `each` in runs, merging `leaf` with the
+    /// unfiled changes. The number of runs is bounded by the leaf's size, however many names an
+    /// attacker aims at it.
     pub(super) fn merge(
         &self,
         (lower, upper): (&Record, &Record),

@@ -1,8 +1,8 @@
-//! Rows of forms 1 and 2: the index is made anew from the envelopes and their names.
+//! Migrates formats 1 and 2 by rebuilding the index from the envelopes and their names.
 //!
-//! Form 1 had no index by name. In its index by number a transaction over more logs than have their directories in memory
-//! put records into leaves that were not theirs, which nothing that such a store does later mends; some builds
-//! took such leaves over into form 2.
+//! Format 1 had no name index. It also had a bug: a transaction over more logs than the directory
+//! cache holds put records into the wrong leaves, and nothing repaired them later. Some builds
+//! carried such leaves into format 2.
 
 use overlane_recon::Record;
 use overlane_relay::log::LogId;
@@ -11,9 +11,9 @@ use redb::{ReadableTable as _, Table, WriteTransaction};
 use super::order::{LEAF_RECORDS, NAME_LEAF_RECORDS, Order, floor};
 use super::{ENVELOPES, NAMES, entry_in, number_of};
 
-/// Makes the index anew in both orders, whatever was there: an older program may have had the database since, which
-/// changes numbers alone. Reads each envelope once, and holds one leaf in memory; the transaction's pages are in the
-/// database's cache, which is bounded.
+/// Rebuilds both indexes unconditionally, because an older release, which updates only the number
+/// index, may have used the database since an interrupted migration. Reads each envelope once and
+/// holds one leaf in memory. The transaction's pages stay in the database's bounded cache.
 pub(super) fn index_anew(transaction: &WriteTransaction) -> Result<(), redb::Error> {
     super::make(transaction)?;
     index_the_numbers(transaction)?;
@@ -68,7 +68,7 @@ fn index_the_names(transaction: &WriteTransaction) -> Result<(), redb::Error> {
     made.write()
 }
 
-/// The records of a leaf that is made so: where they come inside, some come before it is full.
+/// The number of records in a rebuilt leaf. Name leaves keep room for random inserts.
 const fn filled(order: Order) -> usize {
     match order {
         Order::Numbers => LEAF_RECORDS,
@@ -76,7 +76,7 @@ const fn filled(order: Order) -> usize {
     }
 }
 
-/// The index in one order, as far as it is made. Records come in the order of the leaves.
+/// Builds the index in one order, from records in ascending order.
 struct Made<'t> {
     order: Order,
     leaves: Table<'t, &'static [u8], &'static [u8]>,
@@ -87,7 +87,7 @@ struct Made<'t> {
 }
 
 impl<'t> Made<'t> {
-    /// Nothing, in place of what there was.
+    /// Replaces the existing index with an empty one.
     fn new(transaction: &'t WriteTransaction, order: Order) -> Result<Self, redb::Error> {
         transaction.delete_table(order.leaves())?;
         transaction.delete_table(order.lines())?;
@@ -185,7 +185,7 @@ mod tests {
         LogsStore::open_on(disk.vfs(), Path::new(FOLDER))
     }
 
-    /// A disk with what a store of form 1 held, of so many envelopes a log.
+    /// Writes a format 1 store with this many envelopes in each log.
     fn first_form(disk: &Disk, envelopes: [u64; 3]) {
         let database = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap();
         let mut store = LogsStore::of(database).unwrap();
@@ -193,7 +193,7 @@ mod tests {
             let changes = (1..=count).map(|seq| append(log, seq)).collect();
             store.commit(changes).unwrap();
         }
-        // What this program wrote of its own index, the one before did not.
+        // Format 1 had no name index.
         let forget = |transaction: &WriteTransaction| {
             transaction.delete_table(Order::Names.leaves())?;
             transaction.delete_table(Order::Names.lines())?;
@@ -209,7 +209,7 @@ mod tests {
             let held = store.entries(&log, 0, usize::MAX).unwrap().len();
             assert_eq!(held as u64, count);
         }
-        // And it goes on.
+        // The store must also accept further writes.
         let more = (10_001..10_300).map(|seq| append(LOGS[1], seq));
         store.commit(more.collect()).unwrap();
         store.verify(&LOGS[1]).map_err(|error| error.to_string())
@@ -225,7 +225,7 @@ mod tests {
             let mut again = open(&disk).unwrap();
             again.verify(&LOGS[1]).unwrap();
             drop(again);
-            // The program before does not take what it would not keep up.
+            // The older release refuses a format that it cannot maintain.
             let older = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap_err();
             assert!(older.to_string().contains("version 3"), "{older}");
         }
@@ -243,11 +243,11 @@ mod tests {
         drop(store);
         check(&disk, [0, 3_000, 0]).unwrap();
         assert!(open(&disk).unwrap().recent_names() > 0);
-        // The program before would not see them.
+        // The older release would miss the recent names, so it must refuse the store.
         assert!(old().unwrap_err().to_string().contains("version 3"));
     }
 
-    /// What the program before changed after a making that was cut short is in the index.
+    /// The index includes what an older release changed after an interrupted migration.
     #[test]
     fn law_logs_an_index_that_was_made_before_is_made_anew() {
         let disk = Disk::new();
@@ -276,7 +276,7 @@ mod tests {
         check(&disk, [4, 201, 1]).unwrap();
     }
 
-    /// A transaction over more logs than have their directories in memory changed the leaves of one by no directory.
+    /// Reproduces the old bug, by changing one log's leaves with an empty directory.
     fn damage_the_numbers(disk: &Disk) {
         let key = (LOGS[1], Order::Numbers);
         let mut database = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap();
@@ -316,7 +316,7 @@ mod tests {
             disk
         };
         check(&damaged(), envelopes).unwrap();
-        // It is damage, and an index by name alone leaves it.
+        // The damage is real, and building only the name index does not repair it.
         let disk = damaged();
         let mut database = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap();
         database.write(index_the_names).unwrap();
@@ -324,11 +324,11 @@ mod tests {
         let words = store.verify(&LOGS[1]).unwrap_err().to_string();
         assert!(words.contains("by Numbers"), "{words}");
         drop(store);
-        // What began to be made by such a program is made again.
+        // The full migration still repairs it afterwards.
         check(&disk, envelopes).unwrap();
     }
 
-    /// How many crash images of the first open were opened, all different.
+    /// Checks every crash during the migration, and returns the number of distinct images.
     fn crashes() -> Result<usize, String> {
         let envelopes = [5, 40, 0];
         let disk = Disk::new();

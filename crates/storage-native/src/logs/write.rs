@@ -1,4 +1,4 @@
-//! One transaction: envelopes, names, leaves and rows together.
+//! Commits envelopes, names, leaves and rows in one transaction.
 
 use std::collections::BTreeMap;
 
@@ -14,20 +14,20 @@ use super::recent::Naming;
 use super::{ENVELOPES, LogsStore, NAMES, ROWS, named, numbered};
 use crate::mutant::broken;
 
-/// What changes in one log's index in one order, as it comes: the record, and whether it comes or goes.
+/// The changes to one index, in order: each record, and whether it is added or removed.
 type IndexChange = Vec<(Record, bool)>;
 
-/// How many records each changed leaf has now, none for one that is gone.
+/// The new record count of each changed leaf, or `None` if it was deleted.
 type Leaves = BTreeMap<Record, Option<usize>>;
 
 /// What a transaction does to the names and the index, by log.
 #[derive(Debug, Default)]
 struct Plan {
-    /// Names that stay recent.
+    /// Names that are only buffered.
     late: BTreeMap<LogId, Vec<Naming>>,
-    /// Names that are filed, the recent ones before those of this transaction.
+    /// Names that are filed: the buffered ones, then those of this transaction.
     filed: BTreeMap<LogId, Vec<Naming>>,
-    /// What changes in leaves.
+    /// The changes to leaves.
     leaves: BTreeMap<(LogId, Order), IndexChange>,
 }
 
@@ -53,7 +53,7 @@ impl LogsStore {
                 write_names(transaction, log, namings)?;
             }
             for (key, change) in &plan.leaves {
-                // All of them were loaded, and none is let go of in between.
+                // `plan` loaded all of them, and none has been evicted since.
                 let Some(directory) = directories.get(key) else {
                     return Err(redb::Error::Corrupted(
                         "an index directory is missing".into(),
@@ -79,7 +79,8 @@ impl LogsStore {
         Ok(())
     }
 
-    /// Decides what is filed, loads the directories for it, and forgets the fingerprints that the changes make wrong.
+    /// Decides which names to file, loads their directories, and drops the invalidated
+    /// fingerprints.
     fn plan(&mut self, changes: &[Change]) -> Result<Plan, StoreError> {
         let mut plan = Plan::default();
         for change in changes {
@@ -88,7 +89,7 @@ impl LogsStore {
                 Change::Remove { log, seq, id } => (*log, *seq, *id, false),
                 Change::Row { .. } => continue,
             };
-            // An item at the top is in no index, and is refused before it comes here.
+            // The reserved maximum number is never indexed, and callers refuse it earlier.
             let record = Order::Numbers.record(seq, id);
             let numbers = plan.leaves.entry((log, Order::Numbers)).or_default();
             numbers.extend(record.map(|record| (record, comes)));
@@ -219,7 +220,7 @@ pub(super) fn write_index(
             counts.insert(lower, None);
             continue;
         }
-        // One that grows at its end leaves full leaves behind; one that grows inside is parted evenly.
+        // Appends leave full leaves behind. Other inserts split a leaf evenly.
         let piece = if at_end || leaf.len() <= most {
             most
         } else {

@@ -1,5 +1,5 @@
-//! One test a law, over any store: the cases that every record store shares
-//! ([`overlane_core::store::testkit`]), on a disk in memory, and those that enumerate its crashes.
+//! One test per invariant, for any store: the shared cases of [`overlane_core::store::testkit`] on
+//! an in-memory disk, and cases that enumerate crashes.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::scenario::{self, AMPLE_BUDGET_BYTES, Changes, Model, batch, value};
 use super::{CrashChoices, Disk, FaultKind, FaultPlan, Scenario, Step, Subject, name};
 use crate::StoreAdmin;
 
-/// Makes one `#[test]` a law for a subject.
+/// Generates one `#[test]` per invariant for a subject.
 #[macro_export]
 macro_rules! conformance_tests {
     ($subject:expr) => {
@@ -90,8 +90,8 @@ pub fn law_order(subject: &dyn Subject) -> Checked {
     crash::enumerate(subject, &[scenario], CrashPlan::default()).map(drop)
 }
 
-/// Removals last: no crash shows a record gone while a write of the same batch is not there,
-/// in whatever order the batch lists them and however many frames it takes.
+/// Removals last: after a crash, a removal is visible only if every write of its batch is, whatever
+/// the order in the batch and however many frames it takes.
 ///
 /// # Errors
 /// The violation.
@@ -153,7 +153,7 @@ shared!(
     law_one_scan law_budget law_clear_one law_one_owner
 );
 
-/// A subject and the disk its store is on.
+/// A subject and the disk that holds its store.
 struct OnDisk<'a> {
     subject: &'a dyn Subject,
     disk: RefCell<Disk>,
@@ -245,7 +245,7 @@ impl testkit::Subject for OnDisk<'_> {
     }
 }
 
-/// The store, as the shared cases use it.
+/// Adapts a store to the shared cases.
 struct Opened(Box<dyn StoreAdmin>);
 
 impl OpenStore for Opened {

@@ -1,21 +1,21 @@
-//! Crash enumeration: every prefix of a scenario's effects, every subset of those not yet
-//! durable, every tear; each image is opened again and compared with the model.
+//! Crash enumeration: tries every prefix of a scenario's disk operations, every subset of those not
+//! yet durable, and every torn write. Each image is reopened and compared with the model.
 
 use std::collections::HashSet;
 
 use super::scenario::{self, Changes, Model, Owner, Scenario};
 use super::{CrashChoices, Disk, Image, Step, Subject, name};
 
-/// What an enumeration went through.
+/// The coverage of an enumeration.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CrashReport {
-    /// Images that a crash may leave, many of them alike.
+    /// The number of crash images, including duplicates.
     pub visited: u64,
-    /// Images that differed from every other and were opened again.
+    /// The number of distinct images, each of which was reopened.
     pub distinct: u64,
 }
 
-/// One step of a scenario that was run: which effects are its own.
+/// One executed step of a scenario, with its range of disk operations.
 struct Span {
     from: usize,
     to: usize,
@@ -23,19 +23,19 @@ struct Span {
     changes: Changes,
 }
 
-/// How deep and how wide to enumerate.
+/// How thoroughly to enumerate.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CrashPlan {
-    /// Of each crash point.
+    /// The crash states to try at each point.
     pub choices: CrashChoices,
-    /// Of every how many images the recovery is crashed in turn; zero for none.
+    /// Recovery is itself crashed for one in this many images. Zero disables that.
     pub crash_recovery_every: u64,
 }
 
 /// Enumerates the crashes of these scenarios on one store.
 ///
 /// # Errors
-/// The first violation, in words that say how to replay it.
+/// The first violation, with the details needed to reproduce it.
 pub fn enumerate(
     subject: &dyn Subject,
     scenarios: &[Scenario],
@@ -46,12 +46,11 @@ pub fn enumerate(
     Ok(enumeration.report)
 }
 
-/// An enumeration over any number of scenarios: an image that one of them left is not opened
-/// again for another.
+/// An enumeration that skips images already seen in earlier scenarios.
 pub struct Enumeration<'a> {
     subject: &'a dyn Subject,
     plan: CrashPlan,
-    /// What it went through so far.
+    /// The coverage so far.
     pub report: CrashReport,
     seen: HashSet<[u8; 32]>,
     made: bool,
@@ -72,7 +71,7 @@ impl<'a> Enumeration<'a> {
     /// Enumerates the crashes of these scenarios.
     ///
     /// # Errors
-    /// The first violation, in words that say how to replay it.
+    /// The first violation, with the details needed to reproduce it.
     pub fn run(&mut self, scenarios: &[Scenario]) -> Result<(), String> {
         for scenario in scenarios {
             self.scenario(scenario).map_err(|violation| {
@@ -90,7 +89,7 @@ impl<'a> Enumeration<'a> {
     fn scenario(&mut self, scenario: &Scenario) -> Result<(), String> {
         let disk = Disk::new();
         let spans = run(self.subject, &disk, Model::new(), &scenario.steps)?;
-        // Every scenario makes the store in the same way: the first one enumerates that.
+        // Every scenario creates the store the same way, so only the first enumerates that.
         let skipped = usize::from(std::mem::replace(&mut self.made, true));
         let spans = spans.get(skipped..).unwrap_or_default();
         self.crash_all(&disk, spans, self.plan.crash_recovery_every)
@@ -103,7 +102,7 @@ impl<'a> Enumeration<'a> {
             let Some((before, in_flight)) = allowed(spans, position) else {
                 continue;
             };
-            // Inside a step, a crash before the last effect left what an earlier prefix did.
+            // Within a step, images without the last effect were covered by the previous position.
             let last_kept = !spans.iter().any(|span| span.from == position);
             let choices = CrashChoices {
                 last_kept,
@@ -137,8 +136,7 @@ impl<'a> Enumeration<'a> {
             .map_err(|error| format!("does not open: {error}"))?;
         let shown = scenario::judge(&scan, before, in_flight)?;
         let opened = disk.position();
-        // What was shown, and what is written then, must outlive the loss of all that is not
-        // yet durable.
+        // The recovered state and a new write must both survive the loss of everything unflushed.
         let probe: Changes = vec![(name(900), Some(vec![9; 700]))];
         store
             .write(&scenario::batch(&probe))
@@ -182,10 +180,10 @@ impl<'a> Enumeration<'a> {
     }
 }
 
-/// What may be found after a crash at this position; nothing where no step has it.
+/// The committed model and in-flight changes at this position, or `None` if it is in no step.
 fn allowed(spans: &[Span], position: usize) -> Option<(&Model, &Changes)> {
     const NONE: &Changes = &Vec::new();
-    // A step that returned is released: only its new values will do.
+    // A step that has returned is committed, so only its new values are allowed.
     let ended = spans.iter().rev().find(|span| span.from == position);
     if let Some(next) = ended {
         return Some((&next.before, NONE));
@@ -196,8 +194,7 @@ fn allowed(spans: &[Span], position: usize) -> Option<(&Model, &Changes)> {
         .map(|span| (&span.before, &span.changes))
 }
 
-/// Opens the store and takes the steps; the last span is empty and holds what is there in the
-/// end.
+/// Opens the store and runs the steps. The last span is empty and holds the final model.
 fn run(
     subject: &dyn Subject,
     disk: &Disk,

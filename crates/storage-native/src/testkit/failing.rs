@@ -1,27 +1,27 @@
-//! Failing calls: for every scenario, every kind of fault and every N, the N-th call it
-//! concerns fails, once or for good; then the store must be closed to every call, and opening
-//! it again, after the process alone ended or after a crash too, must show the model.
+//! Fault injection: for every scenario, kind of fault and N, the N-th applicable call fails, once
+//! or permanently. The store must then refuse further writes, and must match the model when it is
+//! reopened after either a process restart or a power cut.
 
 use super::scenario::{self, AMPLE_BUDGET_BYTES, Changes, Model, Owner, Scenario, batch};
 use super::{CrashChoices, Disk, FaultKind, FaultPlan, Image, Step, Subject, name};
 use crate::StoreAdmin;
 use overlane_core::store::StoreError;
 
-/// What a run of failing calls went through.
+/// The coverage of a fault-injection run.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FailingReport {
     /// Runs in which a call failed.
     pub runs: u64,
-    /// Of these, runs that the store carried on from (an interruption, a short read or write).
+    /// Of these, runs that the store survived, such as an interruption or a short read or write.
     pub carried_on: u64,
     /// Images opened again after a failure.
     pub images: u64,
 }
 
-/// Lets every call of these scenarios fail in turn.
+/// Fails every call of these scenarios in turn.
 ///
 /// # Errors
-/// The first violation, in words that say how to replay it.
+/// The first violation, with the details needed to reproduce it.
 pub fn every_call(
     subject: &dyn Subject,
     scenarios: &[Scenario],
@@ -77,8 +77,8 @@ impl Run<'_> {
         for step in std::iter::once(&Step::Reopen).chain(&self.scenario.steps) {
             match owner.take(self.subject, &disk, step) {
                 Ok(()) => model = scenario::after(&model, &step.changes()),
-                // A record that could not be read is bad, and a batch that names it is refused
-                // before anything is written: the store goes on.
+                // An unreadable record counts as damaged. A batch that touches it is refused before
+                // any write, so the store stays usable.
                 Err(StoreError::BadRecord { .. }) => {}
                 Err(error) => {
                     in_flight = step.changes();
@@ -105,7 +105,7 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// Opens what a restarted process finds, and what a crash at that moment leaves.
+    /// Checks the store after a process restart, and after a power cut at the same moment.
     fn afterwards(
         &self,
         disk: &Disk,
@@ -131,9 +131,9 @@ impl Run<'_> {
         violation.map_or(Ok(()), Err)
     }
 
-    /// The process starts again on the same system: what the failed flush lost is still shown
-    /// by the page cache. Whatever is released now must outlive a crash, and so must what was
-    /// released before, at every point of the recovery.
+    /// Restarts the process without a reboot, so the page cache still shows what a failed flush
+    /// lost. Data committed before or after the restart must survive a crash at any point of the
+    /// recovery.
     fn go_on(&self, disk: &Disk, model: &Model, in_flight: &Changes) -> Result<(), String> {
         let from = disk.position();
         let (mut store, scan) = scenario::open(self.subject, disk)
@@ -147,7 +147,7 @@ impl Run<'_> {
             .map_err(|error| format!("after a restart: {error}"))?;
         drop(store);
         let after = scenario::after(&shown, &probe);
-        // What a failed flush leaves is the one thing that recovery itself can get wrong.
+        // Only a failed flush leaves a state that recovery itself can get wrong.
         if self.plan.kind == FaultKind::FileFlush {
             for position in from..opened {
                 self.crash_at(disk, position, model, in_flight)?;

@@ -1,12 +1,12 @@
-//! A store in memory, for tests above the store: it keeps what was written as long as it
-//! lives, and fails when told to. It is not durable and no node is built on it.
+//! An in-memory record store that can fail on request, for tests of higher layers. It is not
+//! durable, and no node uses it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::store::{Change, Effect, Found, RecordName, RecordStore, Scan, StoreError};
 
-/// A store in memory. Clones share what it holds, so a test can keep one and open another.
+/// An in-memory record store. Clones share their contents, so a test can keep a handle.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryStore(Arc<Mutex<Memory>>);
 
@@ -30,17 +30,17 @@ impl MemoryStore {
         self.memory().fail_next = true;
     }
 
-    /// What opening the store again does.
+    /// Clears the poisoned state, as reopening a real store does.
     pub fn reopen(&self) {
         self.memory().poisoned = false;
     }
 
-    /// Puts something under a name, as something outside the store would.
+    /// Sets a record directly, as outside interference would.
     pub fn put(&self, name: RecordName, found: Found) {
         self.memory().records.insert(name, found);
     }
 
-    /// What is under a name.
+    /// The record stored under a name.
     pub fn found(&self, name: RecordName) -> Option<Found> {
         self.memory().records.get(&name).cloned()
     }

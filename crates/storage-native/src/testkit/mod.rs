@@ -1,5 +1,5 @@
-//! The suites that any store of the contract runs under, over the [`disk`](crate::disk) that
-//! records, fails and crashes: conformance (one test a law), crash enumeration, and failing calls.
+//! Test suites for any record store, over the in-memory [`disk`](crate::disk): conformance, crash
+//! enumeration and fault injection.
 
 pub mod conformance;
 pub mod crash;

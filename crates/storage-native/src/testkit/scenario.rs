@@ -1,4 +1,4 @@
-//! What the suites let a store do, and what it should hold then.
+//! Scenarios for the test suites, and the model of a store's expected contents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::StoreAdmin;
 /// A budget that no scenario reaches.
 pub const AMPLE_BUDGET_BYTES: u64 = 64 * 1024 * 1024;
 
-/// One thing a scenario does.
+/// One step of a scenario.
 #[derive(Debug, Clone)]
 pub enum Step {
     /// Writes a batch.
@@ -26,12 +26,12 @@ pub enum Step {
     Clear(RecordName),
 }
 
-/// A named list of steps, from a store that is yet to be made.
+/// A named list of steps, starting without a store.
 #[derive(Debug, Clone)]
 pub struct Scenario {
     /// Its name in reports.
     pub name: &'static str,
-    /// What it does.
+    /// Its steps.
     pub steps: Vec<Step>,
 }
 
@@ -43,7 +43,7 @@ fn drop_record(record: u64) -> (RecordName, Option<Vec<u8>>) {
     (name(record), None)
 }
 
-/// Batches enough for a journal of short segments to turn them several times.
+/// Enough batches for a journal with short segments to reuse them several times.
 pub fn long_scenario() -> Scenario {
     let batch = |version| Step::Write((0..2).map(|record| put(record, version)).collect());
     Scenario {
@@ -52,8 +52,8 @@ pub fn long_scenario() -> Scenario {
     }
 }
 
-/// One-block batches until the newest one is alone in its segment and a snapshot covers all the
-/// others (with two segments of eight blocks and late checkpoints); then an opening.
+/// Writes one-block batches until the newest is alone in its segment and a snapshot covers the
+/// rest, then reopens. This assumes two segments of eight blocks and late checkpoints.
 pub fn alone_scenario() -> Scenario {
     let write = |version| Step::Write(vec![put(1, version)]);
     let opening = std::iter::once(Step::Reopen);
@@ -63,8 +63,8 @@ pub fn alone_scenario() -> Scenario {
     }
 }
 
-/// A scenario drawn from a seed: batches that write, remove and make again, of one record and
-/// of many, with seals, openings and clearings between them.
+/// A random scenario: batches that write, remove and recreate one or more records, mixed with
+/// seals, reopens and clears.
 pub fn drawn_scenario(seed: u64) -> Scenario {
     let mut chance = Seeded::new(seed);
     let mut held = Vec::new();
@@ -196,7 +196,7 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// Whoever has a store open: it knows what it wrote, and so can say what changed.
+/// Drives a store, and tracks what it has written so that it can produce deltas.
 #[derive(Debug, Default)]
 pub struct Owner {
     store: Option<Box<dyn StoreAdmin>>,
@@ -204,7 +204,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// The owner of a store that holds this and is yet to be opened.
+    /// The owner of an unopened store with these contents.
     pub fn of(model: &Model) -> Self {
         let held = model
             .iter()
@@ -233,10 +233,10 @@ impl Owner {
         self.store.is_some()
     }
 
-    /// Takes one step.
+    /// Runs one step.
     ///
     /// # Errors
-    /// As the store says.
+    /// The store's error.
     pub fn take(
         &mut self,
         subject: &dyn Subject,
@@ -292,10 +292,10 @@ impl Owner {
     }
 }
 
-/// Opens a subject's store and scans it, as every owner of a store does.
+/// Opens a subject's store and scans it, as a node does.
 ///
 /// # Errors
-/// As the store says.
+/// The store's error.
 pub fn open(subject: &dyn Subject, disk: &Disk) -> Result<(Box<dyn StoreAdmin>, Scan), StoreError> {
     let mut store = subject.open(disk, AMPLE_BUDGET_BYTES)?;
     let scan = store.scan()?;

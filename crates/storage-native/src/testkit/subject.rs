@@ -1,4 +1,4 @@
-//! A store as the suites see it.
+//! The stores under test.
 
 use std::path::{Path, PathBuf};
 
@@ -9,11 +9,10 @@ use super::{Disk, Image};
 use crate::journal::{self, JournalConfig, JournalStore, Pace};
 use crate::{Cleared, FilesStore, StoreAdmin, StoreSummary};
 
-/// Where a subject's store lies on the disk.
+/// The folder of a subject's store.
 pub const STORE_FOLDER: &str = "/home/replay";
 
-/// One store under test, and how something outside it would harm it on the disk. The store is
-/// closed while it is harmed.
+/// A store under test, with ways to corrupt its files while it is closed.
 pub trait Subject: Sync {
     /// Its name in reports.
     fn name(&self) -> &'static str;
@@ -21,23 +20,23 @@ pub trait Subject: Sync {
     /// Opens the store in [`STORE_FOLDER`].
     ///
     /// # Errors
-    /// As the store says.
+    /// The store's error.
     fn open(&self, disk: &Disk, budget_bytes: u64) -> Result<Box<dyn StoreAdmin>, StoreError>;
 
     /// Flips one bit of a record.
     fn damage(&self, image: &mut Image, name: RecordName);
 
-    /// Takes one record away.
+    /// Deletes one record's data.
     fn take_away(&self, image: &mut Image, name: RecordName);
 
-    /// Puts a copy of one record in the place of another.
+    /// Overwrites the record `under` with a copy of the record `of`.
     fn misplace(&self, image: &mut Image, of: RecordName, under: RecordName);
 
-    /// What `record_bytes` bytes of records, `records` in number, count against the budget.
+    /// The budget that `records` records of `record_bytes` bytes in total need.
     fn budget_of(&self, records: u64, record_bytes: u64) -> u64;
 }
 
-/// The store of one file a record.
+/// The store with one file per record.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FilesSubject;
 
@@ -85,13 +84,13 @@ impl Subject for FilesSubject {
     }
 }
 
-/// The journal, with segments so short that every scenario of some length turns them.
+/// The journal, with segments so short that longer scenarios reuse them.
 #[derive(Debug, Clone, Copy)]
 pub struct JournalSubject {
     /// How many segments.
     pub segments: usize,
-    /// How many records of a checkpoint each batch writes; with none, a checkpoint goes on only
-    /// when the journal cannot without it.
+    /// The number of checkpoint records written per batch. With zero, a checkpoint advances only
+    /// when the journal runs out of segments.
     pub step_records: usize,
     /// Whether sealing writes a snapshot too, so that records are found in it.
     pub snapshot_at_seal: bool,
@@ -129,7 +128,7 @@ impl JournalSubject {
         }
     }
 
-    /// Lets `harm` at every copy of the record's bytes.
+    /// Applies `harm` to every copy of the record's bytes.
     fn harm(image: &mut Image, name: RecordName, harm: impl Fn(&mut [u8])) {
         let paths: Vec<PathBuf> = image.files().map(Path::to_path_buf).collect();
         for path in paths {

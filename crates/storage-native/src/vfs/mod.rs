@@ -1,9 +1,8 @@
-//! The only door to the disk.
+//! The file system abstraction for all stores.
 //!
-//! A store of this crate touches files through [`Vfs`] and nothing else (clippy's
-//! `disallowed-methods` keeps it so), so that the in-memory disk of the test kit can record
-//! every effect, fail any call and crash at any point. Every call blocks: who calls a store
-//! keeps it off the asynchronous workers.
+//! Stores access files only through [`Vfs`], which clippy's `disallowed-methods` enforces. The test
+//! kit's in-memory disk can therefore record every operation, fail any call and crash at any point.
+//! Every call blocks, so stores must not be called on async worker threads.
 
 mod metered;
 mod real;
@@ -24,90 +23,89 @@ pub use reserve::{RESERVE_FILE, ReserveVfs};
 /// failed. A flush is never tried again: what a failed flush leaves behind is unknown.
 pub const INTERRUPTED_RETRIES_MAX: u32 = 64;
 
-/// How memory and place of a direct write are aligned, and what its length is a multiple of.
+/// The alignment of a direct write's buffer, offset and length.
 pub const DIRECT_BYTES: usize = 4096;
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
-    /// To be read; it must exist.
+    /// Opens an existing file for reading.
     Read,
-    /// To be read and written in place; it must exist.
+    /// Opens an existing file for reading and writing.
     Update,
-    /// To be written in place, whole blocks of [`DIRECT_BYTES`] from memory so aligned, past the
-    /// page cache where the platform and the file system can; it must exist. What cannot be
-    /// written so goes through the cache as ever.
+    /// Opens an existing file for direct I/O, which bypasses the page cache. Writes should be
+    /// aligned to [`DIRECT_BYTES`]. If they are not, or direct I/O is unsupported, they use the
+    /// cache.
     Direct,
-    /// To be written from the beginning; made, or cut to nothing.
+    /// Creates or truncates a file for writing.
     Create,
 }
 
-/// What a folder's entry is.
+/// The type of a directory entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A plain file of this many bytes.
+    /// A regular file.
     File {
         /// Its length.
         bytes: u64,
     },
-    /// A folder, a link, a device: nothing a store makes.
+    /// A folder, link or device. Stores never create these.
     Other,
 }
 
 /// One entry of a folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its name. A name that is not UTF-8 shows replacement characters, which no name of a
-    /// store has.
+    /// Its name. Invalid UTF-8 becomes replacement characters, which never occur in a store's
+    /// names.
     pub name: String,
-    /// What it is.
+    /// Its type.
     pub kind: EntryKind,
 }
 
-/// A file system, as far as a store needs one.
+/// The file system operations that stores need.
 pub trait Vfs: fmt::Debug + Send + Sync {
-    /// Makes one folder, whose parent exists.
+    /// Creates one folder, whose parent must exist.
     ///
     /// # Errors
-    /// As the platform says; `AlreadyExists` when it is there.
+    /// Any I/O error; `AlreadyExists` if it exists.
     fn create_folder(&self, path: &Path) -> io::Result<()>;
 
-    /// A folder's entries, in no particular order.
+    /// Lists a folder's entries, in no particular order.
     ///
     /// # Errors
-    /// As the platform says; `NotFound` when there is no such folder.
+    /// Any I/O error; `NotFound` if there is no such folder.
     fn list(&self, folder: &Path) -> io::Result<Vec<Entry>>;
 
-    /// Opens a plain file. A made file's entry is durable only after its folder's flush.
+    /// Opens a regular file. A new file's entry is durable only after its folder is flushed.
     ///
     /// # Errors
-    /// As the platform says.
+    /// Any I/O error.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn VfsFile>>;
 
-    /// Gives a file another name in the same folder, in the place of what had that name.
-    /// Atomic; durable only after the folder's flush.
+    /// Atomically renames a file within its folder, replacing any file at `to`. Durable only after
+    /// the folder is flushed.
     ///
     /// # Errors
-    /// As the platform says.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file. Durable only after the folder's flush.
+    /// Removes a file. Durable only after the folder is flushed.
     ///
     /// # Errors
-    /// As the platform says.
+    /// Any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes every entry made, renamed and removed in this folder so far durable.
+    /// Makes all creations, renames and removals in this folder durable.
     ///
     /// # Errors
-    /// As the platform says; nothing is then known about what is durable.
+    /// Any I/O error. It is then unknown what is durable.
     fn flush_folder(&self, folder: &Path) -> io::Result<()>;
 
-    /// Opens a file, making it if need be, and holds it against every other opener of this
-    /// kind until it is dropped or the process ends.
+    /// Opens or creates a file, and locks it exclusively until it is dropped or the process ends.
     ///
     /// # Errors
-    /// `WouldBlock` when another holds it; else as the platform says.
+    /// `WouldBlock` if it is already locked, or any other I/O error.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>>;
 
     /// The free space of the volume that holds `path`; `None` if it is unknown or unlimited.
@@ -118,37 +116,37 @@ pub trait Vfs: fmt::Debug + Send + Sync {
 
 /// An open file.
 pub trait VfsFile: fmt::Debug + Send {
-    /// Reads at an offset; may read less than asked for, and reads nothing at the end.
+    /// Reads at an offset. It may read less than requested, and returns zero at the end of the
+    /// file.
     ///
     /// # Errors
-    /// As the platform says, `Interrupted` among them.
+    /// Any I/O error, including `Interrupted`.
     fn read_at(&mut self, into: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Writes at an offset; may write less than asked for. Durable only after
+    /// Writes at an offset. It may write less than requested. Durable only after
     /// [`flush`](Self::flush).
     ///
     /// # Errors
-    /// As the platform says, `Interrupted` among them.
+    /// Any I/O error, including `Interrupted`.
     fn write_at(&mut self, from: &[u8], offset: u64) -> io::Result<usize>;
 
-    /// How many bytes the file has.
+    /// The file's length in bytes.
     ///
     /// # Errors
-    /// As the platform says.
+    /// Any I/O error.
     fn length(&mut self) -> io::Result<u64>;
 
-    /// Gives the file this length: cuts what is over, and fills what is missing with zeros.
-    /// Durable only after [`flush`](Self::flush).
+    /// Truncates the file, or extends it with zeros. Durable only after [`flush`](Self::flush).
     ///
     /// # Errors
-    /// As the platform says.
+    /// Any I/O error.
     fn resize(&mut self, bytes: u64) -> io::Result<()>;
 
-    /// Makes what was written, and the file's length, durable on the device.
+    /// Makes the file's data and length durable on the device.
     ///
     /// # Errors
-    /// As the platform says; nothing is then known about what is durable, and a later flush
-    /// that succeeds proves nothing about what this one lost.
+    /// Any I/O error. It is then unknown what is durable, and a later successful flush does not
+    /// recover what this one lost.
     fn flush(&mut self) -> io::Result<()>;
 
     /// The next non-empty range at or after `offset` that is not a hole; `None` if only holes follow.
@@ -157,20 +155,20 @@ pub trait VfsFile: fmt::Debug + Send {
         Some(offset..u64::MAX)
     }
 
-    /// Returns the space of a range to the volume. The range then reads as zeros, and the file keeps
-    /// its length. Durable only after [`flush`](Self::flush).
+    /// Returns the space of a range to the volume. The range then reads as zeros, and the file
+    /// keeps its length. Durable only after [`flush`](Self::flush).
     ///
     /// # Errors
-    /// As the platform says; `Unsupported` where files have no holes.
+    /// Any I/O error; `Unsupported` where files have no holes.
     fn punch_hole(&mut self, _range: Range<u64>) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
 
-/// Writes all of `bytes` at `offset`, over short writes and interruptions.
+/// Writes all of `bytes` at `offset`, retrying short writes and interruptions.
 ///
 /// # Errors
-/// As the platform says; `WriteZero` when it takes nothing more.
+/// Any I/O error; `WriteZero` if the file accepts no more bytes.
 pub fn write_all_at(file: &mut dyn VfsFile, bytes: &[u8], offset: u64) -> io::Result<()> {
     let mut rest = bytes;
     let mut offset = offset;
@@ -188,11 +186,11 @@ pub fn write_all_at(file: &mut dyn VfsFile, bytes: &[u8], offset: u64) -> io::Re
     Ok(())
 }
 
-/// Reads from `offset` until `into` is full or the file ends, over short reads and
-/// interruptions; returns how many bytes were read.
+/// Reads from `offset` until `into` is full or the file ends, retrying short reads and
+/// interruptions. Returns the number of bytes read.
 ///
 /// # Errors
-/// As the platform says.
+/// Any I/O error.
 pub fn read_full_at(file: &mut dyn VfsFile, into: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut read = 0;
     let mut interrupted = 0;
@@ -206,11 +204,11 @@ pub fn read_full_at(file: &mut dyn VfsFile, into: &mut [u8], offset: u64) -> io:
     Ok(read)
 }
 
-/// A whole file of at most `bytes_max` bytes; of a longer one, `bytes_max + 1` bytes, so that
-/// nothing outside the store makes it read without end.
+/// Reads a whole file, but at most `bytes_max + 1` bytes, so that an oversized file is detected
+/// without being read to its end.
 ///
 /// # Errors
-/// As the platform says.
+/// Any I/O error.
 pub fn read_whole(vfs: &dyn Vfs, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     const STEP_BYTES: usize = 8 * 1024;
     let mut file = vfs.open(path, OpenMode::Read)?;
@@ -229,7 +227,7 @@ pub fn read_whole(vfs: &dyn Vfs, path: &Path, bytes_max: usize) -> io::Result<Ve
     Ok(bytes)
 }
 
-/// Names what failed and where.
+/// Converts an I/O error to a store error that names the action and the path.
 pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
     let path = path.display().to_string();
     move |error| match is_full(&error) {

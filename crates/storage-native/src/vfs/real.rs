@@ -1,10 +1,11 @@
-//! The platform's own file system.
+//! The operating system's file system.
 //!
-//! Linux is tested. Apple's full flush (`F_FULLFSYNC`: `fsync` alone stops at the drive's
-//! cache there) and Windows' write-through renames (`MoveFileExW`; a folder cannot be flushed
-//! there, so every rename and removal is its own barrier) stand behind `cfg` and are untested.
-//! Assumed of the file system: a rename is atomic, which needs a journaled one, and a flush
-//! reaches the device. On any other target a rename's durability is the file system's own.
+//! Only Linux is tested. Apple targets use `F_FULLFSYNC`, because `fsync` stops at the drive's
+//! cache there. Windows cannot flush a folder, so every rename and removal is write-through
+//! (`MoveFileExW`). On other targets, a rename is as durable as the file system makes it.
+//!
+//! The stores assume that renames are atomic, which needs a journaling file system, and that a
+//! flush reaches the device.
 
 #![expect(
     clippy::disallowed_types,
@@ -18,7 +19,7 @@ use std::path::Path;
 
 use super::{Entry, EntryKind, OpenMode, Vfs, VfsFile};
 
-/// The platform's own file system. Files are made readable to their owner only.
+/// The operating system's file system. New files are accessible only to their owner.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealVfs;
 
@@ -127,7 +128,7 @@ impl VfsFile for RealFile {
     }
 }
 
-/// A file whose aligned writes go past the page cache.
+/// A file whose aligned writes bypass the page cache.
 #[derive(Debug)]
 struct DirectFile(RealFile);
 
@@ -138,7 +139,7 @@ impl VfsFile for DirectFile {
 
     fn write_at(&mut self, from: &[u8], offset: u64) -> io::Result<usize> {
         match self.0.write_at(from, offset) {
-            // Not aligned as this disk asks: nothing was written.
+            // The write was misaligned for this disk, and nothing was written.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 platform::end_direct(&self.0.0)?;
                 self.0.write_at(from, offset)
@@ -226,8 +227,8 @@ mod platform {
         file.write_at(from, offset)
     }
 
-    // `File::sync_data` would call again after an interruption. A flush that did not say yes
-    // is a failed flush, so the bare call is made, once.
+    // `File::sync_data` retries after an interruption. Any unsuccessful flush must count as failed,
+    // so make the system call directly, once.
     #[cfg(not(target_vendor = "apple"))]
     pub(super) fn flush(file: &File) -> io::Result<()> {
         Ok(rustix::fs::fdatasync(file)?)
@@ -291,8 +292,8 @@ mod platform {
         atomicwrites::replace_atomic(from, to)
     }
 
-    // A removal has no write-through form: the name is given up by a rename that has one. What
-    // a crash leaves under the other name is a leftover that the next open removes.
+    // Removal has no write-through form, so first rename the file, which has one. The next open
+    // removes any temporary file that a crash leaves.
     pub(super) fn remove(path: &Path) -> io::Result<()> {
         let mut aside = OsString::from(path.as_os_str());
         aside.push(".tmp");
@@ -312,7 +313,7 @@ mod platform {
         file.sync_data()
     }
 
-    // Every rename and removal was its own barrier.
+    // Every rename and removal was already written through.
     pub(super) fn flush_folder(_folder: &Path) -> io::Result<()> {
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Every crash point: every prefix of the effects, subsets of those not yet durable, tears. What the
-//! store shows then is what it held before a transaction or after it: envelopes, names, index and rows.
+//! Crashes the log store at every point, with lost and torn writes. Its envelopes, names, index and
+//! rows must then all match the state before or after a transaction.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -75,7 +75,7 @@ fn steps() -> Vec<Step> {
         ),
         Step::Commit(vec![remove(0, 3), row(1, Some(2)), append(0, 20, 10)]),
         Step::Kill,
-        // The first leaf is parted, and those of the names.
+        // This splits the first number leaf and the name leaves.
         Step::Commit((21..leaf + 5).map(|seq| append(0, seq, 1)).collect()),
         Step::Commit(vec![remove(1, 1), row(1, None), append(0, leaf + 5, 1)]),
         Step::Commit(vec![append(1, 2, 40)]),
@@ -109,7 +109,7 @@ fn open(disk: &Disk) -> Result<LogsStore, StoreError> {
     LogsStore::open_on(disk.vfs(), Path::new(FOLDER))
 }
 
-/// What it holds, its index held against its envelopes.
+/// Verifies the store's index, and returns its contents.
 fn held(store: &mut LogsStore) -> Result<Held, StoreError> {
     let mut envelopes = BTreeMap::new();
     for log in LOGS {
@@ -159,7 +159,7 @@ fn run(disk: &Disk, open: Open, steps: &[Step]) -> Result<Vec<Span>, String> {
     Ok(spans)
 }
 
-/// Opens what a crash left, and lets it go on.
+/// Opens a crash image, checks it, and checks that it accepts further writes.
 fn check(image: &Image, open: Open, allowed: &[&Held]) -> Result<(), String> {
     let disk = Disk::from_image(image);
     let mut store = open(&disk).map_err(|error| format!("does not open: {error}"))?;
@@ -177,7 +177,7 @@ fn check(image: &Image, open: Open, allowed: &[&Held]) -> Result<(), String> {
         .map_err(|error| error.to_string())
 }
 
-/// How many crash images were opened, all different.
+/// Checks every crash image, and returns the number of distinct ones.
 fn enumerate(open: Open, steps: &[Step]) -> Result<usize, String> {
     let disk = Disk::new();
     let spans = run(&disk, open, steps)?;
@@ -212,7 +212,7 @@ fn crash_logs_every_prefix_subset_and_tear_shows_one_of_two_states() {
     assert!(images > 300, "{images}");
 }
 
-/// Envelopes and their index apart, after a crash between the two.
+/// A crash between separate transactions leaves the index inconsistent with the envelopes.
 #[test]
 fn law_logs_an_index_that_changes_apart_is_caught_by_a_crash() {
     let caught = Mutant::IndexApart.run(|| enumerate(open, &steps()));
@@ -225,7 +225,7 @@ fn law_logs_a_store_that_does_not_flush_is_caught_by_a_crash() {
     assert!(caught.is_err(), "{caught:?}");
 }
 
-/// Names stay recent over a kill, are filed at their bound, and as their log gets small.
+/// Recent names survive a kill, and are filed at their limit and when their log becomes small.
 fn enumerate_with_recent_names() -> Result<usize, String> {
     let steps = [
         Step::Commit((1..=4).map(|seq| append(0, seq, 5)).collect()),

@@ -1,4 +1,4 @@
-//! The index on disk answers what a set in memory answers, whatever came and went.
+//! The on-disk index gives the same answers as an in-memory set, after any inserts and removals.
 
 use std::path::Path;
 
@@ -60,7 +60,7 @@ fn open(disk: &Disk) -> LogsStore {
     LogsStore::open_on(disk.vfs(), Path::new(FOLDER)).unwrap()
 }
 
-/// Where an item stands in the space that all holders share.
+/// An item at its position in the name order that all holders share.
 fn shared(item: Item) -> Item {
     let seq = shared_place(&item.id);
     Item { seq, ..item }
@@ -113,7 +113,7 @@ fn law_logs_the_index_on_disk_is_the_set_in_memory() {
         for round in 0..8 {
             let mut changes = vec![append(LogId([9; 32]), round + 1)];
             match rng.below(4) {
-                // At the end, as a host numbers.
+                // Append, as a host does.
                 0 | 1 => {
                     for _ in 0..rng.below(3 * LEAF_RECORDS as u64) {
                         changes.push(append(LOG, end));
@@ -125,7 +125,7 @@ fn law_logs_the_index_on_disk_is_the_set_in_memory() {
                         end += 1 + rng.below(2);
                     }
                 }
-                // Anywhere, as a follower is pushed.
+                // Insert anywhere, as a follower does for pushed envelopes.
                 2 => {
                     for _ in 0..200 {
                         let seq = 1 + rng.below(4_000);
@@ -135,7 +135,7 @@ fn law_logs_the_index_on_disk_is_the_set_in_memory() {
                         }
                     }
                 }
-                // The oldest, and holes.
+                // Remove the oldest, and random others.
                 _ => {
                     let items: Vec<_> = set.iter().collect();
                     let oldest = items.len() / 3;
@@ -149,7 +149,7 @@ fn law_logs_the_index_on_disk_is_the_set_in_memory() {
             }
             store.commit(changes).unwrap();
             compare(&mut store, &mut set, &mut rng);
-            // As asked before, and as read anew.
+            // Check both with cached results and after a reopen.
             if round % 4 == 3 {
                 drop(store);
                 store = open(&disk);
@@ -182,7 +182,7 @@ fn law_logs_a_range_asked_again_is_not_read_again() {
     };
     assert!(work(&mut store, 0..1_500) >= 1_500 * 40);
     assert!(work(&mut store, 0..1_500) <= 80);
-    // What comes at the end changes no range before it, nor does what goes elsewhere; what goes inside does.
+    // Only a change inside a range invalidates its fingerprint.
     store
         .commit(vec![append(LOG, 2_001), remove(LOG, 1_900)])
         .unwrap();
@@ -191,8 +191,8 @@ fn law_logs_a_range_asked_again_is_not_read_again() {
     assert!(work(&mut store, 0..1_500) >= 1_500 * 40);
 }
 
-/// Rows of the database, and records of the index, that each round of a whole exchange reads at the answering side, in
-/// the space that two holders share; `held` is what the asking one holds, and comes to hold.
+/// Reconciles `held` with the store in the shared name order, and updates it. Returns the database
+/// rows and index records that the store read in each round.
 fn rounds(store: &mut LogsStore, held: &mut ItemSet) -> Vec<(u64, u64)> {
     let limits = Limits::default();
     let Ok(mut payload) = initiate(held, &limits);
@@ -212,7 +212,7 @@ fn rounds(store: &mut LogsStore, held: &mut ItemSet) -> Vec<(u64, u64)> {
     }
 }
 
-/// No timing: rows are counted. Beside the leaves that hold the ranges in question, a range costs a few rows to find.
+/// Counts rows instead of time. Besides its own leaves, a range costs only a few rows to locate.
 #[test]
 fn law_logs_a_round_in_the_shared_space_reads_what_it_asks_about_and_not_the_log() {
     const ENVELOPES: u64 = 12_000;
@@ -257,21 +257,22 @@ fn law_logs_a_round_in_the_shared_space_reads_what_it_asks_about_and_not_the_log
         );
         most = most.div_ceil(8) + 1;
     }
-    // Another that lacks the same costs no leaf but those whose names are listed.
+    // A second client with the same difference reads only the leaves whose names are listed.
     let again = rounds(&mut store, &mut lacking(&[77]));
     for (round, (rows, records)) in again.iter().enumerate() {
         let ranges = 8 * (round as u64 + 1);
         assert!(*rows <= ranges * RANGE_ROWS, "{round}: {again:?}");
         assert!(*records <= ENVELOPES / 10, "{round}: {again:?}");
     }
-    // One that comes is in one range of the question, which is read again and parted: the others are not read again.
+    // A new envelope invalidates one range of the query. The others stay cached.
     store.commit(vec![append(LOG, ENVELOPES + 1)]).unwrap();
     let after = rounds(&mut store, &mut lacking(&[77]));
     assert!(after[0].1 <= ENVELOPES / 2, "{after:?}");
     assert!(first[0].1 >= ENVELOPES, "{first:?}");
 }
 
-/// Names come, go, come again and are numbered anew, in two logs that share the bound; whole leaves go, the first too.
+/// Names are added, removed, re-added and renumbered in two logs that share the limit. Whole leaves
+/// are deleted, including the first.
 #[test]
 fn law_logs_recent_names_are_answered_as_if_they_were_filed() {
     const NAMES: u64 = 1_500;
@@ -339,7 +340,7 @@ fn law_logs_a_recent_name_makes_the_fingerprint_of_its_range_another() {
     assert_ne!(seen[0].1, seen[1].1);
 }
 
-/// No timing: calls to the disk are counted, those that file with them.
+/// Counts disk calls instead of time, including those that file names.
 #[test]
 fn law_logs_recent_names_are_bounded_and_save_most_writes_of_a_batch() {
     const BEFORE: u64 = 4 * LARGE_LOG_ENVELOPES as u64;

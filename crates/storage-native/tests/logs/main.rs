@@ -1,4 +1,4 @@
-//! The store of logs: its index against a set in memory, and every crash as far as the suite goes.
+//! Tests of the log store: its index, crashes and recovery.
 
 #![allow(
     clippy::expect_used,

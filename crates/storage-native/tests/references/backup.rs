@@ -1,7 +1,7 @@
-//! A folder is put back from an older copy.
+//! Restores a store's folder from an older copy.
 //!
-//! Law (named rollback): when either side forgot what it had said or acknowledged, the next
-//! connection ends the epoch on both, and says which side forgot.
+//! Invariant (named rollback): if either side has lost something that it sent or acknowledged, the
+//! next connection ends the epoch on both sides and names the side that lost it.
 
 #![expect(
     clippy::disallowed_methods,
@@ -16,7 +16,7 @@ use overlane_core::Coded as _;
 
 use crate::node::Node;
 
-/// Both nodes say where they are, and what was under way comes or is lost.
+/// Reconnects the nodes, which exchange their positions.
 fn connect(nodes: &mut [Node; 2]) {
     let mut under_way = nodes.each_mut().map(|node| node.connected(0));
     exchange(nodes, &mut under_way);
@@ -68,7 +68,7 @@ fn law_either_side_put_back_from_a_copy_is_named() {
         drop(nodes);
         copy(&folder, &aside);
 
-        // Put back at once, it forgot nothing.
+        // A copy that is restored immediately has lost nothing.
         let mut nodes = open(home.path());
         connect(&mut nodes);
         assert_eq!(nodes.each_ref().map(ended), ["goes on"; 2]);

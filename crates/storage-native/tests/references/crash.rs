@@ -1,4 +1,4 @@
-//! Every crash point: every prefix of the effects, subsets of those not yet durable, tears.
+//! Crashes the reference store at every point, with lost and torn writes.
 
 use std::collections::HashSet;
 
@@ -42,8 +42,8 @@ fn run(disk: &Disk, steps: &[Step]) -> Result<Vec<Span>, String> {
     Ok(spans)
 }
 
-/// Opens what a crash left, and lets a store that was opened go on: what it shows, and what it
-/// makes durable then, must outlive the loss of everything that is not durable.
+/// Opens a crash image and writes to it. Both its contents and the new write must survive the loss
+/// of everything unflushed.
 fn check(image: &Image, allowed: &[&Rows]) -> Result<(), String> {
     let disk = Disk::from_image(image);
     let mut store = open(&disk).map_err(|error| format!("does not open: {error}"))?;
@@ -79,7 +79,7 @@ fn check(image: &Image, allowed: &[&Rows]) -> Result<(), String> {
     found.map_err(|why| format!("after going on and a crash: {why}"))
 }
 
-/// How many crash images were opened, all different.
+/// Checks every crash image, and returns the number of distinct ones.
 fn enumerate(steps: &[Step]) -> Result<usize, String> {
     let disk = Disk::new();
     let spans = run(&disk, steps)?;

@@ -1,4 +1,4 @@
-//! A file that something else than the store changed.
+//! Outside damage to the database file.
 
 use std::path::Path;
 
@@ -9,8 +9,8 @@ use overlane_storage_native::testkit::{Disk, Image};
 
 use super::script::{FOLDER, Rows, open, rows};
 
-/// After a store was closed in order, every page of its file is what was written, or the open
-/// says that it is not: damage is never taken for a crash, and never shown.
+/// After a clean close, the open either returns exactly what was written or reports damage. Damage
+/// is never mistaken for a crash.
 #[test]
 fn law_a_damaged_file_is_refused_or_shows_what_was_written() {
     let database = Path::new(FOLDER).join("database");

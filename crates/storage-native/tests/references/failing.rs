@@ -1,4 +1,4 @@
-//! Every N-th call fails, for every kind of fault and every N, once and for good.
+//! Fails every call in turn with every kind of fault, both once and permanently.
 
 use overlane_core::store::StoreError;
 use overlane_core::{Coded as _, Fault};
@@ -82,8 +82,8 @@ fn stays_closed(store: &mut overlane_storage_native::RefsStore) -> Result<(), St
     }
 }
 
-/// The process starts again on the same system, whose cache still shows what a failed flush
-/// lost. What is made durable now must outlive a crash.
+/// Restarts the process without a reboot, so the page cache still shows what a failed flush lost.
+/// New commits must survive a crash.
 fn go_on(disk: &Disk, before: &Rows, after: &Rows) -> Result<(), String> {
     let mut store = open(disk).map_err(|error| format!("does not open again: {error}"))?;
     let shown = rows(&mut store).map_err(|error| format!("does not read again: {error}"))?;

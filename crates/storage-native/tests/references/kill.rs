@@ -1,8 +1,8 @@
-//! A node in a process of its own is killed between receiving, committing and transmitting, and
-//! at calls to the disk on the way, over real files.
+//! Kills a node's process between receiving, committing and transmitting, and at its disk calls, on
+//! real files.
 //!
-//! Law (durable first): whatever the moment, each message is taken once on either side, each
-//! question gets its one answer, and in the end neither side has a name that the other has not.
+//! Invariant (durable first): wherever the kill occurs, each side processes each message once, each
+//! question gets one answer, and both sides end with the same references.
 
 #![expect(clippy::panic, clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -12,7 +12,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use crate::node::{Node, Said};
 
-/// Every so many points of a run are tried; `OVERLANE_KILL_STEP=1` tries all.
+/// Only one in this many kill points is tried. `OVERLANE_KILL_STEP=1` tries all.
 const STEP: usize = 17;
 
 const QUESTIONS: u32 = 4;
@@ -25,11 +25,11 @@ struct Process {
     output: Lines<BufReader<ChildStdout>>,
 }
 
-/// What came of one thing that it was asked to do.
+/// The result of one command to the child process.
 enum Came {
-    /// It did it, and said this.
+    /// It completed the command, with this output.
     Done(Vec<Said>),
-    /// It was killed, after it had said this.
+    /// It was killed first.
     Killed,
 }
 
@@ -93,7 +93,7 @@ struct Run {
     there: Process,
     now_ms: u64,
     killed: bool,
-    /// What is under way to the other process.
+    /// Frames in flight to the child process.
     under_way: Vec<Vec<u8>>,
 }
 
@@ -112,7 +112,8 @@ impl Run {
         run
     }
 
-    /// After a start of the other process: what was under way is lost, and both say where they are.
+    /// Reconnects after the child starts. Frames in flight are lost, and both sides exchange
+    /// positions.
     fn connect(&mut self) {
         loop {
             self.under_way = self.here.connected(self.now_ms);
@@ -164,7 +165,7 @@ impl Run {
             if number < QUESTIONS {
                 self.under_way.extend(self.here.call(number, self.now_ms));
             }
-            // Whether it was done before the kill is not known: the node takes it once.
+            // The call may have happened before the kill, but the node deduplicates it.
             if number < CALLS && !self.ask(&format!("call {number}")) {
                 self.ask(&format!("call {number}"));
             }
@@ -172,7 +173,7 @@ impl Run {
                 self.exchange();
             }
         }
-        // Nothing more is asked: what is left are acknowledgements, which wait for their time.
+        // Only delayed acknowledgements remain.
         for _ in 0..40 {
             self.exchange();
             self.now_ms += 100;
@@ -182,7 +183,7 @@ impl Run {
         self.exchange();
     }
 
-    /// What both sides saw in the end.
+    /// Checks the final state of both sides.
     fn judge(mut self, dies_at: usize) -> bool {
         let report = match self.there.ask("report") {
             Came::Done(said) => said,

@@ -1,7 +1,7 @@
-//! The store of references under every crash and every failing call, as far as the suites go.
+//! Tests of the reference store under crashes and failing calls.
 //!
-//! Law: what the store shows after an open is what it held before a step or after it, whole; after
-//! a step that returned, what it held after it.
+//! Invariant: after an open, the store holds exactly the state before or after a commit, and the
+//! state after it if the commit returned.
 
 mod backup;
 mod crash;

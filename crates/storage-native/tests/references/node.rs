@@ -1,5 +1,5 @@
-//! A node that keeps what it knows of references, and answers what it is asked; and the same as a
-//! process that says when it comes to the point at which it is to be killed.
+//! A minimal node with durable references that answers calls. It also runs as a child process,
+//! which announces when it reaches its kill point.
 
 #![expect(clippy::panic, clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -23,7 +23,7 @@ use overlane_storage_native::vfs::{Entry, OpenMode, RealVfs, Vfs, VfsFile};
 const OWN: u8 = 0x60;
 const LINK: LinkId = LinkId(1);
 
-/// The tables, and what the application knows: one commit takes both.
+/// The reference tables and the application's state, which share each commit.
 pub(crate) struct Node {
     store: RefsStore,
     tables: Tables,
@@ -107,7 +107,7 @@ impl Node {
         }
     }
 
-    /// What came of a step, the application's part included, is durable; then it is sent.
+    /// Commits a step together with the application's reaction, then returns its frames.
     fn finish(&mut self, step: Step, now_ms: u64) -> Vec<Vec<u8>> {
         let mut transmits = step.transmits;
         for event in step.events {
@@ -120,7 +120,7 @@ impl Node {
         bytes.collect()
     }
 
-    /// The application answers with the number it was asked, and lets go of everything.
+    /// The application echoes the number of each call, and releases every reference.
     fn react(&mut self, event: Event, now_ms: u64) -> Vec<Step> {
         match event {
             Event::Deliver { body, result, .. } => {
@@ -174,7 +174,7 @@ impl Node {
         self.finish(step, now_ms)
     }
 
-    /// Asks the other side something, once: a new object goes with the question.
+    /// Makes call `number`, unless it was already made. The call carries a new object.
     pub(crate) fn call(&mut self, number: u32, now_ms: u64) -> Vec<Vec<u8>> {
         let number = u8::try_from(number).unwrap();
         if self.noted(b'm').contains(&number) {
@@ -203,7 +203,7 @@ impl Node {
     }
 }
 
-/// What the process says.
+/// A line of the child process's output.
 pub(crate) enum Said {
     Frame(Vec<u8>),
     Report(String),
@@ -244,7 +244,7 @@ impl Said {
     }
 }
 
-/// Counts the points at which a process can be killed, and stops at one of them until it is.
+/// Counts the possible kill points, and blocks at the chosen one until the process is killed.
 pub(crate) struct Points {
     reached: AtomicUsize,
     dies_at: usize,
@@ -261,7 +261,7 @@ impl Points {
     fn reached(&self) {
         if self.reached.fetch_add(1, Ordering::SeqCst) + 1 == self.dies_at {
             Said::HereIDie.say();
-            // Nothing comes: it is killed here.
+            // This never returns, because the process is killed here.
             let mut rest = Vec::new();
             io::stdin().read_to_end(&mut rest).unwrap();
         }
@@ -310,7 +310,7 @@ fn child() {
     }
 }
 
-/// The platform's file system; every call that changes something is a point.
+/// The real file system, with a kill point at every modifying call.
 struct CountingVfs(Arc<Points>);
 
 struct CountingFile(Box<dyn VfsFile>, Arc<Points>);

@@ -1,4 +1,4 @@
-//! What the suites let the store do, and what it should hold then.
+//! The script that the suites run on the store, and its expected contents.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,7 +18,7 @@ pub(crate) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
     Commit(Vec<Change>),
-    /// Closes the store in order and opens it again.
+    /// Closes the store cleanly and reopens it.
     Reopen,
     /// Opens the store again as after a kill: it was not closed.
     Kill,
@@ -38,8 +38,7 @@ fn take(row: u8) -> Change {
     }
 }
 
-/// From a store that is yet to be made: one row and many, short and longer than a page, written
-/// over and removed, with openings between them.
+/// Creates a store, then writes, overwrites and removes small and large rows, with reopens between.
 pub(crate) fn steps() -> Vec<Step> {
     let many = |version: u8| (0..40).map(|row| put(row, 90, version)).collect();
     vec![
@@ -57,7 +56,7 @@ pub(crate) fn steps() -> Vec<Step> {
     ]
 }
 
-/// The beginning of it, for suites that take it again for every call of it.
+/// The first steps, for suites that repeat the script for every call in it.
 pub(crate) fn short() -> Vec<Step> {
     let mut steps = steps();
     steps.truncate(5);
@@ -97,8 +96,8 @@ impl Owner {
                 Ok(())
             }
             Step::Kill => {
-                // The process is gone, and what it had open with it: no call of it reaches the
-                // disk any more. A disk that holds the same bytes stands for the next one's.
+                // Drop the store as if its process were killed, so that none of its calls reaches
+                // the disk.
                 if let Some(store) = self.0.take() {
                     disk.cut_off(|| drop(store));
                 }
