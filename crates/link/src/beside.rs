@@ -1,11 +1,11 @@
-//! One task for each connection: the driver of the library beneath, and what works for the connection beside it.
+//! Runs a connection's WebRTC driver and its related futures on one task.
 //!
-//! A message goes from the library's driver to its channel's drain, from there to the link's driver, and its grant goes
-//! back. Were each of them a task of its own, a busy link's would be taken over by one idle worker and then by another,
-//! message by message: two sides in one process get half of two cores, and most of that goes into handing over. In
-//! one task they wake each other and nobody else (`docs/measuring.md`, lanes).
+//! A message passes from the library's driver to its channel's drain and on to the link's driver,
+//! and its grant goes back. As separate tasks, these would migrate between idle workers on every
+//! message, and the handoffs would use most of the CPU time. On one task they wake only each other
+//! (`docs/measuring.md`, lanes).
 //!
-//! Law (apart): what ends, by itself, told to, or in a panic, ends alone.
+//! Invariant (apart): a future that finishes, is cancelled or panics does not affect the others.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
@@ -21,18 +21,18 @@ use webrtc::runtime::JoinHandle;
 
 use super::driver::lock;
 
-/// Something to be done beside the others.
+/// A future that runs on the connection's task.
 pub(crate) type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Works that may wait to be taken up: a drain for each channel, and the link's driver. What finds no place gets a task of
-/// its own.
+/// The queue length for new futures: a drain per channel, and the link's driver. Any excess gets
+/// its own task.
 const WORKS_WAITING_MAX: usize = LANES + 1;
 
-/// Where a connection's task takes up work.
+/// A handle for adding futures to a connection's task.
 #[derive(Debug)]
 pub(super) struct Beside {
     works: mpsc::Sender<Work>,
-    /// Until the task is there.
+    /// The queue's receiver, until the task is spawned.
     taken_up: Mutex<Option<mpsc::Receiver<Work>>>,
 }
 
@@ -45,7 +45,8 @@ impl Beside {
         }
     }
 
-    /// Makes a task of a connection's driver, beside which work is taken up; of any other a plain one.
+    /// Spawns a driver. The first one becomes the connection's task, and later ones get plain
+    /// tasks.
     pub(super) fn spawn(&self, driver: Work) -> Box<dyn JoinHandle> {
         let ended = Arc::new(AtomicBool::new(false));
         let (abort, registration) = AbortHandle::new_pair();
@@ -61,14 +62,14 @@ impl Beside {
         Box::new(DriverHandle { abort, ended })
     }
 
-    /// Does this in the connection's task, or in one of its own where that has ended.
+    /// Runs `work` on the connection's task, or on a new task if that has ended.
     pub(super) fn add(&self, work: Work) {
         if let Err(back) = self.works.try_send(work) {
             tokio::spawn(back.into_inner());
         }
     }
 
-    /// The same, until what is given back is dropped.
+    /// Like `add`, but cancels `work` when the returned guard is dropped.
     pub(super) fn add_until(&self, work: Work) -> Until {
         let (abort, registration) = AbortHandle::new_pair();
         let work = Abortable::new(work, registration);
@@ -77,7 +78,7 @@ impl Beside {
     }
 }
 
-/// Ends a work when it is dropped.
+/// Cancels a future when dropped.
 #[derive(Debug)]
 pub(super) struct Until(AbortHandle);
 
@@ -87,7 +88,7 @@ impl Drop for Until {
     }
 }
 
-/// Runs until all of it ended.
+/// Runs until every future has finished.
 async fn together(first: Work, mut come: mpsc::Receiver<Work>) {
     let mut works = FuturesUnordered::new();
     let apart = |work: Work| AssertUnwindSafe(work).catch_unwind();
@@ -102,7 +103,7 @@ async fn together(first: Work, mut come: mpsc::Receiver<Work>) {
             },
             ended = works.next() => match ended {
                 Some(_) => {}
-                // What came meanwhile is still taken up.
+                // Futures that were queued in the meantime still run.
                 None if more => come.close(),
                 None => return,
             },
@@ -110,7 +111,7 @@ async fn together(first: Work, mut come: mpsc::Receiver<Work>) {
     }
 }
 
-/// Tells that a driver ended, however it did.
+/// Sets a flag when a driver ends, for any reason.
 struct Ends(Arc<AtomicBool>);
 
 impl Drop for Ends {
@@ -146,7 +147,7 @@ mod tests {
 
     use super::*;
 
-    /// A work that tells the task it is done in and then waits to be let go.
+    /// A future that reports its task's ID and then waits to be released.
     fn telling() -> (Work, oneshot::Receiver<Id>, oneshot::Sender<()>) {
         let (tell, told) = oneshot::channel();
         let (let_go, waits) = oneshot::channel::<()>();
@@ -170,7 +171,7 @@ mod tests {
         assert_eq!(in_early.await, Ok(task));
         assert_eq!(in_late.await, Ok(task));
         assert!(!handle.is_finished());
-        // Another driver is none of this connection's.
+        // A second driver does not share this connection's task.
         let (other, in_other, _other) = telling();
         beside.spawn(other);
         assert_ne!(in_other.await, Ok(task));

@@ -1,4 +1,4 @@
-//! How a node's links are made, and their bounds.
+//! Link configuration and limits.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -10,19 +10,19 @@ use super::connection::ConnectionConfig;
 
 pub use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX, SIGNAL_DEADLINE_MS};
 
-/// Sockets, and so file descriptors, that links of the default profile hold at most.
+/// The maximum number of sockets, and so file descriptors, that links use by default.
 pub const SOCKETS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX + 2 * HANDSHAKES_DEFAULT_MAX;
 
-/// How long a channel may take nothing while its link makes no progress.
+/// How long a channel may refuse data while its link makes no progress.
 pub const SEND_DEADLINE_MS: u64 = 10_000;
 
-/// How often a dial is tried, each time with a new offer: about 1 in 20 fails at 2 % loss.
+/// The number of dial attempts, each with a new offer. About 1 in 20 fails at 2 % packet loss.
 pub const DIAL_ATTEMPTS: u32 = 2;
 
-/// Events of all links that the node has not taken. More wait in their links, under credit.
+/// The capacity of the node's event queue. Further events wait in their links, bounded by credit.
 pub const EVENTS_WAITING_MAX: usize = 256;
 
-/// How long links are let go in order when a node shuts down; then they are cut.
+/// How long links may take to close gracefully at shutdown before they are cut.
 pub const SHUTDOWN_DEADLINE: Duration = Duration::from_millis(FIN_DEADLINE_MS + 1_000);
 
 /// The lowest limit of open files that systems set for a process.
@@ -33,30 +33,30 @@ const _: () = assert!(
     "links leave half of the file descriptors to the rest of a node"
 );
 
-/// How a node's links are made.
+/// The configuration of a node's links.
 #[derive(Debug, Clone)]
 pub struct LinkConfig {
-    /// The connections.
+    /// The settings of the underlying connections.
     pub connection: ConnectionConfig,
-    /// Peers linked at once.
+    /// The maximum number of linked peers.
     pub peers_max: usize,
-    /// Bytes in the lanes of all links beyond their reserves.
+    /// The maximum bytes queued beyond the lanes' reserves, across all links.
     pub queued_max_bytes: usize,
-    /// Handshakes under way at once, in each direction.
+    /// The maximum number of concurrent handshakes in each direction.
     pub handshakes_max: usize,
     /// How long a node may take to answer an offer.
     pub signal_deadline_ms: u64,
     /// How long a link may take to open once its descriptions are exchanged.
     pub handshake_deadline_ms: u64,
-    /// How long a channel may take nothing while its link makes no progress.
+    /// How long a channel may refuse data while its link makes no progress.
     pub send_deadline_ms: u64,
     /// How long a closing link may take to deliver what is queued.
     pub fin_deadline_ms: u64,
-    /// How often a dial is tried.
+    /// The number of attempts per dial.
     pub dial_attempts: u32,
-    /// The port that this node takes offers on, told to those that it is linked to; `None` if it takes none.
+    /// The port on which this node accepts offers, if any. It is announced to linked peers.
     pub listens: Option<NonZeroU16>,
-    /// The quota that this node keeps for each stream, told to its direct peers.
+    /// The quota that this node applies to each stream. It is announced to direct peers.
     pub quota: QuotaHint,
 }
 

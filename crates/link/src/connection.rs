@@ -1,17 +1,17 @@
 //! The WebRTC implementation of [`Transport`].
 //!
-//! The crate beneath has faults that are mended here or in the link above (each has a test in
-//! `link::tests` that fails without its remedy):
+//! This module and the link above it work around these problems of the WebRTC crate. Each has a
+//! test in `link::tests` that fails without the workaround.
 //!
-//! * it parks more than 256 undrained messages of a channel and may then sleep: every channel has
-//!   something of its own that drains it at once, and credit keeps the burst smaller;
-//! * its send buffer is unbounded: `send_buffer` bounds it, and every send has a deadline;
-//! * it tells of a vanished peer after half a minute: its ICE timeouts are shortened, its state
-//!   ends the link, and a disturbed connection asks whether the far socket is still there
-//!   (`probe`);
-//! * a channel that it bound on a TURN server is lost with an old nonce (`relay`);
-//! * dropping a connection does not stop its driver: the last handle closes it;
-//! * Ed25519 certificates fail in DTLS: the certificate is ECDSA on P-256, one a connection.
+//! - It parks a channel's messages beyond 256 undrained ones, and may then stall. Every channel
+//!   therefore has its own drain, and credit keeps bursts smaller than that.
+//! - Its send buffer is unbounded. `send_buffer` bounds it, and every send has a deadline.
+//! - It takes half a minute to report a vanished peer. Its ICE timeouts are shortened, its state
+//!   ends the link, and a disturbed connection checks whether the peer's socket still exists
+//!   (`probe`).
+//! - It loses a TURN channel binding when its nonce is stale (`relay`).
+//! - Dropping a connection does not stop its driver, so the last handle closes it.
+//! - Ed25519 certificates fail in DTLS, so each connection has its own ECDSA P-256 certificate.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -69,7 +69,7 @@ pub struct WebRtc {
 }
 
 impl WebRtc {
-    /// Connections of this form; what they hold of the system is counted in `held`.
+    /// Creates a connector with these settings. Its system resources are counted in `held`.
     pub fn new(config: ConnectionConfig, held: Held) -> Self {
         Self { config, held }
     }
@@ -195,7 +195,8 @@ fn open_error(error: &impl fmt::Display) -> TransportError {
     TransportError::Open(error.to_string())
 }
 
-/// What the crate's driver told. Only the latest counts, so telling never waits.
+/// The state that the library has reported. Only the latest value matters, so reporting never
+/// blocks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct State {
     gathered: bool,
@@ -209,7 +210,7 @@ struct State {
     connection: RTCPeerConnectionState,
 }
 
-/// Hears the driver. It runs on the driver's own task, so nothing in it may wait.
+/// Receives the library's callbacks. It runs on the driver's task, so it must never wait.
 struct Handler(Arc<watch::Sender<State>>, Gathering, Scope);
 
 #[async_trait]
@@ -244,9 +245,9 @@ impl PeerConnectionEventHandler for Handler {
     }
 }
 
-/// Drains one channel at once, whatever becomes of the others: the crate stops reading all of
-/// them while one has more than it parks. Law (proved first): nothing is told of a channel before
-/// the certificate at its other end is proved to be the one that was signed for.
+/// Drains one channel immediately and independently, because the library stops reading all channels
+/// while one has too many parked messages. Nothing is emitted until the peer has proved that it
+/// holds the certificate that it signed for.
 async fn drain(
     class: Class,
     channel: Arc<dyn DataChannel>,
@@ -269,12 +270,12 @@ async fn drain(
             return;
         }
     }
-    // Whatever stopped the stack, a driver that died without a word included.
+    // Report the end whatever stopped the stack, including a driver that died silently.
     let _ = events.send(TransportEvent::Ended(Ended::Closed)).await;
 }
 
-/// Turns the connection's state into the event that ends it, and holds the certificate that DTLS
-/// proved against the fingerprint that was signed.
+/// Converts state changes to events, and checks the DTLS certificate against the signed
+/// fingerprint.
 async fn watch_state(
     mut states: watch::Receiver<State>,
     expects: watch::Receiver<Option<Fingerprint>>,
@@ -321,7 +322,7 @@ async fn watch_state(
                 if let Some(taken) = taken {
                     far.relayed.set(taken.by_own_relay);
                     if let Some(host) = taken.far_host {
-                        // As with the way: the first one stands.
+                        // As with the path, the first value is kept.
                         let _ = far.host.set(host);
                     }
                 }
@@ -353,7 +354,7 @@ async fn watch_state(
     }
 }
 
-/// What the connection tries, and where that is kept.
+/// Records the connection's attempts.
 struct Tries {
     gathering: Gathering,
     attempts: Attempts,
@@ -377,18 +378,18 @@ impl Tries {
     }
 }
 
-/// The other end's socket, where to ask from, whether this node's server relays, and what was tried to get there.
+/// The peer's socket, the local address to probe it from, the relay state, and the attempts made.
 struct Far {
     bind: Option<IpAddr>,
     end: FarEnd,
     relayed: Relayed,
     tries: Tries,
-    /// Its address, once the way is known and no server stands between.
+    /// The peer's address, once the path is known and is not relayed.
     host: Arc<OnceLock<IpAddr>>,
 }
 
 impl Far {
-    /// Resolves once its host says that it is closed.
+    /// Resolves once the peer's host reports that the port is closed.
     async fn is_closed(&self) {
         match self.end.address() {
             Some(address) => {
@@ -413,13 +414,13 @@ async fn seen_fingerprint(
     hash.try_into().ok().map(Fingerprint)
 }
 
-/// The way a connection took, by what either side said of the candidate it uses.
+/// The path that a connection took, according to its selected candidate pair.
 #[derive(Debug, Clone, Copy)]
 struct TakenWay {
     path: LinkPath,
-    /// Whether a server of this node's relays it.
+    /// Whether this node's own TURN server relays it.
     by_own_relay: bool,
-    /// The other side's address, where it is its own.
+    /// The peer's own address, unless it is relayed.
     far_host: Option<IpAddr>,
 }
 
@@ -462,7 +463,7 @@ pub(crate) struct Connection {
     runtime: Arc<LinkRuntime>,
     far_host: Arc<OnceLock<IpAddr>>,
     closed: AtomicBool,
-    /// What drains the four channels, and the task of the state. They end with the connection.
+    /// The four channel drains and the state task. They end with the connection.
     tasks: Mutex<(Vec<Until>, JoinSet<()>)>,
 }
 

@@ -1,10 +1,10 @@
-//! Counting what is held, so that a leak shows and a release can be awaited.
+//! Resource counters, which expose leaks and let shutdown wait for resources to be released.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// How many of something there are.
+/// A count of live resources of one kind.
 #[derive(Debug, Clone)]
 pub struct Count(Arc<watch::Sender<usize>>);
 
@@ -15,7 +15,7 @@ impl Default for Count {
 }
 
 impl Count {
-    /// How many there are now.
+    /// The current count.
     pub fn now(&self) -> usize {
         *self.0.borrow()
     }
@@ -26,14 +26,14 @@ impl Count {
         let _ = self.0.subscribe().wait_for(|count| *count == 0).await;
     }
 
-    /// One more, until what is given back is dropped.
+    /// Increments the count until the returned guard is dropped.
     pub(crate) fn one(&self) -> Counted {
         self.0.send_modify(|count| *count += 1);
         Counted(self.clone())
     }
 }
 
-/// One of a [`Count`].
+/// A guard for one unit of a [`Count`].
 #[derive(Debug)]
 pub(crate) struct Counted(Count);
 
@@ -43,7 +43,7 @@ impl Drop for Counted {
     }
 }
 
-/// What all links of a node hold.
+/// The system resources that a node's links hold.
 #[derive(Debug, Clone, Default)]
 pub struct Held {
     /// Drivers of the WebRTC stack, one for each connection.

@@ -1,10 +1,12 @@
-//! One link at work: what drives its session over its transport, beside that.
+//! The driver of one link, which connects its session to its transport.
 //!
-//! Laws: what comes off a channel is taken at once, whatever waits for the node (a transport event
-//! is never left lying for want of a place elsewhere); a class's messages reach its channel in the
-//! session's order, one at a time; frames are told before the end of their link is. Law (told if
-//! answered): a link whose frames were answered is told of, with them and in order, even if it gave
-//! way between its session's opening and its telling.
+//! Invariants:
+//!
+//! - Transport events are consumed immediately, even while the node's event queue is full.
+//! - A class's messages reach its channel one at a time, in the session's order.
+//! - Received frames are emitted before the link's end is.
+//! - A link whose frames were acknowledged is reported to the node with those frames, in order,
+//!   even if it was replaced between opening and being reported.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
@@ -35,34 +37,33 @@ use super::links::{ClockWitness, LinkEvent, Shared, Stopping};
 use super::queued::{Queued, Share};
 use super::transport::{Transport, TransportError, TransportEvent};
 
-/// Transport events that are taken in a row before the session is asked what it wants, and events of the
-/// session that are told in a row.
+/// The maximum number of transport events handled, or session events emitted, in one go.
 const EVENTS_AT_ONCE: usize = 64;
 
 /// How long a link counts as backlogged after its transport's last progress. A WebSocket shows the
 /// progress of its sending direction only with the peer's keepalives, which come every 4.5 s.
 const BACKLOGGED_FOR: Duration = Duration::from_secs(7);
 
-/// Who is at the other end, and what of it only the dialling side knows.
+/// The peer's identity, and the facts that only the dialling side knows.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) peer: Did,
-    /// Where this node asked; `None` if the peer offered.
+    /// The dialled URL; `None` if the peer offered.
     pub(super) url: Option<String>,
     /// What the peer's clock showed when it answered; `None` if the peer offered.
     pub(super) witness: Option<ClockWitness>,
     /// The peer's account, whose key its signature proved.
     pub(super) account: Option<Box<AccountKey>>,
-    /// The port that the peer takes offers on, if it does.
+    /// The port on which the peer accepts offers, if any.
     pub(super) listens: Option<NonZeroU16>,
 }
 
-/// What of a link its handles share with its driver.
+/// The state of a link that its handles share with its driver.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) id: LinkId,
     pub(super) peer: Did,
-    /// Where this node asked for it; `None` if the peer offered.
+    /// The dialled URL; `None` if the peer offered.
     pub(super) dialed_url: Option<String>,
     pub(super) byte_window: u32,
     pub(super) is_websocket: bool,
@@ -71,14 +72,14 @@ pub(super) struct Link {
     account: Option<Box<AccountKey>>,
     listens: Option<NonZeroU16>,
     session: Mutex<Session>,
-    /// What its lanes hold of the node's bound.
+    /// Its share of the node's queue budget.
     share: Share,
     queued: Arc<Queued>,
-    /// Why this node ends it, if for another reason than that it was told to close it.
+    /// Why this node is ending the link, unless it is a plain close.
     fate: Mutex<Option<DownReason>>,
-    /// Nothing was heard of the other side for a while.
+    /// The peer has been silent for a while.
     disturbed: AtomicBool,
-    /// The way it took, once it is up.
+    /// The network path, once the link is up.
     path: OnceLock<LinkPath>,
     /// The address of the peer's host, if that is known.
     far_host: OnceLock<IpAddr>,
@@ -135,8 +136,8 @@ impl Link {
             session.send(class, frame)
         };
         drop(session);
-        // Behind another frame it waits for what that one waits for, and its driver wakes for that. A
-        // refused one makes the driver wait for room.
+        // If frames were already queued, the driver will wake for those. After a refusal it must
+        // wake to wait for room.
         if !waited || sent.is_err() {
             self.wake.notify_one();
         }
@@ -154,14 +155,14 @@ impl Link {
         }
     }
 
-    /// Ends the link in order: what is queued leaves first, if it is open.
+    /// Closes the link gracefully. If it is open, queued frames are sent first.
     pub(super) fn close(&self) {
         let now_ms = self.now_ms();
         self.session().close(now_ms);
         self.wake.notify_one();
     }
 
-    /// Whether nothing was heard of the other side for a while: what it takes may be lost.
+    /// Whether the peer has been silent for a while, so that frames sent now may be lost.
     pub(super) fn is_disturbed(&self) -> bool {
         self.disturbed.load(Ordering::Relaxed)
     }
@@ -173,12 +174,12 @@ impl Link {
         progress_at.is_some_and(|at| at.elapsed() < BACKLOGGED_FOR)
     }
 
-    /// The way it took, once it is up.
+    /// The network path, once the link is up.
     pub(super) fn path(&self) -> Option<LinkPath> {
         self.path.get().copied()
     }
 
-    /// Where the peer takes offers, if it does, and its host is known.
+    /// The address at which the peer accepts offers, if it has one and its host is known.
     pub(super) fn listens_at(&self) -> Option<SocketAddr> {
         let host = *self.far_host.get()?;
         Some((host, self.listens?.get()).into())
@@ -188,7 +189,7 @@ impl Link {
         self.session().status()
     }
 
-    /// Changes what the queues hold, which grows by nothing, within the node's bound.
+    /// Applies a change that queues nothing, and updates the link's share of the node's budget.
     fn counted<T>(&self, change: impl FnOnce(&mut Session) -> T) -> T {
         let mut session = self.session();
         self.queued.counted_less(&mut session, &self.share, change)
@@ -216,7 +217,7 @@ impl Handle for Link {
         self.close();
     }
 
-    /// Ends the link at once, without a word to the peer: nothing more is sent or heard.
+    /// Ends the link at once, without notifying the peer. Nothing more is sent or received.
     fn cut(&self, reason: DownReason) {
         let now_ms = self.now_ms();
         let words = reason.to_string();
@@ -226,15 +227,15 @@ impl Handle for Link {
     }
 }
 
-/// The value behind a lock that no panic can leave half-changed: every change is one call.
+/// Locks a mutex, ignoring poisoning. Every change is one call, so a panic leaves none half done.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Told once: the link is open, or why it will not be.
+/// Reports once that the link is open, or why it failed to open.
 pub(super) type OpenedSender = oneshot::Sender<Result<(), DownReason>>;
 
-/// A place for one more event, being waited for.
+/// A pending reservation in the node's event queue.
 type Reserving = Pin<Box<dyn Future<Output = Option<mpsc::OwnedPermit<LinkEvent>>> + Send>>;
 
 type Sending =
@@ -251,25 +252,25 @@ pub(super) struct Driver {
     transport: Arc<dyn Transport>,
     transport_events: mpsc::Receiver<TransportEvent>,
     opened: Option<OpenedSender>,
-    /// The node was told that the link is up.
+    /// The `Up` event has been emitted.
     told_up: bool,
     /// Changes when the node's queues have room again.
     room: watch::Receiver<u64>,
-    /// What the other side keeps as a destination, once it said so.
+    /// The peer's quota, once its HELLO has arrived.
     quota: Option<QuotaHint>,
     /// Messages of the session that wait for their channel; the session bounds them.
     outbox: PerLane<VecDeque<Vec<u8>>>,
-    /// Channels with a message on its way into the send buffer.
+    /// Whether each channel has a send in progress.
     busy: PerLane<bool>,
     sending: Sending,
-    /// Events the node had no place for yet: at most what is told in a row, and an Up before it.
+    /// Events that did not fit the node's queue: at most one round of events, and an `Up`.
     pending: VecDeque<LinkEvent>,
     reserving: Option<Reserving>,
-    /// The node hears no events any more.
+    /// The node has dropped its event receiver.
     deaf: bool,
-    /// Resolves when a shutdown waits no longer for the node to take events.
+    /// Resolves when shutdown stops waiting for the node to consume events.
     cut: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Runs to the session's next timeout. One for all waits: setting a timer takes a lock of the runtime.
+    /// The session's timer. It is reused, because creating one takes a runtime lock.
     timer: Pin<Box<Sleep>>,
     /// How the transport ended, if it did.
     transport_ended: Option<DownReason>,
@@ -310,7 +311,7 @@ impl Driver {
         }
     }
 
-    /// Runs the link to its end. Nothing of it is left afterwards.
+    /// Runs the link until it ends, and releases all its resources.
     pub(super) async fn run(mut self) {
         let reason = loop {
             if let Some(reason) = self.turn() {
@@ -319,7 +320,7 @@ impl Driver {
             self.wait().await;
         };
         self.sending.clear();
-        // What it held of the node's bound is free.
+        // Release its share of the node's queue budget.
         self.link.counted(|_| ());
         self.transport.close().await;
         let (link, peer) = (self.link.id, self.link.peer);
@@ -333,14 +334,14 @@ impl Driver {
         if self.told_up && !self.deaf {
             let down = LinkEvent::Down { link, peer, reason };
             tokio::select! {
-                // A node that dropped its receiver misses it, and nobody else.
+                // This fails only if the node has dropped its receiver.
                 _ = self.shared.events.send(down) => {}
                 () = &mut self.cut => {}
             }
         }
     }
 
-    /// Does all that can be done without waiting. Gives the reason once the link is down.
+    /// Does all the work that needs no waiting. Returns the reason once the link is down.
     fn turn(&mut self) -> Option<DownReason> {
         loop {
             self.transmit();
@@ -348,8 +349,8 @@ impl Driver {
                 return None;
             }
             self.room.mark_unchanged();
-            // As many as the node has places for, so that none is left pending but where other links were
-            // quicker.
+            // Take only as many events as the node's queue has room for, so that none is left
+            // pending unless another link is quicker.
             let places = self.shared.events.capacity().clamp(1, EVENTS_AT_ONCE);
             let events: Vec<_> = self.link.counted(|session| {
                 std::iter::from_fn(|| session.poll_event_together())
@@ -362,15 +363,15 @@ impl Driver {
             for event in events {
                 match event {
                     SessionEvent::Open { peer } => self.open(peer.quota),
-                    // Nobody here was told that it could send on it.
+                    // The node does not know this link, so it has not sent on it.
                     SessionEvent::Room { .. } if !self.told_up => {}
                     SessionEvent::Room { class } => self.tell(LinkEvent::Room {
                         link: self.link.id,
                         class,
                     }),
                     SessionEvent::Frames { class, frames } => {
-                        // The session answers for what came: a link that gave way before it was told
-                        // of is told now, with what it brought.
+                        // The session acknowledges these frames, so report the link even if it was
+                        // replaced first.
                         self.tell_up(true);
                         self.tell(LinkEvent::Frames {
                             link: self.link.id,
@@ -387,7 +388,7 @@ impl Driver {
     fn open(&mut self, quota: QuotaHint) {
         self.quota = Some(quota);
         if !lock(&self.shared.registry).up(self.link.id) {
-            // It gave way, and is ending; the node hears of it only if it brings something.
+            // It was replaced and is closing. The node learns of it only if it delivers frames.
             return;
         }
         self.tell_up(false);
@@ -397,7 +398,7 @@ impl Driver {
         self.shared.changed();
     }
 
-    /// Tells the node of the link, once.
+    /// Emits the `Up` event, once.
     fn tell_up(&mut self, leaving: bool) {
         let Some(quota) = self.quota.filter(|_| !self.told_up) else {
             return;
@@ -421,7 +422,7 @@ impl Driver {
         DownReason::of(reason, fate, self.transport_ended.take())
     }
 
-    /// Moves what the session wants sent towards the channels, each in order.
+    /// Moves the session's outgoing messages to their channels, in order.
     fn transmit(&mut self) {
         let now_ms = self.link.now_ms();
         self.link.counted(|session| {
@@ -445,7 +446,7 @@ impl Driver {
         }
     }
 
-    /// Hands an event to the node, or keeps it until there is a place.
+    /// Sends an event to the node, or keeps it until the queue has room.
     fn tell(&mut self, event: LinkEvent) {
         if self.deaf {
             return;
@@ -480,7 +481,7 @@ impl Driver {
         }
     }
 
-    /// Waits for one thing to happen, and tells the session.
+    /// Waits for the next input, and passes it to the session.
     async fn wait(&mut self) {
         let (timeout, owes_room) = {
             let session = self.link.session();
@@ -556,7 +557,7 @@ impl Driver {
                 let now_ms = self.link.now_ms();
                 self.link.session().handle_accepted(class, now_ms);
             }
-            // Whatever made it close is told by its own event, which comes.
+            // A separate event reports why it closed.
             Err(TransportError::Closed) => {}
             Err(error) => self.transport_over(error.into()),
         }
@@ -582,7 +583,7 @@ impl Driver {
         }
     }
 
-    /// Waits for a place at the node for what is pending.
+    /// Starts waiting for room in the node's event queue.
     fn reserve(&mut self) {
         let events = self.shared.events.clone();
         self.reserving = Some(Box::pin(async move { events.reserve_owned().await.ok() }));

@@ -1,4 +1,4 @@
-//! A driver over a transport that a test plays by hand.
+//! Tests the driver with a scripted transport.
 
 use async_trait::async_trait;
 use overlane_core::NetworkId;
@@ -17,7 +17,7 @@ use crate::sdp::SdpError;
 use crate::tests::node::Identity;
 use crate::transport::{Connector, Opened};
 
-/// Takes everything, and brings nothing.
+/// A transport that accepts every message and delivers none.
 #[derive(Debug)]
 struct Nowhere;
 
@@ -61,7 +61,7 @@ impl Connector for Nowhere {
     }
 }
 
-/// Lets two sessions say all they have to say.
+/// Exchanges messages between two sessions until both are idle.
 fn exchange(here: &mut Session, far: &mut Session) {
     let mut moved = true;
     while moved {
@@ -78,8 +78,8 @@ fn exchange(here: &mut Session, far: &mut Session) {
     }
 }
 
-/// Another link to the same peer came up between the opening of this one's session and its telling.
-/// What the peer had sent on this one, its session answers for.
+/// Another link to the same peer comes up after this one's session opens but before it is reported.
+/// The frames that this session acknowledged must still be delivered.
 #[tokio::test]
 async fn law_told_if_answered_a_link_that_gives_way_before_it_is_told_loses_no_frame() {
     let held = Held::default();
@@ -123,7 +123,7 @@ async fn law_told_if_answered_a_link_that_gives_way_before_it_is_told_loses_no_f
     exchange(&mut link.session(), &mut far);
     assert_eq!(link.session().phase(), Phase::Open);
 
-    // Now the other one stands.
+    // The other link replaces this one.
     let by = LinkId(99);
     lock(&shared.registry).leave(id, DownReason::Replaced { by });
     let (opened, opens) = oneshot::channel();
@@ -150,6 +150,6 @@ async fn law_told_if_answered_a_link_that_gives_way_before_it_is_told_loses_no_f
         "{down:?}"
     );
     driver.await.unwrap();
-    // Whoever dialled it is told that it does not stand.
+    // The dialler learns that this link did not survive.
     assert!(opens.await.unwrap().is_err());
 }

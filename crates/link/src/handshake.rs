@@ -1,8 +1,10 @@
-//! Dialling and answering: from an address, or an offer, to a link whose driver runs.
+//! Dialling and answering: turns an address or an offer into a running link.
 //!
-//! Law (proved peer): no session begins before the description of its peer is verified, and the
-//! connection under it proves the fingerprint in it. Law (given back): a handshake that is given up
-//! at any point, its caller's going away included, gives its place and its socket back.
+//! Invariant (proved peer): no session starts until its peer's description is verified, and the
+//! connection must then prove the fingerprint in it.
+//!
+//! Invariant (given back): a handshake that fails or is cancelled at any point releases its slot
+//! and its socket.
 
 use std::sync::Arc;
 
@@ -25,8 +27,8 @@ use super::transport::Transport;
 use super::transport::{Opened, TransportError};
 
 impl Links {
-    /// As [`dial`](Self::dial), to the node of this account: `carry` brings the offer there and the
-    /// answer back, by whatever way, which need not be trusted.
+    /// Like [`dial`](Self::dial), but to the node of an account. `carry` delivers the offer and
+    /// returns the answer, over any channel, which need not be trusted.
     ///
     /// # Errors
     /// [`LinkError`]; [`LinkError::OtherSigner`] when another node signed the answer.
@@ -65,11 +67,11 @@ impl Links {
         }
     }
 
-    /// Answers the offer in the body of a `POST /v1/offer`, which came from `source`. The link is told
-    /// of once it is open.
+    /// Answers the offer in the body of a `POST /v1/offer` from `source`. The link is reported once
+    /// it is open.
     ///
     /// # Errors
-    /// [`LinkError`]; nothing of the offer is kept but that it came.
+    /// [`LinkError`]. At most the offer's replay record is kept.
     pub async fn answer(&self, offer: &[u8], source: Source) -> Result<Vec<u8>, LinkError> {
         self.answer_to(None, offer, source, None).await
     }
@@ -101,7 +103,7 @@ impl Links {
         let peer = offer.signer();
         self.may_connect(peer, false)?;
         let credential = self.admit_offer(peer, offer.sdp()).await?;
-        // What refuses and forgets goes before the guard, which must remember.
+        // Run the stateless checks before the replay guard, which must store the offer.
         let connector = &self.shared.connector;
         place.may_admit(peer, mark(&offer))?;
         if websocket.is_some() {
@@ -132,7 +134,7 @@ impl Links {
                     listens: listening::said(offer.sdp()),
                 };
                 let link = self.link(&place, asked, transport.as_ref());
-                // Nobody waits for it here: the node hears of it when it is up.
+                // Do not wait for it to open. The node gets an event when it is up.
                 drop(self.run(place, link, Opened { transport, events }).await?);
                 Ok(answer.to_bytes())
             }
@@ -202,8 +204,7 @@ impl Links {
         }
     }
 
-    /// Offers, has the offer brought there, and checks the answer. Gives who answered, and their
-    /// session description.
+    /// Sends an offer and verifies the answer. Returns the peer and its session description.
     async fn ask<F>(
         &self,
         place: &Place,
@@ -229,7 +230,7 @@ impl Links {
         }
         self.admit_answer(peer, answer.sdp()).await?;
         place.admit(peer, mark)?;
-        // It is signed over the digest of our offer, which holds a nonce of now.
+        // The answer signs the digest of our offer, which contains a fresh nonce.
         let witness = ClockWitness {
             issued_ms: answer.life().issued_ms,
             heard: Instant::now(),
@@ -244,7 +245,7 @@ impl Links {
         Ok((asked, answer.sdp().to_owned()))
     }
 
-    /// Waits for the link to `peer` that took another's place.
+    /// Waits for the link to `peer` that replaced this attempt.
     async fn wait_for(&self, peer: Did) -> Result<LinkUp, LinkError> {
         let mut changes = self.shared.changes.subscribe();
         let stands = async {
@@ -268,7 +269,7 @@ impl Links {
         waited.unwrap_or(Err(LinkError::Crossed { peer }))
     }
 
-    /// What a handshake gives, unless the node shuts down first.
+    /// Runs a handshake, unless the node shuts down first.
     async fn unless_stopping<T>(
         &self,
         handshake: impl Future<Output = Result<T, LinkError>>,
@@ -318,7 +319,7 @@ impl Links {
         Arc::new(link)
     }
 
-    /// Sets the link's driver to work, which then owns its place.
+    /// Starts the link's driver, which takes over its registry slot.
     async fn run(
         &self,
         place: Place,
@@ -340,10 +341,10 @@ impl Links {
     }
 }
 
-/// Whom a dial is to reach.
+/// The target of a dial.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Target<'a> {
-    /// Whoever answers there.
+    /// Whichever node answers at this URL.
     Url(&'a str),
     /// The node of this account.
     Peer(Did),
@@ -367,7 +368,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// A handshake's place in the registry, given back when it is dropped.
+/// A handshake's slot in the registry, released when dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     shared: Arc<Shared>,
@@ -393,7 +394,7 @@ impl Place {
         Ok(lock(&self.shared.registry).admit(self.id, peer, mark)?)
     }
 
-    /// The driver gives it back.
+    /// Leaves the slot for the driver to release.
     fn keep(mut self) {
         self.kept = true;
     }

@@ -23,7 +23,7 @@ pub use overlane_peer::driver::link::http::{
 pub use overlane_peer::driver::link::url::{NodeUrl, URL_SEPARATOR};
 pub use tls::Roots;
 
-/// What came back of an offer.
+/// The response to an offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Posted {
     /// The answer's bytes, unverified.
@@ -42,7 +42,7 @@ fn judge(status: StatusCode, body: &[u8]) -> Result<Posted, Failure> {
     }
 }
 
-/// A failure that does not know where yet.
+/// A failure that has no URL attached yet.
 #[derive(Debug)]
 pub(crate) enum Failure {
     Unreachable(String),

@@ -1,9 +1,10 @@
-//! The servers that help a link through a NAT, and how they fared; the kind of way a link took.
+//! STUN and TURN servers and their health, and the kind of path that a link took.
 //!
-//! Law (host first): no server holds a link up. What a server has not answered within
-//! [`GATHER_DEADLINE_MS`] and [`GATHER_EXTENSION_MS`] is left out of the description, and said in the node's status.
+//! Invariant (host first): no server can block a link. A candidate that does not arrive within
+//! [`GATHER_DEADLINE_MS`] plus [`GATHER_EXTENSION_MS`] is left out of the description, and the
+//! node's status reports the server.
 //!
-//! Source: RFC 8445 (ICE), RFC 8489 (STUN), RFC 8656 (TURN).
+//! See RFC 8445 (ICE), RFC 8489 (STUN) and RFC 8656 (TURN).
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,18 +17,18 @@ pub use super::path::LinkPath;
 use super::sdp::SDP_MAX_CANDIDATES;
 use super::tried::{Attempts, Nat, Way};
 
-/// STUN and TURN servers of a node at most: with the address of its socket, each may add one
-/// candidate to a description.
+/// The maximum number of STUN and TURN servers. Each may add one candidate to a description, next
+/// to the socket's own address.
 pub const ICE_SERVERS_MAX: usize = SDP_MAX_CANDIDATES - 1;
 
-/// How long a description waits for what the servers answer.
+/// How long candidate gathering waits for the servers.
 pub const GATHER_DEADLINE_MS: u64 = 1_000;
 
 /// How much longer it waits for a server that is not known to be unreachable. A TURN allocation
 /// takes two round trips.
 pub const GATHER_EXTENSION_MS: u64 = 1_400;
 
-/// The port of a server that names none. Source: RFC 7064, RFC 7065.
+/// The default server port (RFC 7064, RFC 7065).
 const DEFAULT_PORT: u16 = 3478;
 
 const _: () = assert!(ICE_SERVERS_MAX >= 1 && ICE_SERVERS_MAX < SDP_MAX_CANDIDATES);
@@ -47,10 +48,10 @@ pub struct IceServer {
 /// Why a server cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IceServerError {
-    /// Another form than `stun:HOST:PORT` or `turn:HOST:PORT`.
+    /// The URL is not `stun:HOST:PORT` or `turn:HOST:PORT`.
     #[error("invalid ICE server \"{0}\": expected stun:HOST:PORT or turn:HOST:PORT")]
     Form(String),
-    /// Over TCP or TLS.
+    /// The URL asks for TCP or TLS.
     #[error(
         "unsupported ICE server \"{0}\": only UDP is supported; use stun: or turn: without ?transport"
     )]
@@ -58,7 +59,7 @@ pub enum IceServerError {
     /// A TURN server without a user name and a credential.
     #[error("TURN server \"{0}\" needs a username and a credential")]
     NoCredential(String),
-    /// A STUN server with one.
+    /// A STUN server with a user name or credential.
     #[error("STUN server \"{0}\" takes no username or credential")]
     Credential(String),
     /// More than [`ICE_SERVERS_MAX`].
@@ -103,13 +104,13 @@ impl IceServer {
         Ok(Self { turn, host, port })
     }
 
-    /// Its address, without who uses it.
+    /// Its URL, without credentials.
     pub fn url(&self) -> String {
         let scheme = if self.is_turn() { "turn" } else { "stun" };
         format!("{scheme}:{}:{}", self.host, self.port)
     }
 
-    /// Whether it relays, and does not only tell an address.
+    /// Whether it is a TURN server, as opposed to STUN.
     pub fn is_turn(&self) -> bool {
         self.turn.is_some()
     }
@@ -129,13 +130,13 @@ impl IceServer {
         self.port
     }
 
-    /// What is asked to be resolved for it.
+    /// Its `HOST:PORT`, for name resolution.
     pub(crate) fn place(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
 }
 
-/// The host, an IPv6 address in brackets and in its one form, and the port.
+/// Parses a host and port. An IPv6 address is normalised and keeps its brackets.
 fn host_and_port(place: &str) -> Option<(String, u16)> {
     let port = |after: &str| match after.strip_prefix(':') {
         Some(port) => port.parse().ok().filter(|&port| port != 0),
@@ -152,7 +153,7 @@ fn host_and_port(place: &str) -> Option<(String, u16)> {
     named.then_some((host.to_owned(), port(after)?))
 }
 
-/// A place without the brackets of an IPv6 address, which the crate sets here and not there.
+/// Removes IPv6 brackets, which the WebRTC crate uses inconsistently.
 fn bare(place: &str) -> String {
     place.replace(['[', ']'], "")
 }
@@ -163,21 +164,21 @@ impl fmt::Debug for IceServer {
     }
 }
 
-/// How a server fared when it was asked last.
+/// The result of the last request to a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IceServerState {
-    /// It was not asked yet.
+    /// It has not been contacted yet.
     Unasked,
-    /// It gave what it is there for.
+    /// It provided a candidate.
     Works,
-    /// Its name does not resolve, or nothing came from it in time.
+    /// Its name does not resolve, or it did not reply in time.
     Unreachable,
-    /// It answered, and relays nothing for this node: the credentials are wrong, or it is full.
+    /// It replied but refused to relay: the credentials are wrong, or it is full.
     Refused,
 }
 
 impl IceServerState {
-    /// As it is shown.
+    /// The state as it is displayed.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Unasked => "not asked yet",
@@ -187,7 +188,7 @@ impl IceServerState {
         }
     }
 
-    /// The code of what is wrong, if anything is.
+    /// The error code, if the state is a failure.
     pub const fn code(&self) -> Option<&'static str> {
         match self {
             Self::Unasked | Self::Works => None,
@@ -197,7 +198,8 @@ impl IceServerState {
     }
 }
 
-/// The servers of a node and how each fared last, what they say of a NAT, and what connections tried. Clones share it.
+/// A node's ICE servers with their last results, the NAT type that they observed, and recent
+/// connection attempts. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct IceServers(Arc<Known>, Network);
 
@@ -209,7 +211,7 @@ struct Known {
 }
 
 impl IceServers {
-    /// These servers, none asked yet.
+    /// Creates the set, with no server contacted yet.
     ///
     /// # Errors
     /// [`IceServerError::TooMany`].
@@ -251,7 +253,7 @@ impl IceServers {
             })
     }
 
-    /// Each, in the order of the configuration.
+    /// Each server with its state, in configuration order.
     pub fn iter(&self) -> impl Iterator<Item = (&IceServer, IceServerState)> {
         let state = |state: &Mutex<_>| *state.lock().unwrap_or_else(PoisonError::into_inner);
         self.0
@@ -260,12 +262,12 @@ impl IceServers {
             .map(move |(server, it)| (server, state(it)))
     }
 
-    /// What stands before this node, as the servers saw it last.
+    /// The NAT in front of this node, as the servers last observed it.
     pub fn nat(&self) -> Nat {
         *self.0.nat.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What connections tried.
+    /// The recent connection attempts.
     pub fn attempts(&self) -> &Attempts {
         &self.0.attempts
     }
@@ -275,8 +277,8 @@ impl IceServers {
         self.0.servers.iter().any(|(server, _)| server.is_turn())
     }
 
-    /// Keeps what one gathering showed of each server that was `asked`, and warns of what is new and
-    /// bad.
+    /// Records the result of one gathering for each server that was `asked`, and warns of new
+    /// failures.
     pub(super) fn judge(&self, seen: &Gathering, asked: impl Fn(&IceServer) -> bool) {
         for (server, state) in self.0.servers.iter().filter(|(server, _)| asked(server)) {
             let now = seen.state_of(server);
@@ -295,17 +297,17 @@ impl IceServers {
     }
 }
 
-/// What one connection heard of the servers. Clones share it.
+/// The results of one connection's candidate gathering. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Gathering(Arc<Mutex<Heard>>);
 
 #[derive(Debug, Default)]
 struct Heard {
-    /// The addresses of each place that was resolved.
+    /// The resolved addresses of each `HOST:PORT`.
     places: Vec<(String, Vec<SocketAddr>)>,
-    /// The addresses of servers that something came from.
+    /// The server addresses that replied.
     from: BTreeSet<SocketAddr>,
-    /// The places of the TURN servers that gave a relayed candidate.
+    /// The `HOST:PORT` of each TURN server that provided a relayed candidate.
     relays: BTreeSet<String>,
     /// The addresses that servers saw this node at, besides its own.
     mapped: BTreeSet<SocketAddr>,
@@ -356,8 +358,8 @@ impl Gathering {
 
     fn nat(&self) -> Nat {
         self.with(|heard| {
-            // Of two names of one server it is one.
-            // Each address family has its own mapping; IPv4's is reported if there are both.
+            // Servers are counted by address, so two names of one server count once. Each address
+            // family has its own mapping; IPv4's is reported if there are both.
             let ipv4 = heard.from.iter().any(SocketAddr::is_ipv4);
             let of_family = |it: &&SocketAddr| it.is_ipv4() == ipv4;
             let mapped = heard.mapped.iter().filter(of_family).copied().collect();
@@ -365,14 +367,14 @@ impl Gathering {
         })
     }
 
-    /// The TURN server at this URL of the crate's gave a relayed candidate.
+    /// Records that the TURN server at this URL, in the library's form, gave a relayed candidate.
     pub(super) fn relays(&self, url: &str) {
         let url = url.split('?').next().unwrap_or(url);
         let place = url.strip_prefix("turn:").unwrap_or(url);
         self.with(|heard| heard.relays.insert(bare(place)));
     }
 
-    /// Whether a server is there, and no peer.
+    /// Whether this address belongs to a server instead of a peer.
     pub(super) fn is_server(&self, address: SocketAddr) -> bool {
         self.with(|heard| heard.is_server(address))
     }
@@ -406,7 +408,7 @@ impl Heard {
 
 /// The address of this machine that faces the network: that of the default route. Nothing is sent.
 pub fn facing_the_network() -> Option<std::net::IpAddr> {
-    // An address of documentation (RFC 5737): what counts is the route to it.
+    // A documentation address (RFC 5737). Only the route to it matters.
     super::network::route_source(Ipv4Addr::new(192, 0, 2, 1).into())
 }
 

@@ -1,14 +1,15 @@
-//! Links: admitted WebRTC connections between two nodes, four ordered channels each.
+//! Links: authenticated WebRTC connections between two nodes, with four ordered channels each.
 //!
-//! [`Links`] dials and answers. Each link has a `driver` that drives a session of
-//! `overlane_core::lane` over a [`transport::Transport`]; WebRTC is one ([`connection`]). Who is at
-//! the other end is the signer of the session description whose fingerprint DTLS proved.
+//! [`Links`] dials and answers. Each link has a `driver` that runs a session of
+//! `overlane_core::lane` over a [`transport::Transport`], such as WebRTC ([`connection`]). The peer
+//! is the signer of the session description whose fingerprint DTLS proved.
 //!
-//! Law (proved peer): a link's peer is proved before it is told of. Law (one link): two nodes keep
-//! at most one link between them, and the same one (`rule`). Law (nothing left): a link that is
-//! down holds no task, no driver and no socket ([`count::Held`]).
+//! Invariants:
 //!
-//! Source: protocol decision 6 (links and lanes), threats 1 to 4, 14 and 16.
+//! - **Proved peer.** A link is reported only after its peer is authenticated.
+//! - **One link.** Two nodes keep at most one link between them, and both keep the same one
+//!   (`rule`).
+//! - **Nothing left.** A link that is down holds no task, driver or socket ([`count::Held`]).
 
 mod admission;
 mod beside;

@@ -1,4 +1,4 @@
-//! All links of a node, and one handle to them.
+//! The handle to all links of a node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,9 +27,9 @@ use super::queued::Queued;
 use super::transport::Connector;
 use super::web::{WebConfig, WebSocketMode};
 
-/// Who this node is, and the clock and chance it goes by.
+/// This node's identity, clock and source of randomness.
 pub trait LinkIdentity: fmt::Debug + Send + Sync + 'static {
-    /// Who signs now. Another one after a rotation; always of the same account and network.
+    /// The current signer. It changes on key rotation, but keeps its account and network.
     fn signer(&self) -> Signer;
 
     /// Now, in milliseconds of Unix time.
@@ -42,32 +42,33 @@ pub trait LinkIdentity: fmt::Debug + Send + Sync + 'static {
 /// Something that happened on a link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// A link is open. Comes once, before anything else of it.
+    /// A link is open. Emitted once, before any other event of the link.
     Up {
         /// The link.
         link: LinkId,
-        /// Who is at its other end, proved.
+        /// The authenticated peer.
         peer: Did,
         /// The URL this node dialled; `None` if the peer dialled.
         dialed_url: Option<String>,
-        /// The quota that the peer keeps for each stream it is the destination of.
+        /// The quota that the peer applies to each incoming stream.
         quota: QuotaHint,
-        /// What the peer's clock showed a moment ago; `None` if the peer dialled, as nothing that
-        /// an offerer signs is over a nonce of ours.
+        /// A fresh reading of the peer's clock. `None` if the peer dialled, because an offer does
+        /// not sign any nonce of ours.
         witness: Option<ClockWitness>,
         /// The peer's account, whose key its signature proved.
         account: Option<Box<AccountKey>>,
-        /// Another link to the peer stands against it: it only brings what it brought already.
+        /// Another link to the peer has replaced it, so it only delivers frames that have already
+        /// arrived.
         leaving: bool,
     },
-    /// Payload frames came together, in their class's order. Answer with [`Links::taken`] once they are
-    /// taken, all at once or one by one.
+    /// Payload frames, in their class's order. Report them with [`Links::taken`] once they are
+    /// consumed, together or one by one.
     Frames {
         /// The link.
         link: LinkId,
         /// The lane.
         class: Class,
-        /// Each whole and unread; one or more, slices of the message that brought them.
+        /// One or more whole, unparsed frames, as slices of the message that carried them.
         frames: Vec<Bytes>,
     },
     /// A lane that refused a frame because it was full has room again.
@@ -77,29 +78,29 @@ pub enum LinkEvent {
         /// The lane.
         class: Class,
     },
-    /// The link is down. Comes once, last.
+    /// The link is down. Emitted once, as the link's last event.
     Down {
         /// The link.
         link: LinkId,
-        /// Who was at its other end.
+        /// The peer.
         peer: Did,
-        /// Why.
+        /// The reason.
         reason: DownReason,
     },
 }
 
-/// What a peer's clock showed when it signed over a nonce of ours: it answered our fresh offer.
+/// A reading of a peer's clock, from its signed answer to our fresh offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockWitness {
-    /// What it showed, in milliseconds of Unix time.
+    /// The peer's time, in milliseconds of Unix time.
     pub issued_ms: u64,
-    /// When that was heard, by the steady clock.
+    /// When it was received, on the monotonic clock.
     pub heard: Instant,
 }
 
 impl ClockWitness {
-    /// What the peer's clock shows at `now`, in milliseconds of Unix time: however long this
-    /// waited to be looked at, it is no witness of an instant that is past.
+    /// The peer's estimated Unix time at `now`, in milliseconds. It adds the time since the
+    /// reading, so a delay in processing does not make it stale.
     pub fn at_ms(&self, now: Instant) -> u64 {
         let waited = now.saturating_duration_since(self.heard).as_millis();
         let waited_ms = u64::try_from(waited).unwrap_or(u64::MAX);
@@ -112,29 +113,29 @@ impl ClockWitness {
 pub struct LinkUp {
     /// The link.
     pub link: LinkId,
-    /// Who is at its other end, proved.
+    /// The authenticated peer.
     pub peer: Did,
 }
 
-/// What an operator sees of a link.
+/// A link's status, for operators.
 #[derive(Debug, Clone)]
 pub struct LinkStatus {
     /// The link.
     pub link: LinkId,
-    /// Who is at its other end.
+    /// The peer.
     pub peer: Did,
     /// The URL this node dialled; `None` if the peer dialled.
     pub dialed_url: Option<String>,
-    /// What the peer may have under way to this node, in bytes.
+    /// The bytes that the peer may have in flight to this node.
     pub byte_window: u32,
-    /// Whether it gives way to another link, or was told to end.
+    /// Whether it is being replaced or closed.
     pub leaving: bool,
-    /// The way it took, once it is up.
+    /// The network path, once the link is up.
     pub path: Option<LinkPath>,
-    /// Where the peer takes offers: the port that it says, of the address that the link leads to. `None` if it takes
-    /// none, and where a server stands between.
+    /// Where the peer accepts offers: the link's remote address with the port that the peer
+    /// announced. `None` if it accepts none, or if the link is relayed.
     pub listens_at: Option<SocketAddr>,
-    /// Whether nothing was heard of the peer for a while: what the link takes may be lost.
+    /// Whether the peer has been silent for a while, so that frames sent now may be lost.
     pub disturbed: bool,
     /// How far the peer's clock is ahead of this node's, in milliseconds, from what it showed when it answered this node's
     /// offer; `None` if the peer dialled.
@@ -143,7 +144,7 @@ pub struct LinkStatus {
     pub session: SessionStatus,
 }
 
-/// What all handles and tasks of a node's links share.
+/// The state that all handles and tasks of a node's links share.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) config: LinkConfig,
@@ -153,31 +154,31 @@ pub(super) struct Shared {
     pub(super) identity: Arc<dyn LinkIdentity>,
     pub(super) connector: Arc<dyn Connector>,
     pub(super) guard: Mutex<OfferGuard>,
-    /// Requests of strangers that were refused, by code: constants, so the table is bounded.
+    /// Counts of refused offers, by code. Codes are constants, so the table is bounded.
     pub(super) refused: Mutex<BTreeMap<&'static str, u64>>,
-    /// Links that ended before they were open, by code: constants too.
+    /// Counts of links that failed to open, by code.
     pub(super) not_opened: Mutex<BTreeMap<&'static str, u64>>,
-    /// What the lanes of all links hold.
+    /// The bytes queued in the lanes of all links.
     pub(super) queued: Arc<Queued>,
-    /// Counts changes of the registry, for those who wait for one.
+    /// Incremented on every registry change, to wake waiters.
     pub(super) changes: watch::Sender<u64>,
     pub(super) stopping: watch::Sender<Stopping>,
     pub(super) epoch: Instant,
-    /// Asked before a link is made; set once, before the first.
+    /// The policies that are checked before a link is made. Set once, before the first link.
     pub(super) policies: OnceLock<Policies>,
     /// Judges the credentials in offers and answers; set once, before the first link.
     pub(super) admission: OnceLock<Arc<dyn Admission>>,
     web: WebConfig,
 }
 
-/// How far a shutdown came.
+/// The stage of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stopping {
-    /// None.
+    /// No shutdown has begun.
     No,
-    /// Links end in order; handshakes are given up.
+    /// Links close gracefully, and handshakes are cancelled.
     InOrder,
-    /// Whoever still waits for the node to take an event gives up.
+    /// Drivers stop waiting for the node to consume their events.
     Cut,
 }
 
@@ -186,7 +187,7 @@ impl Shared {
         one_more(&self.refused, code);
     }
 
-    /// A link ended before it was open. One that gave way to another is no loss, and is not counted.
+    /// Counts a link that failed to open. One that was replaced or shut down is not counted.
     pub(super) fn count_not_opened(&self, reason: &DownReason) {
         if !matches!(
             reason,
@@ -200,7 +201,7 @@ impl Shared {
         self.changes.send_modify(|changes| *changes += 1);
     }
 
-    /// Resolves once a shutdown came as far as `stage`.
+    /// Resolves once a shutdown has reached `stage`.
     pub(super) fn stopping(&self, stage: Stopping) -> impl Future<Output = ()> + Send + use<> {
         let mut stopping = self.stopping.subscribe();
         async move {
@@ -217,8 +218,8 @@ fn one_more(table: &Mutex<BTreeMap<&'static str, u64>>, code: &'static str) {
     *count = count.saturating_add(1);
 }
 
-/// A handle to one link, for who sends or takes much on it: the link is looked up once. It may outlive the
-/// link, which then takes nothing.
+/// A handle to one link, which saves a lookup per call. It may outlive the link, and sends then
+/// fail.
 #[derive(Debug, Clone)]
 pub struct LinkHandle(Arc<Link>);
 
@@ -244,14 +245,15 @@ impl LinkHandle {
     }
 }
 
-/// A handle to all links of a node. Clones are handles to the same.
+/// A handle to all links of a node. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Links {
     pub(super) shared: Arc<Shared>,
 }
 
 impl Links {
-    /// Links over WebRTC, and what happens on them. Dropping the receiver ends every link.
+    /// Starts WebRTC links, and returns their event receiver. Dropping the receiver ends every
+    /// link.
     pub fn start(
         config: LinkConfig,
         identity: Arc<dyn LinkIdentity>,
@@ -270,7 +272,7 @@ impl Links {
         Self::over_with(Arc::new(connector), held, config, web, identity)
     }
 
-    /// Links over transports of another make, and no others: WebSocket links are off.
+    /// Starts links over a custom transport only. WebSocket links are off.
     pub fn over(
         connector: Arc<dyn Connector>,
         held: Held,
@@ -319,7 +321,7 @@ impl Links {
         (links, receiver)
     }
 
-    /// Asks these hooks before a link is made. What was said before stays.
+    /// Checks these policies before each link is made. Only the first call has an effect.
     #[doc(hidden)]
     pub fn ask_policy(&self, policies: Policies) {
         let _ = self.shared.policies.set(policies);
@@ -333,7 +335,7 @@ impl Links {
         Ok(allowed?)
     }
 
-    /// This node's place on the ring.
+    /// This node's DID.
     pub fn did(&self) -> Did {
         self.shared.identity.signer().did()
     }
@@ -343,8 +345,8 @@ impl Links {
         lock(&self.shared.refused).clone()
     }
 
-    /// How many links ended before they were open since the start, by the code of why: handshakes
-    /// that a peer never finished, connections that found no way, ways that a policy refused.
+    /// How many links have failed to open since the start, by error code: unfinished handshakes,
+    /// connections that found no path, and paths that a policy refused.
     pub fn not_opened(&self) -> BTreeMap<&'static str, u64> {
         lock(&self.shared.not_opened).clone()
     }
@@ -354,18 +356,18 @@ impl Links {
         self.shared.count_refused(code);
     }
 
-    /// The servers that help through NATs, and how each fared last.
+    /// The STUN and TURN servers, with their last results.
     pub fn ice_servers(&self) -> &IceServers {
         &self.shared.config.connection.ice_servers
     }
 
-    /// What links hold of the system.
+    /// The system resources that the links hold.
     pub fn held(&self) -> &Held {
         &self.shared.held
     }
 
-    /// Bytes that the lanes of all links hold beyond their reserves: the most there may be, held now,
-    /// the most ever.
+    /// The bytes queued beyond the lanes' reserves, across all links: the limit, the current value
+    /// and the peak.
     #[doc(hidden)]
     pub fn queued_levels(&self) -> [u64; 3] {
         let queued = &self.shared.queued;
@@ -405,17 +407,17 @@ impl Links {
         found.send(class, frame)
     }
 
-    /// The node took so many of the oldest untaken frames of this lane: the peer may send others. A link
-    /// that is down needs no telling.
+    /// Reports that the node has consumed the oldest `frames` frames of this lane, so that the peer
+    /// may send more. Does nothing if the link is down.
     pub fn taken(&self, link: LinkId, class: Class, frames: usize) {
         if let Some(found) = self.handle(link) {
             found.taken(class, frames);
         }
     }
 
-    /// Ends a link once what is queued was delivered, and waits until it is down. A link that is
-    /// down already is no error. Events must go on being taken meanwhile: the frames that came
-    /// before the end are told before it.
+    /// Closes a link once its queued frames are delivered, and waits until it is down. It is not an
+    /// error if it already is. The caller must keep consuming events meanwhile, because received
+    /// frames are emitted before the link's end.
     pub async fn close(&self, link: LinkId) {
         let local = DownReason::Session(CloseReason::Local);
         if let Some(retry) = self.webrtc_retry_of(link) {
@@ -426,13 +428,14 @@ impl Links {
         while lock(&self.shared.registry).link(link).is_some() && changes.changed().await.is_ok() {}
     }
 
-    /// Ends a link at once, for the payload frame whose refusal has this code. Never waits.
+    /// Ends a link at once because a payload frame was refused with this code. Never waits.
     pub fn cut(&self, link: LinkId, code: &'static str) {
         lock(&self.shared.registry).cut(link, DownReason::Payload { code });
     }
 
-    /// Ends every link in order, refuses new ones, and waits until nothing is held any more. What
-    /// has not ended after [`SHUTDOWN_DEADLINE`](super::config::SHUTDOWN_DEADLINE), because the node takes no more events, is cut.
+    /// Closes every link gracefully, refuses new ones, and waits until all resources are released.
+    /// Links that are still waiting for the node to consume events after
+    /// [`SHUTDOWN_DEADLINE`](super::config::SHUTDOWN_DEADLINE) are cut.
     pub async fn shutdown(&self) {
         let shared = &self.shared;
         lock(&shared.registry).shut_down();

@@ -11,7 +11,7 @@ use super::transport::TransportError;
 /// The fewest ports of a range: one for each socket of a node of the default bounds.
 pub const PORTS_MIN: u16 = SOCKETS_DEFAULT_MAX as u16;
 
-/// The UDP ports that links are bound to: any that the system gives, or a range.
+/// The UDP ports that links bind to: a range, or any that the system assigns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Ports(Option<(u16, u16)>);
 
@@ -24,15 +24,16 @@ impl Ports {
         Some(Self(Some((first, last))))
     }
 
-    /// How many there are; `None` where the system gives them.
+    /// The number of ports, or `None` if the system assigns them.
     pub fn count(self) -> Option<u16> {
         self.0.map(|(first, last)| last - first + 1)
     }
 
-    /// A free port of `address`, the first from `start` on, around the range; 0, for the system to
-    /// choose, where there is no range, and `None` where every port of it is taken.
+    /// Finds a free port on `address`, searching the range from `start` and wrapping around.
+    /// Returns 0 if there is no range, so that the system chooses, and `None` if every port is
+    /// taken.
     ///
-    /// The port is free when this looks, and may be taken before it is bound.
+    /// Another process may take the port before the caller binds it.
     pub fn free(self, address: IpAddr, start: u16) -> Option<u16> {
         match self.0 {
             Some(_) => self.try_free(address, start).ok(),
@@ -139,7 +140,8 @@ mod tests {
                 .map(|it| it.local_addr().expect("bound").port())
                 .collect::<Vec<_>>()
         };
-        // Others may have some of them; the last that is free comes before the first.
+        // Other processes may hold some ports. The search wraps, so the last free one precedes the
+        // first.
         let ports = Ports::range(23_900, 23_963).expect("a range");
         let taken = held(ports);
         assert!(taken.iter().all(|port| (23_900..=23_963).contains(port)));

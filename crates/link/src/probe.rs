@@ -1,11 +1,10 @@
-//! Asking a silent connection's far end whether its socket is still there.
+//! Checks whether the socket of a silent peer still exists.
 //!
-//! A process that was killed says nothing, but its host does: a datagram to a port that nobody
-//! listens on is answered with "port unreachable". A connection's own socket is connected to
-//! nobody and never hears that; a second one, connected to the far end, does. So a killed peer whose
-//! host lives is known as soon as its connection counts as disturbed, and is not waited for as one
-//! whose datagrams may only be lost. The kernel matches the answer to the socket that asked, so
-//! nobody off the path makes one up.
+//! The host of a killed process answers datagrams with ICMP "port unreachable". A connection's own
+//! socket is unconnected and never sees that error, but a second socket that is connected to the
+//! peer does. A killed peer on a live host is therefore detected as soon as its connection is
+//! disturbed, without waiting as for packet loss. The kernel matches the error to the probing
+//! socket, which keeps off-path attackers from forging it.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -14,18 +13,18 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
-/// How long an answer may take, and how long until the next question.
+/// The timeout of a probe, and the interval between probes.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// What is asked: one byte that is the beginning of no protocol of the stack, which drops it.
+/// The probe: one byte that starts no protocol of the stack, so a live peer drops it.
 const QUESTION: [u8; 1] = [0xff];
 
-/// Resolves once the far end's host says that its socket is closed.
+/// Resolves once the peer's host reports that the port is closed.
 pub(super) async fn closed(bind: IpAddr, far: SocketAddr) {
     loop {
         match timeout(ASK_EVERY, ask(bind, far)).await {
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return,
-            // Something answers there, or this node has no socket for the question.
+            // Something replied, or this node could not open a socket for the probe.
             Ok(_) => sleep(ASK_EVERY).await,
             Err(_) => {}
         }
@@ -51,7 +50,7 @@ mod tests {
         let open = UdpSocket::bind((here, 0)).await.unwrap();
         let far = open.local_addr().unwrap();
         let mut asking = Box::pin(closed(here, far));
-        // The question comes, and is no refusal.
+        // The probe arrives, and is not refused.
         let mut question = [0; 8];
         tokio::select! {
             () = &mut asking => panic!("an open socket was taken for a closed one"),

@@ -1,8 +1,8 @@
-//! What the lanes of all links of a node hold, in bytes.
+//! The node-wide budget for bytes queued in lanes.
 //!
-//! Law (node's queues): beyond what each lane may always hold, all lanes together hold at most
-//! its bound ([`NODE_QUEUED_MAX_BYTES`] unless told otherwise), so peers that read nothing cost a node no more than that; and a lane
-//! that was refused for it is told when there is room.
+//! Invariant (node's queues): beyond their reserves, all lanes together hold at most the budget, by
+//! default [`NODE_QUEUED_MAX_BYTES`]. That bounds the cost of peers that read nothing. A lane that
+//! was refused because of the budget is notified when there is room.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,11 +20,11 @@ pub(super) struct Queued {
     max_bytes: usize,
     held_bytes: Mutex<usize>,
     high_water_bytes: AtomicUsize,
-    /// Counts the times that there was room again after there was none.
+    /// Incremented whenever an exhausted budget has room again.
     room: watch::Sender<u64>,
 }
 
-/// What one link holds of it, as it was counted last. Changes only while its session is locked.
+/// One link's last counted share of the budget. It changes only while its session is locked.
 #[derive(Debug, Default)]
 pub(super) struct Share(AtomicUsize);
 
@@ -41,7 +41,7 @@ impl Default for Queued {
 }
 
 impl Queued {
-    /// A bound of so many bytes; never less than one link may hold.
+    /// Creates a budget of `max_bytes`, but never less than one link may hold.
     pub(super) fn new(max_bytes: usize) -> Self {
         Self {
             max_bytes: max_bytes.max(QUEUED_SHARED_BYTES + 1),
@@ -51,7 +51,7 @@ impl Queued {
         }
     }
 
-    /// The bound, and the most that was held at once.
+    /// The limit, and the peak usage.
     pub(super) fn max_and_high_water_bytes(&self) -> (usize, usize) {
         (
             self.max_bytes,
@@ -59,8 +59,8 @@ impl Queued {
         )
     }
 
-    /// Lets the link's session change while it knows what the other links leave it, and counts what
-    /// it holds then.
+    /// Tells the session how much of the budget is left for it, applies `change`, and updates its
+    /// share.
     pub(super) fn counted<T>(
         &self,
         session: &mut Session,
@@ -84,8 +84,8 @@ impl Queued {
         changed
     }
 
-    /// As [`counted`](Self::counted), of a change that queues nothing. A link that holds nothing of the
-    /// bound, and waits for no room, changes without a look at it.
+    /// Like [`counted`](Self::counted), for a change that queues nothing. It skips the lock if the
+    /// link has no share and is not waiting for room.
     pub(super) fn counted_less<T>(
         &self,
         session: &mut Session,
@@ -103,7 +103,7 @@ impl Queued {
         self.room.subscribe()
     }
 
-    /// What all lanes hold beyond their reserves.
+    /// The bytes that all lanes hold beyond their reserves.
     pub(super) fn held_bytes(&self) -> usize {
         *lock(&self.held_bytes)
     }
@@ -124,7 +124,7 @@ mod tests {
         frame
     }
 
-    /// Peers that read nothing, more than the bound allows the full queues of.
+    /// More unresponsive peers than the budget has room for with full queues.
     #[test]
     fn law_peers_that_read_nothing_hold_no_more_than_the_nodes_bound() {
         let queued = Queued::default();
@@ -153,7 +153,7 @@ mod tests {
         assert!(!full[0] && full[peers - 1], "{full:?}");
         assert!(queued.held_bytes() <= NODE_QUEUED_MAX_BYTES);
         assert!(!room.has_changed().unwrap());
-        // One of them ends: whoever was refused for the node's sake hears of it.
+        // One link closes, and the lane that the budget refused is notified.
         let (session, share) = &mut links[0];
         queued.counted(session, share, |it| it.close(0));
         assert!(room.has_changed().unwrap());

@@ -1,16 +1,16 @@
-//! What the crate's TURN client needs around it. Three of its habits are mended here:
+//! Workarounds for three problems of the WebRTC crate's TURN client.
 //!
-//! * It binds a channel to each peer, and forgets it when its refresh meets a nonce that is no longer
-//!   fresh, as servers demand every ten minutes or so. What the server sends on that channel is then
-//!   thrown away. So no channel is bound ([`is_channel_bind`]): datagrams travel in indications, which
-//!   take 36 bytes more and need permissions only, and those are renewed well before they end.
-//! * It renews the allocation of a connection that took another way for as long as that lives, and
-//!   servers allow a user only so many. So such a one is let go ([`is_renewal`]).
-//! * It has a server try every address of the peer, also one that only the peer's own network knows.
-//!   coturn ends the whole allocation when its system says that nothing leads there. So a server outside
-//!   such a network is asked for no permission for one ([`asks_in_vain`]), and nothing is sent there.
+//! - It forgets a peer's channel binding when a refresh meets a stale nonce, which happens about
+//!   every ten minutes, and then discards the channel's data. So no channel is bound
+//!   ([`is_channel_bind`]). Datagrams travel in indications, which cost 36 more bytes but need only
+//!   permissions, and those are renewed well before they expire.
+//! - It keeps renewing the allocation of a connection that took another path, although servers
+//!   limit allocations per user. So such an allocation is left to expire ([`is_renewal`]).
+//! - It makes the server try every address of the peer, including private ones, and coturn ends the
+//!   whole allocation if it has no route to one. So a public server is never asked for permission
+//!   to reach a private address ([`asks_in_vain`]), and nothing is sent there.
 //!
-//! Source: RFC 8656, sections 9 (permissions), 11 (Send and Data), 12 (channels).
+//! See RFC 8656, sections 9 (permissions), 11 (Send and Data) and 12 (channels).
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -24,21 +24,21 @@ use rtc::stun::message::{
 use rtc::turn::proto::data::Data;
 use rtc::turn::proto::peeraddr::PeerAddress;
 
-/// How often an allocation is renewed: often enough that one renewal may fail, as that with an old
-/// nonce does, and that a NAT on the way keeps its mapping.
+/// The interval between allocation refreshes. It is short enough that one may fail, as with a stale
+/// nonce, and that NATs keep their mappings.
 pub(super) const ALLOCATION_REFRESH: Duration = Duration::from_secs(25);
 
-/// How long direct ways are looked for before a relayed one is good enough. Those through NATs are
-/// found within a few checks of each side.
+/// How long direct paths are tried before a relayed one is accepted. A path through NATs is found
+/// within a few checks from each side.
 pub(super) const RELAY_ACCEPTED_AFTER: Duration = Duration::from_millis(1_000);
 
-/// What requests begin with, and what their fifth to eighth byte is.
+/// The message types that requests begin with. Bytes 5 to 8 are the magic cookie.
 const REFRESH: [u8; 2] = [0x00, 0x04];
 const CREATE_PERMISSION: [u8; 2] = [0x00, 0x08];
 const CHANNEL_BIND: [u8; 2] = [0x00, 0x09];
 pub(super) const MAGIC_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 
-/// The first attribute of the crate's Refresh request that gives an allocation back: LIFETIME, zero.
+/// The first attribute of a Refresh request that releases an allocation: a LIFETIME of zero.
 const NO_LIFETIME: [u8; 8] = [0x00, 0x0d, 0x00, 0x04, 0, 0, 0, 0];
 
 /// Whether a datagram to a TURN server asks for a channel.
@@ -46,13 +46,13 @@ pub(super) fn is_channel_bind(datagram: &[u8]) -> bool {
     is_request(datagram, CHANNEL_BIND)
 }
 
-/// Whether a datagram to a TURN server asks for the allocation to live on.
+/// Whether a datagram to a TURN server extends the allocation.
 pub(super) fn is_renewal(datagram: &[u8]) -> bool {
     is_request(datagram, REFRESH) && datagram.get(20..28) != Some(&NO_LIFETIME)
 }
 
-/// Whether a datagram to `server` asks it for a permission that leads nowhere from there: for one
-/// address, of a network that the server is outside of. A request for more renews what was given.
+/// Whether a datagram asks a public `server` for permission to reach a single private address. A
+/// request with several addresses renews existing permissions.
 pub(super) fn asks_in_vain(datagram: &[u8], server: SocketAddr) -> bool {
     if !is_request(datagram, CREATE_PERMISSION) || is_of_a_private_network(server.ip()) {
         return false;
@@ -68,11 +68,11 @@ pub(super) fn asks_in_vain(datagram: &[u8], server: SocketAddr) -> bool {
     peers.count() == 1 && peer.get_from(&request).is_ok() && is_of_a_private_network(peer.ip)
 }
 
-/// An address that means something in its own network alone.
+/// Whether an address is routable only within its own network.
 fn is_of_a_private_network(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(v4) => {
-            // Those of a carrier's NAT (RFC 6598) too.
+            // This includes carrier-grade NAT addresses (RFC 6598).
             let shared = matches!(v4.octets(), [100, 64..=127, ..]);
             shared || v4.is_private() || v4.is_link_local() || v4.is_loopback()
         }
@@ -141,7 +141,7 @@ impl Route {
     }
 }
 
-/// Whether a connection is, or may become, relayed by a server of this node's. Clones share it.
+/// Whether a connection is, or may become, relayed by this node's TURN server. Clones share it.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Relayed(Arc<AtomicBool>);
 
@@ -222,7 +222,7 @@ mod tests {
         for public in ["198.51.100.20", "100.128.0.1", "2001:db8::1"] {
             assert!(!asks_in_vain(&permission(&[public]), outside), "{public}");
         }
-        // What renews permissions names all, also those that were never given.
+        // A renewal lists every address, including those that were never permitted.
         let renewal = permission(&["10.0.20.2", "198.51.100.20"]);
         assert!(!asks_in_vain(&renewal, outside));
         assert!(!asks_in_vain(&permission(&["10.0.20.2"])[..19], outside));

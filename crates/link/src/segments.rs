@@ -1,10 +1,13 @@
-//! The datagrams of a message leave in one call to the system (UDP segmentation offload).
+//! Sends a message's datagrams in one system call (UDP segmentation offload).
 //!
-//! The WebRTC crate does so for runs of 16 datagrams of one size and more. A batch or a chunk, 16 KiB at most, is 15 or
-//! fewer, so that each went through the kernel by itself, at both ends: two fifths of what a busy link cost.
+//! The WebRTC crate does this only for runs of 16 or more equal-sized datagrams. A batch or chunk
+//! of up to 16 KiB has at most 15, so each crossed the kernel separately at both ends, which was 40
+//! % of a busy link's cost.
 //!
-//! Law (the same datagrams): what leaves is what was given, in its order. Law (nothing lingers): a datagram waits for the
-//! next only while the crate's driver runs, or the socket takes nothing.
+//! Invariant (the same datagrams): exactly the given datagrams are sent, in order.
+//!
+//! Invariant (nothing lingers): a datagram is held back only while the library's driver is running
+//! or the socket is full.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,10 +18,10 @@ use webrtc::runtime::{AsyncUdpSocket, Transmit};
 
 use super::driver::lock;
 
-/// A shorter datagram is not full, so nothing of its message follows it.
+/// A shorter datagram is not full, so it is the last of its message.
 const SEGMENT_MIN_BYTES: usize = 1_000;
 
-/// What waits of a socket, at most.
+/// The maximum bytes held back per socket.
 const RUN_MAX_BYTES: usize = 20 * 1024;
 
 /// The sending half of a socket.
@@ -58,7 +61,7 @@ impl Segments {
         {
             run.contents.extend_from_slice(transmit.contents);
             if bytes < run.segment_bytes {
-                // Should the socket take nothing now, the run stays, and this datagram is in it.
+                // If the socket is full, the run is kept, including this datagram.
                 let _ = self.send_run(cx, &mut waiting);
             }
             return Poll::Ready(Ok(bytes));
@@ -81,7 +84,7 @@ impl Segments {
         Poll::Ready(Ok(bytes))
     }
 
-    /// Sends what waits.
+    /// Sends the pending run.
     pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.send_run(cx, &mut lock(&self.run))
     }
@@ -122,13 +125,13 @@ impl Segments {
 
 impl Drop for Segments {
     fn drop(&mut self) {
-        // Nobody is left to wait for a socket that is full.
+        // Do not wait if the socket is full.
         let _ = self.poll_flush(&mut Context::from_waker(Waker::noop()));
     }
 }
 
 impl Run {
-    /// Whether a datagram may be the next of at most so many.
+    /// Whether `next` can join this run, which may have `most` datagrams.
     fn takes(&self, next: &Transmit<'_>, most: usize) -> bool {
         let (held, more) = (self.contents.len(), next.contents.len());
         next.destination == self.destination
@@ -160,7 +163,7 @@ mod tests {
 
     type Datagram = (SocketAddr, Vec<u8>);
 
-    /// A socket that is full when it is told to be, and notes the datagrams of each call.
+    /// A mock socket that can be made full, and records the datagrams of each call.
     #[derive(Debug, Default)]
     struct Noting {
         segments_max: usize,
@@ -201,7 +204,8 @@ mod tests {
         }
     }
 
-    /// Sends datagrams of these sizes to these ports, sees that just those left, and gives how many in each call.
+    /// Sends datagrams of these sizes to these ports, checks that exactly those were sent, and
+    /// returns the number in each call.
     fn calls(socket: Noting, datagrams: &[(u16, usize)]) -> Vec<usize> {
         let socket = Arc::new(socket);
         let segments = Segments::new(socket.clone());

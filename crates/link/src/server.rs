@@ -1,8 +1,11 @@
-//! A listener for strangers: what one connection may take, and how many there may be.
+//! An HTTP listener for unauthenticated clients, with limits on the number and duration of
+//! connections.
 //!
-//! Law (places come back): a connection serves one request and ends within
-//! [`CONNECTION_DEADLINE`], whatever its client sends or leaves unread. Law (share): whoever has as
-//! many connections as are left for all others is hung up on ([`Source`]).
+//! Invariant (slots come back): a connection serves one request and ends within
+//! [`CONNECTION_DEADLINE`], whatever its client sends or leaves unread.
+//!
+//! Invariant (share): a [`Source`] that holds as many connections as remain free has further ones
+//! closed.
 
 use std::collections::HashMap;
 use std::io;
@@ -23,7 +26,7 @@ use tokio::time::timeout;
 
 use super::config::SIGNAL_DEADLINE_MS;
 
-/// Connections that a listener for offers has open at once. More wait to be accepted.
+/// The maximum number of open connections to an offer listener. Further ones wait to be accepted.
 pub const CONNECTIONS_MAX: usize = 64;
 
 /// How long a connection may take to send the head of its request.
@@ -32,7 +35,7 @@ pub const HEAD_DEADLINE: Duration = Duration::from_secs(10);
 /// How long a connection may last in all, the reading of its response included.
 pub const CONNECTION_DEADLINE: Duration = Duration::from_secs(25);
 
-/// The most of a request's head that is held, in bytes.
+/// The maximum size of a request's head, in bytes.
 pub const HEAD_MAX_BYTES: usize = 16 * 1024;
 
 const _: () = assert!(
@@ -43,7 +46,7 @@ const _: () = assert!(
 /// The longest wait after the system refused to accept a connection, as when files run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What a listener bears.
+/// A listener's limits.
 #[derive(Debug, Clone, Copy)]
 pub struct ServerLimits {
     /// Connections open at once.
@@ -82,7 +85,7 @@ pub async fn serve(
     serve_sources(listener, router, limits, Source::of, stop).await;
 }
 
-/// As [`serve`], where `source` tells whom an address is charged to.
+/// Like [`serve`], but `source` decides whom an address is charged to.
 pub(super) async fn serve_sources(
     listener: TcpListener,
     router: Router,
@@ -132,7 +135,7 @@ async fn accept(listener: &TcpListener) -> (TcpStream, IpAddr) {
     }
 }
 
-/// Whether a failed accept tells of its connection alone, so that the next may do better at once.
+/// Whether an accept error concerns only that connection, so that the next accept needs no pause.
 fn is_of_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(

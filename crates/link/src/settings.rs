@@ -1,4 +1,4 @@
-//! How connections are made, and what the WebRTC crate is told of it.
+//! Connection settings, and their translation for the WebRTC crate.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) const SCTP_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 const _: () = assert!(LINK_WINDOW_WIDE_BYTES * WINDOW_SCALE_MAX as u32 <= SCTP_WINDOW_BYTES);
 
-/// How connections are made.
+/// The settings of WebRTC connections.
 #[derive(Debug, Clone)]
 pub struct ConnectionConfig {
     /// The address that every connection's socket is bound to. All interfaces are used if it is
@@ -28,9 +28,9 @@ pub struct ConnectionConfig {
     pub bind: IpAddr,
     /// The ports they are bound to.
     pub ports: Ports,
-    /// The servers that help through NATs.
+    /// The STUN and TURN servers.
     pub ice_servers: IceServers,
-    /// Whether a connection by way of a TURN server is refused.
+    /// Whether a connection via a TURN server is refused.
     pub require_direct: bool,
     /// Without a keepalive or its answer for this long, a connection counts as disturbed.
     pub disconnected_ms: u64,
@@ -39,7 +39,7 @@ pub struct ConnectionConfig {
     /// The time between keepalives while they go unanswered. After an answer, the next is sent at
     /// least one such interval before `disconnected_ms`.
     pub keepalive_ms: u64,
-    /// How often connectivity is tried while connecting.
+    /// The interval between connectivity checks while connecting.
     pub check_interval_ms: u64,
     /// The receive buffer to ask the kernel for.
     pub receive_buffer_bytes: usize,
@@ -68,12 +68,12 @@ impl ConnectionConfig {
         Duration::from_millis(self.disconnected_ms.saturating_sub(margin_ms))
     }
 
-    /// Whether a connection asks this server: no TURN server where links are to be direct.
+    /// Whether a connection uses this server. TURN servers are skipped if links must be direct.
     pub(super) fn asks(&self, server: &IceServer) -> bool {
         !(self.require_direct && server.is_turn())
     }
 
-    /// Whether it asks a server to relay.
+    /// Whether a connection uses a TURN server.
     pub(super) fn asks_relays(&self) -> bool {
         self.ice_servers.has_turn() && !self.require_direct
     }
@@ -85,7 +85,7 @@ impl ConnectionConfig {
     }
 }
 
-/// The servers as the crate takes them.
+/// The servers in the WebRTC crate's form.
 pub(super) fn servers(config: &ConnectionConfig) -> Vec<RTCIceServer> {
     let form = |server: &IceServer| {
         let (username, credential) = server.credentials().unwrap_or_default();

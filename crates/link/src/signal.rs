@@ -139,7 +139,7 @@ async fn offer(State((links, requests)): State<(Links, Requests)>, request: Requ
     }
 }
 
-/// A request that dawdles gives its place to others.
+/// Times out a slow request, which frees its slot.
 async fn within_deadline(
     State((links, deadline)): State<(Links, Duration)>,
     request: Request,
@@ -165,7 +165,7 @@ impl Status for LinkError {
     }
 }
 
-/// What may be wrong with a request before its offer is read.
+/// An error in a request that is found before its offer is parsed.
 #[derive(Debug, thiserror::Error)]
 enum RequestError {
     #[error("the content type of an offer must be {CONTENT_TYPE}")]

@@ -1,16 +1,16 @@
-//! The UDP socket under a link, and the runtime that hands it to the WebRTC crate.
+//! The UDP socket of a link, and the [`Runtime`] that hands it to the WebRTC crate.
 //!
-//! Habits of the crate are mended here, all through its [`Runtime`] door:
+//! The runtime works around these problems of that crate:
 //!
-//! * A burst larger than the socket's receive buffer is dropped by the kernel and costs a whole
-//!   second of retransmission. So every socket asks for [`RECEIVE_BUFFER_WANTED_BYTES`], reads
-//!   back what the kernel granted, and the link's byte window is chosen from that.
-//! * A connection that is dropped without being closed leaves its driver running. Drivers and
-//!   sockets are counted, so that a leak shows, and file descriptors have a bound.
-//! * It repairs loss slowly and does not pace (`flow`).
-//! * It sends the datagrams of a message one by one (`segments.rs`).
-//! * Those of its TURN client (`relay.rs`), and that it sets the address of a TURN server
-//!   without the brackets that an IPv6 address needs.
+//! - The kernel drops a burst that exceeds the socket's receive buffer, which costs a second of
+//!   retransmission. So every socket asks for [`RECEIVE_BUFFER_WANTED_BYTES`], and the link's byte
+//!   window follows what the kernel granted.
+//! - A connection that is dropped without being closed leaves its driver running. Drivers and
+//!   sockets are counted, which exposes leaks and bounds file descriptors.
+//! - It repairs loss slowly and does not pace (`flow`).
+//! - It sends the datagrams of a message one by one (`segments.rs`).
+//! - Its TURN client has several faults (`relay.rs`), and it omits the brackets of a TURN server's
+//!   IPv6 address.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -72,8 +72,8 @@ pub fn byte_window(granted_bytes: usize) -> u32 {
         .clamp(LINK_WINDOW_MIN_BYTES, LINK_WINDOW_DEFAULT_BYTES)
 }
 
-/// How many times that window a far peer may have under way: what comes from far away comes spread
-/// over the path, and still at most half of the buffer's worth.
+/// The maximum window scale for a distant peer. Its data arrives spread over time, but is still
+/// limited to half of the receive buffer.
 pub fn window_scale_max(granted_bytes: usize) -> u8 {
     let window = usize::try_from(byte_window(granted_bytes)).unwrap_or(usize::MAX);
     let times = granted_bytes / 2 / window;
@@ -88,7 +88,7 @@ fn largest_accepted(wanted_bytes: usize, accepts: impl Fn(usize) -> bool) -> Opt
     std::iter::successors(Some(wanted_bytes), halve).find(|bytes| accepts(*bytes))
 }
 
-/// Asks for `wanted_bytes` of receive buffer and tells what the kernel granted.
+/// Requests `wanted_bytes` of receive buffer, and returns what the kernel granted.
 fn size_receive_buffer(socket: &UdpSocket, wanted_bytes: usize) -> io::Result<usize> {
     let socket = socket2::SockRef::from(socket);
     // Linux clamps a size over its limit; the BSDs refuse it.
@@ -100,7 +100,7 @@ fn size_receive_buffer(socket: &UdpSocket, wanted_bytes: usize) -> io::Result<us
         tracing::debug!("every receive buffer size was refused: keeping the default");
     }
     let told_bytes = socket.recv_buffer_size()?;
-    // Linux tells twice what may be filled; the other half is its own book-keeping (socket(7)).
+    // Linux reports twice the usable size; the other half is for its bookkeeping (socket(7)).
     Ok(if cfg!(target_os = "linux") {
         told_bytes / 2
     } else {
@@ -118,8 +118,8 @@ pub fn granted_receive_buffer_bytes() -> io::Result<usize> {
     size_receive_buffer(&socket.into(), RECEIVE_BUFFER_WANTED_BYTES)
 }
 
-/// A gate on the datagrams of one connection, for tests that make a peer vanish or stand a wall
-/// between two: cut, nothing leaves and nothing is read; walled, nothing leaves but to servers.
+/// Fault injection for one connection's datagrams. When it is cut, nothing is sent or received.
+/// When it is walled, only datagrams to servers are sent.
 #[cfg(test)]
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Cable {
@@ -129,7 +129,7 @@ pub(crate) struct Cable {
     /// A datagram was too long.
     dropped: Arc<std::sync::atomic::AtomicBool>,
     remote: Arc<std::sync::atomic::AtomicBool>,
-    /// One of so many reads is lost, and how many there were.
+    /// The loss period in reads, and the number of reads so far.
     loss: Arc<Mutex<Option<(usize, usize)>>>,
 }
 
@@ -184,8 +184,7 @@ impl Cable {
     }
 }
 
-/// The tokio runtime, with the socket's buffer sized and everything counted. One for each
-/// connection.
+/// A per-connection wrapper of the tokio runtime, which sizes socket buffers and counts resources.
 #[derive(Debug)]
 pub(crate) struct LinkRuntime {
     inner: TokioRuntime,
@@ -205,7 +204,8 @@ pub(crate) struct LinkRuntime {
     pub(crate) cable: Cable,
 }
 
-/// Where a connection's datagrams went last: of one that is up, the other end, or a TURN server.
+/// The last destination of a connection's datagrams. Once it is up, that is the peer or a TURN
+/// server.
 #[derive(Debug, Default, Clone)]
 pub(super) struct FarEnd {
     last: Arc<Mutex<Option<SocketAddr>>>,
@@ -213,7 +213,7 @@ pub(super) struct FarEnd {
 }
 
 impl FarEnd {
-    /// The address, once anything was sent; none where a server stands between.
+    /// The peer's address. `None` before anything is sent, or if a server relays.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.next_hop()
             .filter(|address| !self.servers.is_server(*address))
@@ -230,7 +230,7 @@ impl FarEnd {
 }
 
 impl LinkRuntime {
-    /// With `relays`, its connection asks a TURN server to relay.
+    /// `relays` says whether the connection uses a TURN server.
     pub(crate) fn new(held: Held, wanted_bytes: usize, relays: bool) -> Self {
         let gathering = Gathering::default();
         let relayed = Relayed::default();
@@ -256,12 +256,12 @@ impl LinkRuntime {
         }
     }
 
-    /// What is heard of the servers that help through NATs.
+    /// The results of candidate gathering.
     pub(super) fn gathering(&self) -> &Gathering {
         &self.gathering
     }
 
-    /// Where the task of its driver takes up work.
+    /// The handle for running futures on the driver's task.
     pub(super) fn beside(&self) -> &Beside {
         &self.beside
     }
@@ -316,7 +316,7 @@ impl LinkRuntime {
         self.received_bytes.load(Ordering::Relaxed)
     }
 
-    /// Where its datagrams go.
+    /// The destination of its datagrams.
     pub(super) fn far_end(&self) -> FarEnd {
         self.far.clone()
     }
@@ -333,7 +333,7 @@ impl Runtime for LinkRuntime {
         let (sockets, driver_polled) = (Arc::clone(&self.sockets), Arc::clone(&self.polled));
         let future = std::future::poll_fn(move |cx| {
             let polled = future.as_mut().poll(cx);
-            // A socket that takes nothing now wakes the driver when it does.
+            // A full socket wakes the driver once it has room.
             lock(&sockets).retain(|it| it.upgrade().map(|it| it.poll_flush(cx)).is_some());
             driver_polled.notify_waiters();
             polled
@@ -403,7 +403,7 @@ mod tests {
 
     use super::*;
 
-    /// No short datagram ends the run, and the driver does nothing more.
+    /// No short datagram ends the run, so only the flush after the driver's poll can send it.
     #[tokio::test]
     async fn law_datagrams_leave_together_once_the_driver_waits_or_ends() {
         for waits in [true, false] {
@@ -414,7 +414,7 @@ mod tests {
                 runtime.wrap_udp_socket(socket).unwrap()
             });
             let to = far.local_addr().unwrap();
-            // Where the system can, what left in one call is read in one.
+            // With receive offload, datagrams sent in one call are also read in one.
             let together = near.max_gso_segments().min(far.max_gro_segments()).min(3);
             let driver = runtime.spawn(Box::pin(async move {
                 for bytes in [1, 1_200, 1_200, 1_200] {

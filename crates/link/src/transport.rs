@@ -1,6 +1,5 @@
-//! What a link needs of a connection: four ordered, reliable channels, one a class, and nothing
-//! else. WebRTC is behind this seam ([`super::connection`]), so that another implementation can
-//! take its place.
+//! The interface that a link needs from a connection: four ordered, reliable channels, one per
+//! class. WebRTC implements it ([`super::connection`]), and other transports can too.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -20,28 +19,28 @@ use super::sdp::SdpError;
 
 pub use overlane_peer::driver::link::transport::{Ended, TransportError};
 
-/// What a channel holds unacknowledged before a send waits, in bytes.
+/// The unacknowledged bytes that a channel may hold before a send waits.
 pub const SEND_BUFFER_MAX_BYTES: usize = 256 * 1024;
 
-/// Transport events not yet taken by the link's driver. The driver always takes them at once, so
+/// The capacity of a transport's event queue. The link's driver consumes events immediately, so
 /// this bounds a burst, not a backlog.
 pub const EVENTS_MAX: usize = 256;
 
 const _: () = assert!(SEND_BUFFER_MAX_BYTES >= FRAME_MAX_BYTES);
 
-/// Makes transports.
+/// A factory for transports.
 #[async_trait]
 pub trait Connector: fmt::Debug + Send + Sync + 'static {
-    /// A new transport with its socket bound, and what will happen on it.
+    /// Opens a transport with a bound socket.
     ///
     /// # Errors
-    /// [`TransportError::Open`] when no socket can be had.
+    /// [`TransportError::Open`] if no socket is available.
     async fn open(&self) -> Result<Opened, TransportError>;
 
-    /// Judges the other side's session description by itself, before anything is opened for it.
+    /// Validates the peer's session description before any resource is allocated for it.
     ///
     /// # Errors
-    /// [`SdpError`]; a transport of this make would refuse it too.
+    /// [`SdpError`] if this connector's transports would refuse it.
     fn check(&self, sdp: &str) -> Result<(), SdpError>;
 }
 
@@ -50,7 +49,7 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
 pub struct Opened {
     /// The transport.
     pub transport: Arc<dyn Transport>,
-    /// What happens on it, in order for each class; ends when the transport is closed.
+    /// Its events, in order for each class. The stream ends when the transport is closed.
     pub events: mpsc::Receiver<TransportEvent>,
 }
 
@@ -58,10 +57,10 @@ pub struct Opened {
 /// and [`Self::answer`] is called, once.
 #[async_trait]
 pub trait Transport: fmt::Debug + Send + Sync + 'static {
-    /// This side's session description, as the one that offers.
+    /// Creates this side's offer.
     ///
     /// # Errors
-    /// [`TransportError`]; the transport is then of no more use than to be closed.
+    /// [`TransportError`]. The transport can then only be closed.
     async fn offer(&self) -> Result<String, TransportError>;
 
     /// This side's session description, in answer to `offer`.
@@ -70,19 +69,19 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
     /// As [`Self::offer`]; [`TransportError::Sdp`] when `offer` is refused.
     async fn answer(&self, offer: &str) -> Result<String, TransportError>;
 
-    /// Takes the other side's answer to this side's offer.
+    /// Applies the peer's answer to this side's offer.
     ///
     /// # Errors
     /// As [`Self::answer`].
     async fn conclude(&self, answer: &str) -> Result<(), TransportError>;
 
-    /// Does this beside what it does itself, in the same task where it has one: what works for one connection alone then
-    /// wakes nobody else.
+    /// Runs `work` on the transport's own task if it has one, so that the work of one connection
+    /// wakes no other task.
     fn beside(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
         tokio::spawn(work);
     }
 
-    /// The address of the other side's host, once the way is known and leads there without a relay.
+    /// The address of the peer's host, once the path is known and is not relayed.
     fn far_host(&self) -> Option<IpAddr> {
         None
     }
@@ -110,14 +109,14 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         deadline: Duration,
     ) -> Result<(), TransportError>;
 
-    /// What may lie between the channels and the link, in bytes: chosen from the socket's buffer.
+    /// The link's byte window, which is derived from the socket's receive buffer.
     fn byte_window(&self) -> u32;
 
-    /// How many times that may be under way from a far peer.
+    /// The maximum factor by which that window is scaled for a distant peer.
     fn window_scale_max(&self) -> u8;
 
-    /// Ends the connection and releases its socket. What a channel still holds may be lost: a
-    /// link says FIN before. Repeating it does nothing.
+    /// Closes the connection and releases its socket. Buffered data may be lost, so a link
+    /// exchanges FINs first. Later calls do nothing.
     async fn close(&self);
 }
 
@@ -145,12 +144,12 @@ pub(crate) async fn unless_stalled(
 pub enum TransportEvent {
     /// The class's channel can send.
     Open(Class),
-    /// A whole message came.
+    /// A whole message arrived.
     Message(Class, Bytes),
-    /// The way that the connection took. Comes before any channel is open.
+    /// The connection's network path. It is emitted before any channel opens.
     Path(LinkPath),
-    /// Whether nothing was heard of the other side for a while. It may come back, or be gone.
+    /// Whether the peer has been silent for a while. It may recover, or may be gone.
     Disturbed(bool),
-    /// The connection is over, and why.
+    /// The connection has ended, for this reason.
     Ended(Ended),
 }

@@ -1,5 +1,5 @@
-//! What connections tried: the addresses that peers offered, which of them answered, and how it ended; and what the
-//! STUN servers' answers say of a NAT before this node. For whoever looks for what is in the way: nothing decides by it.
+//! Connection diagnostics: the addresses that peers offered, which of them answered, how each
+//! attempt ended, and the NAT type that STUN servers observed. No decision depends on them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -8,14 +8,14 @@ use std::time::Instant;
 
 use super::ice::LinkPath;
 
-/// Connections of which it is kept what they tried; the oldest is forgotten for one more.
+/// The number of recent connection attempts that are kept.
 pub const ATTEMPTS_KEPT_MAX: usize = 8;
 
-/// An address that a peer offered to be reached at.
+/// A candidate address that a peer offered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Way {
-    /// How it has that address: [`LinkPath::Host`] for its own, [`LinkPath::Reflexive`] for a NAT's before it,
-    /// [`LinkPath::Relayed`] for a TURN server's.
+    /// The candidate's type: [`LinkPath::Host`] for the peer's own address, [`LinkPath::Reflexive`]
+    /// for its NAT's, and [`LinkPath::Relayed`] for a TURN server's.
     pub kind: LinkPath,
     /// The address.
     pub address: SocketAddr,
@@ -24,7 +24,7 @@ pub struct Way {
 }
 
 impl Way {
-    /// Its kind, as it is shown.
+    /// Its kind, for display.
     pub const fn kind_word(&self) -> &'static str {
         match self.kind {
             LinkPath::Host => "host",
@@ -34,23 +34,23 @@ impl Way {
     }
 }
 
-/// How a connection came out.
+/// The result of a connection attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttemptEnd {
-    /// It is up, or was: by this way, where that is known.
+    /// It connected, over this path if that is known.
     Connected(Option<LinkPath>),
     /// No address that the peer offered answered.
     Silent,
-    /// An address answered, and the handshake of the encryption did not end.
+    /// An address answered, but the DTLS handshake did not complete.
     NotProved,
-    /// An address answered, and proved another certificate than was signed for.
+    /// An address answered with a certificate other than the signed one.
     WrongCertificate,
-    /// It would be relayed, and links are to be direct.
+    /// The path would be relayed, but links must be direct.
     Relayed,
 }
 
 impl AttemptEnd {
-    /// As it is shown.
+    /// The result, for display.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Connected(_) => "connected",
@@ -64,35 +64,36 @@ impl AttemptEnd {
     }
 }
 
-/// What one connection tried.
+/// One connection attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attempt {
     /// When it ended or came up.
     pub at: Instant,
-    /// How.
+    /// The result.
     pub end: AttemptEnd,
     /// The addresses that the peer offered, each tried from every address of this node's.
     pub ways: Vec<Way>,
 }
 
-/// What the servers' answers say of what stands before this node.
+/// The type of NAT in front of this node, as STUN servers observe it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Nat {
     /// No server was asked, or none answered.
     #[default]
     Unknown,
-    /// None: they see this node's own address.
+    /// No NAT: the servers see this node's own address.
     None,
-    /// A NAT; one server alone cannot tell of what kind.
+    /// A NAT of unknown type, because only one server answered.
     Behind,
-    /// A NAT that keeps one address for all destinations.
+    /// A NAT that uses one mapping for all destinations (endpoint-independent).
     OneAddress,
-    /// A NAT that takes another address for each destination.
+    /// A NAT that uses a different mapping for each destination (symmetric).
     AddressEach,
 }
 
 impl Nat {
-    /// What the answers of so many servers say, which saw these addresses besides this node's own.
+    /// Classifies the NAT from the number of servers that answered and the mapped addresses they
+    /// saw.
     pub(super) fn seen(servers: usize, addresses: &BTreeSet<SocketAddr>) -> Self {
         match (servers, addresses.len()) {
             (0, _) => Self::Unknown,
@@ -103,7 +104,7 @@ impl Nat {
         }
     }
 
-    /// As it is shown.
+    /// The NAT type, for display.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Unknown => "not known: no STUN server has answered yet",
@@ -128,7 +129,7 @@ impl Attempts {
         kept.push_back(attempt);
     }
 
-    /// Each, the latest last.
+    /// The kept attempts, oldest first.
     pub fn kept(&self) -> Vec<Attempt> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.iter().cloned().collect()

@@ -1,10 +1,10 @@
-//! A connection on a port of the range.
+//! Binds a connection to a port in the configured range.
 
 use super::*;
 use crate::network::wildcard;
 use crate::ports::bind_error;
 
-/// How often a port that was free is found taken before the connection is given up.
+/// The number of bind attempts, in case another process takes a port that was free.
 pub(super) const BIND_TRIES_MAX: u16 = 4;
 
 /// The library's connection, its state and its sockets.
@@ -15,7 +15,7 @@ type Bound = (
 );
 
 impl WebRtc {
-    /// A connection on a free port. One that another process takes in between is passed over.
+    /// Creates a connection on a free port, retrying if another process takes the port first.
     pub(super) async fn bound(
         &self,
         scope: &Scope,

@@ -11,7 +11,7 @@ use crate::count::Held;
 use crate::transport::Ended;
 use crate::{DownReason, LinkConfig, LinkError, LinkEvent};
 
-/// Closing a channel of the stack drops what it holds: a link says FIN, and waits.
+/// Closing a WebRTC channel drops its buffered data, so a link sends FIN and waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_closing_loses_nothing_that_was_queued() {
     const EACH: u32 = 50;
@@ -76,7 +76,7 @@ async fn an_unused_link_is_closed_on_both_sides() {
     assert_eq!(reason, DownReason::Session(CloseReason::Peer));
 }
 
-/// A link between tricky connections that notice a vanished peer early.
+/// A link over faulty connections with short timeouts for a vanished peer.
 async fn impatient(trick: Trick) -> (Pair, std::sync::Arc<Tricky>) {
     let config = LinkConfig {
         connection: ConnectionConfig {
@@ -122,7 +122,7 @@ async fn a_channel_that_takes_nothing_ends_the_link_with_its_reason() {
     for number in 0..16 {
         let sent = a.links.send(at_a, Class::Application, wide(number));
         if matches!(&sent, Err(gone) if gone.fault() == Fault::Unreachable) {
-            // It was stuck for as long as it may be before all were sent.
+            // The send deadline passed before all frames were queued.
             break;
         }
         sent.unwrap();
@@ -162,14 +162,14 @@ async fn a_node_that_hears_no_more_events_ends_its_links() {
     } = Pair::new().await;
     a.events.close();
     while a.events.recv().await.is_some() {}
-    // The next thing there is to tell shows that nobody listens.
+    // The next event reveals that the receiver was dropped.
     b.links.send(at_b, Class::E2e, frame(1)).unwrap();
     let reason = b.down(at_b).await;
     assert_eq!(reason, DownReason::Session(CloseReason::Peer));
     must("the release", a.links.held().all_released()).await;
 }
 
-/// What waits, and a peer that never answers a FIN, hold nothing up.
+/// Neither queued frames nor a peer that never acknowledges FIN delay a cut.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_that_is_cut_is_down_with_the_reason_and_hears_nothing_more() {
     let (pair, cables) = impatient(Trick::Keep).await;

@@ -1,4 +1,4 @@
-//! Frames under way: order, credit, and what an unread lane does to the others.
+//! Frame order, credit, and isolation from an unread lane.
 
 use overlane_core::lane::bounds::{LANE_WINDOW_FRAMES, LINK_WINDOW_MESSAGES, WINDOW_SCALE_STEP_MS};
 use overlane_core::lane::{PerLane, SendError};

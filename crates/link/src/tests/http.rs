@@ -1,4 +1,4 @@
-//! `POST /v1/offer` as a stranger calls it.
+//! `POST /v1/offer` from unauthenticated clients.
 
 use axum::Router;
 use axum::http::StatusCode;
@@ -126,7 +126,7 @@ async fn a_server_that_never_answers_is_given_up() {
     drop(listener);
 }
 
-/// Whoever connects and says nothing holds a place for a while, not for ever.
+/// An idle connection holds its slot only for a limited time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_connections_are_bounded_and_give_their_places_back() {
     let mut b = Node::new(2).await;
@@ -151,7 +151,7 @@ async fn idle_connections_are_bounded_and_give_their_places_back() {
     let expected = (400, "signal/malformed".to_owned());
     assert_eq!(refused(&b, bad).await, expected);
     for mut stream in idle {
-        // Served only because these were let go.
+        // That request was served only because these connections were closed.
         let mut rest = Vec::new();
         must("the end", stream.read_to_end(&mut rest))
             .await
@@ -162,7 +162,7 @@ async fn idle_connections_are_bounded_and_give_their_places_back() {
     assert!(TcpStream::connect(address).await.is_err());
 }
 
-/// Requests that wait for `go`, and how many were under way at once at most.
+/// A router whose requests wait for `go`, and which records their peak concurrency.
 fn waiting(go: &Arc<Semaphore>, peak: &Arc<watch::Sender<(usize, usize)>>) -> Router {
     let (go, peak) = (Arc::clone(go), Arc::clone(peak));
     let handler = move || {
@@ -216,7 +216,7 @@ async fn connections_are_bounded() {
     assert!(peak.borrow().1 <= BOUND);
 }
 
-/// The limits of a listener that only `change` can make give a place back within a test.
+/// Limits under which only the deadline that `change` sets can free a slot during a test.
 fn patient(change: impl Fn(&mut ServerLimits)) -> ServerLimits {
     let hour = Duration::from_secs(3_600);
     let mut limits = ServerLimits {
@@ -237,7 +237,7 @@ async fn listener(limits: ServerLimits, go: &Arc<Semaphore>) -> std::net::Socket
     address
 }
 
-/// Whoever asks again and again cannot keep a place.
+/// A client cannot keep its slot by sending further requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_serves_one_request() {
     let address = listener(patient(|_| {}), &Arc::new(Semaphore::new(2))).await;
@@ -279,7 +279,7 @@ async fn the_head_of_a_request_is_bounded() {
     assert!(!response.starts_with(b"HTTP/1.1 200"));
 }
 
-/// Whom a listener of these tests takes a client on this machine for.
+/// Treats loopback clients as remote sources.
 fn source(address: IpAddr) -> Source {
     Source::V4(match address {
         IpAddr::V4(address) => address.octets(),
@@ -287,7 +287,7 @@ fn source(address: IpAddr) -> Source {
     })
 }
 
-/// The listener says where an offer comes from, and the handshakes are charged for it.
+/// Handshakes are charged to the source that the listener reports.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_offer_is_charged_to_where_it_came_from() {
     let config = LinkConfig {
@@ -314,7 +314,7 @@ async fn an_offer_is_charged_to_where_it_came_from() {
     assert_eq!(refused(&b, offer(4).await).await, expected);
 }
 
-/// One source with all connections that it can get keeps nobody else away.
+/// One source cannot lock others out by opening connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_a_source_that_opens_connections_leaves_places_to_others() {
     let limits = patient(|limits| limits.connections_max = 4);

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// How long a test waits for what must come. Generous: the machine may be busy.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// What `future` gives, which must come.
+/// Awaits `future`, and fails the test at the deadline.
 async fn must<T>(what: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(DEADLINE, future).await {
         Ok(given) => given,

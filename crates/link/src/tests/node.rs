@@ -162,7 +162,7 @@ impl Node {
         }
     }
 
-    /// The next frame, not taken yet; room is passed over.
+    /// The next frame, which is not yet marked as consumed. `Room` events are skipped.
     pub(super) async fn frame(&mut self) -> (LinkId, Class, Bytes) {
         loop {
             if let Some(came) = self.came.pop_front() {
@@ -183,7 +183,7 @@ impl Node {
         }
     }
 
-    /// Why the link is down, whatever comes before.
+    /// Skips events until the link is down, and returns the reason.
     pub(super) async fn down(&mut self, of: LinkId) -> DownReason {
         loop {
             if let LinkEvent::Down { link, reason, .. } = self.next().await

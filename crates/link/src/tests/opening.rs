@@ -132,9 +132,8 @@ async fn half_open_handshakes_are_bounded_and_give_their_places_back() {
     assert_eq!(b.up().await.1, a.did());
 }
 
-/// However far a peer takes a handshake that it never finishes, it holds one place until the deadline,
-/// and is counted: it never concludes; it begins DTLS with a certificate that nobody signed for, so that
-/// it never ends; it opens the channels, and says nothing on them.
+/// An unfinished handshake holds one slot until the deadline, and is counted. The peers here never
+/// apply the answer, start DTLS with an unsigned certificate, or open the channels and stay silent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handshakes_that_stop_half_way_fill_their_bound_are_counted_and_end() {
     const MAX: usize = 3;
@@ -229,7 +228,7 @@ async fn the_window_of_a_link_is_what_its_socket_got() {
     assert!(granted >= u64::from(overlane_core::lane::bounds::LINK_WINDOW_MIN_BYTES));
 }
 
-/// Who dialled hears what the other's clock showed when it answered; who answered hears nothing.
+/// Only the dialling side gets a reading of its peer's clock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_only_an_answer_to_a_fresh_offer_is_a_witness() {
     const AHEAD_MS: u64 = 1_500;
@@ -246,7 +245,7 @@ async fn law_only_an_answer_to_a_fresh_offer_is_a_witness() {
     assert_eq!(witness(b.next().await), None);
 }
 
-/// A witness that waits to be looked at says what the peer's clock shows by then.
+/// A witness advances with the time since it was received.
 #[test]
 fn a_witness_does_not_grow_stale() {
     let heard = Instant::now();

@@ -1,4 +1,4 @@
-//! Offers and answers that are not what they should be.
+//! Invalid, replayed and forged offers and answers.
 
 use std::sync::{Arc, Mutex};
 
@@ -93,7 +93,7 @@ async fn a_signed_description_that_breaks_the_rules_opens_nothing() {
     let away = sdp.replace("127.0.0.1", "10.0.0.1");
     for (sdp, expected) in [(video, "sdp/sections"), (away, "sdp/candidate_reach")] {
         let offer = sign(&alice, sdp).to_bytes();
-        // Refused before the guard: offers that cost nothing to make take none of its places.
+        // They are refused before the replay guard, so cheap offers cannot fill it.
         for _ in 0..2 {
             let refused = b.links.answer(&offer, Source::Local).await;
             assert_eq!(code(refused), expected);

@@ -1,4 +1,4 @@
-//! The transport alone: what it does for the faults of the crate beneath.
+//! The transport alone, and its workarounds for the WebRTC crate.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, UdpSocket};
@@ -46,7 +46,7 @@ impl End {
         must("a transport event", self.events.recv()).await.unwrap()
     }
 
-    /// What is told until nothing more can be.
+    /// Collects events until the stream ends.
     async fn rest(&mut self) -> Vec<TransportEvent> {
         let mut told = Vec::new();
         while let Some(event) = self.events.recv().await {
@@ -288,8 +288,8 @@ async fn a_vanished_peer_is_detected_by_the_timeouts_that_were_set() {
     }
 }
 
-/// Whoever offers chooses where the checks go, and nobody there need have asked for them. With servers
-/// a node tries each address from more of its own, and no more often for it.
+/// An offer chooses the addresses that checks go to, so their number is bounded. ICE servers add
+/// source addresses but no more checks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_one_offer_makes_few_checks_go_to_addresses_of_its_choice() {
     let lies_of_addresses = true;
