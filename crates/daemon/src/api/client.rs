@@ -23,8 +23,8 @@ pub use connection::{Call, Connection};
 
 type Sender = hyper::client::conn::http1::SendRequest<Body>;
 
-/// The longest line a stream of answers may have: a message of the largest frame as text, with
-/// every byte escaped, and what surrounds it.
+/// The maximum line length of a streaming response: the largest message with every byte escaped,
+/// plus its other fields.
 const LINE_MAX_BYTES: usize = 1 << 20;
 
 /// A client for the local API of one home's daemon.
@@ -157,7 +157,7 @@ impl Client {
         let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|cause| self.broken(&cause))?;
-        // The task ends with the connection; what goes wrong on it shows in the answer.
+        // The task ends with the connection, and its errors surface in the response.
         tokio::spawn(connection);
         Ok(sender)
     }
@@ -175,7 +175,7 @@ impl Client {
         let answer = sender
             .send_request(request)
             .await
-            // A node closes the connection of another user's process, and says nothing.
+            // A node silently closes a connection from another user's process.
             .map_err(|cause| self.not_ours().unwrap_or_else(|| self.broken(&cause)))?;
         let status = answer.status();
         let body = answer.into_body();
@@ -201,7 +201,7 @@ impl Client {
             })
     }
 
-    /// Why nothing is answered, where the node runs for another user.
+    /// The error to report if the node belongs to another user.
     fn not_ours(&self) -> Option<ClientError> {
         let owner = std::fs::metadata(&self.socket).ok()?.uid();
         let own = rustix::process::geteuid();

@@ -1,4 +1,4 @@
-//! Why the local API refused, and how a refusal is answered.
+//! The local API's errors, and their HTTP responses.
 
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
@@ -308,8 +308,7 @@ impl Cause {
     }
 }
 
-/// The statuses of refusals. Only what fails in this node itself is a fault of the server: a store, or
-/// that it is shutting down.
+/// The HTTP statuses of errors. Only a failed store or a shutdown of this node is a server error.
 pub(super) const REFUSED_WITH: &[StatusCode] = &[
     StatusCode::BAD_REQUEST,
     StatusCode::UNAUTHORIZED,
@@ -338,7 +337,7 @@ impl ApiError {
             (_, Fault::Usage) => StatusCode::BAD_REQUEST,
             (_, Fault::RefusedByBound) => StatusCode::CONFLICT,
             (_, Fault::StoreFailedClosed) => StatusCode::SERVICE_UNAVAILABLE,
-            // Another node was needed for it.
+            // The request depended on another node.
             (_, Fault::PeerMisbehaved | Fault::Unreachable) => StatusCode::FAILED_DEPENDENCY,
         }
     }

@@ -1,11 +1,14 @@
-//! What stands before the local API on TCP.
+//! Access control for the local API on TCP.
 //!
-//! Law (own pages alone): everybody on this machine can connect to a port of the loopback, and so can
-//! every page in a browser on it. So a request is answered only if it names the host by a name of the
-//! list (a page of a stranger whose name was made to lead here names its own), comes from no page or
-//! from a page of the list, and brings the token, which only who may read the home can know. Nothing
-//! tells a browser that other pages may read an answer: there is no CORS. The dashboard's own files, which
-//! say nothing of any node, need no token; all else is the same. What is refused is counted, by code.
+//! Every local user and every web page in a local browser can connect to a loopback port. A request
+//! is therefore served only if all of these hold:
+//!
+//! - Its `Host` is on the allow list, which defeats DNS rebinding.
+//! - It has no `Origin`, or one on the allow list.
+//! - It carries the token, which only someone who can read the home knows.
+//!
+//! No CORS headers are sent, so other pages cannot read a response. The dashboard's static files
+//! contain no node data and need no token, but pass the other checks. Refusals are counted by code.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,14 +31,14 @@ use zeroize::Zeroizing;
 use super::error::ApiError;
 use crate::home::{Home, HomeError};
 
-/// What says in a browser's request where it comes from.
+/// The header in which a browser says how the requesting page relates to this site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// What says in it that a whole tab goes there, and not a page that loads something.
+/// With `sec-fetch-dest`, distinguishes a top-level navigation from a subresource request.
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const SEC_FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 
-/// The token's bytes before they are written in hexadecimal.
+/// The length of the token before hexadecimal encoding.
 const TOKEN_BYTES: usize = 32;
 
 /// Access control for the local API over TCP: the token, allowed hosts and allowed origins.
@@ -149,7 +152,7 @@ impl Gate {
         }
     }
 
-    /// Whether a request may have what only the node's user may.
+    /// Checks an API request: its host, origin and token.
     fn check(&self, headers: &HeaderMap) -> Result<(), ApiError> {
         self.check_names(headers)?;
         if from_other_site(headers) {
@@ -162,8 +165,9 @@ impl Gate {
         right.then_some(()).ok_or(ApiError::NoToken)
     }
 
-    /// Whether a request may have the dashboard's page, and what it loads. A tab may go there from
-    /// anywhere, as from a file that `overlane dashboard --open` wrote; no page may load it.
+    /// Checks a request for the dashboard's static files. A top-level navigation may come from
+    /// anywhere, such as the file that `overlane dashboard --open` writes, but other sites may not
+    /// embed them.
     fn check_page(&self, headers: &HeaderMap) -> Result<(), ApiError> {
         self.check_names(headers)?;
         let is = |name, wanted: &str| text(headers, name).0.is_some_and(|it| it == wanted);
@@ -174,9 +178,9 @@ impl Gate {
         }
     }
 
-    /// Whether it names the host by a name of the list, and comes from no page or one of the list.
+    /// Checks that the host is allowed, and that the origin is absent or allowed.
     fn check_names(&self, headers: &HeaderMap) -> Result<(), ApiError> {
-        // Two of them are none that anybody allowed.
+        // A duplicated header is always refused.
         let (host, twice) = text(headers, HOST);
         if twice || !host.is_some_and(|host| self.hosts.contains(&host)) {
             return Err(ApiError::HostNotAllowed);
@@ -189,7 +193,7 @@ impl Gate {
     }
 }
 
-/// A header's text in small letters, and whether there is another one of that name.
+/// A header's value in lower case, and whether the header is duplicated.
 fn text(headers: &HeaderMap, name: HeaderName) -> (Option<String>, bool) {
     let mut all = headers.get_all(name).iter();
     let first = all
@@ -198,13 +202,13 @@ fn text(headers: &HeaderMap, name: HeaderName) -> (Option<String>, bool) {
     (first, all.next().is_some())
 }
 
-/// Whether a browser says that another site's page, or another page of this machine, asks.
+/// Whether the browser reports that the request comes from another origin, even a local one.
 fn from_other_site(headers: &HeaderMap) -> bool {
     let (site, _) = text(headers, SEC_FETCH_SITE);
     site.is_some_and(|site| site == "cross-site" || site == "same-site")
 }
 
-/// Requests that a gate refused, since the node started.
+/// Counts of the requests that a gate has refused since the node started.
 #[derive(Debug, Default)]
 pub(super) struct Turned {
     host: AtomicU64,
@@ -222,7 +226,7 @@ impl Turned {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// By code.
+    /// The counts by error code.
     pub(super) fn counts(&self) -> BTreeMap<String, u64> {
         let all = [
             (ApiError::HostNotAllowed, &self.host),
@@ -259,13 +263,13 @@ impl Guard {
     }
 }
 
-/// Lets a request of the node's user pass, or says why not.
+/// Middleware that applies the gate to API requests.
 pub(super) async fn guard(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let checked = guard.gate.check(request.headers());
     guard.let_in(checked, request, next).await
 }
 
-/// Lets a request for the dashboard's page pass, or says why not.
+/// Middleware that applies the gate to the dashboard's static files.
 pub(super) async fn guard_page(
     State(guard): State<Guard>,
     request: Request,
@@ -283,13 +287,14 @@ pub fn token_of(home: &Home) -> Result<Option<Zeroizing<String>>, GateError> {
     read(&home.token_path())
 }
 
-/// Whether they are the same, in a time that does not tell how far.
+/// Compares two tokens in constant time.
 fn same(given: &str, token: &str) -> bool {
-    // BLAKE3's hashes compare in constant time; keyed by nothing, as what is hidden is the token.
+    // BLAKE3 hashes compare in constant time. No key is needed, because the token itself is the
+    // secret.
     blake3::hash(given.as_bytes()) == blake3::hash(token.as_bytes())
 }
 
-/// The home's token; made if there is none.
+/// Reads the home's token, creating it if there is none.
 fn token(home: &Home) -> Result<Zeroizing<String>, GateError> {
     let path = home.token_path();
     match read(&path) {
@@ -404,7 +409,7 @@ mod tests {
         }
         assert_eq!(check(std::slice::from_ref(&host)), Err("api/no_token"));
         assert_eq!(with((AUTHORIZATION, "Bearer x")), Err("api/no_token"));
-        // The dashboard's page takes no token, and needs the names all the same.
+        // The dashboard's page needs no token, but its host and origin are still checked.
         let page = |more: &[(HeaderName, &str)]| {
             let mut headers = HeaderMap::new();
             for (name, value) in more {

@@ -1,9 +1,9 @@
-//! A node's numbers in OpenMetrics text: what `GET /metrics` answers and `overlane metrics` prints.
+//! A node's metrics in OpenMetrics text, for `GET /metrics` and `overlane metrics`.
 //!
-//! Everything comes from [`StatusReport`] and the bound sheet at the instant that is asked for, so a
-//! metric says what `overlane status` says, and costs nothing while nobody asks. One table lists the
-//! families; the text and the page of the documentation are made from it. No label holds a Did or an
-//! address: labels are words and codes of this program, so their number is bounded.
+//! The values come from [`StatusReport`] and the report of limits at the time of the request. They
+//! therefore agree with `overlane status`, and cost nothing between requests. One table of families
+//! generates both the text and the documentation page. Labels hold only fixed words and codes,
+//! never a DID or an address, so their cardinality is bounded.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,20 +21,20 @@ use super::queue_status::{DeliveryReport, FullStatusReport};
 use super::sql_status::SqlReport;
 use super::types::{BoundReport, LaneReport, StatusReport};
 
-/// What every name begins with.
+/// The prefix of every metric name.
 const PREFIX: &str = "overlane";
 
 /// The content type of OpenMetrics text.
 pub const METRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Verdicts of the replay boundary that admit, and that do not.
+/// The replay verdicts that admit. `REFUSING` has the others.
 const ADMITTING: [&str; 3] = ["first", "advance", "late"];
 const REFUSING: [&str; 3] = ["replay", "fork", "stale"];
 
 /// Microseconds in a second.
 const MICROS: u32 = 1_000_000;
 
-/// What a node says of itself at one instant.
+/// A snapshot of the node's reports.
 #[derive(Debug)]
 struct Sample {
     status: StatusReport,
@@ -47,7 +47,7 @@ struct Sample {
 enum Kind {
     Counter,
     Gauge,
-    /// Of the distribution of this name, whose values are so many to the unit.
+    /// Exports the distribution named `of`, in which `per_unit` raw values make one unit.
     Histogram {
         of: &'static str,
         per_unit: u32,
@@ -584,7 +584,7 @@ impl Collector for Sample {
             }
             for (labels, value) in (family.values)(self) {
                 let labels: Vec<_> = family.labels.iter().copied().zip(labels).collect();
-                // An empty set of labels is written as braces with nothing between them otherwise.
+                // An empty label set would otherwise be written as `{}`.
                 if labels.is_empty() {
                     ConstGauge::new(value).encode(metric)?;
                     break;
@@ -653,7 +653,7 @@ fn of_verdicts(sample: &Sample, wanted: fn(&str) -> bool) -> Vec<Value> {
     values.collect()
 }
 
-/// How many there are of each.
+/// Counts the items for each set of label values.
 fn counted<T>(of: &[T], labels: impl Fn(&T) -> Vec<String>) -> Vec<Value> {
     let mut counts = BTreeMap::<_, f64>::new();
     for each in of {

@@ -1,4 +1,4 @@
-//! What the node says of itself, in the API's words.
+//! Converts the node's status to the API's report types.
 
 use std::collections::BTreeMap;
 
@@ -103,7 +103,7 @@ pub(super) fn status(
     }
 }
 
-/// Streams of each direction that are shown at once.
+/// The maximum number of streams reported per direction.
 const STREAMS_SHOWN_MAX: usize = 1_000;
 
 pub(super) fn streams(peer: &Peer) -> StreamsReport {
@@ -133,7 +133,7 @@ pub(super) fn streams(peer: &Peer) -> StreamsReport {
     }
 }
 
-/// Whether the node does its work: its stores keep what they are given.
+/// Whether the node is healthy, which requires working stores.
 pub(super) fn health(full: &FullStatusReport) -> HealthReport {
     let status = &full.node;
     let store = &status.store;
@@ -179,7 +179,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
     }
 }
 
-/// The store's state; kind and path are the daemon's to say.
+/// The store's state. The daemon fills in its kind and path.
 pub(super) fn store(store: &StoreStatus) -> StoreReport {
     let (state, error) = match store {
         StoreStatus::Absent => ("absent", None),
@@ -194,7 +194,7 @@ pub(super) fn store(store: &StoreStatus) -> StoreReport {
     }
 }
 
-/// The nodes of the configuration, and how each is reached.
+/// The configured peers, and how each is reached.
 pub(super) fn peers(status: &Status, links: &[Link]) -> Vec<PeerReport> {
     let report = |it: &PeerStatus| {
         let did = it.did;
@@ -211,7 +211,7 @@ pub(super) fn neighbours(status: &Status, links: &[Link]) -> Vec<NeighbourReport
     status.neighbours.iter().map(report).collect()
 }
 
-/// The way that the link to `did` took.
+/// The network path of the link to `did`.
 fn path_to(did: Did, links: &[Link]) -> Option<&'static str> {
     let links = links.iter().filter(|link| !link.status.leaving);
     links

@@ -1,4 +1,4 @@
-//! The socket's own rules: private from its first moment, replaced when stale, for one user.
+//! The API's Unix socket: private from its creation, replaced when stale, and limited to one user.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};

@@ -1,4 +1,5 @@
-//! The log of a daemon: to standard error and, its latest lines, in memory; its level is changed while it runs.
+//! The daemon's log. It goes to standard error, its latest lines stay in memory, and its filter can
+//! change at run time.
 
 mod escape;
 mod redact;
@@ -20,10 +21,10 @@ use escape::EscapedFields;
 pub use escape::{escape_json, escape_line};
 pub use redact::Redactor;
 
-/// Lines that are kept in memory.
+/// The maximum number of lines kept in memory.
 pub const LINES_KEPT_MAX: usize = 1_000;
 
-/// Bytes of them.
+/// The maximum total size of those lines.
 pub const LINES_KEPT_MAX_BYTES: usize = 256 * 1024;
 
 /// The log of this process.
@@ -41,7 +42,7 @@ impl std::fmt::Debug for Logs {
     }
 }
 
-/// The latest lines, without names and addresses whatever standard error shows.
+/// The latest lines. They are always redacted, even if standard error is not.
 #[derive(Debug, Default)]
 struct Kept {
     lines: VecDeque<String>,
@@ -62,7 +63,8 @@ impl Kept {
 }
 
 impl Logs {
-    /// Starts the log of this process. Where there is one already, that stays, and this one is of nothing.
+    /// Installs the process's log. If one is already installed, it stays, and this one receives
+    /// nothing.
     pub fn start(filter: &LogFilter, config: LogsConfig) -> Self {
         let (level, reload) = reload::Layer::new(filter.targets());
         let mut key = [0; 32];
@@ -93,24 +95,24 @@ impl Logs {
         }
     }
 
-    /// What is logged.
+    /// The current filter.
     pub fn filter(&self) -> LogFilter {
         held(&self.filter).clone()
     }
 
-    /// Logs this from now on.
+    /// Replaces the filter.
     pub fn set(&self, filter: LogFilter) {
-        // Fails only where the log is gone, with the process.
+        // This fails only if the subscriber is gone, at process exit.
         let _ = self.reload.modify(|targets| *targets = filter.targets());
         *held(&self.filter) = filter;
     }
 
-    /// The latest lines, without names and addresses.
+    /// The latest lines, redacted.
     pub fn kept(&self) -> Vec<String> {
         held(&self.kept).lines.iter().cloned().collect()
     }
 
-    /// What takes names and addresses out, with the pseudonyms of the kept lines.
+    /// The redactor, whose pseudonyms match those in the kept lines.
     pub fn redactor(&self) -> &Redactor {
         &self.redactor
     }
@@ -172,7 +174,7 @@ impl Drop for Line<'_> {
             true => text.as_bytes(),
             false => redacted.as_bytes(),
         };
-        // Nothing is left to tell about a log that cannot be written.
+        // There is nowhere to report a failed log write.
         let _ = io::stderr().lock().write_all(shown);
         held(&self.of.kept).keep(redacted.trim_end().to_owned());
     }

@@ -1,36 +1,36 @@
-//! What is taken out of a log before anybody reads it.
+//! Redacts identifying data from logs.
 //!
-//! Law (nobody is named): of accounts, of keys and digests, and of addresses that lead off this machine, a
-//! line keeps a pseudonym. The same one has the same pseudonym as long as the process runs, so that a
-//! story can be followed, and another one in the next process.
+//! Accounts, keys, digests and remote addresses are replaced by pseudonyms. A value keeps its
+//! pseudonym for the life of the process, so that events can be correlated, and gets a new one in
+//! the next process.
 
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
-/// Hexadecimal text of so many digits, or more, names or holds something.
+/// Hexadecimal text of at least this length is treated as an identifier or a secret.
 const HEX_MIN_DIGITS: usize = 32;
 
 /// Digits of a pseudonym.
 const PSEUDONYM_DIGITS: usize = 6;
 
-/// What the names of libp2p peers and keys begin with.
+/// The prefixes of libp2p peer IDs and keys.
 const NAMES: [&str; 5] = ["did:key:z", "12D3Koo", "16Uiu2", "Qm", "bafz"];
 
-/// Shorter than this, none of them is one.
+/// The minimum length of such an identifier.
 const NAME_MIN_CHARS: usize = 40;
 
-/// Takes names and addresses out of text.
+/// Replaces identifiers and addresses in text by pseudonyms.
 #[derive(Debug)]
 pub struct Redactor {
-    /// Drawn for this process; `None` where the platform gave no randomness.
+    /// The process's random key, or `None` if no randomness was available.
     key: Option<[u8; 32]>,
-    /// The folder of the user, which names them.
+    /// The user's home directory, which reveals their name.
     folder: Option<String>,
 }
 
 impl Redactor {
-    /// One whose pseudonyms come from `key`, which is drawn at random; `folder` is written `~`. Without a
-    /// key all have one pseudonym: whoever knows a key can find out whose a pseudonym is.
+    /// Creates a redactor. `key` must be random, and `folder` is replaced by `~`. Without a key,
+    /// all values share one pseudonym, because a known key would let anyone reverse them.
     pub fn new(key: impl Into<Option<[u8; 32]>>, folder: Option<String>) -> Self {
         Self {
             key: key.into(),
@@ -38,7 +38,7 @@ impl Redactor {
         }
     }
 
-    /// The text without them.
+    /// Returns the redacted text.
     pub fn redact(&self, text: &str) -> String {
         let text = match &self.folder {
             Some(folder) => text.replace(folder.as_str(), "~"),
@@ -50,7 +50,7 @@ impl Redactor {
         let mut chars = text.chars();
         while let Some(char) = chars.next() {
             if char == '\u{1b}' {
-                // Colours stand between words.
+                // A colour escape sequence ends a word.
                 self.end(&mut word, after_scheme, &mut out);
                 after_scheme = false;
                 out.push(char);
@@ -77,7 +77,7 @@ impl Redactor {
 
     /// Writes a word, or its pseudonym.
     fn end(&self, word: &mut String, after_scheme: bool, out: &mut String) {
-        // What ends a sentence, and what a list or a label puts around it.
+        // Trim the surrounding punctuation.
         let core = word.trim_matches(['.', ':', '-', '_', '%']);
         let core = if core.starts_with('[') && !core.contains("]") {
             core.trim_start_matches('[')
@@ -116,7 +116,7 @@ impl Redactor {
     }
 }
 
-/// What a word names; `None` where it names nobody and nowhere.
+/// The kind of identifier that a word is, or `None` if it needs no redaction.
 fn kind(word: &str) -> Option<&'static str> {
     let is_hex = word.len() >= HEX_MIN_DIGITS && word.bytes().all(|it| it.is_ascii_hexdigit());
     let is_name = word.len() >= NAME_MIN_CHARS && NAMES.iter().any(|it| word.starts_with(it));
@@ -130,7 +130,7 @@ fn kind(word: &str) -> Option<&'static str> {
     away.then_some("address")
 }
 
-/// Whether what stands behind `://` is a name of another machine.
+/// Whether the text after `://` is the name of a remote host.
 fn is_host_elsewhere(word: &str) -> bool {
     let host = word.split(':').next().unwrap_or_default();
     let here = host == "localhost" || host.is_empty();
