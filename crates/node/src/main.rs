@@ -1,4 +1,4 @@
-//! The `overlane` command: a node as a daemon, and everything one asks of it.
+//! The `overlane` command: runs a node as a daemon, and controls it.
 
 mod cli;
 

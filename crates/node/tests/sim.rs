@@ -1,4 +1,4 @@
-//! The simulator: seeds replay exactly, honest runs break no law, and broken ones are noticed.
+//! The simulator: seeds replay exactly, honest runs violate no invariant, and defects are detected.
 //!
 //! More seeds by command: `overlane sim --seed 1 --seeds 400`.
 
@@ -18,7 +18,7 @@ fn run(config: SimConfig) -> Report {
     Sim::new(config).unwrap().run(|_| ())
 }
 
-/// Nodes that keep fixed links and carry nothing for others.
+/// Nodes with fixed links that do not relay.
 fn config(nodes: usize, minutes: u64, seed: u64) -> SimConfig {
     SimConfig {
         topology: Topology::Mesh,
@@ -39,7 +39,8 @@ fn ring(nodes: usize, minutes: u64, seed: u64) -> SimConfig {
     }
 }
 
-/// What a failing test says: the laws, and the command that repeats the run.
+/// Asserts that a run was clean. A failure prints the violations and the command that repeats the
+/// run.
 fn assert_kept(report: &Report) {
     let command = report.config.command();
     assert_eq!(report.violations, 0, "{command}\n{:#?}", report.first);
@@ -75,7 +76,7 @@ fn law_a_seed_replays_exactly() {
         assert_eq!(differs, None, "seed {seed}");
         assert_eq!(one, other, "seed {seed}");
         assert!(one.steps > 1_000, "{one:?}");
-        // Watching changes nothing.
+        // Observing a run does not change it.
         assert_eq!(run(config).trace, one.trace);
     }
     assert_ne!(run(config(8, 2, 7)).trace, run(config(8, 2, 8)).trace);
@@ -141,8 +142,9 @@ fn sim_on_a_ring_that_is_not_disturbed_every_message_arrives_over_its_hops() {
     assert_eq!(counts.starts, 24);
 }
 
-/// A burst of 240 messages by way of another node is more than waits there for one lane. The sender is told of those
-/// that go no further, and what it sends in their place arrives; without that, this seed breaks “delivery after healing”.
+/// A relayed burst of 240 messages overflows the relay's queue for one lane. The sender is notified
+/// of the dropped messages, and its resends arrive. Without that, this seed violates “delivery
+/// after healing”.
 #[test]
 fn sim_what_met_a_congested_way_is_told_to_its_sender_and_arrives_when_it_is_sent_again() {
     let report = run(SimConfig {
@@ -156,7 +158,7 @@ fn sim_what_met_a_congested_way_is_told_to_its_sender_and_arrives_when_it_is_sen
     assert!(counts.sent_in_place > 0, "{counts:?}");
 }
 
-/// How often some of these refusals came.
+/// Counts the refusals with any of these codes.
 fn came(report: &Report, codes: &[&str]) -> u64 {
     let counts = &report.counts;
     let tables = [
@@ -176,7 +178,7 @@ fn came(report: &Report, codes: &[&str]) -> u64 {
     codes.iter().copied().map(found).sum()
 }
 
-/// How a hostile act is refused, and the run in which it comes.
+/// Returns the codes that refuse a hostile act, and a configuration in which it occurs.
 fn contained(act: Act) -> (&'static [&'static str], SimConfig) {
     let few = SimConfig {
         faults: Faults::none(),
@@ -217,14 +219,14 @@ fn contained(act: Act) -> (&'static [&'static str], SimConfig) {
             ],
             few,
         ),
-        // Nobody refuses it: it is the other holders that matter.
+        // There is no refusal. The other holders make up for the loss.
         Act::Drops => (&[], mail),
         Act::OldMail => (&["inbox/removed"], mail),
         Act::BackDates => (
             &["statement/from_the_future", "delegation/from_the_future"],
             mail,
         ),
-        // It is refused by members, each as it likes; what they did not take is counted.
+        // Members refuse it in various ways, and count what they rejected.
         Act::Hosts => (
             &[],
             SimConfig {
@@ -287,7 +289,7 @@ fn a_run_tells_of_each_minute_and_of_its_phases() {
     assert_ne!(phases.last(), Some(&Phase::Faults));
 }
 
-/// What catches a broken part, and the runs in which it is looked for.
+/// Returns the check that detects a defect, and the configuration in which to look for it.
 fn caught(broken: Broken) -> (&'static str, SimConfig) {
     let all = config(8, 4, 1);
     let busy = SimConfig {

@@ -1,5 +1,5 @@
-//! Mail, groups and references in the simulator: what holders keep for those who are away, while holders crash, leave
-//! and lie; what members of groups read, while they come and go; what is served of what applications share.
+//! Mail, groups and references in the simulator: mail for offline nodes while holders crash, leave
+//! and lie; group posts while members come and go; and calls to shared objects.
 
 #![allow(
     clippy::expect_used,
@@ -34,7 +34,7 @@ fn assert_kept(report: &Report) {
     assert_eq!(report.violations, 0, "{command}\n{:#?}", report.first);
 }
 
-/// Runs one seed after the other until everything came that `counts` tells of.
+/// Runs successive seeds until every counter that `counts` returns has been non-zero.
 fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -> [u64; N]) {
     let mut all = [0; N];
     for seed in config.seed..config.seed + 6 {
@@ -51,8 +51,8 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
     panic!("not everything came: {all:?}");
 }
 
-/// In this run a store fails under takings: the application is told that it has not. Whether such a mail waits again
-/// or the taking is durable all the same, nobody is to blame.
+/// In this run a store fails while mail is being taken, and the application gets an error. The mail
+/// may wait again or the take may be durable anyway; neither is a violation.
 #[test]
 fn sim_mail_whose_taking_met_a_failed_store_is_no_loss_of_its_holders() {
     let config = SimConfig {
@@ -96,7 +96,7 @@ fn sim_mail_to_those_who_are_there_is_delivered_and_held_by_nobody() {
     });
     assert_kept(&report);
     let mail = &report.counts.mail;
-    // One that is sent before its sender is in the ring has no way yet.
+    // Mail sent before its sender has joined the ring has no route yet.
     assert!(mail.delivered > 0, "{mail:?}");
     assert_eq!((mail.held, mail.waited), (0, 0), "{mail:?}");
 }
@@ -145,7 +145,8 @@ fn sim_groups_whose_host_lies_have_every_post_of_their_members_and_no_other() {
     });
 }
 
-/// References are shared, fetched, called, let go of and taken back while nodes crash, stores fail and links break.
+/// References are shared, fetched, called, released and revoked while nodes crash, stores fail and
+/// links break.
 #[test]
 fn sim_references_are_served_once_and_never_after_they_were_taken_back() {
     let config = SimConfig {

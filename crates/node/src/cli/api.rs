@@ -1,4 +1,4 @@
-//! `api`: where a node can be asked by programs, and what.
+//! `api`: prints the local API's address or its OpenAPI document.
 
 use overlane_core::Fault;
 use overlane_node::api::{Client, StatusReport, openapi};
@@ -9,7 +9,7 @@ use super::ask;
 use super::config::config;
 use super::output::{Done, Failure, Output, Text};
 
-/// Prints the document of the API, which needs no node.
+/// Prints the OpenAPI document, which needs no node.
 pub(super) fn document(output: &Output) -> Result<Done, Failure> {
     let document = openapi();
     let text = if output.json {

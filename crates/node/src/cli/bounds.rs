@@ -1,4 +1,4 @@
-//! `bounds`: the bound sheet of replay protection and the queues.
+//! `bounds`: the limits and usage of replay protection and the queues.
 
 use overlane_core::identity::Verified;
 use overlane_core::replay::{Engine, EngineConfig};
@@ -9,7 +9,7 @@ use overlane_node::home::Home;
 use super::output::{Done, Failure, Output, Text};
 use super::{ask, depths, only_if_running, replay};
 
-/// Shows it: the running node's, or what the store of a stopped one comes to.
+/// Shows the limits of the running node, or computes them from a stopped node's store.
 pub(super) fn bounds(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
     let answer = ask(async { only_if_running(client.get::<BoundsReport>("/v1/bounds").await) })?;

@@ -1,4 +1,4 @@
-//! `config`: what is wrong with it, what it comes to, what a key does.
+//! `config`: checks, shows and explains the configuration.
 
 use overlane_core::Fault;
 use overlane_node::api::counted;
@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use super::args::{Config as Asked, Set};
 use super::output::{Done, Failure, Output};
 
-/// What the file and the environment come to, for commands that take no keys themselves.
+/// The effective configuration from the file and the environment, for commands without `--set`.
 pub(super) fn config(home: &Home) -> Result<Config, Failure> {
     Ok(home.settings(&Sources::of_process())?.config)
 }
 
-/// What the environment and these flags say.
+/// The settings from the environment and these flags.
 pub(super) fn sources_with(set: &Set) -> Sources {
     let mut sources = Sources::of_process();
     for (key, value) in &set.set {
@@ -26,7 +26,7 @@ pub(super) fn sources_with(set: &Set) -> Sources {
     sources
 }
 
-/// Does what was asked.
+/// Runs a `config` command.
 pub(super) fn config_of(home: &Home, asked: &Asked, output: &Output) -> Result<Done, Failure> {
     match asked {
         Asked::Check(set) => check(home, set, output),

@@ -1,4 +1,4 @@
-//! `dashboard`: where a browser shows the running node.
+//! `dashboard`: prints or opens the address of the running node's dashboard.
 
 use std::process::{Command, Stdio};
 
@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 use super::ask;
 use super::output::{Done, Failure, Output};
 
-/// What opens a page in the user's browser.
+/// The program that opens a page in the user's browser.
 const OPENER: &str = if cfg!(target_os = "macos") {
     "open"
 } else {
@@ -52,10 +52,10 @@ async fn address(home: &Home) -> Result<String, Failure> {
     }
 }
 
-/// Everybody on the machine can read what a program was started with: so the browser is led there by a
-/// file that its user alone can read.
+/// Command-line arguments are visible to all local users, so the browser gets the address from a
+/// private file that redirects to it.
 fn open_page(home: &Home, url: &str) -> Result<(), Failure> {
-    // The address is of letters, digits and marks that mean nothing in a page.
+    // The address contains no character that needs HTML escaping.
     let page = Zeroizing::new(format!(
         "<!doctype html><meta charset=\"utf-8\"><meta name=\"referrer\" content=\"no-referrer\">\
          <meta http-equiv=\"refresh\" content=\"0; url={url}\"><title>Overlane</title>\n"

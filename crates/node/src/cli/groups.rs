@@ -28,7 +28,7 @@ use super::shell_word;
 /// A request ends with the post that reaches this size. In hexadecimal, it then still fits the API's limit.
 const REQUEST_BYTES: usize = 56 * 1024;
 
-/// Does what was asked about groups.
+/// Runs a `group` command.
 pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
     match asked {
         Groups::Create { name, hosts } => {
@@ -213,7 +213,7 @@ fn ticket(home: &Home, group: &str, output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
-/// What leaving a group loses for good.
+/// The result of leaving a group.
 #[derive(Debug, Serialize)]
 struct Leaving {
     group: String,
@@ -223,7 +223,7 @@ struct Leaving {
     loses: String,
 }
 
-/// Leaves a group, and asks before that where something is lost by it.
+/// Leaves a group, asking for confirmation first if data would be lost.
 fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done, Failure> {
     let overlane = &output.overlane;
     let known = listed(home)?.groups.into_iter();
@@ -263,7 +263,7 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
     Ok(Done::Yes)
 }
 
-/// What is lost for good when this node leaves; none of a group that others keep. One that cannot be left is refused.
+/// Describes what is lost permanently if this node leaves, or `None` if others keep the group.
 fn loses(group: &GroupReport) -> Option<String> {
     let others = group.members.iter().chain(&group.hosts);
     let alone = others.into_iter().all(|it| *it == group.owner);
@@ -301,7 +301,7 @@ fn listed(home: &Home) -> Result<GroupsReport, Failure> {
     })
 }
 
-/// Writes one post, or one a line, as many in a request as it takes.
+/// Writes one post, or one per input line, batched into requests.
 fn post(home: &Home, asked: &Post, output: &Output) -> Result<Done, Failure> {
     let mut bodies = Bodies::of(asked)?;
     let mut posted = Posted::default();
@@ -344,7 +344,7 @@ fn post(home: &Home, asked: &Post, output: &Output) -> Result<Done, Failure> {
 #[derive(Debug, Default, Serialize)]
 struct Posted {
     posts: usize,
-    /// Those that have their number; the others wait for the host's.
+    /// The posts that have a number. The others wait for the host to assign one.
     numbered: usize,
     last_id: Option<String>,
     last_seq: Option<u64>,
@@ -400,7 +400,7 @@ fn unreadable(cause: &std::io::Error) -> Failure {
     Failure::new("cli/read", Fault::Usage, message)
 }
 
-/// Shows posts that are here, and those that come if told so.
+/// Shows the stored posts and, with `follow`, new ones as they arrive.
 fn log(
     home: &Home,
     group: String,

@@ -1,4 +1,4 @@
-//! `init` and `id`: who a node is.
+//! `init` and `id`: create and show a node's identity.
 
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::{Fault, NetworkId};
@@ -20,7 +20,7 @@ struct Initialised {
     config: String,
 }
 
-/// Makes an account and a configuration.
+/// Creates an account and a configuration.
 pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Failure> {
     if init.if_missing && home.is_initialised()? {
         if init.private && members::report(home)?.owner.is_none() {
@@ -55,7 +55,7 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
     if init.private {
         home.make_private(&home.settings(&Sources::of_process())?)?;
     }
-    // What counts is what the next command will read.
+    // Report the effective configuration, as the next command will read it.
     let config = config::config(home)?;
     let made = Initialised {
         identity: Identity::of(&key, config.network),
@@ -96,7 +96,7 @@ fn seed() -> Result<Zeroizing<[u8; 32]>, Failure> {
     Ok(seed)
 }
 
-/// Fills `bytes` with what nobody can foresee.
+/// Fills `bytes` with secure random data.
 pub(super) fn random(bytes: &mut [u8]) -> Result<(), Failure> {
     getrandom::fill(bytes).map_err(|cause| {
         let message = format!("cannot get random bytes from the operating system: {cause}");
@@ -104,7 +104,7 @@ pub(super) fn random(bytes: &mut [u8]) -> Result<(), Failure> {
     })
 }
 
-/// Shows who the node is.
+/// Shows the node's identity.
 pub(super) fn id(home: &Home, output: &Output) -> Result<Done, Failure> {
     let identity = Identity::of(&home.account_key()?.0, config::config(home)?.network);
     output.answer(&identity, in_words)?;

@@ -1,4 +1,4 @@
-//! `inbox list | take | probe`: mail that came while this node was away, and who holds it.
+//! `inbox list | take | probe`: mail that was held while this node was offline, and its holders.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
 /// For this long after its start, a node without configured peers may still relink to old neighbours.
 const RELINK_MS: u64 = 5_000;
 
-/// Does what was asked about mail.
+/// Runs an `inbox` command.
 pub(super) fn inbox(home: &Home, asked: &Inbox, output: &Output) -> Result<Done, Failure> {
     match asked {
         Inbox::List { fetch, wait } => list(home, fetch.then_some(*wait), output),
@@ -190,7 +190,7 @@ pub(super) fn mailbox_full(report: &InboxReport) -> String {
     text
 }
 
-/// What became of a mail that others held.
+/// Describes the outcome of a mail that other nodes held.
 fn ended(mail: &EndedReport) -> String {
     let (destination, digest) = (&mail.destination, &mail.digest);
     let (by, at) = (&mail.by, instant(mail.at_ms));
@@ -205,7 +205,7 @@ fn ended(mail: &EndedReport) -> String {
     }
 }
 
-/// Takes so many, or all that wait.
+/// Takes up to `most` mails, or all that are waiting.
 async fn take(
     home: &Home,
     digest: Option<&str>,

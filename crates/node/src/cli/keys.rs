@@ -1,4 +1,4 @@
-//! `key …`: how the account's key lies, copies of it, and the delegatee that signs for it.
+//! `key …`: manages the account key's encryption, its export and import, and its delegatee.
 
 mod delegations;
 
@@ -18,7 +18,7 @@ use super::config::config;
 use super::output::{Done, Failure, Output, Text};
 use super::{ask, replay};
 
-/// Does what was asked of the key.
+/// Runs a `key` command.
 pub(super) fn key(home: &Home, asked: &Key, output: &Output) -> Result<Done, Failure> {
     match asked {
         Key::Show => show(home, output),
@@ -132,7 +132,7 @@ pub(super) fn sealed_under(lock: &KeyLock) -> String {
 fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done, Failure> {
     let lock = lock.given()?;
     let account = Home::exported_account(file, &lock).map_err(|error| {
-        // The file is an argument, and no part of the home.
+        // The file is an argument, so its errors are usage errors and not errors of the home.
         let failure = Failure::from(error);
         match failure.code() {
             "home/io" => Failure::new("cli/read", Fault::Usage, failure.message()),
@@ -172,12 +172,12 @@ fn rotate(home: &Home, output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
-/// What opens the key of a home: what the configuration names, or who sits there types.
+/// The secret that decrypts the home's key, from the configuration or an interactive prompt.
 pub(super) fn opening(home: &Home, config: &Config) -> Result<KeyLock, Failure> {
     opened_by(home, &config.key, std::io::stdin().is_terminal())
 }
 
-/// The same where nobody sits there.
+/// The same without a prompt.
 pub(super) fn unattended(home: &Home, config: &Config) -> Result<KeyLock, Failure> {
     opened_by(home, &config.key, false)
 }
@@ -189,7 +189,7 @@ fn opened_by(home: &Home, key: &KeyConfig, asks: bool) -> Result<KeyLock, Failur
     }
 }
 
-/// Reads the delegatee's key and the account's word on it from the home, whenever a running node is asked to.
+/// A callback with which a running node reloads its delegatee key and delegation from the home.
 pub(super) fn renewal(home: &Home, config: &Config) -> Renewal {
     let (home, key, network) = (home.clone(), config.key.clone(), config.network);
     Arc::new(move || {
@@ -207,7 +207,7 @@ pub(super) fn renewal(home: &Home, config: &Config) -> Renewal {
 }
 
 impl Lock {
-    /// The lock that is named; none where none is.
+    /// The protection that the flags name, or none.
     pub(super) fn given(&self) -> Result<KeyLock, Failure> {
         match (&self.passphrase_file, &self.key_file) {
             (Some(file), _) => Ok(KeyLock::read_passphrase(file)?),

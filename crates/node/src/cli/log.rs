@@ -1,4 +1,4 @@
-//! `log`: what the running node logs.
+//! `log`: shows or changes the running node's log filter.
 
 use axum::http::Method;
 use overlane_node::api::{Client, LogReport, LogRequest};
@@ -7,7 +7,7 @@ use overlane_node::home::Home;
 use super::ask;
 use super::output::{Done, Failure, Output, Text};
 
-/// Shows it, or changes it first.
+/// Shows the filter, after changing it if one is given.
 pub(super) fn log(
     home: &Home,
     filter: Option<String>,

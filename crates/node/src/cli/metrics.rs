@@ -1,4 +1,4 @@
-//! `metrics`: a node's numbers as OpenMetrics text.
+//! `metrics`: prints a node's metrics as OpenMetrics text.
 
 use overlane_core::Fault;
 use overlane_node::api::{BoundsReport, Client, FullStatusReport, STANDBY_METRICS, metrics_page};
@@ -15,7 +15,7 @@ pub(super) fn page(output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
-/// Prints the running node's.
+/// Prints the running node's metrics.
 pub(super) fn metrics(home: &Home, asked: &Metrics, output: &Output) -> Result<Done, Failure> {
     if asked.page {
         return page(output);

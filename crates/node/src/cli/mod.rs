@@ -1,5 +1,5 @@
-//! The command line. What is typed comes in through [`args`], what is shown goes out through
-//! [`output`], and between them each command is one function.
+//! The command line. [`args`] parses the input, [`output`] prints the results, and each command is
+//! one function between them.
 
 mod advertise;
 mod api;
@@ -68,7 +68,7 @@ use overlane_node::logs::escape_line;
 use args::{CheckForks, Cli, Command, Config as Asked, Forks, Global, Receipt, Replay};
 use output::{Failure, Output, escape_around, hide_passwords, notice};
 
-/// Does what was typed.
+/// Parses the arguments and runs the command.
 pub(crate) fn main() -> ExitCode {
     let typed: Vec<OsString> = std::env::args_os().collect();
     match Cli::try_parse_from(&typed) {
@@ -100,7 +100,7 @@ fn run(
         to_stderr: writes_data_to_stdout(&command),
         overlane: "overlane".to_owned(),
     };
-    // What needs no home does without one.
+    // These commands need no home.
     match &command {
         Command::Demo => return output.end(demo::demo(&output)),
         #[cfg(feature = "sim")]
@@ -128,7 +128,7 @@ fn run(
         Ok(home) => home,
         Err(error) => return output.end(Err(error.into())),
     };
-    // A home that the environment names is meant without saying so.
+    // Suggested commands need no `--home` if the environment already selects it.
     let by_environment = std::env::var_os("OVERLANE_HOME").map(PathBuf::from);
     if let Some(dir) = global
         .home
@@ -205,7 +205,7 @@ fn home(global: &Global) -> Result<Home, HomeError> {
     named.map_or_else(Home::default_for_user, |dir| Ok(Home::at(dir)))
 }
 
-/// Runs one question to the daemon on this thread.
+/// Runs one request to the daemon on this thread.
 fn ask<T>(question: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -248,7 +248,7 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
         return ExitCode::from(2);
     }
     if asked_for_text || !output.json {
-        // With its own exit code: 0 for help that was asked for, 2 for what was not understood.
+        // The parser exits with 0 for requested help, and 2 for a usage error.
         error.exit();
     }
     let message = error.to_string();
@@ -256,7 +256,7 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     output.end(Err(Failure::new("cli/usage", Fault::Usage, message)))
 }
 
-/// `text` as a shell takes it for one word.
+/// Quotes `text` as one shell word.
 fn shell_word(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+:,@%=".contains(&byte);
     if !text.is_empty() && text.bytes().all(plain) {

@@ -46,11 +46,11 @@ pub(super) fn notice(text: impl Display) {
     drop(writeln!(io::stderr(), "{}", escape_line(&text.to_string())));
 }
 
-/// How a command ended that ended well.
+/// The result of a command that completed.
 pub(super) enum Done {
     /// It did what was asked.
     Yes,
-    /// It answered, and the answer is no.
+    /// Its answer is negative, so the exit code is 1.
     No,
 }
 
@@ -110,7 +110,7 @@ impl Output {
         }
         let next = failure.remedy.clone();
         let next = next.or_else(|| to_do(&failure.code, &self.overlane));
-        // Nothing is left to tell about a failure to show a failure.
+        // There is nowhere to report a failure to print an error.
         let _ = if self.json {
             self.failure_as_json(failure, next.as_deref())
         } else {
@@ -144,10 +144,10 @@ impl Output {
     }
 }
 
-/// The reader of standard output is gone (`overlane watch | head -1`): nobody is left to tell.
+/// Standard output was closed by its reader, as in `overlane watch | head -1`.
 const READER_GONE: &str = "cli/reader_gone";
 
-/// How a command ended that did not do what was asked.
+/// The error of a command that failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
     code: Cow<'static, str>,
@@ -171,7 +171,7 @@ impl Failure {
         }
     }
 
-    /// A failure whose code another node told.
+    /// A failure with a code that another node reported.
     pub(super) fn reported(code: &str, fault: Fault, message: impl Into<String>) -> Self {
         Self {
             code: code.to_owned().into(),
@@ -217,7 +217,7 @@ impl Failure {
 
     /// No answer from the daemon, or its refusal.
     pub(super) fn of_daemon(error: &ClientError) -> Self {
-        // Where no node was made none can be started: a folder that was mistyped, as a rule.
+        // Without an account there is no node to start. Usually the folder was mistyped.
         if let ClientError::NotRunning { home } = error
             && let Err(none) = Home::at(home).require_account()
         {
@@ -232,7 +232,7 @@ impl Failure {
         }
     }
 
-    /// A refusal that came in the middle of an answer.
+    /// An error that arrived in the middle of a streaming response.
     pub(super) fn of_refusal(refusal: &Refusal) -> Self {
         Self {
             code: refusal.error.clone().into(),
@@ -257,7 +257,7 @@ impl<E: Coded + std::error::Error> From<E> for Failure {
         let mut message = error.to_string();
         let mut cause = error.source();
         while let Some(inner) = cause {
-            // A message that already tells its cause is not told it twice.
+            // Do not repeat a cause that the message already contains.
             let words = inner.to_string();
             if !message.contains(&words) {
                 message = format!("{message}: {words}");
@@ -268,7 +268,7 @@ impl<E: Coded + std::error::Error> From<E> for Failure {
     }
 }
 
-/// The one place where whose fault an error is becomes an exit code.
+/// Maps an error's category to its exit code.
 const fn exit_code(fault: Fault) -> u8 {
     match fault {
         Fault::PeerMisbehaved => 1,

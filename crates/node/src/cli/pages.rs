@@ -1,4 +1,4 @@
-//! `completions` and `man`: what a shell and a reader of manuals know of this program.
+//! `completions` and `man`: generate shell completions and manual pages.
 
 use std::io::Write;
 use std::path::Path;
@@ -11,7 +11,7 @@ use serde_json::json;
 use super::args::{Cli, Completions, Manual};
 use super::output::{Done, Failure, Output};
 
-/// Prints what a shell completes by.
+/// Prints a shell's completion script.
 pub(super) fn completions(asked: &Completions, output: &Output) -> Result<Done, Failure> {
     let mut script = Vec::new();
     clap_complete::generate(asked.shell, &mut Cli::command(), "overlane", &mut script);
@@ -45,7 +45,7 @@ pub(super) fn manual(asked: &Manual, output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
-/// When what the pages say last changed: without a date, readers take what comes after it for one.
+/// The date of the pages' last change. Without one, `man` would take the next field for the date.
 const PAGES_OF: &str = "2026-11-30";
 
 /// Writes the page of a command, and those of its own commands.

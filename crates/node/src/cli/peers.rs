@@ -40,7 +40,7 @@ struct Added {
 /// How long `peer add` waits for the first attempt, by default.
 const ADD_WAIT: Duration = Duration::from_secs(5);
 
-/// Does what was asked about peers.
+/// Runs a `peer` command.
 pub(super) fn peer(home: &Home, peer: Peer, output: &Output) -> Result<Done, Failure> {
     match peer {
         Peer::Add { url, wait } => add(home, named(&url)?, wait, output),
@@ -234,7 +234,7 @@ pub(super) fn change(
     ask(async { only_if_running(client.call(method, "/v1/peers", asked).await) })
 }
 
-/// Adds a peer to the configuration, for the next `run`; whether it was none before.
+/// Adds a peer to the configuration for the next `run`, and returns whether it is new.
 pub(super) fn add_without_daemon(home: &Home, url: &str) -> Result<bool, Failure> {
     Ok(without_daemon(home, url, Home::add_peer)?.changed.changed)
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::files;
 use super::output::{Done, Failure, Output, Text};
 
-/// Checks a receipt that was kept; needs no node and no network.
+/// Verifies a saved receipt. It needs no node and no network.
 pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
     let bytes = files::read_limited(file, RECEIPT_MAX_BYTES + "\r\n".len())?;
     // An editor or `echo` may have added a line ending.
@@ -36,12 +36,12 @@ pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
     Ok(Done::Yes)
 }
 
-/// Keeps a receipt in a file.
+/// Writes a receipt to a file.
 pub(super) fn write(file: &Path, receipt: &AdmissionReceipt) -> Result<(), Failure> {
     files::write(file, &to_vec(receipt), |path| File::create(path))
 }
 
-/// A receipt as the node gave it.
+/// Decodes a receipt from the API's hexadecimal form.
 pub(super) fn read_hex(text: &str) -> Result<AdmissionReceipt, Failure> {
     read(&hex::decode(text).unwrap_or_default())
 }
@@ -53,7 +53,7 @@ fn read(bytes: &[u8]) -> Result<AdmissionReceipt, Failure> {
     })
 }
 
-/// What it says.
+/// The receipt's fields as JSON.
 pub(super) fn as_json(receipt: &AdmissionReceipt) -> Value {
     let subject = receipt.subject();
     json!({

@@ -22,7 +22,7 @@ use super::output::{Done, Failure, Output, Text, size};
 use super::service::{self, Told};
 use super::{identity, keys, no_runtime, standby};
 
-/// What a daemon says once it is up.
+/// The daemon's startup report.
 #[derive(Serialize)]
 struct Up {
     up: bool,
@@ -39,7 +39,7 @@ struct Up {
     peers: Vec<String>,
 }
 
-/// What is listened on before anything is started.
+/// The TCP listeners, which are bound before the node starts.
 struct Tcp {
     metrics: Option<std::net::TcpListener>,
     api: Option<std::net::TcpListener>,
@@ -50,7 +50,7 @@ struct StoreUp {
     kind: String,
     path: String,
     records: usize,
-    /// Records among them that do not restore: each refuses its own stream.
+    /// The number of damaged records. Each blocks its own stream.
     unrestorable: u64,
     held_bytes: u64,
     budget_bytes: u64,
@@ -98,7 +98,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
     let runtime = runtime.map_err(no_runtime)?;
     runtime.block_on(async {
         let mut daemon = Daemon {
-            // Before anything that a signal should end in order.
+            // Install the handlers before starting anything that needs a graceful shutdown.
             stop: Stop::listen()?,
             home,
             output,
@@ -245,7 +245,8 @@ impl Daemon<'_> {
         }
     }
 
-    /// A socket that leads nowhere is only a socket to be replaced.
+    /// Removes the socket. A failure is harmless, because a stale socket is replaced at the next
+    /// start.
     pub(super) fn remove_socket(&self) {
         let _ = std::fs::remove_file(self.home.socket_path());
     }
@@ -290,7 +291,7 @@ fn require_loopback(address: SocketAddr) -> Result<(), Failure> {
 }
 
 impl Run {
-    /// What the environment and these flags say.
+    /// The settings from the environment and these flags.
     fn sources(&self) -> Sources {
         let mut sources = sources_with(&self.set);
         let Self {
@@ -313,7 +314,7 @@ impl Run {
     }
 }
 
-/// Listens before anything is started: an address that is taken is said at once.
+/// Binds before the node starts, so that an address in use is reported at once.
 fn metrics_listener(address: SocketAddr) -> Result<std::net::TcpListener, Failure> {
     bound(address).map_err(|cause| no_metrics(&cause))
 }

@@ -42,10 +42,10 @@ struct Sent {
     receipt_file: Option<String>,
 }
 
-/// What a message and sealing it add to its body at most.
+/// The most that message framing and sealing add to a body.
 const BODY_HEAD_MAX_BYTES: usize = NAMESPACE_MAX_BYTES + 16 + SEALED_OVERHEAD_BYTES;
 
-/// Sends.
+/// Runs `send`.
 pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
     warn_of_text_after_receipt(&send);
     check_file_is_no_folder(&send, output)?;
@@ -180,7 +180,7 @@ fn unconfirmed(failure: Failure, send: &Send) -> Failure {
     }
 }
 
-/// `--plain` says what it does; these classes do not.
+/// Warns that these classes are unencrypted, which is obvious only with `--plain`.
 fn warn_of_plaintext(send: &Send) {
     if let Some(class) = send
         .class
@@ -193,7 +193,7 @@ fn warn_of_plaintext(send: &Send) {
     }
 }
 
-/// Where the message is.
+/// Describes where the message is now.
 fn arrived_in_words(arrived: &ArrivedReport) -> Text {
     match arrived {
         ArrivedReport::Delivered => Text::new("delivered"),
@@ -217,8 +217,8 @@ fn arrived_in_words(arrived: &ArrivedReport) -> Text {
     }
 }
 
-/// Whether a message of so many bytes is to be held where its destination does not answer: only sealed ones
-/// of a certain size are.
+/// Whether to have the message held as mail if its destination is offline. Only small, sealed
+/// application messages can be.
 fn hold(send: &Send, bytes: usize) -> bool {
     let fits = bytes + BODY_HEAD_MAX_BYTES <= MAIL_DATA_MAX_BYTES;
     let sealed = !send.plain && matches!(send.class.unwrap_or_default(), ClassName::Application);
@@ -277,7 +277,7 @@ pub(super) fn body(send: &Send) -> Result<Vec<u8>, Failure> {
 
 fn sign(home: &Home, send: &Send, output: &Output) -> Result<SendReceipt, Failure> {
     let body = body(send)?;
-    // What surrounds a body may be what makes a message too large for one frame.
+    // The framing counts towards the limit of one frame.
     if body.len() + BODY_HEAD_MAX_BYTES > DATA_MAX_BYTES {
         return upload(home, send, &body, output);
     }
@@ -406,7 +406,7 @@ fn wait_ms(send: &Send) -> u64 {
     u64::try_from(send.wait.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The body from standard input. Nothing there is more likely a closed input than a message.
+/// Reads the body from standard input. Empty input is refused, because it is probably a mistake.
 fn read_body() -> Result<Vec<u8>, Failure> {
     let body = read(files::STANDARD.as_ref(), MESSAGE_MAX_BYTES)?;
     if body.is_empty() {

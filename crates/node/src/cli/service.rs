@@ -1,6 +1,5 @@
-//! What a service manager hears: that the node is up, that it still does its work, that it ends.
-//!
-//! Source: `sd_notify(3)`. Without a manager that asked for it, nothing is said.
+//! Notifies a service manager of readiness, liveness and shutdown, as in `sd_notify(3)`. Nothing is
+//! sent unless a manager asked for it.
 
 use std::time::Duration;
 
@@ -9,19 +8,19 @@ use sd_notify::NotifyState;
 
 use super::output::Failure;
 
-/// What is said to the manager while the node runs; says that the node ends when dropped.
+/// A guard for the running node, which reports shutdown to the manager when dropped.
 pub(super) struct Told;
 
 impl Told {
-    /// The node is up.
+    /// Reports that the node is ready.
     pub(super) fn up() -> Self {
         say(&[NotifyState::Ready]);
         Self
     }
 
-    /// Says, as often as the manager wants to hear it, that the node does its work; ends only when dropped.
+    /// Sends watchdog keepalives at the manager's interval, until it is cancelled.
     ///
-    /// A node whose state machine does not answer is not spoken for, and the manager restarts it.
+    /// They stop if the node's state machine does not respond, so that the manager restarts it.
     pub(super) async fn alive(&self, node: &Node) {
         let Some(within) = sd_notify::watchdog_enabled() else {
             return std::future::pending().await;
@@ -47,7 +46,7 @@ pub(super) fn standing_by() {
     say(&[NotifyState::Ready, NotifyState::Watchdog]);
 }
 
-/// Whether a manager asked to hear of this process.
+/// Whether a service manager expects notifications from this process.
 pub(super) fn is_managed() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
@@ -64,7 +63,7 @@ pub(super) fn mention_sandbox(failure: Failure) -> Failure {
     }
 }
 
-/// One that is late once is still in time.
+/// Half the watchdog interval, so that one late keepalive is still in time.
 fn half(within: Duration) -> Duration {
     (within / 2).max(Duration::from_millis(1))
 }

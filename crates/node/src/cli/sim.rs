@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::args;
 use super::output::{Done, Failure, Output, Text, span};
 
-/// Violations that are shown in words of a run; all are counted, and more are in its JSON.
+/// The number of violations printed per run. All are counted, and the JSON lists more.
 const VIOLATIONS_SHOWN: usize = 5;
 
 /// A value of `--broken`.
@@ -44,7 +44,7 @@ impl std::str::FromStr for Defect {
     }
 }
 
-/// Runs one simulation for each seed, and shows each minute and each end.
+/// Runs one simulation per seed, printing each simulated minute and each result.
 pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
     let seeds = asked.seed..asked.seed.saturating_add(asked.seeds.max(1));
     let began = Instant::now();
@@ -122,7 +122,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     };
     let began = Instant::now();
     let progress = Progress::new(output, many);
-    // What cannot be shown any more is told at the end; the run goes on to its result.
+    // An output error is reported at the end, so that the run still reaches its result.
     let mut shown = Ok(());
     let (report, delivery) = sim.run_with_delivery_counts(|minute| {
         progress.show(minute);
@@ -139,7 +139,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     Ok(report)
 }
 
-/// Where a run is, on a terminal.
+/// Shows a run's progress on a terminal.
 struct Progress {
     shown: bool,
 }

@@ -1,4 +1,4 @@
-//! `status`: what the running node knows.
+//! `status`: the running node's state.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::dials::is_linked;
 use super::output::{Done, Failure, Output, Text, span};
 use super::{ask, depths, identity, peers, role, standby};
 
-/// Shows it.
+/// Prints the status.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
     let report = ask(async {

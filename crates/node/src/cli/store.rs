@@ -31,7 +31,7 @@ struct Report {
     store: &'static str,
     path: String,
     state: State,
-    /// What was wrong.
+    /// The damage that was found.
     cause: Option<String>,
     /// What to do about a store that is still damaged.
     next: Option<String>,

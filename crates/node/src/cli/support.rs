@@ -1,7 +1,7 @@
-//! `support-bundle`: what somebody who helps needs, and nothing secret.
+//! `support-bundle`: diagnostics to share with someone who helps, without secrets.
 //!
-//! Law (no secret): nothing is read that is secret: no key, no token, no message; credentials of the
-//! configuration are left out. What names somebody or leads to a machine goes through the log's redactor.
+//! No key, token or message is read, and credentials in the configuration are omitted. Identifiers
+//! and addresses pass through the log's redactor.
 
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -17,7 +17,7 @@ use super::identity::random;
 use super::output::{Done, Failure, Output, size};
 use super::{ask, doctor, only_if_running};
 
-/// Writes it.
+/// Writes the bundle.
 pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, Failure> {
     let failed = |cause: std::io::Error| {
         Failure::new(
@@ -33,7 +33,8 @@ pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     let redactor = Redactor::new(key, std::env::var("HOME").ok());
     let folder = home.dir().display().to_string();
     let text = redactor.redact(&text.replace(&folder, "HOME"));
-    // Whatever the umask: names and addresses are pseudonyms in it, and what a node does is still its owner's to give.
+    // Keep the file private whatever the umask. It is redacted, but still shows the node's
+    // activity.
     let mut private = std::fs::OpenOptions::new();
     private.write(true).create_new(true).mode(0o600);
     files::write(file, text.as_bytes(), |path| private.open(path))?;
@@ -56,7 +57,7 @@ fn collected(home: &Home, output: &Output) -> Result<Value, Failure> {
         let log = only_if_running(client.get::<LogReport>("/v1/log").await)?;
         Ok((status, bounds, log))
     });
-    // A node that does not answer as it should is what somebody may want help with.
+    // An unresponsive node may be the very problem, so record the error and continue.
     let (running, unanswered) = match asked {
         Ok(answers) => (answers, None),
         Err(failure) => ((None, None, None), Some(failure.message().to_owned())),
@@ -77,8 +78,8 @@ fn collected(home: &Home, output: &Output) -> Result<Value, Failure> {
     }))
 }
 
-/// Every key without credentials, or what is wrong. A mistake is told by its place alone: what was typed
-/// there may be a secret in the wrong line.
+/// Every setting without credentials, or only the number of errors, because their text could quote
+/// a misplaced secret.
 fn configuration(home: &Home) -> Value {
     match home.check(&Sources::of_process()) {
         Ok(settings) => settings

@@ -1,4 +1,4 @@
-//! What a command waits for, said on standard error once that takes longer than a moment.
+//! Reports on standard error what a slow command is waiting for.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::args::Send;
 use super::output::notice;
 
-/// How long a command says nothing, and how often it looks again.
+/// The delay before the first report, and the polling interval.
 const SAID_AFTER: Duration = Duration::from_secs(1);
 
 /// What a send may wait for.
@@ -22,13 +22,13 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    /// Of this send: a link, and then that.
+    /// The waits of this send: first for a link, and afterwards for `then`.
     pub(super) fn of(send: &Send, then: Option<String>) -> Self {
         let link_s = send.wait.as_secs();
         Self { link_s, then }
     }
 
-    /// The answer to a question, while what it waits for is said.
+    /// Awaits a request while reporting what it is waiting for.
     pub(super) async fn said<T>(&self, client: &Client, question: impl Future<Output = T>) -> T {
         let linked = async || {
             let links = client.get::<LinksReport>("/v1/links").await;
@@ -44,7 +44,7 @@ impl Waits {
         }
     }
 
-    /// Says each thing once, as it begins to be waited for.
+    /// Reports each wait once, when it begins.
     async fn say(
         &self,
         pause: impl AsyncFn(),

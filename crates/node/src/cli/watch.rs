@@ -75,7 +75,7 @@ fn show(event: &EventLine, output: &Output) -> Result<(), Failure> {
     }
 }
 
-/// `None` for what a message's own line says already.
+/// Describes an event, or returns `None` if the message's own line already covers it.
 fn event_in_words(event: &EventLine) -> Option<String> {
     Some(match event {
         EventLine::Watching { .. }

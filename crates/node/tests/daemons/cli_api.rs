@@ -1,4 +1,4 @@
-//! The local API on TCP, its document, and its events as a browser takes them.
+//! The local API over TCP, its OpenAPI document, and its events as a browser receives them.
 
 #[cfg(target_os = "linux")]
 mod request_memory;
@@ -12,7 +12,7 @@ use std::os::unix::fs::PermissionsExt;
 use crate::support::{Place, Running};
 use serde_json::Value;
 
-/// A daemon whose API is on TCP, where it is, and its token.
+/// Starts a daemon with its API on TCP. Returns the process, the address and the token.
 fn on_tcp(place: &Place) -> (Running, String, String) {
     let mut running = place.start(["run", "--set", "api.listen=127.0.0.1:0", "--json"]);
     let up = running.line();
@@ -22,7 +22,7 @@ fn on_tcp(place: &Place) -> (Running, String, String) {
     (running, address, token.trim().to_owned())
 }
 
-/// Sends a request with these headers, and a body; gives the answer as it came.
+/// Sends a request with these headers and body, and returns the raw response.
 fn ask(address: &str, line: &str, headers: &[(&str, &str)], body: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("connected");
     let headers: String = headers
@@ -64,14 +64,14 @@ fn cli_api_on_tcp_answers_no_page_of_a_stranger() {
         assert!(!head.contains("access-control"), "{answer}");
         assert!(!answer.contains("did:key"), "{answer}");
     };
-    // A stranger's name that leads here, with and without what a browser adds.
+    // DNS rebinding: a foreign host name, with and without the headers that a browser adds.
     refused(
         "GET /v1/status",
         &[("Host", "rebound.example"), right],
         "",
         "api/host_not_allowed",
     );
-    // Another page: what a browser sends of itself, and the question it asks before.
+    // A foreign origin: a simple request, and a CORS preflight.
     let page = ("Origin", "http://evil.example");
     refused(
         "GET /v1/status",
@@ -98,7 +98,7 @@ fn cli_api_on_tcp_answers_no_page_of_a_stranger() {
         "",
         "api/no_such_request",
     );
-    // A form of a page needs no question before it.
+    // An HTML form needs no preflight.
     let form = ("Content-Type", "application/x-www-form-urlencoded");
     let peer = "url=http%3A%2F%2F127.0.0.1%3A1";
     refused(
@@ -149,7 +149,7 @@ fn cli_api_on_tcp_answers_no_page_of_a_stranger() {
     assert_eq!(counted, expected);
 
     assert_eq!(running.terminate(), Some(0));
-    // A token that others could have read is none.
+    // A token that others could have read is refused.
     let file = place.home().join("api.token");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).expect("set");
     let start = ["run", "--set", "api.listen=127.0.0.1:0", "--json"];
@@ -178,7 +178,7 @@ fn cli_api_events_come_as_a_browser_takes_them() {
     });
     assert!(head.contains("text/event-stream"), "{head}");
     assert_eq!(first.as_deref(), Some("event: watching"));
-    // One that comes while it is read, and its name and data.
+    // An event that occurs while the stream is read arrives with its name and data.
     let other = Place::with_node();
     let daemon = other.daemon();
     assert_eq!(
@@ -256,7 +256,7 @@ fn cli_dashboard_says_where_it_is_and_its_page_holds_no_secret() {
     let rebound = ask(&address, "GET /dashboard", &[("Host", "x.example")], "");
     assert!(rebound.starts_with("HTTP/1.1 403"), "{rebound}");
 
-    // A stand-in for what opens a page in the user's browser keeps what it was told.
+    // A fake `xdg-open` records its arguments.
     let opener = place.dir.path().join("xdg-open");
     fs::write(&opener, "#!/bin/sh\necho \"$@\" > \"$0.told\"\n").expect("written");
     fs::set_permissions(&opener, fs::Permissions::from_mode(0o755)).expect("set");
@@ -386,7 +386,7 @@ fn cli_api_tells_in_its_document_what_it_answers() {
     ] {
         assert!(paths.contains_key(path), "{path}");
     }
-    // Every schema that is named is there.
+    // Every referenced schema exists.
     let text = document.to_string();
     let named: BTreeSet<&str> = text
         .split("#/components/schemas/")
@@ -423,7 +423,7 @@ fn cli_api_tells_in_its_document_what_it_answers() {
         .overlane(["send", &"0f".repeat(20), "x", "--wait=0", "--json"])
         .json();
     let id = sent["id"].as_str().expect("a message id");
-    // What takes no body is answered as the document says.
+    // Operations without a body respond as the document says.
     for (path, operations) in paths {
         let streams = ["/v1/consumer", "/v1/events", "/v1/watch"].contains(&path.as_str());
         let path = path.replace("{file}", "style.css").replace("{id}", id);

@@ -1,4 +1,4 @@
-//! `backup` and `restore`: one instant, nothing twice.
+//! `backup` takes a consistent snapshot, and `restore` causes no duplicates.
 
 mod paths;
 mod postgres;
@@ -17,7 +17,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("text")
 }
 
-/// Sends so many messages; gives the last one's sequence.
+/// Sends `count` messages and returns the last sequence number.
 fn sends(pair: &Pair, count: u64) -> u64 {
     let client = Client::of(&Home::at(pair.here.home()));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -65,11 +65,12 @@ fn cli_backup_of_a_running_node_is_put_back_and_signs_and_admits_nothing_twice()
         pair.here
             .overlane(["backup", copy, "--json"])
             .is_refused(2, "backup/there");
-        // The copy is no home: a node started in it would sign and admit everything once more.
+        // The backup must not run as a home, because the node would sign and admit everything
+        // again.
         pair.here
             .overlane(["--home", copy, "--json", "run"])
             .is_refused(2, "backup/is_copy");
-        // The node goes on, and signs what the copy knows nothing of: more than a lease.
+        // After the backup, the node signs more messages than one lease covers.
         let after = sends(&pair, LEASE_SEQUENCES + 6);
         let count = (LEASE_SEQUENCES + 6).to_string();
         let taken = pair.there.overlane(["watch", "--count", &count, "--json"]);
@@ -114,7 +115,7 @@ fn cli_backup_of_a_running_node_is_put_back_and_signs_and_admits_nothing_twice()
 #[test]
 fn cli_backup_that_is_not_whole_is_not_put_back() {
     let place = Place::with_node();
-    // Also of a node that is stopped, and that has not run yet.
+    // A backup also works for a stopped node that has never run.
     let copied = place.overlane(["backup", "copy", "--json"]);
     assert_eq!(
         (copied.code, &copied.json()["records"]),

@@ -1,4 +1,5 @@
-//! `config`: every source in its order, every mistake with its place, and profiles that change bounds.
+//! `config`: the precedence of sources, the location of each mistake, and profiles that change
+//! limits.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +17,7 @@ fn write(place: &Place, config: &str) {
     fs::write(place.home().join("config.toml"), config).expect("written");
 }
 
-/// What `config show` says of every key: its value and who said so.
+/// Returns the value and source of every key, from `config show`.
 fn shown(
     place: &Place,
     args: &[&str],
@@ -65,7 +66,7 @@ fn cli_config_shows_what_counts_and_who_said_so() {
     );
     let flag = ["--set", "links.max=22"];
     assert_eq!(of(&flag, &environment, "links.max"), said("22", "--set"));
-    // Other commands go by the environment too.
+    // Other commands also read the environment.
     let mut id = place.command(["init", "--json"]);
     let made = id.env("OVERLANE_NETWORK", "9").output().expect("a process");
     let made: Value = serde_json::from_slice(&made.stdout).expect("an object");

@@ -1,4 +1,4 @@
-//! `doctor` and `health` on homes that are well, and on homes with something broken.
+//! `doctor` and `health` on healthy and broken homes.
 
 mod doctor_links;
 mod queue_operations;
@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use crate::support::{Pair, Place, Running, lose_an_answer};
 use serde_json::Value;
 
-/// The steps, the sum, and the exit code.
+/// Runs `doctor` and returns its steps, summary and exit code.
 fn doctor(place: &Place, args: &[&str]) -> (Vec<Value>, Value, i32) {
     let answer = place.overlane(["doctor"].iter().chain(args).chain(&["--json"]));
     let lines = answer.out.lines();
@@ -22,7 +22,7 @@ fn doctor(place: &Place, args: &[&str]) -> (Vec<Value>, Value, i32) {
     (lines, sum, answer.code)
 }
 
-/// The one bad step of a home with one thing broken; it says what to do.
+/// Returns the only failing step of a home with one fault. The step must give a remedy.
 fn broken(place: &Place) -> Value {
     let (steps, sum, code) = doctor(place, &[]);
     let bad: Vec<_> = steps.iter().filter(|it| it["finding"] == "bad").collect();
@@ -44,7 +44,7 @@ fn found(step: &Value, words: &str) -> bool {
 
 #[test]
 fn cli_doctor_finds_what_is_broken_without_a_daemon() {
-    // Nothing there.
+    // No home.
     let bad = broken(&Place::new());
     assert_eq!(bad["step"], "key");
     assert!(found(&bad, "home/not_initialised"), "{bad}");
@@ -58,7 +58,7 @@ fn cli_doctor_finds_what_is_broken_without_a_daemon() {
         "{bad}"
     );
     fs::set_permissions(&key, Permissions::from_mode(0o600)).expect("a mode");
-    // A folder that everybody may write into.
+    // A world-writable directory.
     fs::set_permissions(place.home(), Permissions::from_mode(0o777)).expect("a mode");
     let bad = broken(&place);
     assert!(
@@ -69,13 +69,13 @@ fn cli_doctor_finds_what_is_broken_without_a_daemon() {
         .overlane(["run", "--json"])
         .is_refused(4, "home/folder_open");
     fs::set_permissions(place.home(), Permissions::from_mode(0o700)).expect("a mode");
-    // A key of the configuration that is none.
+    // An unknown configuration key.
     let config = place.home().join("config.toml");
     let before = fs::read_to_string(&config).expect("a file");
     fs::write(&config, format!("{before}\nlisten_at = 1\n")).expect("written");
     let bad = broken(&place);
     assert!(bad["step"] == "config" && found(&bad, "listen_at"), "{bad}");
-    // An address that somebody listens at.
+    // An address that is already in use.
     let taken = TcpListener::bind("127.0.0.1:0").expect("an address");
     let address = taken.local_addr().expect("an address").to_string();
     let other = before
@@ -98,12 +98,12 @@ fn cli_doctor_finds_what_is_broken_without_a_daemon() {
     let bad = broken(&place);
     assert_eq!(bad["step"], "clock", "{bad}");
     file.set_modified(SystemTime::now()).expect("a time");
-    // All mended.
+    // Everything is repaired.
     let (steps, sum, code) = doctor(&place, &[]);
     assert_eq!((&sum["bad"], code), (&Value::from(0), 0), "{steps:?}");
     let ports = steps.iter().find(|it| it["step"] == "ports");
     assert!(ports.is_some_and(|it| it["finding"] == "good"), "{steps:?}");
-    // An address for links that this machine has not (RFC 5737).
+    // A link address that this machine does not have (RFC 5737).
     let mut elsewhere = place.command(["doctor", "--json"]);
     let elsewhere = elsewhere.env("OVERLANE_LINKS_BIND", "192.0.2.1").output();
     let elsewhere = String::from_utf8(elsewhere.expect("it runs").stdout).expect("text");
@@ -146,7 +146,7 @@ fn cli_doctor_finds_a_bad_record_and_a_peer_that_is_away() {
         bad["step"] == "store" && found(&bad, ", 1 damaged"),
         "{bad}"
     );
-    // The other has it among its peers, and says that it is away.
+    // The other node lists it as a peer and reports it offline.
     let away = (0..2_000).find_map(|_| {
         let (steps, ..) = doctor(&here, &[]);
         let mut peers = steps.into_iter().filter(|it| it["step"] == "peers");
@@ -159,7 +159,8 @@ fn cli_doctor_finds_a_bad_record_and_a_peer_that_is_away() {
 #[test]
 fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
     let pair = Pair::linked();
-    // The link that was asked for is on its way; the addresses that it tried are shown once it came out.
+    // The requested link is still connecting. The addresses that it tried are shown once the
+    // attempt has ended.
     let (steps, sum, code) = loop {
         let asked = doctor(&pair.here, &[]);
         if asked.0.iter().any(|it| it["step"] == "ways") {
@@ -200,7 +201,7 @@ fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
         (1, "not healthy: 1 link; --links requires 2")
     );
     let there = pair.receiver.did();
-    // Two that were linked this instant are a ring a moment later.
+    // Two nodes that have just linked need a moment to form a ring.
     let steps = (0..500).find_map(|_| {
         let (steps, _, code) = doctor(&pair.here, &["peer", there]);
         (code == 0).then_some(steps)
@@ -220,7 +221,7 @@ fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
         (&link["up"], &link["slot"]["floor"]),
         (&true.into(), &32.into())
     );
-    // What the other node said is charged to it: it is the only one that brings anything.
+    // The other node's streams are charged to its link, the only one with traffic.
     assert!(link["slot"]["streams"].as_u64() >= Some(1), "{link}");
     let nobody = "0f".repeat(20);
     let (steps, sum, code) = doctor(&pair.here, &["peer", &nobody]);
@@ -234,7 +235,7 @@ fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
 fn cli_health_counts_no_link_that_is_still_on_its_way() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let receiver = there.daemon();
-    // The receiver answers an offer, and whoever offered never hears of it: the link waits for nobody.
+    // The receiver's answer to an offer is lost, so the link waits for a peer that never connects.
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
     let by = format!("http://{}", proxy.local_addr().expect("bound"));
     assert_eq!(here.overlane(["peer", "add", &by]).code, 0);
@@ -247,11 +248,11 @@ fn cli_health_counts_no_link_that_is_still_on_its_way() {
     let links = status["links"].as_array().expect("links");
     let ups: Vec<_> = links.iter().map(|link| &link["up"]).collect();
     assert_eq!(ups, [false], "{status}");
-    // As it is, it is healthy; and so is a node whose link came up.
+    // The node is still healthy, and so is a node whose link came up.
     assert_eq!(there.overlane(["health"]).code, 0);
 }
 
-/// A TURN server that takes nobody's credentials; the rest of a 401 (RFC 8489, section 14).
+/// Starts a TURN server that rejects all credentials with a 401 (RFC 8489, section 14).
 fn refusing_turn_server() -> std::net::SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let address = socket.local_addr().expect("its address");
@@ -331,7 +332,7 @@ fn cli_a_credential_is_shown_nowhere_and_not_taken_from_an_open_file() {
     }
     assert_eq!(daemon.terminate(), Some(0));
     said.push(fs::read_to_string(&log).expect("its log"));
-    // A number where text belongs is a mistake, which is shown with its line alone.
+    // A number in place of a string is an error, which is reported by its line alone.
     let numeric = fs::read_to_string(&file).expect("the configuration");
     let numeric = numeric.replace(&format!("\"{SECRET}\""), "571984");
     fs::write(&file, numeric).expect("written");

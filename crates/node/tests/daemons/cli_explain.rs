@@ -1,5 +1,5 @@
-//! The catalogue of codes, held against the sources and the page made from it; and what is told of one
-//! transaction.
+//! Checks the catalogue of error codes against the sources and the generated page, and tests
+//! `explain` on transactions.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -37,7 +37,7 @@ fn explained() -> BTreeSet<String> {
 /// Every code that the sources give an error: in a `fn code`, or to the constructor of an error.
 fn in_sources() -> BTreeSet<String> {
     let mut codes = BTreeSet::new();
-    // Of `relay` what the node uses of it.
+    // From `relay`, only the modules that the node uses.
     for used in ["refs", "log", "inbox"] {
         collect(&workspace().join("crates/relay/src").join(used), &mut codes);
     }
@@ -83,11 +83,11 @@ fn in_sources() -> BTreeSet<String> {
             codes_in(line, &mut codes);
         }
     }
-    // How reconciliations end, which groups and what is refused of mail show.
+    // The ways in which a reconciliation ends, which appear in group status and in mail refusals.
     let ends = workspace().join("crates/recon/src/report.rs");
     collect_in(&fs::read_to_string(ends).expect("text"), &mut codes);
     codes.remove("recon/settled");
-    // Not shown: whoever would read it is gone.
+    // Never shown, because its reader is gone.
     codes.remove("cli/reader_gone");
     codes
 }
@@ -128,7 +128,7 @@ fn body(source: &str) -> &str {
     for (at, letter) in source.char_indices() {
         match letter {
             '{' => depth += 1,
-            // A declaration ends with what holds it.
+            // A declaration without a body ends with its enclosing block.
             '}' if depth <= 1 => return &source[..at],
             '}' => depth -= 1,
             _ => {}
@@ -183,7 +183,7 @@ fn cli_explain_says_what_to_do() {
         .is_refused(2, "cli/unknown_code");
 }
 
-/// What a node answers on its socket.
+/// Sends a request to the node's socket and returns the response.
 fn asked(place: &Place, line: &str) -> Value {
     let mut stream = UnixStream::connect(place.home().join("overlane.sock")).expect("it listens");
     let request = format!("{line} HTTP/1.0\r\nHost: localhost\r\n\r\n");
@@ -194,13 +194,13 @@ fn asked(place: &Place, line: &str) -> Value {
     serde_json::from_str(body).expect("an object")
 }
 
-/// What a node tells of a transaction, and its exit code.
+/// Runs `explain` on a transaction and returns its output and exit code.
 fn told(place: &Place, of: &[&str]) -> (Value, i32) {
     let told = place.overlane(["explain"].iter().chain(of).chain(&["--json"]));
     (told.json(), told.code)
 }
 
-/// The words of the steps of its one story.
+/// Returns the step names of the only trace in the output.
 fn steps(told: &Value) -> Vec<&str> {
     let stories = told["stories"].as_array().expect("stories");
     assert_eq!(stories.len(), 1, "{told}");
@@ -217,7 +217,7 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
     let digest = sent["digest"].as_str().expect("a digest").to_owned();
     let sequence = sent["sequence"].to_string();
 
-    // Where it was signed: its way, and the lane that took it.
+    // At the sender: its route, and the lane that carried it.
     let (told_here, code) = told(&pair.here, &[&digest]);
     assert_eq!(code, 0, "{told_here}");
     assert_eq!(steps(&told_here)[..3], ["signed", "way", "in_lane"]);
@@ -232,7 +232,7 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
         "{told_here}"
     );
 
-    // Where it is for: it came, was admitted, and the application has it.
+    // At the destination: it arrived, was admitted, and was taken by the application.
     let message = pair.take();
     assert_eq!(message["text"], "hello");
     let (told_there, code) = told(&pair.there, &[&digest]);
@@ -241,7 +241,7 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
     assert_eq!(steps(&told_there), expected, "{told_there}");
     assert_eq!(told_there["stores"][0]["fact"], "admitted", "{told_there}");
     assert_eq!(told_there["not_known"], Value::Array(Vec::new()));
-    // By whom it is from and its sequence, the same.
+    // A lookup by origin and sequence number gives the same result.
     let both = format!("{}#{sequence}", pair.sender.did());
     let ways: [&[&str]; 2] = [&[pair.sender.did(), sequence.as_str()], &[both.as_str()]];
     for of in ways {
@@ -259,7 +259,7 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
         assert!(words.out.contains(says), "{says}: {words:?}");
     }
 
-    // The same bytes again: what refused them, and what to do about that.
+    // A replay of the same bytes shows the refusal and its remedy.
     let mut watch = pair.watch();
     let again = pair.here.overlane(["send", "--signed", "signed", "--json"]);
     assert_eq!(again.code, 0, "{again:?}");
@@ -270,7 +270,7 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
     let refused = &told_there["stories"][0]["steps"][5];
     assert_eq!(refused["code"], "replay/replay", "{refused}");
 
-    // After a crash the story is gone, and is said to be; the store knows what counts.
+    // After a crash the trace is reported as gone, but the store still has the essentials.
     pair.receiver.running.kill();
     pair.receiver = pair.there.daemon();
     let (told_there, code) = told(&pair.there, &[&digest]);
@@ -284,7 +284,8 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
 #[test]
 fn cli_explain_tells_what_nodes_say_by_themselves_of_a_class_that_is_named() {
     let pair = Pair::linked();
-    // They talk as soon as they are linked. What was said last has a sequence, which the streams show.
+    // The nodes exchange messages as soon as they are linked. The stream list shows the latest
+    // sequence number.
     let newest = || {
         let answer = asked(&pair.there, "GET /v1/streams");
         let streams = answer["receiving"].as_array().expect("streams").clone();
@@ -311,7 +312,7 @@ fn cli_explain_tells_what_nodes_say_by_themselves_of_a_class_that_is_named() {
     let sequence = story["sequence"].to_string();
     let stream = story["stream"].as_str().expect("a stream");
     assert!(stream.ends_with("/control"), "{story}");
-    // The other end tells the same one, by its digest: it came and was admitted.
+    // The other end finds the same transaction by its digest, as received and admitted.
     let digest = story["digest"].as_str().expect("a digest");
     let steps_there = std::iter::repeat(()).find_map(|()| {
         let (told, code) = told(&pair.there, &[digest]);
@@ -324,7 +325,7 @@ fn cli_explain_tells_what_nodes_say_by_themselves_of_a_class_that_is_named() {
     });
     let steps_there = steps_there.expect("it arrives");
     assert_eq!(steps_there[..2], ["came", "admitted"], "{steps_there:?}");
-    // Without a class only what applications said is told.
+    // Without a class, only application messages are shown.
     let (told, _) = told(&pair.here, &[pair.receiver.did(), &sequence]);
     assert_eq!(told["stories"], Value::Array(Vec::new()), "{told}");
 }
@@ -347,7 +348,7 @@ fn cli_explain_says_what_it_does_not_know() {
     );
     let (nothing, code) = told(&place, &[daemon.did(), "7"]);
     assert_eq!((code, &nothing["stores"]), (1, &Value::Array(Vec::new())));
-    // What names no transaction is taken for a code.
+    // An argument that identifies no transaction is treated as an error code.
     place
         .overlane(["explain", "0f0f", "--json"])
         .is_refused(2, "cli/unknown_code");

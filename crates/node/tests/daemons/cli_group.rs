@@ -13,7 +13,7 @@ use std::net::TcpListener;
 use crate::support::{Daemon, Place};
 use serde_json::Value;
 
-/// A home whose node listens at the same address in every life.
+/// A home whose node keeps its address across restarts.
 fn place() -> Place {
     let free = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = free.local_addr().expect("its address").to_string();
@@ -52,13 +52,13 @@ fn team(place: &Place) -> Value {
     json(place, &["group", "list"])["groups"][0].clone()
 }
 
-/// Is invited to the group by its owner, and joins it; returns once its roster is here.
+/// Has the owner invite the node, and joins. Returns once the roster has arrived.
 fn joins(place: &Place, owner: &Place, args: &[&str]) -> Value {
     let key = did_key(place);
     let invite = ["group", "invite", "team", &key];
     let invited = json(owner, &[&invite[..], args].concat());
     json(place, &["group", "join", text(&invited["ticket"])]);
-    // The link may come after that; then the roster does by itself.
+    // If the link comes up later, the roster follows automatically.
     loop {
         let joined = team(place);
         if joined["revision"] != 0 {
@@ -89,7 +89,7 @@ fn group_of(members: usize) -> (Place, Daemon, Vec<(Place, Daemon)>) {
     (host, up, members)
 }
 
-/// The numbers and texts of so many posts, as one who follows reads them.
+/// Follows the log and returns the numbers and texts of `count` posts.
 fn follow(place: &Place, count: usize) -> Vec<(u64, String)> {
     let count = count.to_string();
     let args = [
@@ -127,7 +127,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
         log.trim().starts_with("2  ") && log.trim().ends_with("hi ann"),
         "{log}"
     );
-    // What it would cost, and that it costs so.
+    // The plan matches the actual cost.
     let plan = json(&eve, &["group", "plan", "team"]);
     assert_eq!(
         (&plan["here"], &plan["there"], &plan["receive"]),
@@ -140,7 +140,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
         (&true.into(), &"recon/settled".into())
     );
     assert!(words(&eve, &["group", "sync", "team"]).starts_with("synchronised with"));
-    // Nobody else changes who is in; a name that is none is said to be none.
+    // Only the owner changes the membership, and an unknown name is reported as such.
     let key = did_key(&eve);
     let args = ["group", "invite", "team", &key, "--json"];
     ben.overlane(args).is_refused(2, "group/not_owner");
@@ -159,7 +159,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
         .is_refused(2, "group/name_taken");
     host.overlane(["group", "leave", "team", "--json"])
         .is_refused(2, "group/owner_stays");
-    // Eve is taken away: what comes then is sealed without her, and she is told.
+    // Eve is removed and notified. Later posts are sealed without her.
     let removed = json(&host, &["group", "remove", "team", eve_up.did()]);
     assert_eq!(
         (
@@ -176,12 +176,12 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     assert!(shown.contains("group/not_here"), "{shown}");
     assert!(words(&eve, &["group", "leave", "team"]).starts_with("left team"));
     assert!(words(&eve, &["group", "list"]).starts_with("no groups"));
-    // Ben leaves by himself, and the owner hears of it.
+    // Ben leaves, and the owner is notified.
     json(&ben, &["group", "leave", "team"]);
     while team(&host)["members"].as_array().unwrap().len() > 1 {
         std::thread::yield_now();
     }
-    // Ann is alone in it then: who leaves deletes it for good, and is asked.
+    // Ann is now the only member. Leaving deletes the group for good, so it needs confirmation.
     let asked = host.overlane(["group", "leave", "team"]);
     assert_eq!(asked.code, 1, "{asked:?}");
     assert!(
@@ -202,8 +202,8 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     assert!(words(&host, &["group", "list"]).starts_with("no groups"));
 }
 
-/// Posts written without a link to the host wait, over a restart too; a host that is killed has what it
-/// acknowledged.
+/// Posts written without a link to the host stay pending, also across a restart. A killed host
+/// keeps what it acknowledged.
 #[test]
 fn group_posts_wait_for_their_host_over_restarts_and_a_kill_of_either() {
     let (host, mut up, mut members) = group_of(1);
@@ -211,7 +211,7 @@ fn group_posts_wait_for_their_host_over_restarts_and_a_kill_of_either() {
     let posted = json(&ben, &["group", "post", "team", "first"]);
     assert_eq!(posted["posts"], 1);
     assert_eq!(follow(&host, 1)[0].1, "first");
-    // The host's number for it has come back: it waits no more.
+    // The host has assigned its number, so the post is no longer pending.
     assert_eq!(follow(&ben, 1)[0].1, "first");
     up.running.kill();
     let lines: String = (0..50).map(|number| format!("away {number}\n")).collect();
@@ -233,7 +233,7 @@ fn group_posts_wait_for_their_host_over_restarts_and_a_kill_of_either() {
     assert_eq!(team(&ben)["waiting"], 0);
 }
 
-/// Four nodes, one of them away for ten thousand posts: it comes back, and has all of them in order.
+/// One of four nodes is offline for ten thousand posts, and then receives all of them in order.
 #[test]
 fn group_of_four_with_one_member_away_for_10_000_posts() {
     let (host, _up, mut members) = group_of(3);
@@ -270,13 +270,13 @@ fn group_of_four_with_one_member_away_for_10_000_posts() {
     println!("away: {}", status["groups"]);
 }
 
-/// The host that a member asks is killed: the member goes over to the other one, and everybody has everything once, the
-/// killed one too when it is back.
+/// A member's host is killed and the member switches to the other one. Every node ends up with
+/// every post once, including the killed host after its restart.
 #[test]
 fn group_a_member_goes_on_with_another_host_when_its_own_is_killed() {
     let (ann, up, mut members) = group_of(1);
     let (ben, _ben_up) = members.remove(0);
-    // Cy hosts the group as well, and ben goes over to him.
+    // Cy also hosts the group, and Ben switches to him.
     let cy = place();
     let mut cy_up = cy.daemon();
     json(&cy, &["peer", "add", up.url()]);
@@ -284,7 +284,7 @@ fn group_a_member_goes_on_with_another_host_when_its_own_is_killed() {
     json(&cy, &["group", "join", text(&json(&ann, &args)["ticket"])]);
     json(&ann, &["group", "post", "team", "hello"]);
     assert_eq!(follow(&cy, 1).len(), 1);
-    // Until the roster that lists cy has come to ben, and a way to him is there, it is refused.
+    // The switch is refused until Ben has the roster that lists Cy, and a route to him.
     let over = ["group", "sync", "team", "--host", cy_up.did(), "--json"];
     while ben.overlane(over).code != 0 {
         std::thread::yield_now();
@@ -315,8 +315,8 @@ fn group_a_member_goes_on_with_another_host_when_its_own_is_killed() {
     }
 }
 
-/// The host that a member asks is killed and stays away: the member goes over to the other one by itself, and asks that
-/// one after a restart too. How long a host may be gone is the member's to say.
+/// A member's host is killed for good. The member fails over automatically after its configured
+/// timeout, and keeps the new host across a restart.
 #[test]
 fn group_a_member_goes_over_by_itself_when_its_host_is_gone() {
     let (ann, mut ann_up, _) = group_of(0);
@@ -387,7 +387,7 @@ fn cli_group_evicted_posts_do_not_return_from_a_second_host() {
     assert_eq!(post(357..=357), 357, "no post was numbered twice");
 }
 
-/// A node keeps of a group's log what its user says.
+/// A node applies its configured retention limit to a group's log.
 #[test]
 fn cli_group_a_node_keeps_as_many_posts_as_its_user_says() {
     let ann = Place::with_node();

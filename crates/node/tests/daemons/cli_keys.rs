@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::support::{Pair, Place};
 
-/// A file for its owner alone.
+/// Writes a file that only its owner can read.
 fn secret(path: &Path, bytes: &[u8]) {
     fs::write(path, bytes).expect("written");
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("a mode");
@@ -28,7 +28,8 @@ fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
     place
         .overlane(["key", "seal", "--passphrase-file", "short.txt", "--json"])
         .is_refused(2, "home/key_weak_lock");
-    // What others may read protects nothing; a group that may only read is a service manager's.
+    // A secret file that others can read, or that its group can write, is refused. Group read
+    // access is allowed, for service managers.
     for (file, option) in [
         ("secret.txt", "--passphrase-file"),
         ("key.bin", "--key-file"),
@@ -48,7 +49,7 @@ fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
     .expect("a mode");
     let sealed = place.overlane(["key", "seal", "--passphrase-file", "secret.txt", "--json"]);
     assert_eq!(sealed.code, 0, "{sealed:?}");
-    // A doctor says what opens it, and what does not.
+    // `doctor` reports what unlocks the key and what does not.
     let unlock = |place: &Place| {
         let doctor = place.overlane(["doctor", "--json"]);
         let steps = doctor.out.lines();
@@ -59,7 +60,7 @@ fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
     assert_eq!(unlock(&place), "warning");
     let file = fs::metadata(place.home().join("account.key")).expect("there");
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
-    // Who this is needs no passphrase.
+    // Showing the identity needs no passphrase.
     assert_eq!(place.overlane(["id", "--json"]).json()["did"], did);
     let show = place.overlane(["key", "show", "--json"]).json();
     assert_eq!(show["sealed_under"], "a passphrase");
@@ -77,7 +78,7 @@ fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
     );
     assert_eq!(running.terminate(), Some(0));
 
-    // Another lock takes the one that is there, as its environment says.
+    // Sealing again replaces the current lock, whose secret comes from the environment.
     let mut again = place.command(["key", "seal", "--key-file", "key.bin", "--json"]);
     let again = again.env("OVERLANE_KEY_PASSPHRASE_FILE", "secret.txt");
     let again = again.output().expect("a process");
@@ -166,7 +167,7 @@ fn cli_key_rotation_needs_no_restart_and_breaks_no_stream() {
         delegatees.windows(2).all(|two| two[0] != two[1]),
         "{delegatees:?}"
     );
-    // The link was there all the time.
+    // The link stayed up throughout.
     let status = pair.there.overlane(["status", "--json"]).json();
     assert_eq!(status["links"].as_array().map(Vec::len), Some(1));
     assert_eq!(status["refused"], serde_json::json!({}));
@@ -197,7 +198,7 @@ fn cli_key_delegate_lets_a_node_sign_whose_account_is_kept_elsewhere() {
     node.overlane(["run", "--json"])
         .is_refused(2, "home/not_delegated");
 
-    // What is asked for is granted as it is or not at all, by the account alone, and is for this home alone.
+    // A request is granted unchanged or not at all, only by the account, and only for this home.
     let asked = node.overlane(["key", "request", "--days", "14", "--json"]);
     assert_eq!(asked.code, 0, "{asked:?}");
     let request = asked.json()["request"].clone();
@@ -228,7 +229,7 @@ fn cli_key_delegate_lets_a_node_sign_whose_account_is_kept_elsewhere() {
     node.overlane(["key", "export", "copy", "--open", "--json"])
         .is_refused(2, "home/delegated");
 
-    // At rest as an account's key is.
+    // It is sealed at rest like an account key.
     secret(&node.dir.path().join("key.bin"), &[5; 32]);
     let sealed = node.overlane(["key", "seal", "--key-file", "key.bin", "--json"]);
     assert_eq!(sealed.code, 0, "{sealed:?}");
@@ -241,14 +242,15 @@ fn cli_key_delegate_lets_a_node_sign_whose_account_is_kept_elsewhere() {
     let status = node.overlane(["status", "--json"]).json();
     assert_eq!(status["delegation_ends_ms"], accepted.json()["ends_ms"]);
 
-    // It is the account, to others: what is sealed to it opens, and what it signs counts.
+    // To others the node is the account: it opens what is sealed to it, and its signatures are
+    // valid.
     let daemon = peer.daemon();
     let linked = node.overlane(["peer", "add", daemon.url(), "--json"]);
     assert_eq!(linked.code, 0, "{linked:?}");
     let did = did.as_str().expect("a Did");
     let exchange = |from: &Place, to: &Place, did: &str| {
         let sent = (0..500).find_map(|_| {
-            // Until both are in the ring, by which the key that is sealed to is asked for.
+            // Retry until both are in the ring, through which the sealing key is requested.
             let sent = from.overlane(["send", did, "hello", "--no-hold", "--json"]);
             (sent.code == 0).then_some(())
         });
@@ -263,7 +265,7 @@ fn cli_key_delegate_lets_a_node_sign_whose_account_is_kept_elsewhere() {
     exchange(&peer, &node, did);
     assert_eq!(exchange(&node, &peer, daemon.did()), did);
 
-    // Asked again while it runs, it signs with the new word at once, and no link or stream notices.
+    // A running node signs with a renewed delegation at once, without disturbing links or streams.
     let asked = node
         .command(["key", "request", "--days", "2", "--json"])
         .env("OVERLANE_KEY_FILE", "key.bin")
@@ -287,7 +289,7 @@ fn cli_key_delegate_lets_a_node_sign_whose_account_is_kept_elsewhere() {
     assert_eq!(status["delegation_ends_ms"], accepted["ends_ms"]);
     exchange(&node, &peer, daemon.did());
     assert_eq!(links(&peer)[0]["link"], before);
-    // Two days are soon: a doctor says so, and what to type.
+    // `doctor` warns about an expiry in two days, and gives the command to run.
     let doctor = node.overlane(["doctor", "--json"]);
     let mut steps = doctor
         .out

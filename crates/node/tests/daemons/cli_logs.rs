@@ -46,7 +46,7 @@ fn cli_log_is_changed_while_the_node_runs_and_names_nobody() {
             "{line}"
         );
     }
-    // Quiet again, from one line to the next.
+    // Turning the log off takes effect at once.
     log(&["off"]);
     let kept = log(&["--lines"])["lines"].as_array().expect("lines").len();
     place.overlane(["send", peer.did(), "hello", "--json"]);
@@ -101,7 +101,7 @@ fn cli_support_bundle_holds_no_secret_and_names_nobody() {
     );
     let again = here.overlane(["support-bundle", "running.json", "--json"]);
     again.is_refused(2, "cli/write");
-    // A secret in a line that is no configuration.
+    // A secret in an invalid configuration line.
     fs::write(&config, "CANARYcredential = \"CANARYcredential\"\n").expect("written");
     let mistaken = bundle("mistaken.json");
     for text in [&running, &mistaken] {

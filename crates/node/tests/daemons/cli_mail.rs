@@ -1,4 +1,5 @@
-//! `send` to one who is away, `inbox list | take | probe` and `doctor mail`: real processes on loopback.
+//! `send` to an offline node, `inbox list | take | probe` and `doctor mail`, with real processes on
+//! loopback.
 
 use crate::mail_node::{Node, ring_of};
 use crate::support::{Answer, Place, SINGLE};
@@ -8,14 +9,14 @@ use tokio::task::block_in_place;
 /// Mails that these nodes keep for one account.
 const MAILS_KEPT: u64 = 2;
 
-/// Nobody's.
+/// A DID that belongs to no node.
 const NOBODY: &str = "5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a";
 
 fn run(node: &Node, args: &[&str]) -> Answer {
     block_in_place(|| node.place.overlane(args))
 }
 
-/// What a command that went well says.
+/// Returns the output of a command that must succeed.
 #[track_caller]
 fn words(node: &Node, args: &[&str]) -> String {
     let answer = run(node, args);
@@ -43,7 +44,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     }
     let to = to.as_str();
 
-    // To one who is there.
+    // To an online node.
     let sent = words(&sender, &["send", to, "to you"]);
     assert!(sent.starts_with("delivered "), "{sent}");
     let sent = says(&sender, &["send", to, "to you too"]);
@@ -54,13 +55,14 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
         (&Value::Null, &json!("placed"))
     );
 
-    // To one whose key nobody tells.
+    // To a node whose key nobody knows.
     let sent = run(&sender, &["send", NOBODY, "hello", SINGLE, "--json"]);
     let refusal = sent.is_refused(5, "seal/no_key");
     let why = refusal["message"].as_str().expect("words");
     assert!(why.contains("did:key"), "{why}");
 
-    // To one who is away: only what is sealed, small enough and not kept from it is held.
+    // To an offline node. A message is held only if it is sealed, small enough, and allowed to be
+    // held.
     receiver.stop();
     sender
         .until(|seen| seen.holders == [third.did.clone()])
@@ -91,7 +93,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
         by.iter()
             .all(|it| it["until_ms"].is_u64() && it["did"].is_string())
     );
-    // One more than is kept.
+    // One more than the inbox holds.
     let refused = run(&sender, &["send", to, "letter three", SINGLE, "--json"]);
     let refusal = refused.is_refused(5, "inbox/not_held");
     let why = refusal["message"].as_str().expect("words");
@@ -107,7 +109,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
         "{refused:?}"
     );
 
-    // What others hold is known to a sender that was started again.
+    // A restarted sender still knows what others hold for it.
     sender.stop();
     sender.start().await;
     let digest = sent["digest"].as_str().expect("a digest");
@@ -133,7 +135,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
         "{list}"
     );
 
-    // It is back: its mail waits, and is taken.
+    // The receiver returns and takes its waiting mail.
     receiver.start().await;
     let first = words(&receiver, &["inbox", "take", "--wait", "120"]);
     assert!(
@@ -166,7 +168,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     let odd = run(&receiver, &["inbox", "take", "odd", "--json"]);
     odd.is_refused(2, "api/bad_digest");
 
-    // Its sender hears of it, and those who held it hold it no more.
+    // The sender is notified, and the holders delete the mail.
     sender.until(|seen| seen.ended.len() == 2).await;
     third.holds(to, 0).await;
     let list = says(&sender, &["inbox", "list"]);
@@ -185,11 +187,11 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
     );
     assert!(!list.contains("held for"), "{list}");
 
-    // The whole way of a mail, tried.
+    // Probe the whole mail path.
     for node in [&mut sender, &mut receiver, &mut third] {
         node.until(|seen| seen.holders.len() == 2).await;
     }
-    // Once: what is taken is let go of a moment later, and these holders keep two.
+    // Probe only once: taken mail is deleted a moment later, and these holders keep only two.
     sender.holds(to, 0).await;
     let probed = words(&receiver, &["inbox", "probe"]);
     assert_eq!(probed.lines().count(), 2, "{probed}");
@@ -230,7 +232,7 @@ fn cli_inbox_of_one_that_is_alone_says_that_its_holders_are_not_known() {
     }
 }
 
-/// What a newcomer with two computers meets first.
+/// The first thing that a new user with two computers encounters.
 #[tokio::test(flavor = "multi_thread")]
 async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_back() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
@@ -274,7 +276,7 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
     ] {
         run(&sender, args).is_refused(5, "send/unreachable");
     }
-    // It outlives both.
+    // The mail survives a restart of both nodes.
     sender.stop();
     sender.start().await;
     receiver.start().await;
@@ -288,7 +290,8 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
     }
     sender.until(|seen| seen.ended.len() == 2).await;
     sender.holds(&did, 0).await;
-    // It was told to stay linked to nobody, and listens elsewhere now: it finds the other one where it was.
+    // The sender has no configured peer and a new address. It finds the other node at its last
+    // known address.
     sender.stop();
     sender.start().await;
     sender.until(|seen| seen.holders == [did.clone()]).await;

@@ -1,4 +1,4 @@
-//! A daemon's numbers, by the command and as a collector asks for them.
+//! A daemon's metrics, through the command and as a collector scrapes them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// What `GET path` with this host is answered with.
+/// Returns the response to `GET path` with this `Host` header.
 fn get(address: &str, host: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("it listens");
     let asked = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
@@ -22,7 +22,7 @@ fn get(address: &str, host: &str, path: &str) -> String {
     answer
 }
 
-/// The value of a sample, written as the text has it.
+/// Returns the value of a sample, given its name and labels as they appear in the text.
 fn value(text: &str, sample: &str) -> f64 {
     let line = text.lines().find_map(|line| {
         let (name, value) = line.rsplit_once(' ')?;
@@ -48,13 +48,13 @@ fn cli_metrics_say_what_status_says() {
     let pair = Pair::linked();
     let keep = pair.here.dir.path().join("kept");
     let keep = keep.to_str().expect("a path");
-    // What asks whether it arrived would be a transaction of its own.
+    // A delivery check would be a transaction of its own.
     pair.send(&["hello", "--keep", keep, "--no-hold"]);
     pair.take();
     pair.here
         .overlane(["send", "--signed", keep, "--json"])
         .json();
-    // What the second copy became is told when it is known.
+    // Wait until the replay has been counted.
     let metrics = (0..500).find_map(|_| {
         let text = pair.there.overlane(["metrics"]);
         assert_eq!(text.code, 0, "{text:?}");
@@ -66,7 +66,7 @@ fn cli_metrics_say_what_status_says() {
         (replays > 0.0).then_some(())
     });
     assert!(metrics.is_some(), "the second copy is refused");
-    // The ring's own messages may be among them by now, as in what status says before and after.
+    // Ring messages may be counted too, so compare with the status before and after.
     let firsts = || {
         let status = pair.there.overlane(["status", "--json"]).json();
         status["replay"]["first"].as_f64().expect("a number")
@@ -96,7 +96,7 @@ fn cli_metrics_say_what_status_says() {
     let streams = "overlane_bound_current{bound=\"replay_receiver_streams\"}";
     assert!(value(&metrics, streams) >= 1.0);
     assert!(metrics.trim_end().ends_with("# EOF"), "{metrics}");
-    // Nobody is named.
+    // No metric identifies a node.
     assert!(!metrics.contains(pair.sender.did()), "{metrics}");
     // One text or none in all answers.
     let json = pair.there.overlane(["metrics", "--json"]).json();
@@ -123,7 +123,7 @@ fn cli_metrics_are_answered_on_the_loopback_to_its_own_address_alone() {
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     assert!(answer.contains("application/openmetrics-text"), "{answer}");
     assert!(answer.contains("overlane_uptime_seconds "), "{answer}");
-    // A page of a stranger reaches it by a name of its own: it reads nothing.
+    // A foreign web page that reaches it through DNS rebinding reads nothing.
     for (host, path) in [("rebound.example", "/metrics"), (address, "/v1/status")] {
         let answer = get(address, host, path);
         assert!(answer.starts_with("HTTP/1.1 404"), "{host}{path}: {answer}");
@@ -156,7 +156,7 @@ fn cli_metrics_are_the_page_of_the_documentation_and_what_operators_are_given() 
         let named: BTreeSet<&str> = text
             .split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
             .filter(|it| it.starts_with("overlane_"))
-            // What a histogram is told by.
+            // Strip the suffixes of histogram samples.
             .map(|it| {
                 let ends = ["_bucket", "_sum", "_count"];
                 let of = ends.iter().find_map(|end| it.strip_suffix(end));

@@ -1,4 +1,4 @@
-//! Every metric that a node tells is moved once by what it is about: by use, or by the fault that it tells.
+//! Every metric changes at least once, through normal use or through the fault that it reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,10 +10,10 @@ use std::process::{Command, Stdio};
 use crate::support::{Place, Running, host, lose_an_answer};
 use serde_json::{Value, json};
 
-/// How often something is looked at that comes by itself, each time by a process of its own.
+/// The maximum number of polls for an expected change. Each poll runs a process.
 const LOOKS: usize = 3_000;
 
-/// What a daemon told first, and which families have moved since.
+/// A daemon's initial samples, and the families that have changed since.
 struct Watched<'p> {
     place: &'p Place,
     first: BTreeMap<String, String>,
@@ -59,7 +59,7 @@ impl<'p> Watched<'p> {
         }
     }
 
-    /// Looks until all of these have moved.
+    /// Polls until all of these families have changed.
     #[track_caller]
     fn until(&mut self, families: &BTreeSet<String>, wanted: &[&str]) {
         let missing = |moved: &BTreeSet<String>| -> Vec<String> {
@@ -76,7 +76,7 @@ impl<'p> Watched<'p> {
     }
 }
 
-/// A daemon whose writes to files fail once they are bounded, instead of ending it.
+/// Starts a daemon that gets write errors instead of `SIGXFSZ` once its file size is limited.
 fn daemon(place: &Place, more: &[&str]) -> (Running, Value) {
     let mut command = Command::new("sh");
     let script = "trap '' XFSZ; exec \"$0\" \"$@\"";
@@ -94,7 +94,7 @@ fn daemon(place: &Place, more: &[&str]) -> (Running, Value) {
     (running, up)
 }
 
-/// Lets the process write no file any more.
+/// Makes all further file writes of the process fail.
 fn fill_the_disk(of: &Running) {
     let pid = of.child.id().to_string();
     let mut prlimit = Command::new("prlimit");
@@ -103,7 +103,7 @@ fn fill_the_disk(of: &Running) {
     assert!(done.success());
 }
 
-/// Asks the local API for so many sends at once, and waits for none.
+/// Submits `count` sends to the local API at once, without waiting for them.
 fn flood(place: &Place, to: &str, count: usize, hold: bool) -> UnixStream {
     let mut stream = UnixStream::connect(place.home().join("overlane.sock")).expect("it listens");
     let body =
@@ -112,7 +112,7 @@ fn flood(place: &Place, to: &str, count: usize, hold: bool) -> UnixStream {
         "POST /v1/send HTTP/1.1\r\nHost: overlane\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    // In one write: the socket takes it whole, whether it is read or not.
+    // Use one write, which the socket buffers whole even if the daemon does not read.
     let requests = request.repeat(count);
     stream.write_all(requests.as_bytes()).expect("asked");
     // Unread responses would stop the daemon from reading further requests.
@@ -154,7 +154,7 @@ fn cli_metrics_each_moves_by_what_it_tells() {
         answer
     };
 
-    // A handshake that nobody goes on with: it is given up in its time, while the rest goes on.
+    // An abandoned handshake, which times out while the test continues.
     let lost = Place::with_node();
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
     let by = format!("http://{}", proxy.local_addr().expect("bound"));
@@ -250,7 +250,7 @@ fn cli_metrics_each_moves_by_what_it_tells() {
         &["queue_parked_messages", "queue_leased_messages"],
     );
 
-    // A receiver whose application takes nothing, and then one that does not run on.
+    // First a receiver whose application takes nothing, then one that is stalled.
     let waiting = flood(&here, &to, 250, false);
     b.until(
         &families,
@@ -285,7 +285,7 @@ fn cli_metrics_each_moves_by_what_it_tells() {
     waiting.shutdown(std::net::Shutdown::Both).expect("closed");
     b.until(&families, &["links_not_opened_total"]);
 
-    // Stores that cannot write: each says so once something is to be kept in it.
+    // Stores that cannot write. Each reports it on its next write.
     fill_the_disk(&sender);
     let _ = here.overlane(["group", "create", "other"]);
     let _ = here.overlane(["share", "kept"]);
@@ -298,8 +298,8 @@ fn cli_metrics_each_moves_by_what_it_tells() {
     let (_sender, _) = daemon(&here, &["--set", "links.max=5"]);
     a.until(&families, &["bound_limit"]);
 
-    // A node without a link holds what it sends itself. Nothing else is written there meanwhile: the sequences of
-    // the stream were taken with the first message.
+    // A node without links holds its own mail. Nothing else is written meanwhile, because the first
+    // message leased the stream's sequence numbers.
     let alone = Place::with_node();
     let (holder, _) = daemon(&alone, &[]);
     run(&alone, &["send", absent, "held here", "--wait", "0"]);

@@ -1,4 +1,4 @@
-//! `run` and everything one asks of a daemon, with real processes on loopback.
+//! `run` and the commands that talk to a daemon, with real processes on loopback.
 
 mod bench_command;
 
@@ -257,8 +257,8 @@ fn cli_a_large_file_travels_in_chunks_and_is_saved() {
         .is_refused(2, "cli/keep_too_large");
 }
 
-/// Whoever asked goes in the middle, and what is not yet in its lane never is. The receiver stands still
-/// meanwhile, so that the lane cannot take the message whole.
+/// If the client disconnects mid-send, the chunks that are not yet in the lane are never sent. The
+/// receiver is stalled, so that the lane cannot take the whole message.
 #[test]
 fn cli_an_upload_that_is_left_is_taken_back() {
     let pair = Pair::linked();
@@ -291,8 +291,8 @@ fn cli_an_upload_that_is_left_is_taken_back() {
     pair.receiver.running.signal("-CONT");
 }
 
-/// Its host says that the killed peer's socket is closed, so it is not waited for as one whose
-/// datagrams may only be lost.
+/// The OS reports that the killed peer's socket is closed, so the link ends without the timeout
+/// that packet loss would need.
 #[test]
 fn cli_a_killed_peer_is_known_by_its_closed_socket() {
     let mut pair = Pair::linked();
@@ -353,7 +353,7 @@ fn cli_send_says_why_it_cannot() {
     fs::write(&kept, "not a signed message").expect("written");
     send(&["--signed", keep]).is_refused(2, "send/not_signed");
     let large = place.dir.path().join("large");
-    // Of no bytes on the disk: its length alone is more than a message may be.
+    // A sparse file whose length alone exceeds the message limit.
     let file = fs::File::create(&large).expect("written");
     file.set_len(60_000_001).expect("a length");
     send(&[&nobody, "--file", large.to_str().expect("text")]).is_refused(3, "cli/too_large");
@@ -398,7 +398,7 @@ fn cli_a_peer_of_another_network_is_told_apart() {
     assert_eq!(there.overlane(other).code, 0);
     let (_sender, receiver) = (here.daemon(), there.daemon());
     assert_eq!(here.overlane(["peer", "add", receiver.url()]).code, 0);
-    // The dial is under way; its end is the only thing that puts an error here.
+    // The dial is in progress, and only its failure sets this error.
     let error = loop {
         let listed = here.overlane(["peer", "list", "--json"]).json();
         if listed["peers"][0]["error"].is_object() {
@@ -538,11 +538,11 @@ fn cli_demo_tells_every_verdict_as_it_should() {
         );
         assert!(line["sequence"].is_u64(), "{line}");
     }
-    // The same bytes, before and after the restart: one place in one stream.
+    // The same bytes before and after the restart have the same stream and sequence number.
     let first = (&lines[0]["stream"], &lines[0]["sequence"]);
     assert_eq!((&lines[3]["stream"], &lines[3]["sequence"]), first);
     assert_eq!((&lines[11]["stream"], &lines[11]["sequence"]), first);
-    // The evidence of the fork is both signatures, and what the store keeps is what was told.
+    // The fork evidence has both signatures, and the stored evidence matches the reported one.
     assert_eq!(lines[5]["evidence"]["both_signed"], true);
     assert_eq!(lines[10]["evidence"], lines[5]["evidence"]);
     // The receiver was killed with an unread message.

@@ -50,7 +50,7 @@ fn cli_receipt_comes_with_a_send_and_is_checked_anywhere() {
     fs::write(&file, &whole[..last]).expect("written");
     verify(&file).is_refused(1, "receipt/form");
 
-    // Who is not there signs nothing.
+    // An offline node signs no receipt.
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     let none = pair
         .here

@@ -1,5 +1,5 @@
-//! Files by reference, between real daemons on loopback: shared, fetched, taken back, over restarts
-//! and kills of either.
+//! Files shared by reference between real daemons on loopback: sharing, fetching and revoking,
+//! across restarts and kills of either side.
 
 #![allow(
     clippy::expect_used,
@@ -20,7 +20,7 @@ use overlane_node::api::{Client, FetchLine, FetchRequest};
 use overlane_node::home::Home;
 use serde_json::Value;
 
-/// A home whose node listens at the same address in every life.
+/// A home whose node keeps its address across restarts.
 fn place() -> Place {
     let free = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = free.local_addr().expect("its address").to_string();
@@ -31,7 +31,7 @@ fn place() -> Place {
     place
 }
 
-/// Bytes that no part of equals another.
+/// Pseudo-random bytes, so that no two parts are equal.
 fn bytes(size: usize) -> Vec<u8> {
     let mut hasher = blake3::Hasher::new();
     hasher.update(b"a file");
@@ -90,7 +90,7 @@ fn cli_a_file_is_shared_fetched_and_taken_back_with_a_restart_of_each_node_betwe
     assert_eq!(show(&ann, number)["holders"][0], at_ben.up["did"]);
     assert_eq!(show(&ben, kept)["state"], "live");
 
-    // Ben is away when ann takes it back; she is started again before he is.
+    // Ben is offline when Ann revokes the share. She restarts before he does.
     assert_eq!(at_ben.running.terminate(), Some(0));
     let number = number.to_string();
     let held = ann.overlane(["ref", "drop", &number, "--json"]);
@@ -113,7 +113,7 @@ fn cli_a_file_is_shared_fetched_and_taken_back_with_a_restart_of_each_node_betwe
     let added = ben.overlane(["peer", "add", back_at_ann.url(), "--json"]);
     assert_eq!(added.code, 0, "{added:?}");
 
-    // Whether he has heard of it already or asks, he is told why.
+    // He gets the reason, whether he was already notified or has to ask.
     let refused = fetch(&ben, &shared, "again.bin");
     let refusal = refused.is_refused(1, "refs/revoked");
     assert!(
@@ -127,7 +127,7 @@ fn cli_a_file_is_shared_fetched_and_taken_back_with_a_restart_of_each_node_betwe
     assert_eq!(known["reason"]["text"], "plan expired");
     let words = ben.overlane(["ref", "list"]);
     assert!(words.out.contains("plan expired"), "{words:?}");
-    // And so is one who comes later.
+    // So does a node that comes later.
     let eve = place();
     let at_eve = eve.daemon();
     let refused = fetch(&eve, &shared, "late.bin");
@@ -158,8 +158,8 @@ fn cli_a_fetch_waits_for_a_node_that_is_killed_and_goes_on_where_it_was() {
     assert_eq!(added.code, 0, "{added:?}");
     let ticket = shared["ticket"].as_str().expect("a ticket").to_owned();
 
-    // Ann is killed in the middle of it: calls are open on both sides, answers on their way. The
-    // same fetch goes on when she is back.
+    // Ann is killed mid-transfer, with calls open on both sides and answers in flight. The same
+    // fetch continues when she is back.
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let client = Client::of(&Home::at(ben.home()));
     let asked = FetchRequest {
@@ -187,7 +187,7 @@ fn cli_a_fetch_waits_for_a_node_that_is_killed_and_goes_on_where_it_was() {
     }
     assert!(come == file, "whole, and the same");
 
-    // Ben is killed in the middle: his command ends, and the next one goes on from what is here.
+    // Simulate Ben being killed mid-transfer. His next fetch resumes from the partial file.
     let place = ben.dir.path().join("mine.bin");
     let hash = shared["hash"].as_str().expect("a hash");
     let part = ben
@@ -252,7 +252,7 @@ fn cli_what_is_not_the_file_is_not_kept_and_what_is_there_is_not_written_over() 
     fs::write(ben.dir.path().join("there.bin"), "mine").expect("written");
     fetch(&ben, &shared, "there.bin").is_refused(2, "share/exists");
 
-    // An earlier try left bytes that are not the file's: found out at the end, and thrown away.
+    // An earlier attempt left wrong bytes. They are detected at the end and discarded.
     let hash = shared["hash"].as_str().expect("a hash");
     let part = ben.dir.path().join(format!("bad.bin.{}.part", &hash[..16]));
     fs::write(&part, vec![0; 5_000]).expect("written");
@@ -264,7 +264,7 @@ fn cli_what_is_not_the_file_is_not_kept_and_what_is_there_is_not_written_over() 
         "the next one is right"
     );
 
-    // The file is changed at its owner: it is refused, where it is stays there.
+    // The owner has changed the file. The fetch is refused without revealing the file's path.
     fs::write(ann.dir.path().join("notes.bin"), "other").expect("written");
     let refused = fetch(&ben, &shared, "changed.bin").is_refused(1, "refs/refused");
     let words = refused["message"].as_str().expect("words");
@@ -303,12 +303,12 @@ fn cli_references_say_what_is_wrong() {
     let gone = shared(&other, "gone.txt", b"gone");
     assert_eq!(at_other.running.terminate(), Some(0));
     assert_eq!(fetch(&place, &gone, "out.txt").code, 5);
-    // What nobody holds is dropped, and its ticket leads nowhere.
+    // A share that nobody holds can be dropped, which invalidates its ticket.
     let dropped = place.overlane(["ref", "drop", &number, "--json"]);
     assert_eq!(dropped.code, 0, "{dropped:?}");
     let back = other.daemon();
     fetch(&other, &own, "out.txt").is_refused(1, "refs/unknown_ticket");
-    // Nobody else speaks in the node's own name.
+    // Applications cannot send in the node's reserved namespace.
     let reserved = [
         "send",
         back.did(),

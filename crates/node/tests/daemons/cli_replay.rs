@@ -98,7 +98,8 @@ fn cli_replay_shows_a_sound_store_of_either_kind() {
     }
 }
 
-/// One record corrupted, one in another's place, one gone; what is left of the first.
+/// Corrupts one record, replaces one with another's, and deletes one. Returns the remains of the
+/// first.
 fn harm_files(place: &Place, [corrupted, foreign, deleted, sound]: [&str; 4]) -> Vec<u8> {
     let file = |name: &str| place.home().join("replay").join(name);
     let mut bytes = fs::read(file(corrupted)).expect("a record");
@@ -110,8 +111,8 @@ fn harm_files(place: &Place, [corrupted, foreign, deleted, sound]: [&str; 4]) ->
     bytes
 }
 
-/// The same in a journal: another's bytes get into a record's place through the store alone, the
-/// rest happens to the blocks of its snapshot.
+/// The same for a journal. The foreign record is written through the store, and the other damage is
+/// done to the snapshot's blocks.
 fn harm_journal(place: &Place, [corrupted, foreign, deleted, sound]: [&str; 4]) {
     let folder = place.home().join("replay");
     let record = |name: &str| name.parse::<RecordName>().expect("a name");
@@ -186,7 +187,7 @@ fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
         assert!(words.out.contains("3 damaged"), "{words:?}");
         assert!(words.out.contains("replay clear"), "{words:?}");
 
-        // The node runs on: each stream fails closed alone.
+        // The node keeps running, and each stream fails closed on its own.
         pair.receiver = pair.there.daemon();
         pair.link();
         let mut watch = pair.watch();
@@ -338,7 +339,7 @@ fn now_ms() -> u64 {
     since.try_into().expect("this age")
 }
 
-/// Another message of the sender's account to the receiver, under this sequence.
+/// Signs a different message from the sender to the receiver with this sequence number.
 fn forge(pair: &Pair, sequence: u64) -> Vec<u8> {
     let account = Home::at(pair.here.home())
         .account(&KeyLock::Open)
@@ -453,7 +454,7 @@ fn cli_replay_floor_comes_down_from_the_future_to_now_and_says_what_that_costs()
         let words = pair.there.overlane(["replay", "floor"]);
         assert!(words.out.contains("replay floor --reset"), "{words:?}");
 
-        // A node with this floor believes no newcomer, since nobody fresh confirms its clock.
+        // With this floor the node admits no new stream, since no fresh witness confirms its clock.
         pair.receiver = pair.there.daemon();
         pair.there
             .overlane(["replay", "floor", "--reset", "--json"])

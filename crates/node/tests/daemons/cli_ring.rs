@@ -1,4 +1,4 @@
-//! `invite`, `join`, `peer ping`, `route`, and `send` by way of others: real processes on loopback.
+//! `invite`, `join`, `peer ping`, `route` and relayed `send`, with real processes on loopback.
 
 mod leaf_daemons;
 mod private_overlay;
@@ -9,10 +9,10 @@ use std::fs;
 use crate::support::{Answer, Daemon, Pair, Place, Running};
 use serde_json::Value;
 
-/// Nobody's.
+/// A DID that belongs to no node.
 const NOBODY: &str = "5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a";
 
-/// What a refusal is in words.
+/// Checks the human-readable form of a refusal.
 #[track_caller]
 fn is_refused_in_words(answer: &Answer, exit: i32, code: &str) {
     assert_eq!(answer.code, exit, "{answer:?}");
@@ -24,7 +24,7 @@ fn is_refused_in_words(answer: &Answer, exit: i32, code: &str) {
     );
 }
 
-/// Waits until both ends have the link: a message over it is there.
+/// Waits until both ends have the link, by sending a message over it.
 fn linked(place: &Place, (there, at): (&Place, &Daemon)) {
     let sent = place.overlane(["send", at.did(), "here", "--wait", "60", "--json"]);
     assert_eq!(sent.code, 0, "{sent:?}");
@@ -73,7 +73,7 @@ fn cli_invite_and_join_make_a_ring_that_ping_and_route_go_through() {
     assert_eq!(pong.code, 0, "{pong:?}");
     let pong = pong.json();
     assert_eq!(pong["did"], three.did());
-    // By way of the first, or over a link that the ring made meanwhile.
+    // Through the first node, or over a link that the ring has made meanwhile.
     let hops = pong["hops"].as_u64().expect("a number");
     assert!((1..=2).contains(&hops), "{pong}");
     assert!(pong["round_trip_ms"].is_u64(), "{pong}");
@@ -224,7 +224,7 @@ fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
     assert_eq!(sent["outcome"]["kind"], "placed");
 
     let status = pair.here.overlane(["status", "--json"]).json();
-    // Two pings and three messages, and the questions that went beside those.
+    // Two pings and three messages, plus the requests that accompanied them.
     let unreachable = status["counters"]["unreachable"].as_u64();
     assert!(unreachable >= Some(5), "{unreachable:?}");
     let link = &status["links"][0]["delegation_references"];
@@ -245,7 +245,7 @@ fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
     );
 }
 
-/// Five daemons, each with one link: to a middle that has one to each.
+/// Five daemons whose only link is to one relay.
 #[test]
 fn cli_five_daemons_reach_each_other_through_a_middle_that_alone_has_links() {
     let middle = Place::with_node();
@@ -302,7 +302,7 @@ fn cli_five_daemons_reach_each_other_through_a_middle_that_alone_has_links() {
     );
 }
 
-/// What a node is linked to, as its events tell.
+/// Tracks a node's links from its events.
 struct Links {
     watch: Running,
     /// The peer of each link. A link that replaces another comes up before that one goes down.
@@ -310,7 +310,7 @@ struct Links {
 }
 
 impl Links {
-    /// Of a node that has no link yet.
+    /// Starts watching a node that has no link yet.
     fn of(place: &Place) -> Self {
         let mut watch = place.start(["watch", "--events", "--json"]);
         assert_eq!(watch.line()["event"], "watching");
@@ -318,7 +318,8 @@ impl Links {
         Self { watch, up }
     }
 
-    /// Waits until it is linked to all of these and, where so told, to nobody else.
+    /// Waits until the node is linked to all of `wanted` and, if `and_nobody_else`, to no other
+    /// node.
     fn until(&mut self, wanted: &BTreeSet<String>, and_nobody_else: bool) {
         loop {
             let peers: BTreeSet<String> = self.up.values().cloned().collect();
@@ -329,7 +330,7 @@ impl Links {
         }
     }
 
-    /// Waits until it is handed this.
+    /// Waits until the node receives this text.
     fn takes(&mut self, text: &str) {
         while self.line()["text"] != text {}
     }
@@ -346,12 +347,12 @@ impl Links {
     }
 }
 
-/// Their bootstrap crashes, and they are a ring without it; it comes back where it was, and they find it by
-/// themselves.
+/// The nodes remain a ring when their bootstrap node crashes, and reconnect to it when it returns
+/// at the same address.
 #[test]
 #[cfg(target_os = "linux")]
 fn cli_three_daemons_that_lose_their_bootstrap_stay_a_ring_and_find_it_again_s22() {
-    // An address that nobody else listens on: its port stays free while nobody has it.
+    // A private loopback address, so that the port stays free while the daemon is down.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let address = format!("127.{}.{b}.{}:0", a | 0x40, c.max(1));
     let first = Place::new();

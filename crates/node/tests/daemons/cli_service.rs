@@ -4,7 +4,7 @@ use std::os::unix::net::UnixDatagram;
 
 use crate::support::{Place, Running};
 
-/// What the manager hears next; waits until it is told something.
+/// Waits for the next notification to the service manager.
 fn heard(manager: &UnixDatagram) -> String {
     let mut told = [0; 256];
     let length = manager.recv(&mut told).expect("a datagram");

@@ -1,4 +1,4 @@
-//! Another user of the machine is refused on the local API's socket, by its mode and by who connects.
+//! The local API's socket refuses other users, both by its file mode and by peer credentials.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +15,7 @@ fn open_to_all(path: &Path, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode)).expect("a mode");
 }
 
-/// The program where everybody finds it.
+/// Puts the program where every user can run it.
 fn program_for_all(place: &Place) -> std::path::PathBuf {
     let program = place.dir.path().join("overlane");
     let built = env!("CARGO_BIN_EXE_overlane");
@@ -25,7 +25,7 @@ fn program_for_all(place: &Place) -> std::path::PathBuf {
     program
 }
 
-/// What the command answers this user, who has no group either.
+/// Runs the command as `user`, without the test's groups.
 fn answered(program: &Path, place: &Place, user: u32) -> Output {
     let mut command = Command::new(program);
     command
@@ -39,7 +39,7 @@ fn answered(program: &Path, place: &Place, user: u32) -> Output {
     command.output().expect("a process")
 }
 
-/// Whether this machine lets the test become another user; says why not.
+/// Whether the test can switch to another user. Prints the reason if not.
 fn can_become_another() -> bool {
     let mut command = Command::new("true");
     match command.uid(OTHER).gid(OTHER).status() {
@@ -77,13 +77,13 @@ fn cli_socket_answers_no_other_user_not_even_where_its_mode_would_let_them() {
         let log = fs::read_to_string(&log).expect("its log");
         log.matches("refused a process of another user").count()
     };
-    // Of the folders that lead there, then of the socket alone.
+    // Relax the modes of the parent directories first, then that of the socket.
     open_to_all(place.dir.path(), 0o755);
     refused("the home's mode");
     open_to_all(&place.home(), 0o755);
     refused("the socket's mode");
     assert_eq!(turned_away(), 0, "none came as far as the node");
-    // Everybody may connect now: who connects is all that is left to refuse by.
+    // Everybody can connect now, so only the peer credentials can refuse.
     open_to_all(&socket, 0o666);
     refused("another user's credentials");
     assert_eq!(turned_away(), 1);

@@ -1,6 +1,6 @@
-//! Mail between real daemons on loopback: a sender, a receiver that is away, and three that hold its mail, of
-//! which one is killed and one leaves while messages come in. Nothing waits by the clock: each step begins when
-//! the nodes say that the one before is done.
+//! Mail between real daemons on loopback: a sender, an offline receiver, and three holders. One
+//! holder is killed and one leaves while messages arrive. There are no sleeps: each step starts
+//! when the nodes report that the previous one is done.
 
 mod damaged_stores;
 mod mail_disk;
@@ -16,14 +16,13 @@ use tokio::task::{JoinSet, block_in_place};
 /// Mails that a holder of these keeps for one account.
 const MAILS_KEPT: u64 = 256;
 
-/// Messages that are sent while nothing happens, while one holder is killed, and while one leaves.
+/// The number of messages sent without faults, while a holder is killed, and while one leaves.
 const SENT: [usize; 3] = [80, 60, 60];
 
 /// All of them.
 const ALL: usize = SENT[0] + SENT[1] + SENT[2];
 
-/// Who is who: in the order of the ring, so that the three lie behind the receiver's place, and the sender
-/// lies before it.
+/// The roles in ring order: the sender precedes the receiver, and the three holders follow it.
 struct Cast {
     sender: Node,
     receiver: Node,
@@ -31,7 +30,7 @@ struct Cast {
 }
 
 impl Cast {
-    /// Five nodes in a ring at rest.
+    /// Five nodes in a settled ring.
     async fn at_rest() -> Self {
         let mut nodes = ring_of(5, MAILS_KEPT).await;
         let holders = nodes.split_off(2);
@@ -45,7 +44,7 @@ impl Cast {
     }
 }
 
-/// Sends of one part of the test, all at once.
+/// The concurrent sends of one phase of the test.
 struct Sends(JoinSet<SendReceipt>);
 
 impl Sends {
@@ -71,7 +70,7 @@ impl Sends {
         Self(sends)
     }
 
-    /// Waits for one more; it is held.
+    /// Waits for the next send, which must be held.
     async fn next(&mut self) -> Option<String> {
         let sent = self.0.join_next().await?.expect("an answer");
         match sent.arrived {
@@ -129,7 +128,7 @@ async fn mail_200_letters_come_once_though_a_holder_is_killed_and_one_leaves_s25
     for holder in &mut cast.holders {
         holder.holds(&to, 80).await;
     }
-    // The nearest of the three, where the ways of all messages to the receiver end, is killed.
+    // Kill the nearest holder, where the routes of all messages to the receiver end.
     let mut sends = Sends::of(&cast, first..second);
     digests.extend(sends.next().await);
     cast.holders[0].kill();
@@ -141,7 +140,8 @@ async fn mail_200_letters_come_once_though_a_holder_is_killed_and_one_leaves_s25
     sends.rest(&mut digests).await;
     assert_eq!(digests.len(), ALL);
 
-    // The receiver is back, and takes nothing yet: what has no room waits, and it is said until when.
+    // The receiver returns but takes nothing yet. The mail that does not fit waits, with its expiry
+    // reported.
     cast.receiver
         .start_with(&["--set", "queue.max_bytes=1048576"])
         .await;
@@ -167,7 +167,7 @@ async fn mail_200_letters_come_once_though_a_holder_is_killed_and_one_leaves_s25
     sent.sort_unstable();
     assert_eq!(taken, sent, "each once");
 
-    // Those that are there let go of all, and the sender hears of each.
+    // The running holders delete everything, and the sender is notified of each mail.
     cast.holders[1].holds(&to, 0).await;
     cast.sender.holds(&to, 0).await;
     cast.sender.until(|seen| seen.ended.len() == ALL).await;
@@ -179,7 +179,8 @@ async fn mail_200_letters_come_once_though_a_holder_is_killed_and_one_leaves_s25
     });
     assert_eq!(ended.collect::<BTreeSet<_>>(), digests);
 
-    // So do those that come back with what was taken meanwhile, and it is nobody's mail again.
+    // Holders that return with mail that was taken meanwhile delete it too, and do not redeliver
+    // it.
     for holder in [0, 2] {
         cast.holders[holder].start().await;
     }

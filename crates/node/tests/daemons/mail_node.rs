@@ -1,4 +1,4 @@
-//! Nodes as processes that keep each other's mail, watched by what they say of it.
+//! Daemon processes that hold each other's mail, observed through their events.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,24 +19,24 @@ pub(crate) struct Node {
     life: Option<Life>,
 }
 
-/// One life of a node, watched.
+/// One observed run of a node's process.
 struct Life {
     daemon: Daemon,
     seen: watch::Receiver<Seen>,
 }
 
-/// What a node has said of mail in this life.
+/// The mail state that a node has reported since it started.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
-    /// Who holds its own.
+    /// The holders of its own inbox.
     pub(crate) holders: Vec<String>,
-    /// What it holds, by account.
+    /// The number of mails that it holds, by account.
     pub(crate) holds: BTreeMap<String, u64>,
-    /// What became of its own, by digest.
+    /// The outcomes of the mail that it sent, by digest.
     pub(crate) ended: BTreeMap<String, String>,
     /// Mails that came into custody.
     pub(crate) came: usize,
-    /// Mails that can be admitted no more.
+    /// Mails that can no longer be admitted.
     pub(crate) lost: usize,
 }
 
@@ -45,7 +45,7 @@ impl Node {
         Self::at(Place::with_node(), mails_kept)
     }
 
-    /// The node of this place.
+    /// Uses the home in `place`.
     pub(crate) fn at(place: Place, mails_kept: u64) -> Self {
         let id = place.overlane(["id", "--json"]).json();
         let word = |name: &str| id[name].as_str().expect("text").to_owned();
@@ -84,33 +84,33 @@ impl Node {
         self.life.as_mut().expect("it runs")
     }
 
-    /// Where it takes offers.
+    /// The URL at which it accepts offers.
     pub(crate) fn url(&self) -> String {
         let life = self.life.as_ref().expect("it runs");
         life.daemon.url().to_owned()
     }
 
-    /// Ends in order.
+    /// Shuts the daemon down gracefully.
     pub(crate) fn stop(&mut self) {
         let mut life = self.life.take().expect("it runs");
         let ended = block_in_place(|| life.daemon.running.terminate());
         assert_eq!(ended, Some(0), "{}", self.log());
     }
 
-    /// Ends as by a loss of power.
+    /// Kills the daemon.
     pub(crate) fn kill(&mut self) {
         let mut life = self.life.take().expect("it runs");
         life.daemon.running.kill();
     }
 
-    /// Waits until what it said of mail is so.
+    /// Waits until the reported mail state satisfies `is_so`.
     pub(crate) async fn until(&mut self, is_so: impl FnMut(&Seen) -> bool) {
         let did = self.did.clone();
         let seen = self.life().seen.wait_for(is_so).await;
         assert!(seen.is_ok(), "{did} ended");
     }
 
-    /// Waits until it holds so many mails for that account.
+    /// Waits until it holds `mails` mails for `account`.
     pub(crate) async fn holds(&mut self, account: &str, mails: u64) {
         let held = |seen: &Seen| seen.holds.get(account).copied().unwrap_or_default();
         self.until(|seen| held(seen) == mails).await;
@@ -126,7 +126,7 @@ impl Node {
     }
 }
 
-/// What a node says of mail from its start on: what it knows now, and every event.
+/// Tracks a node's mail state from its current status and all later events.
 async fn watch_mail(client: &Client) -> watch::Receiver<Seen> {
     let mut lines = client.lines("/v1/events").await.expect("events");
     let begin = lines.next().await.expect("a line");
@@ -164,12 +164,13 @@ async fn watch_mail(client: &Client) -> watch::Receiver<Seen> {
     seen
 }
 
-/// So many nodes in a ring at rest, in its order: each knows who holds its mail. All dial the first.
+/// Starts a settled ring in which each node knows its holders, and returns the nodes in ring order.
+/// All dial the first.
 pub(crate) async fn ring_of(count: usize, mails_kept: u64) -> Vec<Node> {
     ring_with((0..count).map(|_| Node::new(mails_kept)).collect()).await
 }
 
-/// The same of these nodes.
+/// Like `ring_of`, with the given nodes.
 pub(crate) async fn ring_with(mut nodes: Vec<Node>) -> Vec<Node> {
     let count = nodes.len();
     nodes.sort_by(|one, next| one.did.cmp(&next.did));

@@ -1,7 +1,7 @@
-//! Two real daemons on loopback, a thousand messages, and a receiver that is killed with SIGKILL
-//! on the way, again and again. After each restart every transaction is offered again. Nothing
-//! waits by the clock: the kills come when a number of messages has been taken, drawn from a fixed
-//! seed; the rest waits for what the receiver says that it judged.
+//! Sends a thousand messages between two real daemons on loopback, and repeatedly kills the
+//! receiver with SIGKILL. Every transaction is resent after each restart. There are no sleeps: the
+//! kills happen at message counts drawn from a fixed seed, and everything else waits for the
+//! receiver's events.
 
 #![allow(
     clippy::expect_used,
@@ -30,23 +30,24 @@ const MESSAGES: u64 = 1_000;
 /// How often the receiver is killed.
 const KILLS: usize = 6;
 
-/// Messages sent and neither taken nor known to be lost: a kill loses no more than these.
+/// The most messages that are sent but neither taken nor known to be lost. A kill loses no more
+/// than this.
 const ON_THE_WAY_MAX: u64 = 48;
 
 /// How long a send waits for a link; the receiver dials as soon as it is up.
 const LINK_WAIT_MS: u64 = 60_000;
 
-/// What is known of the whole run, over all lives of the receiver.
+/// The observations of the whole run, across restarts of the receiver.
 #[derive(Debug, Clone, Default)]
 struct Seen {
     digests: BTreeSet<String>,
     twice: Vec<String>,
 }
 
-/// One life of the receiver, watched.
+/// One observed run of the receiver's process.
 struct Life {
     daemon: Daemon,
-    /// Frames that it admitted or refused, as it told.
+    /// The frames that it has reported as admitted or refused.
     judged: watch::Receiver<u64>,
     /// Messages taken from it.
     taken: watch::Receiver<u64>,
@@ -95,7 +96,7 @@ impl Life {
         }
     }
 
-    /// Kills the receiver where it stands.
+    /// Kills the receiver at once.
     async fn kill(mut self) {
         self.daemon.running.kill();
         for task in self.tasks {
@@ -139,7 +140,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// Sends one more message; one that was not placed is sent anew, as another transaction.
+    /// Sends one more message. A send that did not reach a lane is retried as a new transaction.
     async fn send(&mut self) {
         let request = SendRequest {
             receipt_ms: 0,
@@ -182,7 +183,7 @@ async fn at_least(watched: &mut watch::Receiver<u64>, count: u64) {
     reached.expect("the daemon lives");
 }
 
-/// Where the receiver is killed: after so many taken messages.
+/// Returns the counts of taken messages at which the receiver is killed.
 fn kill_points(seed: u64) -> Vec<u64> {
     let mut random = Seeded::new(seed);
     let mut points = BTreeSet::new();
@@ -213,7 +214,7 @@ async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice_s14() {
     let mut lost = 0;
     let mut points = kill_points(seed).into_iter().peekable();
     let mut taken_before = 0;
-    // Messages that an earlier life admitted and left in the queue.
+    // Messages that an earlier run admitted and left in the queue.
     let mut inherited = 0;
     while (sender.receipts.len() as u64) < MESSAGES {
         sender.send().await;
@@ -227,7 +228,7 @@ async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice_s14() {
         life.kill().await;
         taken_before = count(&seen);
         life = Life::begin(&there, &seen).await;
-        // Until the new link is there, the sender may not know that the old one leads nowhere.
+        // Until the new link is up, the sender may not know that the old one is dead.
         at_least(&mut links, up + 1).await;
         sender.offer_all().await;
         at_least(&mut life.judged, sent).await;
@@ -280,7 +281,7 @@ async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice_s14() {
     assert_eq!(after.counters["dispatched"], admitted(&after) + inherited);
     assert_eq!(after.counters["dispatched"], *life.taken.borrow());
     let sending_status: StatusReport = client(&here).get("/v1/status").await.expect("a status");
-    // The node's own words about mail are sent messages too.
+    // The count includes the node's own mail protocol messages.
     assert!(sending_status.counters["sent"] >= MESSAGES);
     assert!(sending_status.counters["offered_again"] >= MESSAGES);
 }
@@ -289,8 +290,8 @@ async fn status(place: &Place) -> StatusReport {
     client(place).get("/v1/status").await.expect("a status")
 }
 
-/// The messages that the receiver has admitted in this life: all that its windows admitted, but for
-/// what the two nodes say to each other about the ring and mail.
+/// Counts the messages that the receiver has admitted since it started, excluding ring and mail
+/// traffic.
 fn admitted(status: &StatusReport) -> u64 {
     let admits = ["first", "advance", "late"];
     let all: u64 = admits.iter().map(|name| status.replay[*name]).sum();

@@ -1,5 +1,5 @@
-//! Real `overlane` processes on fresh homes. Nothing here waits by the clock: a daemon is up
-//! when it has printed its block, an answer is there when its process has ended.
+//! Runs real `overlane` processes on fresh homes. There are no sleeps: a daemon is up once it has
+//! printed its banner, and a command is done once its process has exited.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -13,12 +13,12 @@ use tempfile::TempDir;
 /// Makes `send` bypass the outbox: one transaction, which is held as mail if need be.
 pub(crate) const SINGLE: &str = "--class=application";
 
-/// A folder of its own, with a home in it that nobody has made yet.
+/// A temporary directory for a home that is not yet initialised.
 pub(crate) struct Place {
     pub(crate) dir: TempDir,
 }
 
-/// What a command answered.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) code: i32,
@@ -32,12 +32,12 @@ impl Place {
         Self { dir }
     }
 
-    /// With a node that listens on any free port.
+    /// Initialises a node that listens on any free port.
     pub(crate) fn with_node() -> Self {
         Self::with_store("journal")
     }
 
-    /// With a node that listens on any free port and keeps its records so.
+    /// Initialises a node that listens on any free port and uses this kind of replay store.
     pub(crate) fn with_store(kind: &str) -> Self {
         let place = Self::new();
         let made = place.overlane(["init", "--listen", "127.0.0.1:0", "--store", kind]);
@@ -63,7 +63,7 @@ impl Place {
         command
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub(crate) fn overlane<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Answer {
         let output = self.command(args).output().expect("a process");
         Answer {
@@ -73,7 +73,7 @@ impl Place {
         }
     }
 
-    /// Runs a command to its end, with something to read.
+    /// Runs a command to completion, with `input` as its standard input.
     pub(crate) fn overlane_reading<S: AsRef<OsStr>>(
         &self,
         args: impl IntoIterator<Item = S>,
@@ -93,7 +93,7 @@ impl Place {
         }
     }
 
-    /// Starts a command whose answers are read as they come.
+    /// Starts a command whose output is read line by line.
     pub(crate) fn start<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Running {
         Running::of(self.command(args))
     }
@@ -114,12 +114,12 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Starts this.
+    /// Starts `command`.
     pub(crate) fn of(command: Command) -> Self {
         Self::with_log(command, Stdio::piped())
     }
 
-    /// Starts this, and has its log written there.
+    /// Starts `command` with its standard error redirected to `log`.
     pub(crate) fn with_log(mut command: Command, log: impl Into<Stdio>) -> Self {
         command.stdout(Stdio::piped()).stderr(log);
         let mut child = command.spawn().expect("a process");
@@ -150,7 +150,7 @@ impl Running {
         assert!(sent.expect("kill").success());
     }
 
-    /// Sends SIGTERM and waits for the end; gives the exit code, if it was no signal's.
+    /// Sends SIGTERM and waits. Returns the exit code, or `None` if a signal ended the process.
     pub(crate) fn terminate(&mut self) -> Option<i32> {
         self.signal("-TERM");
         self.child.wait().expect("its end").code()
@@ -164,7 +164,7 @@ impl Running {
         log
     }
 
-    /// Ends the process as a crash does.
+    /// Kills the process, as in a crash.
     pub(crate) fn kill(&mut self) {
         self.child.kill().expect("killed");
         self.child.wait().expect("its end");
@@ -200,7 +200,7 @@ impl Answer {
         serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
-    /// Checks that it is this refusal.
+    /// Asserts that the command failed with this exit code and error code.
     #[track_caller]
     pub(crate) fn is_refused(&self, code: i32, error: &str) -> Value {
         assert_eq!(self.code, code, "{self:?}");
@@ -236,7 +236,7 @@ impl Pair {
         pair
     }
 
-    /// Has the sender stay linked to where the receiver is now.
+    /// Adds the receiver's current address to the sender's peers.
     pub(crate) fn link(&self) {
         let added = self
             .here
@@ -261,7 +261,7 @@ impl Pair {
         taken.json()
     }
 
-    /// Watches the receiver's events; returns once none is missed.
+    /// Watches the receiver's events. Returns once the subscription is active.
     pub(crate) fn watch(&self) -> Running {
         let mut watch = self.there.start(["watch", "--events", "--json"]);
         assert_eq!(watch.line()["event"], "watching");
@@ -269,7 +269,7 @@ impl Pair {
     }
 }
 
-/// The next line of this event.
+/// Returns the next event with this name.
 pub(crate) fn event(watch: &mut Running, name: &str) -> Value {
     loop {
         let line = watch.line();
@@ -279,12 +279,12 @@ pub(crate) fn event(watch: &mut Running, name: &str) -> Value {
     }
 }
 
-/// Where a URL leads.
+/// Returns the host and port of a URL.
 pub(crate) fn host(url: &str) -> &str {
     url.trim_start_matches("http://")
 }
 
-/// Brings one offer to `url`, and its answer to nobody.
+/// Forwards one offer to `url`, and drops the answer.
 pub(crate) fn lose_an_answer(listener: &TcpListener, url: &str) {
     let (mut from, _) = listener.accept().expect("somebody dials");
     let mut request = Vec::new();

@@ -1,4 +1,4 @@
-//! Whole nodes over real WebRTC on loopback. Nothing here waits by the clock.
+//! Whole nodes over real WebRTC on loopback, without sleeps.
 
 #![allow(
     clippy::expect_used,
@@ -24,7 +24,7 @@ use overlane_node::{Event, Node, NodeBuilder, NodeError, PEERS_MAX, Sealing, Sto
 use overlane_storage_native::testkit::MemoryStore;
 use zeroize::Zeroizing;
 
-/// A node to be, of account `number`, on a store that a test can keep and break.
+/// Returns a builder for account `number`, on a store that the test can keep and break.
 fn builder(number: u8, store: &MemoryStore) -> NodeBuilder {
     let account = Account::ed25519(Zeroizing::new([number; 32])).expect("an account");
     Node::builder()
@@ -323,7 +323,7 @@ async fn a_caller_that_goes_away_abandons_only_its_wait() {
     {
         let send = here.send(there.did(), message(Class::Application, b"all the same"));
         tokio::pin!(send);
-        // Asked for once, and then dropped.
+        // Poll the send once, then drop it.
         let polled = std::future::poll_fn(|context| Poll::Ready(send.as_mut().poll(context)));
         assert!(polled.await.is_pending());
     }
@@ -504,7 +504,7 @@ async fn a_configured_peer_that_restarts_is_dialled_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn configured_peers_are_bounded_after_the_start_too() {
-    // Held, and never listened on: every dial is refused at once.
+    // The port is bound but not listening, so every dial is refused at once.
     let nobody = tokio::net::TcpSocket::new_v4().expect("a socket");
     nobody
         .bind("127.0.0.1:0".parse().expect("an address"))
@@ -518,7 +518,7 @@ async fn configured_peers_are_bounded_after_the_start_too() {
         }
         with
     };
-    // One that is named twice is one.
+    // A peer that is listed twice counts once.
     let node = with(PEERS_MAX).peer(url(0)).spawn().await.expect("a node");
     assert_eq!(node.peers().len(), PEERS_MAX);
     let error = node.add_peer(&url(PEERS_MAX)).expect_err("refused");

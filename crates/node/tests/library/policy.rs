@@ -95,16 +95,17 @@ async fn a_refused_message_uses_no_place_and_comes_in_when_the_policy_lets_it() 
     let plain = |name, body| ann.send_as(ben.did(), said(name, body), Sealing::Plain);
     let first = plain("notes", "one").await.expect("it leaves");
     assert_eq!(refused(&mut events).await, "policy/refused_message");
-    // The hook breaks; the node does not.
+    // The hook fails, but the node keeps running.
     plain("breaks", "two").await.expect("it leaves");
     assert_eq!(refused(&mut events).await, "policy/broken");
-    // What the policy has nothing against is admitted, as the first of its stream.
+    // A message that the policy allows is admitted, as the first of its stream.
     let sealed = ann.send(ben.did(), said("notes", "three")).await;
     let sealed = sealed.expect("it leaves");
     let came = ben.messages().next().await.expect("a message");
     assert_eq!(came.verdict(), Verdict::First);
     assert_eq!(came.item().sequence(), sealed.sequence);
-    // The very bytes that were refused, once the policy lets them: their place was left free.
+    // The refused bytes are admitted once the policy allows them, because their sequence number was
+    // not consumed.
     closed.store(false, Ordering::SeqCst);
     ann.offer_again(first.signed.clone())
         .await
@@ -112,7 +113,7 @@ async fn a_refused_message_uses_no_place_and_comes_in_when_the_policy_lets_it() 
     let came = ben.messages().next().await.expect("a message");
     assert_eq!(came.verdict(), Verdict::Late);
     assert_eq!(came.item().sequence(), first.sequence);
-    // And no policy lets anything in that the window refuses.
+    // No policy can admit what the replay window refuses.
     ann.offer_again(first.signed).await.expect("it leaves");
     assert_eq!(refused(&mut events).await, "replay/replay");
     let counted = ben.status().await.expect("a status").counters.refused;
@@ -171,7 +172,7 @@ async fn a_policy_refuses_to_hold_mail_and_others_hold_it() {
         .expect("a link");
     let whom = cem.did();
     cem.shutdown().await;
-    // Until the ring names ben among those that would hold it: it may not have settled yet.
+    // Retry until the ring has settled and names Ben as a holder.
     loop {
         let sent = ann.send_or_hold(whom, said("notes", "for later")).await;
         if let Ok(Arrived::Held(proofs)) = sent.expect("it leaves").arrived {

@@ -1,5 +1,4 @@
-//! References in a program that embeds nodes, over real WebRTC on loopback. Nothing here waits by
-//! the clock.
+//! References in a program that embeds nodes, over real WebRTC on loopback, without sleeps.
 
 #![allow(
     clippy::expect_used,
@@ -69,7 +68,8 @@ async fn echo(call: Call) -> Answer {
     Answer::Data(call.bytes, refs)
 }
 
-/// A reference to a service of `owner` at `holder`, and what it is kept under.
+/// Gives `holder` a reference to a service of `owner`. Returns it with the token that it is stored
+/// under.
 async fn given(owner: &Node, holder: &Node, service: &Ref) -> (Ref, Token) {
     let token = service.token(b"given").await.expect("kept");
     let ticket = owner.ticket(token).await.expect("a ticket");
@@ -105,12 +105,12 @@ async fn references_are_called_passed_in_calls_dropped_and_taken_back() {
     let back = reply.refs.pop().expect("one").expect("a reference");
     assert_eq!(back, own, "it is itself");
 
-    // Ann calls what she was given, and lets go of it: ben's service hears both.
+    // Ann calls the reference and then releases it. Ben's service sees both.
     let keeper = ann.export(|call: Call| async move {
         let given = call.refs.into_iter().next();
         let given = given.expect("one").expect("a reference");
         let said = given.send("hello", &[]).await.expect("sent").await;
-        // The last of it is dropped here.
+        // The last handle is dropped here.
         Answer::bytes(said.expect("answered").bytes)
     });
     let keeper = keeper.await.expect("exported");
@@ -122,11 +122,11 @@ async fn references_are_called_passed_in_calls_dropped_and_taken_back() {
         .await;
     assert_eq!(&said.expect("answered").bytes[..], b"mine");
     assert_eq!(&calls.recv().await.expect("a call")[..], b"hello");
-    // With ben's own handles gone too, his service ends, and with it what it sent on.
+    // Once Ben drops his own handles too, his service ends and closes its channel.
     drop((own, back));
     assert!(calls.recv().await.is_none(), "nobody can call it any more");
 
-    // Taken back: whoever waits hears why, and so does whoever calls.
+    // After revocation, both waiters and callers get the reason.
     let waits = tokio::spawn({
         let at_ben = at_ben.clone();
         async move { at_ben.lost().await }
@@ -187,7 +187,7 @@ async fn a_token_gives_the_reference_back_after_a_restart_of_each_and_a_call_wai
     let kept = ann.kept().await.expect("kept");
     assert_eq!(kept[0].note, b"given");
     assert_eq!(kept[0].holders, [ben.did()]);
-    // Let go of for good.
+    // Release it permanently.
     ben.forget(held).await.expect("forgotten");
     assert_eq!(ben.restore(held).await.unwrap_err().code(), "refs/not_kept");
 }
@@ -215,7 +215,7 @@ async fn a_service_that_panics_refuses_and_an_answer_nobody_waits_for_harms_noth
     drop(at_ben.send("nobody waits", &[]).await.expect("sent"));
     let reply = at_ben.send("after it", &[]).await.expect("sent").await;
     assert_eq!(&reply.expect("answered").bytes[..], b"after it");
-    // A promise is called before it is known what it becomes.
+    // A promise can be called before it resolves.
     let inner = ann.export(echo).await.expect("exported");
     let outer = ann.export(move |_: Call| {
         let inner = inner.clone();
@@ -241,7 +241,7 @@ async fn a_node_without_a_store_of_references_refuses_them_and_keeps_none_in_mem
     );
     assert_eq!(node.kept().await.unwrap_err(), ReferenceError::NoStore);
     assert_eq!(node.references().await.expect("a status").store, None);
-    // The namespace stays the node's own.
+    // The namespace stays reserved for the node.
     let message = Message::Application {
         namespace: Namespace::new("overlane/refs").expect("a namespace"),
         body: b"",
@@ -264,7 +264,7 @@ async fn a_damaged_store_of_references_is_not_used() {
     let gone = rows
         .into_iter()
         .map(|(key, _)| overlane_relay::refs::table::Change { key, value: None });
-    // All but the last, which speaks of what is not there any more.
+    // Delete all but the last row, which then refers to missing rows.
     let mut gone: Vec<_> = gone.collect();
     gone.sort_by(|one, other| one.key.cmp(&other.key));
     gone.pop();

@@ -1,4 +1,4 @@
-//! Rings of whole nodes over real WebRTC on loopback. Nothing here waits by the clock.
+//! Rings of whole nodes over real WebRTC on loopback, without sleeps.
 
 #![allow(
     clippy::expect_used,
@@ -33,7 +33,7 @@ fn message(body: &[u8]) -> Message<'_> {
     }
 }
 
-/// Hops to another node; both ends of the way there have their links.
+/// Pings another node and returns the hop count. The links on the route must be up at both ends.
 async fn reaches(from: &Node, to: Did) -> u8 {
     from.ping(to).await.expect("an answer").hops
 }
@@ -58,7 +58,7 @@ async fn five_nodes_reach_each_other_through_a_middle_that_all_are_linked_to() {
     let url = middle.url().expect("a URL").to_owned();
     let mut nodes = Vec::new();
     for number in 2..=6 {
-        // One link, and the middle has it.
+        // Its only link is to the middle node.
         let node = builder(number).links_max(1).peer(url.clone());
         nodes.push(node.spawn().await.expect("a node"));
     }
@@ -142,7 +142,7 @@ async fn a_message_for_nobody_is_reported_to_its_sender() {
     assert!(here.linked(there.did()).await);
     let mut events = here.events();
     let nobody = Did([0x5a; 20]);
-    // Sealed it is not sent at all: nobody tells the key.
+    // A sealed message is not sent at all, because nobody knows the key.
     let sealed = here.send(nobody, message(b"anybody?")).await;
     assert_eq!(sealed.expect_err("no key").code(), "seal/no_key");
     let outcomes = here.outcomes();
@@ -186,7 +186,7 @@ async fn three_nodes_that_lose_their_bootstrap_stay_a_ring_and_find_it_again_s22
         let node = builder(number).peer(url.clone()).spawn().await;
         nodes.push(node.expect("a node"));
     }
-    // By way of the first they find each other, and are linked.
+    // They find each other through the first node, and link.
     for from in &nodes {
         for to in nodes.iter().filter(|to| to.did() != from.did()) {
             are_linked(from, to).await;
@@ -199,7 +199,7 @@ async fn three_nodes_that_lose_their_bootstrap_stay_a_ring_and_find_it_again_s22
         }
     }
     sends(&nodes[0], &nodes[2], b"without it").await;
-    // It comes back where it was, and knows nobody.
+    // It returns at the same address, and knows no other node.
     let again = builder(1).listen(address).spawn().await.expect("a node");
     for node in &nodes {
         are_linked(node, &again).await;
@@ -217,7 +217,7 @@ async fn three_nodes_that_lose_their_bootstrap_stay_a_ring_and_find_it_again_s22
     }
 }
 
-/// A node with these neighbours of before; others are told as they are known.
+/// Starts a node with remembered neighbours. The channel reports each update of the list.
 async fn with_neighbours(
     number: u8,
     known: Vec<Neighbour>,
@@ -247,7 +247,7 @@ async fn nodes_whose_bootstrap_is_gone_find_each_other_again_after_a_restart() {
     assert_eq!(of_two.map(Neighbour::url).as_deref(), two.url());
     seed.shutdown().await;
     one.shutdown().await;
-    // Those that it was told to stay linked to are away; it knows where the other one is.
+    // Its configured peers are offline, but it remembers the other node's address.
     let (again, _told) = with_neighbours(2, known, &url).await;
     are_linked(&again, &two).await;
     sends(&again, &two, b"without it").await;
@@ -264,7 +264,7 @@ async fn a_peer_that_is_dropped_is_sought_no_more_as_a_neighbour_of_before() {
     let did = other.did();
     let is_kept = |known: Vec<Neighbour>| known.iter().any(|it| it.did == did);
     while !is_kept(told.recv().await.expect("it goes on")) {}
-    // It is away: nobody else changes what is kept.
+    // The other node is offline, so nothing else changes the stored list.
     other.shutdown().await;
     assert!(one.drop_peer(&url).await);
     while is_kept(told.recv().await.expect("it goes on")) {}

@@ -1,5 +1,5 @@
-//! Two whole nodes over real WebRTC, with a network between them that loses, delays and reorders:
-//! a UDP proxy, by a seed. The delays are the network's; nothing here waits by the clock.
+//! Two whole nodes over real WebRTC, through a seeded UDP proxy that loses, delays and reorders
+//! datagrams. Only the proxy sleeps.
 
 #![allow(
     clippy::expect_used,
@@ -28,20 +28,20 @@ use overlane_storage_native::testkit::MemoryStore;
 use tokio::net::UdpSocket;
 use zeroize::Zeroizing;
 
-/// What happens to datagrams.
+/// The faults that the proxy injects.
 #[derive(Debug, Clone, Copy)]
 struct Weather {
     seed: u64,
-    /// Of a hundred datagrams, so many are lost.
+    /// The percentage of datagrams that are lost.
     lost_percent: u64,
-    /// Each takes this long.
+    /// The base delay of each datagram.
     delay_ms: u64,
-    /// And up to so much longer, so that later ones overtake it.
+    /// The maximum extra delay, which causes reordering.
     jitter_ms: u64,
 }
 
-/// The network: a socket of its own in front of each socket of the nodes, with whose address that one
-/// is named in descriptions, and from which its datagrams come.
+/// The proxy has one front socket for each socket of the nodes. Session descriptions name the front
+/// socket's address, and the node's datagrams appear to come from it.
 #[derive(Debug)]
 struct Proxy {
     weather: Weather,
@@ -53,7 +53,8 @@ struct Proxy {
     arrived: Mutex<BTreeMap<(SocketAddr, SocketAddr), u64>>,
 }
 
-/// What becomes of one datagram: the same of every run's number so many (SplitMix64).
+/// Returns the random value that decides the fate of datagram `number`, the same in every run
+/// (SplitMix64).
 fn drawn(seed: u64, number: u64) -> u64 {
     let mut drawn = seed.wrapping_add((number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     drawn = (drawn ^ (drawn >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -73,7 +74,7 @@ impl Proxy {
         })
     }
 
-    /// The description with the proxy's addresses in the place of the node's.
+    /// Returns the session description with the node's addresses replaced by the proxy's.
     async fn shown(self: &Arc<Self>, sdp: &str) -> String {
         let mut shown = String::new();
         for line in sdp.lines() {
@@ -106,7 +107,7 @@ impl Proxy {
         address
     }
 
-    /// This datagram arrives.
+    /// Records the arrival of a datagram.
     fn note(&self, number: u64, from: SocketAddr, to: SocketAddr) {
         let mut arrived = self.arrived.lock().expect("the numbers");
         let last = arrived.entry((from, to)).or_default();
@@ -118,7 +119,7 @@ impl Proxy {
 
     fn carry(self: &Arc<Self>, datagram: Vec<u8>, from: SocketAddr, to: SocketAddr) {
         let fronts = self.fronts.lock().expect("the sockets");
-        // One that is not in front of anything yet has not been told of: nobody answers it.
+        // A source without a front socket has not been signalled yet, so drop its datagram.
         let Some(front) = fronts.get(&from).cloned() else {
             return;
         };
@@ -286,7 +287,7 @@ async fn law_loss_delay_and_reordering_lose_nothing_repeat_nothing_and_keep_the_
         assert_eq!(status.counters.refused, BTreeMap::new(), "{weather:?}");
         assert_eq!(status.store, StoreStatus::Durable);
     }
-    // The network did what it is there for.
+    // Check that the proxy did lose and reorder datagrams.
     let lost = proxy.lost.load(Ordering::Relaxed);
     let overtaken = proxy.overtaken.load(Ordering::Relaxed);
     assert!(

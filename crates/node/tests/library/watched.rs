@@ -1,4 +1,4 @@
-//! What a program watches of its node: links, health, and what waits, as they change.
+//! The watch channels of a node: links, health, and waiting messages.
 
 #![allow(clippy::expect_used, reason = "a test that cannot go on has failed")]
 
@@ -47,7 +47,7 @@ async fn watchers_see_links_what_waits_and_a_store_that_fails() {
         .wait_for(|it| it.messages > 0)
         .await
         .expect("it runs");
-    // What was asked and said beside it is served by the node itself and waits for nobody.
+    // The node handles the accompanying protocol messages itself, so they do not count as waiting.
     ben.messages().next().await.expect("a message");
     waiting
         .wait_for(|it| it.messages == 0)
@@ -60,7 +60,7 @@ async fn watchers_see_links_what_waits_and_a_store_that_fails() {
     let failed = failed.expect("it runs").clone();
     assert!(matches!(failed.store, StoreStatus::Failed(_)), "{failed:?}");
     assert_eq!((failed.mail_failed, failed.groups_failed), (None, None));
-    // Who comes later sees it as it is.
+    // A later subscriber sees the current state.
     assert!(!ben.watch_health().borrow().is_well());
 
     ann.shutdown().await;

@@ -1,4 +1,5 @@
-//! Mail between whole peers on virtual time: who is away gets it once, and holders come, go, lie and fail.
+//! Mail between whole peers, on virtual time. An offline recipient gets each mail once, while
+//! holders join, leave, lie and fail.
 
 #![allow(
     clippy::unwrap_used,
@@ -29,10 +30,10 @@ use overlane_relay::inbox::{Frame, OutcomeKind};
 
 const MINUTE_MS: u64 = 60_000;
 
-/// Interleavings that the laws which begin with a ring at rest are tried in.
+/// The seeds for the tests that start from a settled ring.
 const SEEDS: [u64; 1] = [1];
 
-/// A ring of so many nodes that keep mail; all begin with a link to the first.
+/// Creates a ring of nodes with mail stores. Each starts with a link to the first.
 fn ring_of(nodes: usize, seed: u64, mails_max: u64) -> Mesh {
     let mut mesh = Mesh::new(nodes, seed);
     mesh.with_mail(mails_max);
@@ -44,14 +45,14 @@ fn ring_of(nodes: usize, seed: u64, mails_max: u64) -> Mesh {
     mesh
 }
 
-/// The node comes back, by way of another.
+/// Restarts a node and rejoins it through node `by`.
 fn comes_back(mesh: &mut Mesh, index: usize, by: usize) {
     mesh.start(index, true);
     mesh.link(index, by);
     mesh.join_one(index);
 }
 
-/// The nodes of a ring in its order, beginning behind `index`.
+/// Returns the nodes in ring order, starting after `index`.
 fn behind(mesh: &Mesh, index: usize) -> Vec<usize> {
     let mut all: Vec<usize> = (0..mesh.nodes.len()).collect();
     all.sort_by_key(|&it| mesh.nodes[it].did);
@@ -61,7 +62,7 @@ fn behind(mesh: &Mesh, index: usize) -> Vec<usize> {
     all
 }
 
-/// A ring, who is away, who sends, and those who hold.
+/// Picks the offline recipient, the sender and the holders.
 fn cast(mesh: &Mesh) -> (usize, usize, Vec<usize>) {
     let away = 1;
     let behind = behind(mesh, away);
@@ -111,7 +112,7 @@ fn law_mail_comes_once_to_one_who_was_away() {
         let mut mesh = ring_of(6, seed, INBOX_MAILS);
         let (away, from, holders) = cast(&mesh);
         mesh.crash(away, true);
-        // Nobody has noticed, and then everybody has.
+        // Send before anybody has noticed that the recipient is offline, and again afterwards.
         let mut ids = letters(&mut mesh, from, away, 4);
         mesh.run_for(2 * MINUTE_MS);
         for it in 4..8 {
@@ -130,7 +131,8 @@ fn law_mail_comes_once_to_one_who_was_away() {
         mesh.run_for(2 * MINUTE_MS);
         assert_eq!(mesh.mail_of(away).waiting.len(), 8, "seed {seed}");
         assert_eq!(mesh.mail_of(away).drained.len(), 3, "seed {seed}");
-        // It is in custody and was not taken: it is gone nowhere, and comes again after a crash.
+        // Mail in custody that was not taken is deleted nowhere, and is fetched again after a
+        // crash.
         mesh.crash(away, true);
         comes_back(&mut mesh, away, from);
         mesh.run_for(2 * MINUTE_MS);
@@ -143,12 +145,12 @@ fn law_mail_comes_once_to_one_who_was_away() {
         for &holder in &holders {
             assert_eq!(mesh.held(holder, away), 0, "seed {seed}: let go of");
         }
-        // The sender heard of each, once.
+        // The sender was notified once for each mail.
         let ended = |event: &&Event| matches!(event, Event::Mail(MailEvent::Ended { kind, .. }) if *kind == OutcomeKind::Taken);
         let told = mesh.nodes[from].events.iter().filter(ended).count();
         assert_eq!(told, 8, "seed {seed}");
         assert!(mesh.mail_of(from).held.is_empty());
-        // Nothing comes again.
+        // Nothing is delivered again.
         mesh.crash(away, true);
         comes_back(&mut mesh, away, from);
         mesh.run_for(2 * MINUTE_MS);
@@ -172,7 +174,8 @@ fn law_mail_comes_once_though_live_messages_overtook_it() {
     assert_eq!(copies_left_of_overtaken_mail(false), 0);
 }
 
-/// Its sequence alone does not tell a copy from another mail of a sender that was put back.
+/// The sequence number alone cannot distinguish a duplicate from a different mail by a sender that
+/// was restored from a backup.
 #[test]
 fn mail_below_the_window_is_not_told_to_be_taken_unless_its_digest_is_known() {
     assert_eq!(copies_left_of_overtaken_mail(true), 1);
@@ -192,7 +195,7 @@ fn copies_left_of_overtaken_mail(forgets_digests: bool) -> usize {
     mesh.run_for(2 * MINUTE_MS);
     mesh.start(away, true);
     mesh.link(away, from);
-    // One of them comes live as well, while its window has a place for it.
+    // One of them also arrives live, while it is still within the replay window.
     mesh.offer(from, &last.signed, Some(to));
     mesh.send(from, to, Class::Application, b"overtakes");
     mesh.run_for(10);
@@ -225,7 +228,7 @@ fn law_mail_that_was_told_to_be_held_is_durable() {
         mesh.crash(away, true);
         mesh.run_for(2 * MINUTE_MS);
         let id = mesh.mail(from, away, &[0; 5]);
-        // The instant it is told, every holder loses its power.
+        // Every holder loses power at the instant that the mail is reported as held.
         let mut held = false;
         for _ in 0..60_000 {
             mesh.run_for(1);
@@ -260,7 +263,7 @@ fn law_mail_outlives_all_but_one_of_its_holders() {
     let mut mesh = ring_of(9, 4, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     mesh.crash(away, true);
-    // Those that lie nearest come later: they take the places of all that hold by then.
+    // The nearest successors join later and displace all the current holders.
     let behind = behind(&mesh, away);
     for &later in &holders {
         mesh.crash(later, true);
@@ -286,7 +289,7 @@ fn law_mail_outlives_all_but_one_of_its_holders() {
             "handed on, then let go of: {holder}"
         );
     }
-    // Two of the chain are gone for good, at once.
+    // Two nodes of the chain fail permanently at the same time.
     mesh.crash(holders[0], true);
     mesh.crash(holders[2], true);
     mesh.run_for(4 * MINUTE_MS);
@@ -308,7 +311,8 @@ fn law_mail_is_handed_on_s25_s26() {
     );
 }
 
-/// What is said of a removal that `signer` signs of all that waits; how many are held then.
+/// Sends a removal of all waiting mail in the name of `as_node`. Returns how many mails are still
+/// held.
 fn removed_by(
     mesh: &mut Mesh,
     stranger: usize,
@@ -349,7 +353,7 @@ fn law_mail_is_removed_by_its_owner_alone_s27() {
     letters(&mut mesh, from, away, 3);
     mesh.run_for(MINUTE_MS);
     let all = 3 * holders.len();
-    // A stranger, the sender itself, and a holder; each under its own name.
+    // A stranger, the sender and a holder, each under its own identity.
     let stranger = behind(&mesh, away)[3];
     for by in [stranger, from, holders[0]] {
         assert_eq!(
@@ -358,7 +362,7 @@ fn law_mail_is_removed_by_its_owner_alone_s27() {
             "by {by}"
         );
     }
-    // A stranger shadows nothing: it says that it holds the inbox, and is asked for nothing.
+    // A stranger cannot shadow the inbox: it announces that it holds it, but gets no request.
     let announce = Frame::Announce(mesh.nodes[away].did).to_bytes();
     for &holder in &holders {
         let to = mesh.nodes[holder].did;
@@ -366,7 +370,7 @@ fn law_mail_is_removed_by_its_owner_alone_s27() {
     }
     mesh.run_for(MINUTE_MS);
     assert_eq!(mesh.held(stranger, away), 0);
-    // With the owner's name on it, the same words remove: so it is the name that counts.
+    // The same request under the owner's identity removes the mail, so the identity is what counts.
     let left = removed_by(&mut mesh, stranger, away, away, &holders);
     assert_eq!(left, 0, "the test would not notice");
 }
@@ -399,7 +403,8 @@ fn mail_over_a_bound_is_refused_by_name_and_custody_that_is_full_lets_it_wait() 
     let status = mesh.mail_of(away);
     assert_eq!(status.waiting.len(), CUSTODY_CAPACITY);
     assert_eq!(status.custody, CUSTODY_CAPACITY);
-    // It says until when what waits for room is held, and when there is room if nothing is taken.
+    // The status says how long the waiting mail is held, and when room frees up if nothing is
+    // taken.
     let (now_ms, day_ms) = (mesh.now_ms, MAIL_LIFE_DEFAULT_MS);
     let waits_until = status.waits_until_ms.unwrap();
     let held_since = |it: u64| (now_ms - 10 * MINUTE_MS..now_ms).contains(&(it - day_ms));
@@ -412,7 +417,7 @@ fn mail_over_a_bound_is_refused_by_name_and_custody_that_is_full_lets_it_wait() 
             "nothing is let go of"
         );
     }
-    // Taken in shares, and again after a crash in the middle.
+    // The mail is taken in batches, with a crash in between.
     assert_eq!(mesh.take_all(away).len(), CUSTODY_CAPACITY);
     mesh.crash(away, true);
     comes_back(&mut mesh, away, from);
@@ -463,7 +468,7 @@ fn mail_of_a_node_without_a_store_is_refused_and_so_is_mail_for_others() {
     mesh.run_for(MINUTE_MS);
     assert_eq!(arrived(&mesh, 0, id), "inbox/no_store");
     assert_eq!(mesh.nodes[1].taken.len(), 1, "it went its way all the same");
-    // One that has a store, in a ring of those who have none.
+    // Only one node of the ring has a mail store.
     mesh.nodes[0].mail.give_store(INBOX_MAILS);
     mesh.crash(0, true);
     mesh.start(0, true);
@@ -479,11 +484,11 @@ fn mail_of_a_node_without_a_store_is_refused_and_so_is_mail_for_others() {
     mesh.run_for(2 * MINUTE_MS);
     let away = mesh.mail(0, 1, b"to one who is not");
     mesh.run_for(2 * MINUTE_MS);
-    // It is in the chain itself, and alone.
+    // It is the only node of the chain that holds the mail.
     assert_eq!(mesh.holders(0, away), [0]);
 }
 
-/// How often a node heard what became of mail of its own.
+/// Counts the notifications to a node that its mail was taken.
 fn ends_told(mesh: &Mesh, index: usize) -> usize {
     let ended = |event: &&Event| matches!(event, Event::Mail(MailEvent::Ended { kind, .. }) if *kind == OutcomeKind::Taken);
     mesh.nodes[index].events.iter().filter(ended).count()
@@ -500,7 +505,7 @@ fn mail_has_its_end_told_once_to_a_sender_that_was_started_again() {
     for &id in &ids {
         assert_eq!(arrived(&mesh, from, id), "held");
     }
-    // The sender is away while its mail is taken.
+    // The sender is offline while its mail is taken.
     mesh.crash(from, true);
     mesh.run_for(MINUTE_MS);
     comes_back(&mut mesh, away, holders[0]);
@@ -511,7 +516,7 @@ fn mail_has_its_end_told_once_to_a_sender_that_was_started_again() {
     comes_back(&mut mesh, from, holders[0]);
     mesh.run_for(2 * MINUTE_MS);
     assert_eq!(ends_told(&mesh, from), 3);
-    // In its next life it knows them, and is told nothing anew.
+    // After a restart it still knows the outcomes, and is not notified again.
     mesh.crash(from, true);
     comes_back(&mut mesh, from, holders[0]);
     mesh.run_for(2 * MINUTE_MS);
@@ -531,7 +536,7 @@ fn mail_that_was_taken_is_let_go_of_by_a_holder_that_was_away_meanwhile() {
     let (away, from, holders) = cast(&mesh);
     mesh.crash(away, true);
     mesh.run_for(2 * MINUTE_MS);
-    // More than a window tells apart.
+    // More mails than fit a replay window.
     letters(&mut mesh, from, away, 60);
     mesh.run_for(MINUTE_MS);
     assert_eq!(mesh.held(holders[1], away), 60);
@@ -541,7 +546,7 @@ fn mail_that_was_taken_is_let_go_of_by_a_holder_that_was_away_meanwhile() {
     mesh.run_for(2 * MINUTE_MS);
     assert_eq!(taken(&mut mesh, away), bodies(60));
     mesh.run_for(MINUTE_MS);
-    // All that were there then are started again: it is known from what they kept.
+    // Restart all nodes that were online then, so that only their stores have the information.
     for index in [away, holders[0], holders[2]] {
         mesh.crash(index, true);
         comes_back(&mut mesh, index, from);

@@ -56,8 +56,8 @@ fn team(mesh: &mut Mesh, member: usize) -> GroupView {
     }
 }
 
-/// Posts go over signed transactions while either peer crashes, with its replay batch landing or not;
-/// messages of the application come between, and nothing of the one is seen by the other.
+/// Posts travel in signed transactions while either peer crashes, with or without its replay batch
+/// becoming durable. Application messages are interleaved, and neither kind leaks into the other.
 #[test]
 fn law_its_own_namespace_groups_ride_on_transactions_and_are_none_of_the_applications() {
     for seed in 0..6 {
@@ -111,7 +111,7 @@ fn law_its_own_namespace_groups_ride_on_transactions_and_are_none_of_the_applica
     }
 }
 
-/// What comes for a keeper that is not there is dropped and counted, and its place is free again.
+/// A node without a group worker drops and counts group messages, and frees their dispatch slots.
 #[test]
 fn group_messages_to_a_node_without_groups_are_dropped_and_counted() {
     let mut mesh = Mesh::new(2, 3);

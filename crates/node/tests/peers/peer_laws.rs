@@ -1,4 +1,4 @@
-//! The laws of a peer, over many interleavings on virtual time.
+//! The invariants of a peer, over many interleavings on virtual time.
 
 mod peer_large;
 mod peer_quota;
@@ -20,7 +20,7 @@ use overlane_core::{Class, Coded, Did, NetworkId, TxId};
 use overlane_node::link::LinkId;
 use overlane_node::peer::{BAD_ORIGINS, DELEGATIONS_MAX, Event, SendError};
 
-/// What one stream's application took, as the numbers that were sent.
+/// Returns the message numbers that the application took from one stream.
 fn numbers(mesh: &Mesh, index: usize, class: Class) -> Vec<u64> {
     let taken = mesh.nodes[index].taken.iter();
     let of_class = taken.filter(|taken| taken.class == class);
@@ -28,9 +28,9 @@ fn numbers(mesh: &Mesh, index: usize, class: Class) -> Vec<u64> {
     of_class.map(|taken| number(&taken.body)).collect()
 }
 
-/// How many messages of a class are sent at once: of one class, which the seed decides, a backlog
-/// longer than a window, and after it bursts of the others that overtake it. Under one sequence
-/// for all classes its first ones would be stale.
+/// Returns how many messages of a class are sent at once. One class, chosen by the seed, gets a
+/// backlog longer than a replay window. Short bursts of the other classes then overtake it. If all
+/// classes shared one sequence, the start of the backlog would be stale.
 fn burst(seed: u64, class: Class) -> u64 {
     if class == backlog(seed) {
         WINDOW_SLOTS as u64 + 4
@@ -117,8 +117,8 @@ fn broken_parts_are_caught_by_the_law_they_break() {
     }
 }
 
-/// What a frame lacks is asked of the link as the frame is read, never waited for: a frame that
-/// names a delegation nobody showed is refused at once, and what follows is not held up behind it.
+/// A frame's delegations are looked up when the frame is read, and never waited for. A frame that
+/// names an unknown delegation is refused at once, so it does not block later frames.
 #[test]
 fn law_lane_order_no_frame_is_held_back_for_a_delegation_s03() {
     let window = u64::try_from(WINDOW_SLOTS).unwrap();
@@ -132,7 +132,7 @@ fn law_lane_order_no_frame_is_held_back_for_a_delegation_s03() {
             ttl_ms: 600_000,
         };
         mesh.inject(0, 1, Class::Application, by_reference(&unknown, to, life));
-        // Every few messages another delegatee, more of them than a link remembers.
+        // Change the delegatee every few messages, using more of them than a link caches.
         let delegatees = u8::try_from(DELEGATIONS_MAX + 2).unwrap();
         let mut sent = 0u64;
         for delegatee in 0..delegatees {
@@ -152,8 +152,8 @@ fn law_lane_order_no_frame_is_held_back_for_a_delegation_s03() {
     }
 }
 
-/// Sends, crashes the receiver around its `at`-th batch, starts it, offers everything again.
-/// How many batches the receiver wrote before the crash would have come.
+/// Sends messages, crashes the receiver around batch `at`, restarts it, and resends everything.
+/// Returns how many batches the receiver wrote before the crash point.
 fn crash_run(seed: u64, at: Option<u64>, batch_lands: bool) -> u64 {
     const MESSAGES: u64 = 20;
     let mut mesh = Mesh::new(2, seed);
@@ -176,7 +176,7 @@ fn crash_run(seed: u64, at: Option<u64>, batch_lands: bool) -> u64 {
     mesh.settle();
     mesh.start(1, true);
     mesh.link(0, 1);
-    // What the crash cut off has no receipt: it was told to be unreachable, and is not resent.
+    // Sends that the crash cut off have no receipt. They failed as unreachable and are not resent.
     let receipts = mesh.nodes[0].receipts();
     for receipt in &receipts {
         mesh.offer(0, &receipt.signed, None);
@@ -185,8 +185,8 @@ fn crash_run(seed: u64, at: Option<u64>, batch_lands: bool) -> u64 {
     let taken = mesh.taken_once(1);
     let signed: BTreeSet<_> = receipts.iter().map(|receipt| receipt.digest).collect();
     assert!(taken.is_subset(&signed));
-    // Every signed message that was never dispatched was admitted before the crash: it is lost,
-    // by the refusal that says so.
+    // A signed message that was never dispatched was admitted before the crash. It is lost, and its
+    // resend is refused.
     let refused: u64 = mesh.refusals(1).values().sum();
     let again = u64::try_from(receipts.len()).unwrap();
     let engine = *mesh.peer(1).engine().counters();
@@ -226,7 +226,7 @@ fn crash_of_the_sender_at_every_batch_boundary_signs_no_sequence_twice_s10() {
                     let body = (life * 1_000 + number).to_be_bytes();
                     mesh.send(0, receiver, Class::Application, &body);
                 }
-                // A broken hand-over may be past the batch by now.
+                // A defective driver may already be past the batch.
                 mesh.run(|mesh| {
                     life == 0 && mesh.nodes[0].batches >= at && mesh.nodes[0].is_writing()
                 });
@@ -237,7 +237,7 @@ fn crash_of_the_sender_at_every_batch_boundary_signs_no_sequence_twice_s10() {
                     mesh.nodes[0].sent.clear();
                     mesh.crash(0, batch_lands);
                     mesh.settle();
-                    // The clock need not have moved for the sequences to have.
+                    // Sequence numbers must advance even if the clock has not.
                     mesh.start(0, true);
                     mesh.link(0, 1);
                 }
@@ -306,7 +306,8 @@ fn tampered(frame: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// What an origin further back may have caused, or time alone, is not the link's peer's doing.
+/// The link's peer is not blamed for refusals that an earlier hop or the passage of time may have
+/// caused.
 #[test]
 fn every_refusal_is_counted_under_its_code_and_gives_its_credit_back() {
     let life = |issued_ms, ttl_ms| Life { issued_ms, ttl_ms };
@@ -337,7 +338,8 @@ fn every_refusal_is_counted_under_its_code_and_gives_its_credit_back() {
         ),
         ("payload/bad_signature", by_sender(tampered(&good))),
     ];
-    // More of each than a lane's credit: were it not given back, the lane would stand still.
+    // Send more of each than a lane's credit, so that the lane would stall if credit were not
+    // returned.
     for _ in 0..20 {
         for (_, frame) in &cases {
             mesh.inject(0, 1, Class::Application, frame.clone());
@@ -393,7 +395,7 @@ fn law_what_only_the_links_peer_can_have_done_cuts_its_link() {
             carried(&good, &own, elsewhere),
         ),
         ("payload/bad_signature", application, bad_hop),
-        // Its origin's signature fails too: the hop's alone would have cut it.
+        // The origin's signature is invalid too. A bad hop signature alone would have cut the link.
         ("payload/bad_signature", application, tampered(&good)),
         (
             "delegation/wrong_network",
@@ -426,7 +428,7 @@ fn law_what_only_the_links_peer_can_have_done_cuts_its_link() {
             assert!(counters.frames_received < 40, "{code}, seed {seed}");
             assert!(counters.refused.contains_key(code), "{code}, seed {seed}");
             assert_eq!(mesh.peer(1).links().count(), 0, "{code}, seed {seed}");
-            // The next link begins anew.
+            // A new link starts with a clean record.
             mesh.link(0, 1);
             mesh.inject(0, 1, application, good.clone());
             mesh.settle();
@@ -453,8 +455,9 @@ fn who_passes_on_a_bad_transaction_keeps_its_link() {
     assert_eq!(mesh.peer(1).links().count(), 1);
 }
 
-/// A carrier checks before it carries: one that passes on bad transactions without end makes this
-/// node check them for ever, and is cut; time gives an honest one its allowance back.
+/// A relay must verify what it forwards. One that keeps forwarding bad transactions would cost this
+/// node unbounded verification work, so its link is cut. An honest relay's allowance refills over
+/// time.
 #[test]
 fn law_a_link_that_passes_on_bad_transactions_without_end_is_cut() {
     let now = Life {
@@ -492,13 +495,13 @@ fn a_send_takes_the_link_that_stands_and_fails_only_without_one() {
     for seed in 0..20 {
         let mut mesh = Mesh::new(2, seed);
         let to = mesh.nodes[1].did;
-        // Crossing dials: the earlier number came up last, so it stands.
+        // Simultaneous dials: the link with the lower ID came up last, so it wins.
         let (gives_way, stands) = (LinkId(9), LinkId(3));
         mesh.link_as(gives_way, 0, 1);
         mesh.leaving.insert(gives_way);
         mesh.link_as(stands, 0, 1);
         mesh.send(0, to, Class::Application, b"stands");
-        // Another comes up, and ends before this node is told so.
+        // Another link comes up, and ends before this node is notified.
         let ending = LinkId(5);
         mesh.link_as(ending, 0, 1);
         mesh.leaving.insert(ending);
@@ -558,7 +561,8 @@ fn replay_fork_and_stale_are_refused_after_a_restart_too() {
             mesh.link(0, 1);
         }
         mesh.inject(0, 1, Class::Application, first.clone());
-        // A proof's life is no part of a transaction: signed anew, it is the same one.
+        // A proof's lifetime is not part of the transaction, so signing again gives the same
+        // transaction.
         let anew = Life {
             ttl_ms: 1_000,
             ..now
@@ -573,7 +577,7 @@ fn replay_fork_and_stale_are_refused_after_a_restart_too() {
         let refused = (counters.replay, counters.fork, counters.stale);
         assert_eq!(refused, (2, 1, 1), "restarted: {restarted}");
         assert_eq!(mesh.nodes[1].taken.len(), 1);
-        // The evidence convicts the origin by itself, and outlives the restart.
+        // The evidence alone proves the origin's fork, and survives the restart.
         let forks: Vec<_> = mesh.peer(1).engine().forks().cloned().collect();
         assert_eq!(forks.len(), 1);
         let evidence: ForkEvidence = from_slice(&forks[0].evidence).unwrap();
@@ -605,7 +609,8 @@ fn without_a_store_every_send_and_every_admission_is_refused_s10() {
     assert!(mesh.nodes[0].taken.is_empty());
 }
 
-/// A node whose delegation nobody renews says so itself, before a sequence is used for what others refuse.
+/// A node with an expired delegation fails the send locally, instead of spending a sequence number
+/// on a message that others would refuse.
 #[test]
 fn nothing_is_signed_once_the_delegation_is_over() {
     let mut mesh = Mesh::new(2, 5);
@@ -661,7 +666,7 @@ fn a_rotated_delegatee_goes_on_with_every_stream() {
     mesh.link(0, 1);
     let receiver = mesh.nodes[1].did;
     let mut last = 0;
-    // More delegatees than a link remembers delegations of: the first has to be checked again.
+    // With more delegatees than a link caches, the first delegation must be verified again.
     let delegatees = u8::try_from(DELEGATIONS_MAX + 4).unwrap();
     for delegatee in (0..delegatees).chain([0]) {
         let signer = delegatee_of(0, delegatee, NETWORK, START_MS);

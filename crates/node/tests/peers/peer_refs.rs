@@ -19,7 +19,7 @@ fn answer(mesh: &Mesh, at: usize, id: AskId) -> Result<Reply, ReferenceError> {
 
 fn asked(mesh: &mut Mesh, at: usize, ask: Ask) -> Result<Reply, ReferenceError> {
     let id = mesh.ask_references(at, ask);
-    // Acknowledgements go on as long as time does; this only lets happen what can.
+    // Acknowledgements continue as long as time advances, so run only until the answer arrives.
     mesh.run(|mesh| {
         let told = &mesh.nodes[at].told;
         told.iter()
@@ -47,7 +47,7 @@ fn call(mesh: &mut Mesh, at: usize, ask: Ask) -> Outcome<Local> {
         panic!("it is sent");
     };
     mesh.run(|mesh| {
-        // Whoever is called echoes.
+        // The callee echoes.
         became(mesh, at, promise).is_some() || mesh.nodes.iter().any(has_open_call)
     });
     while became(mesh, at, promise).is_none() {
@@ -85,9 +85,9 @@ fn echo(mesh: &mut Mesh) {
     }
 }
 
-/// Calls go over signed transactions and come back while either peer crashes, with its replay
-/// records and its references landing or not; messages of the application come between, and nothing
-/// of the one is seen by the other.
+/// Calls travel in signed transactions and return while either peer crashes, with or without its
+/// replay and reference commits becoming durable. Application messages are interleaved, and neither
+/// kind leaks into the other.
 #[test]
 fn law_its_own_namespace_references_ride_on_transactions_and_are_none_of_the_applications() {
     for seed in 0..8 {

@@ -1,4 +1,4 @@
-//! Laws of a node's references, on virtual time.
+//! The invariants of a node's references, on virtual time.
 
 mod refs_bounds;
 mod refs_epochs;
@@ -15,14 +15,14 @@ use refs_net::{Net, broken, did, handle, object, said, send};
 
 const SECRET: [u8; 32] = [7; 32];
 
-/// How many seeds the storms run; `REFS_SEEDS` says another number for a longer run.
+/// The number of seeds for the fault tests. Set `REFS_SEEDS` for a longer run.
 fn seeds() -> u64 {
     let asked = std::env::var("REFS_SEEDS").ok();
     asked.map_or(24, |seeds| seeds.parse().expect("a number"))
 }
 
-/// Echoed calls of one node to another, numbered, while the network does its worst; and what came
-/// of it, once it does no more.
+/// Makes numbered echo calls from one node to another while `harm` injects faults, and checks the
+/// results after the faults end.
 fn calls_over(mut net: Net, calls: u32, mut harm: impl FnMut(&mut Net, u32)) {
     let (_, token) = net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
@@ -55,7 +55,7 @@ fn calls_over(mut net: Net, calls: u32, mut harm: impl FnMut(&mut Net, u32)) {
         }
         harm(&mut net, number);
         if net.ends[1].refs.counters().commits < life {
-            // Another life: what was not durable was never promised.
+            // The node restarted. Calls that were not durable never got a promise.
             asked.clear();
         }
         if net.ends[0].refs.exports() == 0 {
@@ -118,8 +118,8 @@ fn law_calls_arrive_once_and_in_order_over_a_network_that_loses_repeats_and_reor
     }
 }
 
-/// Either node is killed at any instant between receiving, committing and saying; the commit on its
-/// way lands or does not.
+/// Either node is killed at any point between receiving, committing and sending. The commit in
+/// flight may or may not become durable.
 #[test]
 fn crash_of_either_node_loses_no_call_that_was_promised_and_repeats_none_under_another_name() {
     for seed in 0..seeds() {
@@ -139,12 +139,12 @@ fn law_durable_first_nothing_is_said_told_or_given_before_the_commit() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
-    // The caller's side: neither an answer nor a word before its commit.
+    // The caller neither answers nor sends before its commit.
     let id = net.ask(1, send(target, b"one", &[]));
     assert!(net.answer(1, id).is_none() && net.under_way.is_empty());
     net.commit(1);
     assert!(net.answer(1, id).is_some() && net.under_way.len() == 1);
-    // The other side: the call is not given, and its place not freed, before its own.
+    // The callee neither dispatches the call nor frees its slot before its own commit.
     let (taken, calls) = (net.ends[0].taken, net.ends[0].calls.len());
     let (_, _, _, body) = net.under_way.remove(0);
     net.inject(1, 0, &body);
@@ -183,7 +183,7 @@ fn law_fails_closed_after_a_failed_commit_nothing_is_said_and_all_is_refused() {
     assert_eq!(net.ends[1].taken, taken + 1, "its place is free");
     assert!(net.under_way.is_empty() && net.ends[1].committing.is_none());
     assert_eq!(net.ends[1].refs.poll_timeout(), None);
-    // Started again on what was durable, everything goes on.
+    // After a restart from the durable state, everything continues.
     net.restart(1);
     net.unlink(0, 1);
     net.link(0, 1);
@@ -214,7 +214,7 @@ fn law_a_kept_reference_survives_restarts_of_both_and_one_that_is_not_kept_is_le
     net.crash(0, true);
     net.crash(1, true);
     net.settle();
-    // Nobody answers yet: the call waits for its service, over one more restart.
+    // No service is attached yet, so the call waits, across one more restart.
     let back = handle(net.asked(1, Ask::Restore(kept)));
     assert_eq!(back, target, "it is itself");
     let waits = net.call(1, back, b"hello", &[]);
@@ -228,7 +228,7 @@ fn law_a_kept_reference_survives_restarts_of_both_and_one_that_is_not_kept_is_le
         net.became(1, waits),
         Some(Outcome::Data(Body::data(b"hello")))
     );
-    // Not kept any more and the process gone: the owner hears of it.
+    // The owner is notified once the reference is forgotten and the holder's process has ended.
     assert_eq!(net.asked(1, Ask::Forget(kept)), Ok(Reply::Done));
     net.crash(1, true);
     net.quiet(1_000);
@@ -247,7 +247,7 @@ fn law_a_service_that_ended_with_its_process_is_taken_back() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let here = net.give(0, 1, SECRET);
-    // An object that nobody keeps, given in an answer.
+    // An answer returns an object that is not persisted.
     net.ends[0].echoes = false;
     let asked = net.call(1, here, b"give me one", &[]);
     let passing = net.export(0);
@@ -266,7 +266,7 @@ fn law_a_service_that_ended_with_its_process_is_taken_back() {
     let Some(Outcome::Reference(given)) = net.became(1, asked) else {
         panic!("it is given");
     };
-    // And a call that it has taken when its process ends.
+    // A call is also in progress when the process ends.
     let open = net.call(1, given.local, b"are you there", &[]);
     assert_eq!(net.ends[0].calls.len(), 1);
     net.crash(0, true);
@@ -317,7 +317,7 @@ fn law_revoked_by_its_owner_every_holder_hears_why_also_one_that_was_away_and_on
             net.became(1, crossed).as_ref().and_then(broken),
             Some(why.clone())
         );
-        // It is still so after a restart of the holder, and in answer to a call.
+        // The state is the same after the holder restarts, and in the answer to a call.
         net.crash(1, true);
         net.quiet(1_000);
         let state = net.ends[1].refs.kept().next().unwrap().state;
@@ -331,7 +331,7 @@ fn law_revoked_by_its_owner_every_holder_hears_why_also_one_that_was_away_and_on
             net.became(1, later).as_ref().and_then(broken),
             Some(why.clone())
         );
-        // Who comes later with the ticket hears it, too.
+        // A node that redeems the ticket later gets the same error.
         assert_eq!(broken(&net.redeem(2, 0, SECRET)), Some(why));
     }
 }
@@ -339,7 +339,7 @@ fn law_revoked_by_its_owner_every_holder_hears_why_also_one_that_was_away_and_on
 #[test]
 fn law_passed_on_a_reference_is_called_through_who_passed_it_and_its_end_goes_the_same_way() {
     let mut net = Net::new(3, 0);
-    // Node 0 and node 2 never speak: node 1 is between them.
+    // Nodes 0 and 2 communicate only through node 1.
     net.unlink(0, 2);
     let (origin, _) = net.share(0, SECRET);
     let (_, _) = net.share(1, [8; 32]);
@@ -369,7 +369,7 @@ fn law_passed_on_a_reference_is_called_through_who_passed_it_and_its_end_goes_th
         Some(Outcome::Data(Body::data(b"from afar")))
     );
     assert_eq!(net.ends[0].order.len(), 1);
-    // Its node between lets go of it; it is not dropped, for the third holds it.
+    // The middle node releases the reference. It is not dropped, because the third node holds it.
     let now = net.now();
     net.ends[1].refs.let_go_of(at_one, 1, now);
     net.drain(1);
@@ -432,7 +432,7 @@ fn law_its_own_link_alone_ends_for_what_no_honest_node_sends() {
     let mut net = Net::new(3, 0);
     net.share(0, SECRET);
     let (one, two) = (net.give(0, 1, SECRET), net.give(0, 2, SECRET));
-    // Bytes that are nothing; a frame that is none.
+    // Undecodable bytes, and an invalid frame.
     for (round, garbage) in [&b"\xff\xff"[..], b"\x82\x02\x41\x00"]
         .into_iter()
         .enumerate()
@@ -453,7 +453,7 @@ fn law_its_own_link_alone_ends_for_what_no_honest_node_sends() {
             net.became(2, calls),
             Some(Outcome::Data(Body::data(b"still here")))
         );
-        // It may begin anew, after a pause.
+        // The peer may start a new epoch after a pause.
         net.quiet(EPOCH_PAUSE_MS);
         net.give(0, 1, SECRET);
     }

@@ -1,5 +1,5 @@
-//! The ring of whole peers on virtual time: messages reach any node through others, links come by signed
-//! offers that others carry, and who lies is refused.
+//! A ring of whole peers on virtual time: routing to any node, links made through relayed signed
+//! offers, and refusal of peers that lie.
 
 #![allow(
     clippy::unwrap_used,
@@ -32,7 +32,7 @@ use overlane_node::peer::{Ask, Event, OFFERS_MAX};
 
 const MINUTE_MS: u64 = 60_000;
 
-/// A ring of so many nodes; all begin with a link to the first alone.
+/// Creates a ring of nodes. Each starts with a link to the first only.
 fn ring_of(nodes: usize, seed: u64) -> Mesh {
     let mut mesh = Mesh::new(nodes, seed);
     for index in 1..nodes {
@@ -116,7 +116,7 @@ fn life() -> Life {
     }
 }
 
-/// A message of node `origin` for `to`, carried by node `hop` with these fields.
+/// Builds a message from node `origin` to `to`, forwarded by node `hop` with these relay fields.
 fn carried(mesh: &Mesh, origin: usize, to: Did, hop: usize, relay: RelayFields) -> Vec<u8> {
     carried_message(mesh, origin, to, hop, relay, Message::Storage(b"carried"))
 }
@@ -221,7 +221,7 @@ fn law_links_come_by_offers_that_others_carry() {
             let other = mesh.nodes.iter().position(|node| node.did == need).unwrap();
             assert!(mesh.linked(index, other), "{index} needs {other}");
         }
-        // A lookup by way of another confirms its place, again and again.
+        // A periodic lookup through another node confirms its ring position.
         let confirmed_ms = mesh.peer(index).ring().unwrap().confirmed_ms().unwrap();
         assert!(
             mesh.now(index).steady_ms - confirmed_ms <= MINUTE_MS,
@@ -252,7 +252,7 @@ fn what_does_not_arrive_is_told_to_its_origin_with_where_and_why() {
     assert_eq!(mesh.peer(1).counters().unreachable.get(code), Some(&1));
 }
 
-/// Where its way ends they see chunks, and its origin hears of the message.
+/// The last hop sees only chunks, but the origin is notified about the whole message.
 #[test]
 fn law_a_message_in_chunks_that_does_not_arrive_is_told_once_by_its_own_digest() {
     let mut mesh = ring_of(5, 6);
@@ -320,7 +320,7 @@ fn law_a_forged_report_is_refused_and_a_true_one_counts_once() {
 fn law_a_hop_that_sends_a_message_back_is_cut_and_a_loop_ends() {
     let mut mesh = ring_of(4, 8);
     settled(&mut mesh, 5 * MINUTE_MS, "four");
-    // From node 0 to node 1, for a place that node 0 itself is nearer to than node 1 is.
+    // From node 0 to node 1, for a ring ID that is closer to node 0 than to node 1.
     let (hop, at) = (mesh.nodes[0].did, mesh.nodes[1].did);
     let mut beyond = hop;
     beyond.0[19] = beyond.0[19].wrapping_add(1);
@@ -331,7 +331,7 @@ fn law_a_hop_that_sends_a_message_back_is_cut_and_a_loop_ends() {
         handed_off: false,
         reply_via: None,
     };
-    // As if it had crossed already, and with nothing left to go.
+    // One frame that is marked as handed off, and one whose hop budget is also spent.
     let crossed = RelayFields {
         handed_off: true,
         ..relay
@@ -373,7 +373,7 @@ fn law_an_offer_that_another_signed_makes_no_link_and_a_flood_is_declined() {
         declined.to_string().contains("link/other_signer"),
         "{declined}"
     );
-    // More at once than the driver has places for: its answers wait while offers come.
+    // More offers than the driver has slots for. Its answers are held back while they arrive.
     mesh.holds_offers = true;
     let ids: Vec<_> = (0..OFFERS_MAX + 5)
         .map(|number| {
@@ -441,7 +441,7 @@ fn a_malformed_ring_message_is_refused_and_counted() {
     assert_eq!(mesh.refusals(1).get("ring/unasked"), Some(&1));
 }
 
-/// Two nodes that only a third is linked to, and its links to them.
+/// Creates two nodes that are linked only to a third, and returns both links.
 fn two_and_a_middle(seed: u64) -> (Mesh, [LinkId; 2]) {
     let mut mesh = Mesh::new(3, seed);
     mesh.apart = (1..3).collect();
@@ -449,7 +449,7 @@ fn two_and_a_middle(seed: u64) -> (Mesh, [LinkId; 2]) {
     (mesh, links)
 }
 
-/// How often the node was told that its messages to `to` do not arrive.
+/// Counts the reports to a node that `to` is unreachable.
 fn told_unreachable(mesh: &Mesh, index: usize, to: Did) -> usize {
     let of = |event: &&Event| matches!(event, Event::Unreachable { stream, .. } if stream.destination == to);
     mesh.nodes[index].events.iter().filter(of).count()
@@ -459,7 +459,7 @@ fn told_unreachable(mesh: &Mesh, index: usize, to: Did) -> usize {
 fn law_who_is_in_no_ring_gives_a_message_to_nobody_but_whom_it_is_for() {
     let (mut mesh, [gone, _]) = two_and_a_middle(1);
     let to = mesh.nodes[1].did;
-    // The link ends after the send and before the lane.
+    // The link ends after the send but before the frame enters the lane.
     mesh.leaving.insert(gone);
     let id = mesh.send(0, to, Class::Application, b"to the first");
     mesh.settle();
@@ -482,7 +482,8 @@ fn law_a_message_whose_link_goes_before_its_lane_arrives_or_is_told_not_to() {
         mesh.leaving.insert(gone);
         let id = mesh.send(0, to, Class::Application, b"by another way");
         mesh.run_for(2_000);
-        // It went to the other neighbour, which has no way on: a receipt, and a report.
+        // The message went to the other neighbour, which has no route. The sender gets a receipt
+        // and then a report.
         assert!(mesh.nodes[0].sent[&id].is_ok(), "seed {seed}");
         assert_eq!(told_unreachable(&mesh, 0, to), 1, "seed {seed}");
     }
@@ -491,7 +492,8 @@ fn law_a_message_whose_link_goes_before_its_lane_arrives_or_is_told_not_to() {
 #[test]
 fn law_what_a_relay_drops_with_a_link_is_told_to_its_origin() {
     let mut dropped = 0;
-    // In one direction the middle lies between the two, and its way back would be a second crossing.
+    // In one direction the middle node lies between the two, and routing back would be a second
+    // handoff.
     for (from, to) in [(1, 2), (2, 1)] {
         let (mut mesh, links) = two_and_a_middle(1);
         mesh.join_ring();
@@ -511,7 +513,7 @@ fn law_what_a_relay_drops_with_a_link_is_told_to_its_origin() {
         let no_route = WhyUnreachable::NoRoute.code();
         if mesh.refusals(0).contains_key(no_route) {
             dropped += 1;
-            // The origin's node did not send it itself, and refuses the report.
+            // The origin did not send the message itself, so it refuses the report.
             let reports = mesh.refusals(from).get("route/unknown_report").copied();
             assert_eq!(reports, Some(1), "from {from} to {to}");
         }
@@ -559,7 +561,7 @@ fn numbers_taken(mesh: &Mesh, by: usize) -> Vec<u8> {
     numbers.map(|it| it.body[0]).collect()
 }
 
-/// A neighbour reads nothing any more, and the application lane to it is full.
+/// Makes a neighbour stop reading, and fills the application lane to it.
 fn fill_lane(mesh: &mut Mesh, from: usize, to: usize) {
     mesh.deaf.insert(to);
     while !mesh.is_full(from) {
@@ -573,10 +575,11 @@ fn fill_lane(mesh: &mut Mesh, from: usize, to: usize) {
     }
 }
 
-/// Were the newest to leave first, it would make all stale that are a window before it.
+/// If the newest message were sent first, those more than a replay window before it would be stale.
 #[test]
 fn law_what_waited_for_a_link_that_went_down_takes_another_in_its_order() {
-    // The node hears that the link is down, or its lane says so when it is given the next frame.
+    // The node learns of the failure from a link event, or from the lane when it sends the next
+    // frame.
     for by_its_lane in [false, true] {
         let mut mesh = Mesh::new(2, 1);
         let old = mesh.link(0, 1);
@@ -595,7 +598,7 @@ fn law_what_waited_for_a_link_that_went_down_takes_another_in_its_order() {
     }
 }
 
-/// Left where it waits, it would be stale by the time that link reads again or is given up.
+/// A message left in the old queue would be stale by the time that link resumes or is closed.
 #[test]
 fn law_what_waits_for_a_neighbour_follows_its_stream_to_a_new_route_and_goes_first() {
     for is_passed_on in [false, true] {

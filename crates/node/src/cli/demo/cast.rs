@@ -17,10 +17,10 @@ use super::NETWORK;
 use crate::cli::identity::new_account;
 use crate::cli::output::Failure;
 
-/// How long a node may take to say what it makes of a frame. On loopback it takes milliseconds.
+/// How long a node may take to admit or refuse a frame. On loopback it takes milliseconds.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 
-/// One of the three.
+/// One of the demo's three nodes.
 pub(super) struct Actor {
     pub(super) name: &'static str,
     pub(super) account: Account,
@@ -33,14 +33,14 @@ struct Running {
     events: Receiver<Event>,
 }
 
-/// What a node made of a frame.
+/// A node's verdict on a frame.
 pub(super) enum Answer {
     Admitted(Verdict),
     Refused(Refusal),
 }
 
 impl Actor {
-    /// Makes a node in a folder of its own, and starts it.
+    /// Creates a node in its own folder, and starts it.
     pub(super) async fn start(name: &'static str, folder: &Path) -> Result<Self, Failure> {
         let account = new_account()?;
         let home = Home::at(folder.join(name));
@@ -59,7 +59,7 @@ impl Actor {
         Ok(actor)
     }
 
-    /// Starts the node on what its folder holds.
+    /// Starts the node from its stored state.
     pub(super) async fn restart(&mut self) -> Result<(), Failure> {
         let store = self.home.open_store(Config::default().store)?;
         let node = Node::builder()
@@ -73,7 +73,7 @@ impl Actor {
         Ok(())
     }
 
-    /// Stops the node in order; its folder stays.
+    /// Stops the node gracefully and keeps its folder.
     pub(super) async fn stop(&mut self) {
         if let Some(running) = self.running.take() {
             running.node.shutdown().await;
@@ -97,7 +97,7 @@ impl Actor {
         Ok(())
     }
 
-    /// What this node makes of the frame on its way to it. An admitted message is taken, as an
+    /// Waits for this node's verdict on the next frame. An admitted message is consumed, as an
     /// application would.
     pub(super) async fn answer(&mut self) -> Result<Answer, Failure> {
         let stopped = self.stopped();
@@ -108,7 +108,7 @@ impl Actor {
         answer.ok().flatten().ok_or(silent)
     }
 
-    /// The evidence that this node, now stopped, keeps of the stream's fork.
+    /// Reads the stream's fork evidence from the store of this stopped node.
     pub(super) fn fork_record(&self, stream: &StreamKey) -> Result<ForkRecord, Failure> {
         let mut store = self.home.open_store(Config::default().store)?;
         let name = Table::Fork.record_name(stream);

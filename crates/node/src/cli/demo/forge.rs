@@ -1,5 +1,5 @@
-//! Transactions that an honest node never signs, signed all the same: by a second delegatee of
-//! the same account, as its thief or a restored backup would.
+//! Signs transactions that an honest node never would, with a second delegatee of the same account,
+//! as a key thief or a restored backup could.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -62,7 +62,7 @@ impl Forger {
     }
 }
 
-/// `frame`, in which somebody on the way changed the last letter of `body`.
+/// Returns `frame` with the last byte of `body` changed, as by an attacker in transit.
 pub(super) fn tampered(frame: &[u8], body: &[u8]) -> Vec<u8> {
     let mut frame = frame.to_vec();
     let start = frame.windows(body.len()).position(|window| window == body);

@@ -1,7 +1,8 @@
-//! `demo`: three nodes in this process, each with its own account and store in a temporary
-//! folder, linked over WebRTC on loopback. Alice sends; Bob's and Carol's windows say what they
-//! make of it. Nothing is staged: the verdicts are the nodes' own, and a step that gets another
-//! than it should ends the story with exit code 1.
+//! `demo`: three nodes in this process, each with its own account and store in a temporary folder,
+//! linked over WebRTC on loopback.
+//!
+//! Alice sends, and the replay windows of Bob and Carol give their verdicts. The verdicts are real:
+//! a step with an unexpected one makes the demo exit with code 1.
 
 mod cast;
 mod crash;
@@ -20,7 +21,7 @@ use tell::{Expected, Line, Teller};
 
 use super::output::{Done, Failure, Output};
 
-/// The demo's own network: its nodes hear no others.
+/// The demo's own network, which isolates its nodes from all others.
 const NETWORK: NetworkId = NetworkId(0xde40);
 
 /// How far below the first message the late one lies: inside the window of 32.
@@ -29,7 +30,7 @@ const LATE_BELOW: u64 = 5;
 /// How far below the first message the stale one lies: beneath the window of 32.
 const STALE_BELOW: u64 = 40;
 
-/// Tells the story.
+/// Runs the demo.
 pub(super) fn demo(output: &Output) -> Result<Done, Failure> {
     let folder = tempfile::tempdir().map_err(|cause| {
         let message = format!("cannot create a temporary directory: {cause}");
@@ -57,7 +58,7 @@ struct Story {
     forger: Forger,
 }
 
-/// What Alice's node signed, and would offer again.
+/// The transactions that Alice's node signed, kept for replaying.
 struct Signed {
     first: Receipt,
     second: Receipt,
@@ -92,7 +93,7 @@ impl Story {
         self.restart(&signed, teller).await
     }
 
-    /// What an honest sender does, and what a network may do to it.
+    /// The steps with an honest sender on an unreliable network.
     async fn honest(&mut self, teller: &mut Teller<'_>) -> Result<Signed, Failure> {
         let first = self
             .send("alice sends bob a message", "hello", "First", teller)
@@ -122,7 +123,7 @@ impl Story {
         })
     }
 
-    /// What a thief of the account's key, a liar on the way, or a restored backup does.
+    /// The steps with a key thief, an attacker in transit, or a restored backup.
     async fn dishonest(&mut self, signed: &Signed, teller: &mut Teller<'_>) -> Result<(), Failure> {
         let bob = self.bob.did();
         let (first, used) = (signed.first.sequence, signed.second.sequence);
@@ -162,7 +163,7 @@ impl Story {
         teller.tell(line, Expected::error("payload/wrong_destination"))
     }
 
-    /// What a restart changes: nothing.
+    /// The steps that show that a restart loses no replay state.
     async fn restart(&mut self, signed: &Signed, teller: &mut Teller<'_>) -> Result<(), Failure> {
         self.bob.stop().await;
         teller.say("\nbob stops his node")?;
@@ -182,7 +183,7 @@ impl Story {
         teller.tell(line, Expected::verdict("Replay"))
     }
 
-    /// The evidence of the fork, as the stopped node's store keeps it, checked by its signatures.
+    /// Reads the fork evidence from the stopped node's store, and verifies its signatures.
     fn evidence(&self, signed: &Signed) -> Result<Line, Failure> {
         let record = self.bob.fork_record(&signed.second.stream)?;
         let evidence: ForkEvidence = from_slice(&record.evidence)?;
@@ -193,7 +194,7 @@ impl Story {
         ))
     }
 
-    /// Has Alice's node sign and send, and tells what Bob's makes of it.
+    /// Sends a new message from Alice to Bob, and reports Bob's verdict.
     async fn send(
         &mut self,
         step: &'static str,
@@ -207,7 +208,7 @@ impl Story {
         Ok(receipt)
     }
 
-    /// Has Alice's node offer signed bytes to Bob's, and tells what Bob's makes of them.
+    /// Offers signed bytes from Alice to Bob, and reports Bob's verdict.
     async fn offer(
         &mut self,
         step: &'static str,
@@ -235,7 +236,7 @@ async fn send(from: &Actor, to: Did, text: &str) -> Result<Receipt, Failure> {
     Ok(from.node()?.send(to, message).await?)
 }
 
-/// The verdict a refusal or an admission is.
+/// The window verdict behind an admission or a refusal, if there is one.
 fn verdict_of(answer: &Answer) -> Option<&'static str> {
     use overlane_core::replay::Refusal as Replay;
     use overlane_node::Refusal;

@@ -1,4 +1,4 @@
-//! How the story is told: a line a step, and whether each was as it should be.
+//! The demo's output: one line per step, checked against the expected result.
 
 use overlane_core::identity::Verified;
 use overlane_core::replay::Verdict;
@@ -13,7 +13,7 @@ use super::crash::Recovered;
 use super::verdict_of;
 use crate::cli::output::{Done, Failure, Output};
 
-/// What a step should come to.
+/// The expected result of a step.
 pub(super) struct Expected {
     verdict: Option<&'static str>,
     error: Option<&'static str>,
@@ -35,7 +35,7 @@ impl Expected {
     }
 }
 
-/// One step, and what it came to: a verdict of a window, or a refusal before the window.
+/// One step and its result: a window verdict, or a refusal before the window.
 #[derive(Serialize)]
 pub(super) struct Line {
     step: &'static str,
@@ -152,10 +152,10 @@ fn evidence_in(refusal: &Refusal) -> Option<Evidence> {
     })
 }
 
-/// Shows the lines, and remembers whether all were as they should be.
+/// Prints the steps, and counts the unexpected results.
 pub(super) struct Teller<'a> {
     output: &'a Output,
-    /// Who is who, for people: a Did and the name that is told instead.
+    /// Each DID with the name that is printed for it.
     names: Vec<(String, &'static str)>,
     told: usize,
     unexpected: usize,
@@ -171,12 +171,12 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// From here on this Did is told by its name.
+    /// Prints this DID as `name` from now on.
     pub(super) fn name(&mut self, did: Did, name: &'static str) {
         self.names.push((did.to_string(), name));
     }
 
-    /// What people want to know between the steps.
+    /// Prints narration between steps, unless the output is JSON.
     pub(super) fn say(&self, words: &str) -> Result<(), Failure> {
         if self.output.json {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What is wrong with mail: its store, those who hold some, custody, and the whole way tried once.
+//! Checks of mail: its store, its holders, custody, and an end-to-end probe.
 
 use axum::http::Method;
 use overlane_node::api::{Client, InboxReport, ProbeReport};
@@ -10,7 +10,7 @@ use super::super::{ask, only_if_running};
 use super::{Finding, Step};
 use overlane_node::api::counted;
 
-/// Looks at mail, with a running daemon.
+/// Checks the mail of a running daemon.
 pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let client = Client::of(home);
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
@@ -31,7 +31,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     Ok(steps)
 }
 
-/// Holders and custody of a running node that keeps mail, with nothing tried.
+/// Checks only the holders and custody of a running node, without a probe.
 pub(super) fn in_short(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let client = Client::of(home);
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;

@@ -1,8 +1,8 @@
-//! `doctor` and `health`: what is wrong with a node, found step by step.
+//! `doctor` and `health`: diagnose a node step by step.
 //!
-//! Every step says what was tried, what came back, what that means and what to type next. It works
-//! without a daemon and without a network: then it looks at what the daemon would look at when it
-//! starts. With a daemon it asks it, and opens nothing that the daemon holds.
+//! Each step reports what was tried, what was found, what that means and what to run next. Without
+//! a daemon, it checks what a start would need, and needs no network. With one, it queries the
+//! daemon and opens nothing that the daemon holds.
 
 mod delivery;
 mod leaf;
@@ -33,13 +33,13 @@ use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
 use super::{ask, only_if_running};
 pub(super) use problems::problem_check;
 
-/// How a step came out.
+/// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Finding {
     /// As it should be.
     Good,
-    /// It works, and somebody may want to know.
+    /// It works, but needs attention.
     Warning,
     /// Something does not work.
     Bad,
@@ -80,7 +80,7 @@ impl Step {
         }
     }
 
-    /// What came back, if it is not as it should be.
+    /// Marks the step as a problem, with its meaning and remedy.
     fn but(
         self,
         finding: Finding,
@@ -160,7 +160,7 @@ fn renew_delegation(output: &Output) -> String {
 
 const CHECK_DAEMON: &str = "connect to the node's socket";
 
-/// Looks at everything, or at the way to one node.
+/// Checks the whole node, or the path to one other node.
 pub(super) fn doctor(home: &Home, asked: &Doctor, output: &Output) -> Result<Done, Failure> {
     let steps = match &asked.of {
         None => whole(home, output)?,
@@ -182,8 +182,8 @@ pub(super) fn doctor(home: &Home, asked: &Doctor, output: &Output) -> Result<Don
     Ok(if bad == 0 { Done::Yes } else { Done::No })
 }
 
-/// Every step, for a bundle; a doctor that fails says why. What is wrong in the configuration is left out: a
-/// secret may stand in the wrong place there.
+/// All steps for a support bundle, or the reason why the checks failed. Configuration errors are
+/// omitted, because they could quote a misplaced secret.
 pub(super) fn steps_as_json(home: &Home, output: &Output) -> serde_json::Value {
     match whole(home, output) {
         Ok(mut steps) => {
@@ -202,7 +202,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     // A node runs on a full disk.
     let blocks_start = |step: &Step| step.finding == Finding::Bad && step.step != "disk";
     if steps.iter().any(blocks_start) {
-        // What a daemon would stumble over first; the rest would only say it again.
+        // These would stop a daemon from starting, and later steps would only repeat them.
         return Ok(steps);
     }
     if let Some(report) = super::standby::of_running(home) {
@@ -279,9 +279,9 @@ fn running_status(home: &Home) -> Result<Option<StatusReport>, Failure> {
     ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })
 }
 
-/// One line and an exit code, for what watches over the node: 0 if it does its work.
+/// Prints one line for a supervisor, and exits with 0 if the node is healthy.
 ///
-/// With a wait, asks again until it does or the time is up.
+/// With a wait, it polls until the node is healthy or the time is up.
 pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Done, Failure> {
     let until = Instant::now() + Duration::from_secs(asked.wait);
     let health = loop {

@@ -1,4 +1,4 @@
-//! What a running daemon knows of itself.
+//! Checks based on a running daemon's status.
 
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
@@ -14,10 +14,10 @@ use super::stopped::ending;
 use super::{Finding, Step, peers, renew_delegation};
 use overlane_node::api::{counted, instant};
 
-/// How long this machine may take to answer itself.
+/// The timeout for connecting to the node from this machine.
 const KNOCK_WITHIN: Duration = Duration::from_secs(2);
 
-/// A queue of admitted messages this full holds its senders back soon.
+/// With this many unread messages, senders will soon be held back.
 const HELD_MANY: usize = 200;
 
 /// Stores, links, peers, neighbours, queues and what was refused.
@@ -42,7 +42,7 @@ pub(super) fn steps(
     steps
 }
 
-/// Until when what the node signs counts.
+/// Checks when the node's delegation expires.
 fn delegation(status: &StatusReport, output: &Output) -> Step {
     let ends_ms = status.delegation_ends_ms;
     let until = format!("valid until {}", instant(ends_ms));
@@ -75,7 +75,7 @@ fn delegation(status: &StatusReport, output: &Output) -> Step {
     )
 }
 
-/// Whether offers come through to the node that runs, from this machine at least.
+/// Checks that the node's offer port is reachable, at least from this machine.
 fn listens(status: &StatusReport) -> Option<Step> {
     let url = status.url.as_ref()?;
     let tried = format!("connect to {url} from this machine");
@@ -116,7 +116,7 @@ fn clocks(status: &StatusReport) -> Option<Step> {
     Some(against(Step::good("clocks", tried, found), &skews))
 }
 
-/// Where more than half of the peers are off to one side by more than is allowed for, the clock here is wrong.
+/// This clock is wrong if more than half of the peers are beyond the allowed skew in one direction.
 fn against(step: Step, skews: &[i64]) -> Step {
     // The slack covers the transit time in each reading.
     let most = i64::try_from(CLOCK_SKEW_MS + CLOCK_SLACK_MS).unwrap_or(i64::MAX);
@@ -245,7 +245,7 @@ fn ways(status: &StatusReport, output: &Output) -> Option<Step> {
     Some(step.but(Finding::Warning, meaning, next))
 }
 
-/// What the servers see of a NAT.
+/// The NAT type that the STUN servers observe.
 fn nat(status: &StatusReport, output: &Output) -> Option<Step> {
     let nat = status.nat.as_ref()?;
     let step = Step::good(
@@ -319,7 +319,7 @@ fn queues(status: &StatusReport, output: &Output) -> Step {
     )
 }
 
-/// What came and was not admitted, the most frequent code first.
+/// The refused messages, most frequent code first.
 fn refusals(status: &StatusReport, output: &Output) -> Step {
     let mut codes: Vec<_> = status.refused.iter().collect();
     codes.sort_by_key(|(code, count)| (std::cmp::Reverse(**count), (*code).clone()));
@@ -356,7 +356,7 @@ mod tests {
         assert_eq!(finding(&[0, 100_000_000, 10]), Finding::Warning);
         assert_eq!(finding(&[100_000_000, 100_000_000, 10]), Finding::Bad);
         assert_eq!(finding(&[-100_000_000]), Finding::Bad);
-        // Two that are off to either side say nothing of this one.
+        // Two peers that are off in opposite directions do not show that this clock is wrong.
         assert_eq!(finding(&[-100_000_000, 100_000_000]), Finding::Warning);
     }
 }

@@ -1,4 +1,4 @@
-//! What can be found out without a daemon: the files of the home, and what a start would meet.
+//! Checks that need no daemon: the home's files, and what a start would need.
 
 use std::net::{TcpListener, UdpSocket};
 use std::time::{Duration, SystemTime};
@@ -16,10 +16,10 @@ use overlane_node::api::{counted, instant};
 /// How long an address of a peer may take to answer.
 const DIAL_WITHIN: Duration = Duration::from_secs(4);
 
-/// A delegation that ends within this is warned of.
+/// A delegation that expires within this time gets a warning.
 const ENDS_SOON_MS: u64 = 3 * DAY_MS;
 
-/// Less than this free is warned of: a snapshot is written beside the one before it.
+/// Less free space gets a warning, because a new snapshot is written beside the old one.
 const FREE_WANTED_BYTES: u64 = 256 * 1024 * 1024;
 
 /// With less than this free, the queues accept no message.
@@ -42,7 +42,8 @@ pub(super) fn of_files(home: &Home, output: &Output) -> Vec<Step> {
     steps
 }
 
-/// Whether the node may start, store, port and peers: what a daemon holds or asks for itself while it runs.
+/// Checks the store, port and peers that a start needs. A running daemon holds or checks these
+/// itself.
 pub(super) fn of_start(home: &Home, opens_store: bool, output: &Output) -> Vec<Step> {
     let Ok(Settings {
         config, extended, ..
@@ -99,7 +100,8 @@ fn configuration(home: &Home, output: &Output) -> Step {
     }
 }
 
-/// Whether what the configuration names opens the key, and, where the account is kept elsewhere, until when that signs.
+/// Checks that the configured secret decrypts the key and, for a remote account, when the
+/// delegation expires.
 fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
     let Ok(config) = home.settings(&Sources::of_process()).map(|it| it.config) else {
         return Vec::new();
@@ -144,7 +146,7 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
     steps
 }
 
-/// How long an account that is kept elsewhere lets this home sign.
+/// Checks when the delegation from a remote account expires.
 fn delegation(ends_ms: Option<u64>, now_ms: u64, output: &Output) -> Step {
     let (tried, next) = (
         "check when the delegation expires",
@@ -170,7 +172,7 @@ fn delegation(ends_ms: Option<u64>, now_ms: u64, output: &Output) -> Step {
     )
 }
 
-/// A step that is good until it ends soon.
+/// Turns a good step into a warning or a failure as `ends_ms` approaches or passes.
 pub(super) fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Step {
     match ends_ms.checked_sub(now_ms) {
         None => step.but(
@@ -186,7 +188,7 @@ pub(super) fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Ste
     }
 }
 
-/// Whether the node may write there, and nobody else.
+/// Checks that the node's user, and nobody else, can write to the home.
 fn folder(home: &Home, output: &Output) -> Step {
     let tried = format!("check the permissions of {}", home.dir().display());
     if let Err(error) = home.check_folder() {
@@ -245,7 +247,7 @@ fn room(tried: String, free: u64) -> Step {
     }
 }
 
-/// Files that the node wrote are not from the future, unless the clock was set back.
+/// A file dated in the future shows that the clock was set back.
 fn clock(home: &Home) -> Step {
     let files = [home.key_path(), home.config_path(), home.lock_path()];
     let folders = [

@@ -1,4 +1,4 @@
-//! The way to one node, as far as it goes.
+//! Checks of the path to one other node.
 
 use axum::http::Method;
 use overlane_node::api::{
@@ -77,7 +77,7 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
     Ok(steps)
 }
 
-/// The place of the link in the accounts of replay protection.
+/// Checks the link's replay-protection slot.
 fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
     let tried = format!(
         "check the replay-protection quota of the link to {}",
@@ -115,7 +115,7 @@ fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
     )
 }
 
-/// The code of what is refused where a slot may have no more streams.
+/// The refusal code for a slot that has its maximum number of streams.
 const SHARE_FULL: &str = "replay/stream_share_full";
 
 fn of_route(route: &RouteReport, output: &Output) -> Step {

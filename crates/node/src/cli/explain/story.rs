@@ -1,4 +1,4 @@
-//! `explain TRANSACTION`: what became of one transaction, as far as the running node knows.
+//! `explain TRANSACTION`: the running node's trace of one transaction.
 
 use axum::http::Method;
 use overlane_core::TransactionDigest;
@@ -11,7 +11,7 @@ use super::super::output::{Done, Failure, Output, Text, span};
 use super::to_do;
 use overlane_node::api::{counted, instant};
 
-/// Which transaction is meant, if one is.
+/// The transaction that the arguments name, if they name one.
 pub(super) fn asked(asked: &Explain) -> Option<ExplainRequest> {
     let text = asked.code.as_deref()?;
     if text.contains('/') {
@@ -33,7 +33,7 @@ pub(super) fn asked(asked: &Explain) -> Option<ExplainRequest> {
     })
 }
 
-/// Tells it; exit code 1 if this node has no record of the transaction.
+/// Prints the trace. The exit code is 1 if this node has no record of the transaction.
 pub(super) fn explain(
     home: &Home,
     asked: &ExplainRequest,

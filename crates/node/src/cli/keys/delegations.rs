@@ -1,4 +1,4 @@
-//! `key request | delegate | accept`: an account that stays away from the node that signs for it.
+//! `key request | delegate | accept`: delegation from an account whose key is on another machine.
 
 use axum::http::Method;
 use overlane_core::Fault;
@@ -14,10 +14,10 @@ use super::super::output::{Done, Failure, Output};
 use super::super::{ask, only_if_running, replay};
 use super::opening;
 
-/// What is asked for, granted or taken.
+/// The output for a delegation that is requested, granted or accepted.
 #[derive(Serialize)]
 struct Shown {
-    /// Whether a running node signs with it already; without one, none.
+    /// Whether a running node already signs with it. `None` if no node runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     live: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -30,7 +30,7 @@ struct Shown {
     ends_ms: u64,
 }
 
-/// Draws a delegatee and prints what its account is asked for.
+/// Generates a delegatee key, and prints the request for its account.
 pub(super) fn request(home: &Home, days: u64, output: &Output) -> Result<Done, Failure> {
     let config = config(home)?;
     let lock = opening(home, &config)?;
@@ -40,7 +40,7 @@ pub(super) fn request(home: &Home, days: u64, output: &Output) -> Result<Done, F
         ttl_ms: days.saturating_mul(DAY_MS),
     };
     let request = key.ask(config.network, life)?;
-    // Kept before it is shown: what is granted is always to a key that is here.
+    // Store the key before printing the request, so that no grant is for a lost key.
     home.keep_delegated(&key, &lock)?;
     let shown = Shown {
         request: Some(request.to_string()),
@@ -50,7 +50,7 @@ pub(super) fn request(home: &Home, days: u64, output: &Output) -> Result<Done, F
     Ok(Done::Yes)
 }
 
-/// Signs what is asked for with this home's account.
+/// Grants a request with this home's account.
 pub(super) fn delegate(
     home: &Home,
     request: &str,
@@ -82,7 +82,7 @@ pub(super) fn delegate(
     Ok(Done::Yes)
 }
 
-/// Takes what the account signed.
+/// Stores a delegation that the account has granted.
 pub(super) fn accept(home: &Home, delegation: &str, output: &Output) -> Result<Done, Failure> {
     let delegation: Delegation = delegation.parse()?;
     let config = config(home)?;
@@ -117,7 +117,8 @@ pub(super) fn accept(home: &Home, delegation: &str, output: &Output) -> Result<D
     Ok(Done::Yes)
 }
 
-/// Has the running node, if one runs, sign with it from now on; else why it does not.
+/// Tells the running node, if any, to sign with the new delegation. Returns its error message if it
+/// cannot.
 fn renew(home: &Home) -> Option<Result<(), String>> {
     let client = Client::of(home);
     let renewed: Result<Option<DelegateeReport>, Failure> = ask(async {

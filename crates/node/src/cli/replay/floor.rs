@@ -27,11 +27,11 @@ struct Floor {
     sender_end: u64,
     /// The last issue time that the fence refuses; zero without a fence.
     fence_ms: u64,
-    /// This instant, by the wall clock.
+    /// The current wall-clock time.
     now_ms: u64,
     /// By how much the floor lies in the future; zero where it does not.
     ahead_ms: u64,
-    /// What lowering it may replay; `None` where there is nothing to lower.
+    /// The replay risk of lowering it, or `None` if there is nothing to lower.
     cost: Option<String>,
     /// Whether it was lowered to this instant.
     reset: bool,

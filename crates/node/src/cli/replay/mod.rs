@@ -84,7 +84,7 @@ impl Opened {
     }
 }
 
-/// This instant, for what is restored only to be looked at.
+/// The current time, for an engine that is restored only for inspection.
 pub(super) fn now() -> Now {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let wall_ms = since.map_or(0, |since| since.as_millis());

@@ -1,4 +1,4 @@
-//! What is bounded, and what the page says of it.
+//! The limits of groups, and their documentation.
 
 use overlane_core::group::GroupId;
 use overlane_core::seal::SealingKey;
@@ -35,7 +35,7 @@ fn law_group_bounds_refuse_by_name() {
         hosts: Vec::new(),
     };
     assert_eq!(code(net.asked(0, taken)), "group/name_taken");
-    // Posts of one request, and posts that wait.
+    // Posts per request, and pending posts.
     let post = |net: &mut Net, count: usize| {
         let bodies = vec![b"x".to_vec(); count];
         net.asked(1, Ask::Post { group, bodies })
@@ -58,7 +58,7 @@ fn law_group_bounds_refuse_by_name() {
         )),
         "group/over_bound"
     );
-    // Requests that wait for other nodes: none is answered while nothing moves.
+    // Requests that wait for other nodes. None completes while the network is not stepped.
     for _ in 0..ASKS_WAITING_MAX {
         net.ask(1, Ask::Sync { group, with: None });
     }
@@ -69,7 +69,7 @@ fn law_group_bounds_refuse_by_name() {
     net.link(0, 1);
     net.run_until(|net| net.nodes[1].answers.len() == ASKS_WAITING_MAX);
     net.run_until_all_hold(&[0, 1], group, POSTS_WAITING_MAX as u64);
-    // Others that are not asked.
+    // Other requests that are refused.
     let unknown = GroupId([9; 32]);
     assert_eq!(
         code(net.asked(
@@ -104,7 +104,7 @@ fn law_group_bounds_refuse_by_name() {
     assert_eq!(code(net.asked(0, again)), "group/in_already");
 }
 
-/// Its user says that less is kept from now on: the next post makes room, however much that is.
+/// After the retention limit is lowered, the next post evicts as many entries as necessary.
 #[test]
 fn group_a_log_of_which_less_is_kept_from_now_on_takes_a_post_all_the_same() {
     let mut owner = alone::over(MemoryLogs::default(), 0);
@@ -124,7 +124,7 @@ fn group_a_log_of_which_less_is_kept_from_now_on_takes_a_post_all_the_same() {
     assert_eq!(posted.len(), 1);
 }
 
-/// And what is too much goes with the next maintenance, though nobody posts.
+/// Maintenance evicts the excess entries even if nobody posts.
 #[test]
 fn group_a_log_of_which_less_is_kept_from_now_on_lets_go_of_the_rest_by_itself() {
     let mut owner = alone::over(MemoryLogs::default(), 0);
@@ -148,14 +148,15 @@ fn group_a_log_of_which_less_is_kept_from_now_on_lets_go_of_the_rest_by_itself()
         owner.flush(alone::at(ms));
         owner.numbers().logs.let_go
     };
-    // A part of it at a time, and the next is soon.
+    // Eviction runs in batches, with a short delay between them.
     assert_eq!(let_go(MAINTAIN_MS), at_once as u64);
     let soon_ms = MAINTAIN_MS + TRIM_AGAIN_MS;
     assert_eq!(let_go(soon_ms), posts as u64 - 10);
     assert_eq!(let_go(soon_ms + MAINTAIN_MS), posts as u64 - 10);
 }
 
-/// Words and nodes that something waits to be said to, while nothing comes to a lane.
+/// Outgoing messages, and the peers that they are queued for, are bounded while no lane accepts
+/// any.
 #[test]
 fn law_group_what_waits_to_be_said_is_bounded() {
     let mut net = Net::linked(2, 23);
@@ -170,7 +171,7 @@ fn law_group_what_waits_to_be_said_is_bounded() {
         net.groups(0).handle_message(did, greet.as_bytes(), now);
     }
     let counters = net.groups(0).counters();
-    // Each is answered with the roster and what is here.
+    // Each is answered with the roster and the state of the log.
     assert_eq!(
         counters.not_said - not_said,
         (4 * WORDS_MAX - WORDS_MAX) as u64

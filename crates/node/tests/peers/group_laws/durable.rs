@@ -1,4 +1,4 @@
-//! What is acknowledged is held, through crashes and on full disks.
+//! Acknowledged posts survive crashes and full disks.
 
 use std::collections::BTreeSet;
 
@@ -47,8 +47,8 @@ fn law_group_what_a_host_acknowledged_it_has_after_a_crash() {
     }
 }
 
-/// A full disk: whoever posts is told, whoever sends is not acknowledged, and after the start that
-/// follows the posts that wait come in.
+/// On a full disk, a local post fails and a remote one is not acknowledged. The pending posts
+/// arrive after the next restart.
 #[test]
 fn law_group_nothing_is_acknowledged_that_is_not_durable_on_a_full_disk() {
     for kept in [false, true] {
@@ -90,8 +90,8 @@ fn law_group_nothing_is_acknowledged_that_is_not_durable_on_a_full_disk() {
     }
 }
 
-/// The durable store on a disk that takes nothing more: the first call that fails is told as what it
-/// is, and nothing that came with it was acknowledged.
+/// The durable store on a full disk: the first failing call reports the cause, and none of its
+/// posts is acknowledged.
 #[test]
 fn law_group_a_full_disk_under_the_durable_store_acknowledges_nothing() {
     let mut refused = 0;

@@ -1,4 +1,4 @@
-//! Members whose host is gone go on with another.
+//! Members fail over to another host when theirs is gone.
 
 use overlane_node::peer::groups::{
     Ask, EVERY_MS, GONE_MAX_MS, GONE_MIN_MS, GONE_MS, GroupEvent, Reply,
@@ -9,7 +9,7 @@ use overlane_relay::log::{Change, LogId, LogStore, Mutant};
 use crate::group_laws::net::Net;
 use crate::group_laws::scenes::{expect, two_hosts, view};
 
-/// How host 1 goes away from the member that follows it.
+/// How the member loses host 1, which it follows.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Goes {
     Dies,
@@ -17,8 +17,8 @@ enum Goes {
     IsRemovedAndDead,
 }
 
-/// The host of the last member goes, with posts that it took and handed to nobody, posts on their way to it, and posts
-/// that wait for it.
+/// The last member loses its host while some posts are stored only there, some are in flight to it,
+/// and some are still pending.
 fn the_host_goes(goes: Goes, seed: u64, mutant: Option<Mutant>) -> Result<(), String> {
     let mut net = Net::linked(4, seed);
     let group = two_hosts(&mut net);
@@ -99,12 +99,13 @@ fn law_group_posts_that_wait_for_a_host_that_leaves_the_roster_go_to_another() {
             the_host_goes(goes, seed, None).unwrap();
         }
     }
-    // Where the old host does not take it first.
+    // Uses the case in which the old host cannot accept the post first.
     let broken = the_host_goes(Goes::IsRemovedAndDead, 2, Some(Mutant::LoseTheWaiting));
     assert!(broken.unwrap_err().contains("lacks"));
 }
 
-/// A host that is away for less than that is waited for: the member keeps its numbers.
+/// A member waits for a host that is offline for less than the failover timeout, and keeps that
+/// host's numbering.
 #[test]
 fn group_a_host_that_comes_back_soon_is_followed_on() {
     let mut net = Net::linked(4, 3);
@@ -121,7 +122,7 @@ fn group_a_host_that_comes_back_soon_is_followed_on() {
     assert_eq!(net.groups(3).counters().went_over, 0);
 }
 
-/// Its user sends a member to another host at once, and to none that is none.
+/// The user can switch a member to another host at once, but not to a node that is not a host.
 #[test]
 fn group_a_member_is_sent_to_another_host_by_its_user() {
     let mut net = Net::linked(4, 5);
@@ -129,7 +130,7 @@ fn group_a_member_is_sent_to_another_host_by_its_user() {
     net.post(0, group, &["a"]);
     net.run_until(|net| net.held(3, group) == 1);
     let with = Some(net.nodes[0].did);
-    // One that gives no answer changes nothing.
+    // Switching to a host that does not answer changes nothing.
     net.unlink(0, 3);
     assert!(net.asked(3, Ask::Sync { group, with }).is_err());
     assert_eq!(view(&mut net, 3).follows, Some(net.nodes[1].did));
@@ -158,7 +159,8 @@ fn group_a_member_is_sent_to_another_host_by_its_user() {
     );
 }
 
-/// A host that was put back from a copy numbers anew: who followed it notices, and has everything once.
+/// A host that was restored from a backup renumbers its posts. Its followers notice, and end up
+/// with every post once.
 #[test]
 fn law_group_a_host_that_numbered_anew_is_noticed_by_who_followed_it() {
     for seed in 0..2 {
@@ -191,7 +193,7 @@ fn law_group_a_host_that_numbered_anew_is_noticed_by_who_followed_it() {
     }
 }
 
-/// What no host can be given is refused once none would take it any more.
+/// A post that reaches no host is refused once it is too old for any host to accept.
 #[test]
 fn group_posts_that_wait_for_longer_than_any_host_takes_them_are_refused() {
     let mut net = Net::linked(4, 7);
@@ -211,8 +213,8 @@ fn group_posts_that_wait_for_longer_than_any_host_takes_them_are_refused() {
     assert_eq!(net.groups(3).counters().posts_refused, 1);
 }
 
-/// What a member wrote that went over to another host, and that no host takes, is refused and not kept as if it had been
-/// posted.
+/// If a member fails over and the new host rejects its post, the post is reported as refused
+/// instead of being kept as if it had been posted.
 #[test]
 fn group_a_post_that_the_next_host_refuses_is_told_to_its_author() {
     let mut net = Net::linked(4, 8);
@@ -234,8 +236,8 @@ fn group_a_post_that_the_next_host_refuses_is_told_to_its_author() {
     assert_eq!(refused.count(), 1);
 }
 
-/// A member went over to another host than the first of its group, by its user's word or as its own was gone, and is
-/// started anew; `kept`: as its store has kept whom it chose.
+/// Restarts a member that has switched away from its group's first host, on request or by failover.
+/// `kept` says whether its store kept the choice.
 fn restarted_after_going_over(by_user: bool, posts: usize, kept: bool) -> Result<(), String> {
     let mut net = Net::linked(4, 11);
     let group = two_hosts(&mut net);
@@ -243,7 +245,8 @@ fn restarted_after_going_over(by_user: bool, posts: usize, kept: bool) -> Result
         net.post(0, group, &[&format!("{number}")]);
     }
     net.run_until(|net| (0..4).all(|node| net.held(node, group) == posts as u64));
-    // Who would be asked if nothing were known is the first; so the member is one that goes from there to the other.
+    // A member without a stored choice would ask the first host, so pick one that switches from
+    // that host to the other.
     let first = view(&mut net, 2).hosts[0];
     let (member, old, chosen) = match first == net.nodes[0].did {
         true => (2, 0, 1),
@@ -280,7 +283,7 @@ fn restarted_after_going_over(by_user: bool, posts: usize, kept: bool) -> Result
     net.put_back(member, copy);
     net.run_for(EVERY_MS);
     asks(&mut net)?;
-    // A newer roster that lists it changes nothing of that.
+    // A newer roster that lists the member does not change its choice.
     net.ask(
         0,
         Ask::Remove {
@@ -309,7 +312,7 @@ fn law_group_the_host_that_a_member_went_over_to_is_asked_after_a_restart_too() 
     }
 }
 
-/// How long a host may be gone is what its user says.
+/// The failover timeout is configurable.
 #[test]
 fn group_a_host_may_be_gone_for_as_long_as_the_members_user_says() {
     for (given_ms, gone_ms) in [
@@ -325,7 +328,7 @@ fn group_a_host_may_be_gone_for_as_long_as_the_members_user_says() {
         let from_ms = net.now_ms;
         net.run_until(|net| net.counters(2).went_over == 1);
         let took_ms = net.now_ms - from_ms;
-        // It is noticed when it is tried the next time.
+        // The timeout is noticed at the next attempt.
         let most_ms = gone_ms + 2 * EVERY_MS;
         assert!(
             (gone_ms..most_ms).contains(&took_ms),
@@ -335,7 +338,8 @@ fn group_a_host_may_be_gone_for_as_long_as_the_members_user_says() {
     }
 }
 
-/// What the host that was followed has numbered was posted: it stays here, though the next host takes it no more.
+/// A post that the previous host had numbered counts as posted. The member keeps it even if the
+/// next host refuses it.
 #[test]
 fn group_what_a_host_had_numbered_stays_here_though_the_next_one_refuses_it() {
     let mut net = Net::linked(4, 9);
@@ -364,13 +368,14 @@ fn group_what_a_host_had_numbered_stays_here_though_the_next_one_refuses_it() {
     assert_eq!(net.bodies(3, group), ["numbered"]);
 }
 
-/// What the numbers of the host that is gone held back from who follows can be read once another is asked, and it is told.
+/// Posts that were held back by gaps in the lost host's numbering become readable after failover,
+/// and followers are notified.
 #[test]
 fn group_who_follows_is_told_that_nothing_is_held_back_by_the_numbers_of_a_host_that_is_gone() {
     let mut net = Net::linked(3, 17);
     let group = two_hosts(&mut net);
     net.unlink(1, 2);
-    // More than may be on its way at once.
+    // More posts than can be in flight at once.
     let bodies: Vec<_> = (0..900).map(|it| format!("{it:0>1500}")).collect();
     let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
     net.post(0, group, &bodies);
@@ -394,8 +399,8 @@ fn group_who_follows_is_told_that_nothing_is_held_back_by_the_numbers_of_a_host_
     net.run_until(|net| net.held(2, group) == 900);
 }
 
-/// A member posts one by one while no host can be reached; how many rows of its store that reads, for the first posts and
-/// for as many more.
+/// A member posts one at a time while no host is reachable. Returns the store rows read for the
+/// first half of the posts and for the second half.
 fn rows_read_for_posts(mutant: Option<Mutant>) -> (u64, u64) {
     let mut net = Net::linked(3, 19);
     let group = two_hosts(&mut net);
@@ -415,7 +420,7 @@ fn rows_read_for_posts(mutant: Option<Mutant>) -> (u64, u64) {
     };
     let read = (count(&mut net), count(&mut net));
     assert_eq!(view(&mut net, 2).waiting, 400);
-    // What waits is counted right after a restart, and as it leaves.
+    // The count of pending posts is correct after a restart, and while they are sent.
     net.crash(2);
     net.start(2);
     assert_eq!(view(&mut net, 2).waiting, 400);

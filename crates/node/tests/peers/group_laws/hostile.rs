@@ -1,4 +1,4 @@
-//! Strangers, members and hosts that ask too much, lie, or bring what is not theirs.
+//! Non-members, members and hosts that request too much, lie, or forge data.
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
@@ -82,7 +82,7 @@ fn law_group_a_stranger_costs_a_look_up_and_one_short_answer() {
     assert_eq!(net.nodes[0].given, net.nodes[0].taken);
 }
 
-/// A member asks for everything again and again, takes nothing, and sends what is no RECON message.
+/// A member repeatedly requests everything, reads nothing, and sends an invalid RECON message.
 #[test]
 fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_what_it_asked_for() {
     let mut net = Net::linked(2, 3);
@@ -94,13 +94,13 @@ fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_wh
     let log = LogId::group(group);
     net.run_for(2 * EVERY_MS);
     let answered = net.groups(0).logs().counters().answered;
-    // Its own machine does not see what is said to it: it reads nothing.
+    // Its state machine receives none of the replies.
     net.nodes[1].given = 0;
     let before = net.said;
     for _ in 0..200 {
         let (did, now) = (net.nodes[1].did, net.now());
         net.groups(0).handle_message(did, &ask_everything(log), now);
-        // Flushed without what was said coming to a lane: the driver's `handle_said` is late.
+        // Flush before the output has reached a lane, as when the driver calls `handle_said` late.
         net.groups(0).flush(now);
         let effects = std::iter::from_fn(|| net.groups(0).poll_effect()).count();
         assert!(effects <= 2 * IN_HAND_MAX + 3, "{effects}");
@@ -109,7 +109,7 @@ fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_wh
     assert_eq!(counters.answered - answered, 1, "{counters:?}");
     assert!(counters.not_answered >= 199, "{counters:?}");
     assert_eq!(net.said, before);
-    // No message: refused by its own code, and the session lives on.
+    // An invalid message is refused with its own code, and the session survives.
     let frame = Frame::Recon {
         log,
         space: Space::Numbered,
@@ -120,8 +120,8 @@ fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_wh
     assert!(net.groups(0).failure().is_none());
 }
 
-/// A host that names what it never gives, or says the same again, or nothing: each reconciliation
-/// ends with a reason, and the next comes after a pause that grows.
+/// A host advertises posts that it never sends, repeats itself, or stays silent. Each
+/// reconciliation fails with a reason, and the backoff grows.
 #[test]
 fn law_group_a_host_that_lies_is_asked_less_and_less() {
     for lie in 0..3 {
@@ -134,7 +134,7 @@ fn law_group_a_host_that_lies_is_asked_less_and_less() {
         net.deaf.insert(0);
         let until_ms = net.now_ms + 60 * EVERY_MS;
         while net.now_ms < until_ms {
-            // What the follower says is answered by the liar.
+            // The lying host answers the follower's messages.
             let said: Vec<_> = net.wires.remove(&(1, 0)).into_iter().flatten().collect();
             for data in said {
                 let body = data.message().body().to_vec();
@@ -152,14 +152,14 @@ fn law_group_a_host_that_lies_is_asked_less_and_less() {
                 } else if frames_in(&body).contains(&"recon") {
                     asked += 1;
                     let payload: Vec<u8> = match lie {
-                        // A name nobody has.
+                        // An ID that nobody has.
                         0 => {
                             let mut ids = Writer::new();
                             ids.array(2).uint(1).array(1).array(3);
                             ids.uint(u64::MAX).uint(2).array(1).bytes(&[9; 32]);
                             ids.into_bytes()
                         }
-                        // No message.
+                        // An invalid message.
                         1 => vec![0xff],
                         _ => continue,
                     };
@@ -172,7 +172,7 @@ fn law_group_a_host_that_lies_is_asked_less_and_less() {
                     say(&mut net, 0, 1, &frames(&[&frame.to_bytes()]));
                 }
             }
-            // The true host hears nothing of it.
+            // The real host receives none of this.
             net.wires.remove(&(0, 1));
             let before = net.now_ms;
             net.run_for(500);
@@ -186,7 +186,7 @@ fn law_group_a_host_that_lies_is_asked_less_and_less() {
     }
 }
 
-/// A roster of another's making, an older one, and one of a group that nobody here joined.
+/// A forged roster, an outdated one, and one for a group that the node has not joined.
 #[test]
 fn law_group_rosters_come_from_the_owner_alone_and_never_go_back() {
     let mut net = Net::linked(4, 37);
@@ -216,14 +216,14 @@ fn law_group_rosters_come_from_the_owner_alone_and_never_go_back() {
     };
     let current = revision(&mut net, 0);
     assert_eq!(revision(&mut net, 1), current);
-    // Who was removed brings the roster that it was on.
+    // The removed member presents the roster that still lists it.
     say(&mut net, 3, 0, &first);
     say(&mut net, 3, 1, &first);
     assert_eq!(
         (revision(&mut net, 0), revision(&mut net, 1)),
         (current, current)
     );
-    // A member makes a group of its own: nobody hosts or follows it for that.
+    // A member creates its own group. That makes no other node host or follow it.
     let other = net.asked(
         1,
         Ask::Create {
@@ -245,7 +245,7 @@ fn law_group_rosters_come_from_the_owner_alone_and_never_go_back() {
             .is_none()
     );
     assert!(matches!(net.asked(0, Ask::List), Ok(Reply::Groups(views)) if views.len() == 1));
-    // Any changed byte of a newer roster.
+    // A newer roster with any one byte changed.
     let account = net.nodes[2].did;
     net.unlink(0, 1);
     net.asked(0, Ask::Remove { group, account }).unwrap();
@@ -257,12 +257,12 @@ fn law_group_rosters_come_from_the_owner_alone_and_never_go_back() {
         say(&mut net, 3, 1, &changed);
         assert_eq!(revision(&mut net, 1), current, "byte {at}");
     }
-    // Whole, it counts whoever brings it.
+    // The intact roster is accepted from any sender.
     say(&mut net, 3, 1, &newer);
     assert!(revision(&mut net, 1) > current);
 }
 
-/// Answers in the place of a host that hears nothing, until nothing more is said to it.
+/// Answers on behalf of a deaf host until no more messages arrive for it.
 fn in_its_place(
     net: &mut Net,
     host: usize,
@@ -288,7 +288,7 @@ fn in_its_place(
     }
 }
 
-/// The answer to a greeting, of one that holds a thousand posts.
+/// The reply to a greeting from a host that holds a thousand posts.
 fn greeted(log: LogId, revision: u64) -> Vec<u8> {
     let mut answer = Writer::new();
     let writer = answer.array(5).uint(2).bytes(&log.0).uint(revision);
@@ -306,7 +306,7 @@ fn answered(log: LogId, payload: &[u8]) -> Vec<u8> {
     frames(&[&frame.to_bytes()])
 }
 
-/// A payload that settles all.
+/// A RECON payload that marks every range as reconciled.
 fn settled() -> Vec<u8> {
     let mut payload = Writer::new();
     let ranges = payload.array(2).uint(1).array(1);
@@ -314,7 +314,7 @@ fn settled() -> Vec<u8> {
     payload.into_bytes()
 }
 
-/// What a member sends, each acknowledged under this number.
+/// Acknowledges every post in `body` with the sequence number `seq`.
 fn acknowledged_as(log: LogId, seq: u64, body: &[u8]) -> Vec<Vec<u8>> {
     let mut reader = Reader::new(body);
     let (Ok(2), Ok(0), Ok(count)) = (reader.array(), reader.u8(), reader.array()) else {
@@ -333,7 +333,8 @@ fn acknowledged_as(log: LogId, seq: u64, body: &[u8]) -> Vec<Vec<u8>> {
     }
 }
 
-/// The host of a member acknowledges what it posts, under a number that another post has, or under the highest of all.
+/// A host acknowledges a member's post with another post's number, or with the highest possible
+/// number.
 fn numbered_by_a_liar(seq: u64, mutant: Option<Mutant>) -> Result<(), String> {
     let mut net = Net::linked(3, 21);
     let group = two_hosts(&mut net);
@@ -361,7 +362,7 @@ fn numbered_by_a_liar(seq: u64, mutant: Option<Mutant>) -> Result<(), String> {
         });
         net.run_for(1_000);
     }
-    // It goes on with the other host, and by itself.
+    // The member continues with the other host, and on its own.
     net.link(0, 2);
     let with = Some(net.nodes[0].did);
     let synced = net.asked(2, Ask::Sync { group, with });
@@ -387,7 +388,7 @@ fn law_group_a_host_that_numbers_as_nobody_does_takes_nothing_from_a_member() {
     assert_eq!(broken.unwrap_err(), "log/number_taken");
 }
 
-/// A host whose every answer is new and leads nowhere: each reconciliation ends at its bound, and is a failure.
+/// A host keeps sending new answers that make no progress. Each reconciliation fails at its limit.
 #[test]
 fn group_a_host_that_never_ends_is_asked_less_and_less() {
     let mut net = Net::linked(2, 23);
@@ -428,11 +429,11 @@ fn group_a_host_that_never_ends_is_asked_less_and_less() {
     let course = &views[0].courses[0];
     assert_eq!(course.failures, 4, "{course:?}");
     assert_eq!(course.error.as_deref(), Some("recon/gave_up_rounds"));
-    // The pauses between them were of one, two and four seconds.
+    // The backoffs between them were one, two and four seconds.
     assert!(net.now_ms - from_ms >= 7_000);
 }
 
-/// A host says in the middle of each reconciliation that there is something new.
+/// A host announces new posts in the middle of every reconciliation.
 #[test]
 fn group_news_without_end_have_a_member_reconcile_no_oftener_than_that_costs() {
     let mut net = Net::linked(2, 25);

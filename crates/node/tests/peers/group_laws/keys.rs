@@ -1,4 +1,4 @@
-//! Which epochs a member reads, whatever happened while it was away.
+//! Which epochs a member can read after being offline.
 
 use overlane_core::group::{GroupId, GroupKey};
 use overlane_core::seal::{SealingKey, SealingSecret};
@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::group_laws::net::{self, Net, account};
 use crate::group_laws::scenes::{said, two_hosts, view};
 
-/// A member that comes and goes again and again makes an epoch each time; only so many keys stay.
+/// Each removal of a member starts an epoch. The number of retained keys is bounded.
 #[test]
 fn law_group_keys_of_earlier_epochs_are_bounded() {
     let mut net = Net::new(2, 29);
@@ -28,7 +28,7 @@ fn law_group_keys_of_earlier_epochs_are_bounded() {
         (views[0].keys, views[0].epoch),
         (KEYS_MAX, KEYS_MAX as u64 + 2)
     );
-    // Of the epochs that are over, it keeps as many rosters for who was away.
+    // The number of past rosters that are kept for offline members is bounded too.
     assert_eq!(net.groups(0).counters().earlier_let_go, 1);
     let earlier = |net: &mut Net| net.copied(0).rows(&[0x96]).unwrap().len();
     assert_eq!(earlier(&mut net), EARLIER_MAX);
@@ -40,12 +40,12 @@ fn law_group_keys_of_earlier_epochs_are_bounded() {
     assert_eq!(views[0].keys, KEYS_MAX);
 }
 
-/// A member is away over many changes of the key, each with posts of its epoch. Who gives it the keys is
-/// the owner, or a host that was away itself for the most of it.
+/// A member is offline during many key rotations, with posts in each epoch. It gets the keys from
+/// the owner, or from a host that was itself offline for most of that time.
 fn away_over_rotations(rotations: usize, by_host: bool, given: bool) -> Result<(), String> {
     let mut net = Net::linked(5, 41);
     let group = two_hosts(&mut net);
-    // Node 4 is away, and follows host 1.
+    // Node 4 is offline, and follows host 1.
     let mut all = vec!["epoch 1".to_owned()];
     net.post(0, group, &["epoch 1"]);
     net.run_until(|net| (0..5).all(|node| net.held(node, group) == 1));
@@ -53,7 +53,7 @@ fn away_over_rotations(rotations: usize, by_host: bool, given: bool) -> Result<(
         net.unlink(node, 4);
     }
     if by_host {
-        // The host that serves it later is away for the most of it, too.
+        // The host that later serves it is also offline for most of the time.
         net.unlink(0, 1);
     }
     let account = net.nodes[3].did;
@@ -87,13 +87,13 @@ fn away_over_rotations(rotations: usize, by_host: bool, given: bool) -> Result<(
     if read.len() != all.len() {
         return Err(format!("it reads {} posts", read.len()));
     }
-    // Who follows sees them too, in their order.
+    // A following reader sees them too, in order.
     assert_eq!(net.bodies(4, group).len(), all.len());
-    // After a restart as before.
+    // The same holds after a restart.
     net.crash(4);
     net.start(4);
     assert_eq!(said(&mut net, 4, group)?.len(), all.len());
-    // Who was removed is given nothing of it.
+    // The removed member gets none of the keys.
     let log = LogId::group(group);
     let host = usize::from(by_host);
     let keys = view(&mut net, 3).keys;
@@ -117,12 +117,13 @@ fn law_group_a_member_away_over_changes_of_the_key_reads_what_was_posted_while_i
             away_over_rotations(rotations, by_host, true).unwrap();
         }
     }
-    // A network that carries no roster of an epoch that is over: the check finds it.
+    // The check must fail if the network drops the rosters of past epochs.
     let broken = away_over_rotations(2, false, false).unwrap_err();
     assert!(broken.contains("cannot read"), "{broken}");
 }
 
-/// Who came later is shown no roster of before, asks less and less, and reads on behind what it cannot read.
+/// A later joiner gets no earlier roster, backs off its requests, and reads past the posts that it
+/// cannot decrypt.
 #[test]
 fn law_group_who_came_later_is_given_no_key_of_before() {
     let mut net = Net::linked(4, 43);
@@ -152,7 +153,8 @@ fn law_group_who_came_later_is_given_no_key_of_before() {
     assert!((1..20).contains(&(asks(&mut net) - asked)), "less and less");
 }
 
-/// A host that is made a member later follows what is posted from then on: what was sealed before holds nothing back.
+/// A host that later becomes a member follows the posts from then on. Earlier sealed posts do not
+/// block it.
 #[test]
 fn law_group_a_host_that_is_a_member_later_follows_what_is_posted_since() {
     let mut net = Net::linked(3, 59);
@@ -170,7 +172,7 @@ fn law_group_a_host_that_is_a_member_later_follows_what_is_posted_since() {
     assert_eq!(opened, [false, true]);
 }
 
-/// What nobody asked for, what is of another epoch, and what the owner did not sign: no key comes of it.
+/// A past roster yields no key if it is unsolicited, for another epoch, or not signed by the owner.
 #[test]
 fn law_group_rosters_of_epochs_that_are_over_count_only_where_they_were_asked_for() {
     let mut net = Net::linked(3, 47);
@@ -203,20 +205,21 @@ fn law_group_rosters_of_epochs_that_are_over_count_only_where_they_were_asked_fo
     assert_eq!(view(&mut net, 1).revision, view(&mut net, 2).revision);
 }
 
-/// One epoch more: who is removed is invited again.
+/// Starts a new epoch by removing a member and inviting it again.
 fn rotate(net: &mut Net, group: GroupId, who: usize) {
     let account = net.nodes[who].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.invite(0, group, who);
 }
 
-/// The row that keeps the key of an epoch.
+/// Returns the key of the row that stores an epoch's key.
 fn key_row(group: GroupId, epoch: u64) -> Vec<u8> {
     let log = LogId::group(group);
     [&[0x91][..], &log.0, &epoch.to_be_bytes()].concat()
 }
 
-/// A member of six epochs is started anew with nobody else there; `kept`: as its store has kept their keys.
+/// Restarts a member of six epochs while all other nodes are down. `kept` says whether its store
+/// kept the keys.
 fn started_alone(kept: bool) -> Result<(), String> {
     let mut net = Net::linked(3, 67);
     let group = net.team();
@@ -240,7 +243,7 @@ fn started_alone(kept: bool) -> Result<(), String> {
     }
     let before = (copy.rows_read, copy.envelopes_read);
     net.put_back(1, copy);
-    // What the start cost: every row once at the most, no post, and one opening for each key.
+    // Startup reads each row at most once, reads no post, and unwraps each key once.
     let store = net.groups(1).logs().store();
     let read = (store.rows_read - before.0, store.envelopes_read - before.1);
     let rows = store.rows(&[]).unwrap();
@@ -248,7 +251,7 @@ fn started_alone(kept: bool) -> Result<(), String> {
     assert_eq!(read.1, 0, "no post is read");
     if kept {
         assert_eq!(view(&mut net, 1).keys as u64, epochs);
-        // Each is sealed to the member's account: who has its disk alone has none of them.
+        // Each key is sealed to the member's account, so the disk alone reveals none.
         for epoch in 1..=epochs {
             let row = rows.iter().find(|it| it.0 == key_row(group, epoch));
             let wrapped = &row.expect("it is kept").1;
@@ -261,7 +264,7 @@ fn started_alone(kept: bool) -> Result<(), String> {
     }
     let read = said(&mut net, 1, group)?;
     assert_eq!(read.len() as u64, epochs);
-    // What it writes is sealed under the key in force, and waits.
+    // Its post is sealed under the current key, and stays pending.
     net.post(1, group, &["on"]);
     net.settle();
     assert_eq!(view(&mut net, 1).waiting, 1);
@@ -275,8 +278,9 @@ fn law_group_keys_are_kept_sealed_and_a_start_reads_them_and_no_post() {
     assert!(broken.contains("cannot read"), "{broken}");
 }
 
-/// What a member reads that was removed: the epochs it had the keys of, also what others wrote under them that had not
-/// heard, if somebody hands it to it. With the key of a later one that a member gives it, that one too.
+/// A removed member can read the epochs whose keys it had, if it is given the posts. That includes
+/// posts by members that did not yet know of the removal. It can read a later epoch only if a
+/// member leaks that key.
 #[test]
 fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
     let mut net = Net::linked(3, 71);
@@ -294,7 +298,7 @@ fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
     net.run_until_all_hold(&[0, 1], group, 2);
     net.post(0, group, &["after"]);
     net.run_until_all_hold(&[0, 1], group, 3);
-    // Somebody hands it all of them.
+    // Give it all the posts.
     let log = LogId::group(group);
     let mut copy = net.copied(2);
     for seq in [2, 3] {
@@ -317,7 +321,7 @@ fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
     let had = ["before", "by one that had not heard"].map(|it| Some(it.to_owned()));
     let read = reads(&mut net, copy.clone());
     assert_eq!(read, [had[0].clone(), had[1].clone(), None]);
-    // A member gives it the key that it was not given: then it reads that epoch.
+    // Once a member leaks the key, it can read that epoch.
     let roster = net.groups(1).logs().rules().roster(&log).unwrap().clone();
     let secret = SealingSecret::of_account(&net::account(1)).unwrap();
     let key = roster.key(net.nodes[1].did, &secret).unwrap();
@@ -334,7 +338,8 @@ fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
     assert_eq!(read[2].as_deref(), Some("after"), "the check sees it");
 }
 
-/// A member has the key of the first epoch, is away over the second, out in the third, and in again from the fourth on.
+/// A member has the first epoch's key, is offline in the second, is removed in the third, and is a
+/// member again from the fourth on.
 fn in_again_after_a_break(given: bool) -> Result<(), String> {
     let mut net = Net::linked(4, 73);
     let group = net.team();
@@ -364,7 +369,8 @@ fn in_again_after_a_break(given: bool) -> Result<(), String> {
         read.collect::<Vec<_>>()
     };
     let read = reads(&mut net, false);
-    // Not the second, though it was in: its asking ends where it was out.
+    // It cannot read the second epoch although it was a member then, because its requests for past
+    // rosters stop at the epoch in which it was out.
     if read != [1, 4, 5] {
         return Err(format!("it reads epochs {read:?}"));
     }

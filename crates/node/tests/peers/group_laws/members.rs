@@ -1,4 +1,4 @@
-//! Who comes and goes: removed, left, renewed, put back.
+//! Membership changes: removal, leaving, roster renewal, and an owner restored from a backup.
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
@@ -9,13 +9,13 @@ use overlane_relay::log::{LogId, LogStore, Mutant};
 use crate::group_laws::net::{NETWORK, Net};
 use crate::group_laws::scenes::{ask_everything, expect, listed, view};
 
-/// A member far behind is taken off the roster while it is being served; how much more it has then
-/// than what was on its way.
+/// Removes a lagging member while it is being served. Returns how many posts it receives beyond
+/// those already in flight.
 fn served_after_removal(mutant: Option<Mutant>) -> u64 {
     let mut net = Net::linked(3, 5);
     let group = net.team();
     net.unlink(0, 2);
-    // More than may be on its way at once.
+    // More posts than can be in flight at once.
     let bodies: Vec<_> = (0..900).map(|it| format!("{it:0>1500}")).collect();
     let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
     net.post(0, group, &bodies);
@@ -35,7 +35,7 @@ fn served_after_removal(mutant: Option<Mutant>) -> u64 {
     ));
     let had = net.held(2, group) + pushes(&net) as u64;
     net.run_for(3 * EVERY_MS);
-    // The others go on, under another key.
+    // The others continue under a new key.
     net.post(0, group, &["after"]);
     net.run_until_all_hold(&[0, 1], group, 901);
     assert_eq!(net.bodies(1, group).last().unwrap(), "after");
@@ -44,7 +44,7 @@ fn served_after_removal(mutant: Option<Mutant>) -> u64 {
         mutant.is_some() || has < 900,
         "it was removed in the middle"
     );
-    // It is told so, and asks less and less often.
+    // The removed member is notified, and backs off.
     let view = net.asked(2, Ask::List);
     let Ok(Reply::Groups(views)) = view else {
         panic!("{view:?}")
@@ -68,7 +68,7 @@ fn law_group_a_member_removed_in_the_middle_of_a_sync_is_given_nothing_more() {
     );
 }
 
-/// What a removed member holds of the time after it, it cannot read; what it was there for, it can.
+/// A removed member cannot read posts from after its removal, but can still read earlier ones.
 #[test]
 fn law_group_gone_is_gone_and_what_was_read_can_still_be_read() {
     let mut net = Net::linked(3, 9);
@@ -80,7 +80,7 @@ fn law_group_gone_is_gone_and_what_was_read_can_still_be_read() {
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.post(0, group, &["after"]);
     net.settle();
-    // Somebody hands it the envelope: it is one who was a member, and keeps its log.
+    // Give it the envelope. As a former member it still has the log.
     let log = LogId::group(group);
     let envelope = net
         .groups(0)
@@ -98,7 +98,7 @@ fn law_group_gone_is_gone_and_what_was_read_can_still_be_read() {
         other => panic!("{other:?}"),
     };
     assert_eq!(keys, 1, "the key of the second epoch never came to it");
-    // One that comes later reads from its first epoch on.
+    // A member that joins later reads from its first epoch on.
     let ticket = net.invite(0, group, 2);
     net.link(0, 2);
     let leave = net.asked(2, Ask::Leave { group });
@@ -152,7 +152,7 @@ fn group_left_is_left_and_its_log_is_deleted() {
     };
     assert_eq!(views[0].members.len(), 2, "its owner heard");
     assert_eq!(views[0].epoch, 2);
-    // Alone, the owner goes too.
+    // The owner can leave once it is the only member.
     let account = net.nodes[1].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     let left = net.asked(0, Ask::Leave { group });
@@ -172,7 +172,7 @@ fn group_left_while_its_owner_is_away_is_told_until_the_owner_answers() {
     net.crash(0);
     let left = net.asked(2, Ask::Leave { group });
     assert!(matches!(left, Ok(Reply::Left)));
-    // Who left is started anew before the owner is back.
+    // The leaving member restarts before the owner is back.
     net.run_for(EVERY_MS);
     net.crash(2);
     net.start(2);
@@ -180,7 +180,7 @@ fn group_left_while_its_owner_is_away_is_told_until_the_owner_answers() {
     net.start(0);
     net.run_for(EVERY_MS);
     assert_eq!(listed(&mut net, 0), 2);
-    // It answered: nothing of it is kept any more.
+    // Once the owner has answered, nothing of the group is kept.
     let rows = net.groups(2).logs().store().rows(&[]).unwrap();
     let log = LogId::group(group);
     let of_it = |key: &[u8]| key.get(1..33) == Some(&log.0[..]);
@@ -217,7 +217,7 @@ fn group_left_is_told_for_no_longer_than_a_roster_lives_and_to_no_more_than_a_bo
     assert_eq!(leaving(&mut net), 0);
 }
 
-/// A roster is signed again before it ends, and one that has ended serves nobody.
+/// The owner renews a roster before it expires. An expired roster authorises nobody.
 #[test]
 fn group_a_roster_is_renewed_by_its_owner_and_serves_nobody_after_its_end() {
     let mut net = Net::linked(3, 31);
@@ -230,7 +230,8 @@ fn group_a_roster_is_renewed_by_its_owner_and_serves_nobody_after_its_end() {
         panic!("it has a group")
     };
     let (revision, ends_ms) = (views[0].revision, views[0].roster_ends_ms);
-    // Its owner away for good: half a year later nobody signed, a year later it is over.
+    // The owner is gone for good, so the roster is not renewed after half a year and expires after
+    // a year.
     net.crash(0);
     let year_ms = ends_ms - net.now_ms;
     net.now_ms += year_ms + 1;
@@ -257,8 +258,9 @@ fn of_four(net: &mut Net) -> GroupId {
     group
 }
 
-/// One that is removed while the owner's clock is ahead: the others take no roster of a time to come, and the owner signs it
-/// again once its clock is right. What it posted meanwhile comes at once.
+/// The owner removes a member while its clock is ahead. The others refuse the future-dated roster,
+/// so the owner signs it again once its clock is correct. Its posts from that period then arrive at
+/// once.
 #[test]
 fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_right() {
     const AHEAD_MS: i64 = 3_600_000;
@@ -289,8 +291,8 @@ fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_righ
     expect(&mut net, group, &[0, 1, 2], &all(&["ahead", "right"])).unwrap();
 }
 
-/// An owner whose copy has a roster dated ahead hears from its hosts what came after it before it signs that again: who
-/// was removed meanwhile stays out.
+/// An owner restored to a future-dated roster first fetches newer rosters from its hosts, and only
+/// then signs again. Members removed in the meantime stay out.
 #[test]
 fn group_an_owner_put_back_to_a_roster_dated_ahead_hears_its_hosts_before_it_signs() {
     let mut net = Net::linked(4, 41);
@@ -310,8 +312,8 @@ fn group_an_owner_put_back_to_a_roster_dated_ahead_hears_its_hosts_before_it_sig
     assert_eq!(view(&mut net, 1).members.len(), 2);
 }
 
-/// What the owner forgets when it is put back from a copy, its hosts tell it: who was removed since stays
-/// out, and who came since is not left out by the way.
+/// An owner restored from a backup learns the lost changes from its hosts. Members removed since
+/// then stay out, and members added since then are not dropped.
 #[test]
 fn law_group_an_owner_that_was_put_back_takes_nobody_in_again() {
     let mut net = Net::linked(5, 31);
@@ -337,7 +339,7 @@ fn law_group_an_owner_that_was_put_back_takes_nobody_in_again() {
     let ask = invite(&net, 4);
     let refused = net.asked(0, ask).unwrap_err();
     assert_eq!(refused.code(), "group/member_key_unknown");
-    // Its key is told by inviting it again, which changes nothing else.
+    // Inviting it again supplies its key and changes nothing else.
     let ask = invite(&net, 3);
     assert_eq!(net.asked(0, ask).unwrap_err().code(), "group/in_already");
     net.invite(0, group, 4);

@@ -1,5 +1,5 @@
-//! The groups of nodes on virtual time: who has what, who is given what, and what happens when
-//! nodes lie, crash and run out of disk.
+//! Groups on virtual time: replication, access control, and behaviour when nodes lie, crash or run
+//! out of disk.
 
 mod bounds;
 mod clocks;

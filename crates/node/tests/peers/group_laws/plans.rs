@@ -1,4 +1,4 @@
-//! What reconciling would move is known before.
+//! A plan predicts what a reconciliation would transfer.
 
 use overlane_node::peer::groups::{Ask, EVERY_MS, Reply};
 use overlane_relay::log::Mutant;
@@ -6,8 +6,8 @@ use overlane_relay::log::Mutant;
 use crate::group_laws::net::Net;
 use crate::group_laws::scenes::{bytes, two_hosts, view};
 
-/// A member that holds `held` posts plans and then reconciles with its host, which has `new` more; `waiting` of its own
-/// wait.
+/// A member with `held` posts and `waiting` pending ones plans, then reconciles with its host,
+/// which has `new` more.
 fn planned(held: usize, new: usize, waiting: usize, mutant: Option<Mutant>) -> Result<(), String> {
     let mut net = Net::linked(2, 53);
     let group = net.team();
@@ -74,7 +74,8 @@ fn law_group_a_plan_is_what_the_sync_then_moves_and_it_moves_no_post() {
     assert!(broken.unwrap_err().contains("moved"));
 }
 
-/// With a host that numbers apart; a plan alone changes nothing of whom a member asks, and no sync comes of it.
+/// Plans with a host that has its own numbering. A plan neither changes the member's host nor
+/// starts a sync.
 #[test]
 fn group_a_plan_with_another_host_says_what_going_over_would_move() {
     let mut net = Net::linked(4, 59);
@@ -122,7 +123,7 @@ fn group_a_plan_with_another_host_says_what_going_over_would_move() {
     );
 }
 
-/// One that was due for nothing else reconciles when it would have done so anyway.
+/// A plan does not move the next scheduled reconciliation.
 #[test]
 fn group_no_sync_comes_of_a_plan() {
     let mut net = Net::linked(2, 61);

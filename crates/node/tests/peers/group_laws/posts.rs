@@ -1,4 +1,4 @@
-//! Who has what: every post once, in one order, however it came.
+//! Every member gets every post once and in the same order, by whatever route.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ fn law_group_everybody_reads_every_post_once_in_the_hosts_order() {
                 .map(|it| it.seq)
                 .collect();
             assert_eq!(seqs, (1..=60).collect::<Vec<_>>(), "node {node}");
-            // What each wrote stands in the order it wrote it.
+            // Each author's posts are in the order they were written.
             let mine = |it: &&String| it.starts_with(&format!("{node} "));
             let mine: Vec<_> = said.iter().filter(mine).collect();
             assert!(mine.is_sorted(), "{mine:?}");
@@ -73,7 +73,7 @@ fn group_two_hosts_that_were_apart_come_to_hold_the_same() {
         println!("seed {seed}");
         let mut net = Net::linked(4, seed);
         let group = net.create(0, &[1]);
-        // One that hosts and is no member: it keeps what it cannot read.
+        // A host that is not a member stores posts that it cannot read.
         let ticket = GroupTicket {
             network: NETWORK,
             group,
@@ -89,7 +89,7 @@ fn group_two_hosts_that_were_apart_come_to_hold_the_same() {
         for node in 2..4 {
             tickets.push(net.invite(0, group, node));
         }
-        // The third follows the second host: that is whom it hears first.
+        // Node 3 follows the second host, which is the first to answer it.
         net.unlink(0, 3);
         net.unlink(1, 2);
         net.run_for(2 * EVERY_MS);
@@ -116,7 +116,7 @@ fn group_two_hosts_that_were_apart_come_to_hold_the_same() {
         let all = sorted(&mut net, 0);
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), 60);
         assert_eq!(sorted(&mut net, 3), all);
-        // Each host numbered for itself, and who follows one has its order.
+        // Each host has its own numbering, and a follower sees its host's order.
         let unread = net.read(1, group, false);
         assert!(unread.iter().all(|post| post.body.is_none()));
         let order = |net: &mut Net, node| {
@@ -144,7 +144,7 @@ fn group_a_member_away_for_thousands_of_posts_comes_back_and_knows_the_cost_befo
     assert_eq!(net.bodies(2, group).len(), 0);
     let unreached = net.asked(2, Ask::Plan { group, with: None });
     assert_eq!(unreached.unwrap_err().code(), "group/unreachable");
-    // A plan first: what it says is what the exchange then takes, within a few rounds.
+    // Plan first. The plan matches the actual exchange to within a few rounds.
     net.link(0, 2);
     net.loses = 0;
     let plan = net.ask(2, Ask::Plan { group, with: None });
@@ -168,7 +168,7 @@ fn group_a_member_away_for_thousands_of_posts_comes_back_and_knows_the_cost_befo
     assert_eq!(complete.count(), 1);
 }
 
-/// While posts come in out of their order, a reader that follows sees none before those below it.
+/// While posts arrive out of order, a following reader sees none before its predecessors.
 #[test]
 fn law_group_who_follows_reads_without_a_gap_while_posts_come_in() {
     let mut net = Net::linked(2, 13);

@@ -1,4 +1,4 @@
-//! What several of the files here begin with or look at.
+//! Setups and checks that several of these test files share.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub(crate) fn posted(answer: Option<Result<Reply, GroupsError>>) -> Vec<Option<u
     }
 }
 
-/// `[0, [frame]]`, as a node that speaks of logs says it.
+/// Encodes `[0, [frame]]`, the message that carries log frames.
 pub(crate) fn frames(frames: &[&[u8]]) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.array(2).uint(0).array(frames.len());
@@ -45,7 +45,7 @@ pub(crate) fn ask_everything(log: LogId) -> Vec<u8> {
     frames(&[&frame.to_bytes()])
 }
 
-/// Who is on the roster, as its owner has it.
+/// Returns the number of members on the owner's roster.
 pub(crate) fn listed(net: &mut Net, owner: usize) -> usize {
     let Ok(Reply::Groups(views)) = net.asked(owner, Ask::List) else {
         panic!("it has a group")
@@ -60,8 +60,8 @@ pub(crate) fn view(net: &mut Net, node: usize) -> GroupView {
     }
 }
 
-/// Node 0 owns a group and hosts it, and so does node 1, which reads nothing. The others are members; the last follows
-/// node 1, and the rest node 0.
+/// Node 0 owns and hosts a group. Node 1 also hosts it, but cannot read it. The others are members:
+/// the last follows node 1, and the rest follow node 0.
 pub(crate) fn two_hosts(net: &mut Net) -> GroupId {
     let group = net.create(0, &[1]);
     let hosts = vec![net.nodes[0].did, net.nodes[1].did];
@@ -89,7 +89,7 @@ pub(crate) fn two_hosts(net: &mut Net) -> GroupId {
     group
 }
 
-/// What a node reads, each once, or what is wrong with it.
+/// Returns the posts that a node reads, or an error if one is unreadable or repeated.
 pub(crate) fn said(net: &mut Net, node: usize, group: GroupId) -> Result<BTreeSet<String>, String> {
     let posts = net.read(node, group, false);
     let mut bodies = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Mail of a node that is alone in its ring: it holds that itself.
+//! A node that is alone in its ring holds its own outgoing mail.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::{MINUTE_MS, arrived, bodies, comes_back, ends_told, letters, taken};
 use crate::mesh::broken::{Broken, caught};
 use crate::mesh::{Mesh, data, data_in};
 
-/// Two nodes that know each other, and one of them is away.
+/// Two nodes that know each other, one of them offline.
 fn pair(seed: u64) -> Mesh {
     let mut mesh = Mesh::new(2, seed);
     mesh.with_mail(INBOX_MAILS);
@@ -35,7 +35,7 @@ fn law_mail_of_one_that_is_alone_is_held_here_and_comes_once() {
 fn it_is_held_here_and_comes_once() {
     for seed in 1..4 {
         let mut mesh = pair(seed);
-        // At once, before anybody noticed, and long after.
+        // Send at once, before the failure is noticed, and again much later.
         let mut ids = letters(&mut mesh, 0, 1, 2);
         mesh.run_for(2 * MINUTE_MS);
         for it in 2..4 {
@@ -46,7 +46,7 @@ fn it_is_held_here_and_comes_once() {
             assert_eq!(arrived(&mesh, 0, id), "held", "seed {seed}");
             assert_eq!(mesh.holders(0, id), [0], "seed {seed}: and by nobody else");
         }
-        // It outlives the process that holds it.
+        // The mail survives a restart of its holder.
         mesh.crash(0, true);
         mesh.start(0, true);
         mesh.join_one(0);
@@ -58,14 +58,14 @@ fn it_is_held_here_and_comes_once() {
         mesh.run_for(MINUTE_MS);
         assert_eq!(mesh.held(0, 1), 0, "seed {seed}: let go of");
         assert_eq!(ends_told(&mesh, 0), 4, "seed {seed}");
-        // What is sent from now on goes its way.
+        // New mail is delivered directly.
         let there = mesh.mail(0, 1, b"to one who is there");
         mesh.run_for(MINUTE_MS);
         assert_eq!(arrived(&mesh, 0, there), "delivered", "seed {seed}");
     }
 }
 
-/// It lost all its neighbours at once: whom it knew, it cannot ask.
+/// The sender lost all its neighbours at once, so it cannot reach any node that it knew.
 #[test]
 fn mail_of_one_that_lost_a_whole_ring_is_held_here_and_handed_over_when_it_is_back() {
     let mut mesh = Mesh::new(5, 7);
@@ -83,7 +83,7 @@ fn mail_of_one_that_lost_a_whole_ring_is_held_here_and_handed_over_when_it_is_ba
     for id in ids {
         assert_eq!(mesh.holders(0, id), [0]);
     }
-    // The others come first, and make a ring of their own with the one that is away still.
+    // The others return first and form their own ring, while the recipient is still offline.
     for index in 2..5 {
         mesh.start(index, true);
         mesh.join_one(index);
@@ -115,7 +115,7 @@ fn mail_that_cannot_be_held_is_refused_by_one_that_is_alone_before_it_is_signed(
         let unreachable = Some(&Err(SendError::Unreachable { destination: to }));
         assert_eq!(sent, unreachable);
     }
-    // As many as an inbox has places, and then its holder says that there is none.
+    // Fill the inbox. The holder then reports that it is full.
     let mut held: BTreeSet<&str> = BTreeSet::new();
     for number in 0..=u8::try_from(INBOX_MAILS).unwrap() {
         let id = mesh.mail(0, 1, &[number; 5]);

@@ -1,5 +1,5 @@
-//! What a sender is told of its mail's end: that nobody took it in its time, that it made room for others, and what
-//! those say that it was handed on to.
+//! The outcomes that a sender is notified of: expiry, eviction, and outcomes reported by holders
+//! that received the mail by handoff.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::{MINUTE_MS, arrived, behind, bodies, cast, comes_back, letters, ring_
 use crate::mesh::Mesh;
 use crate::mesh::broken::{Broken, caught};
 
-/// The ends that a node was told of its mail, in all its lives; none twice.
+/// Returns the outcomes that a node was notified of across restarts. Asserts that none is repeated.
 fn ends(mesh: &Mesh, index: usize) -> BTreeMap<TransactionDigest, OutcomeKind> {
     let mut ends = BTreeMap::new();
     for event in &mesh.nodes[index].events {
@@ -31,7 +31,8 @@ fn digest_of(mesh: &Mesh, from: usize, id: SendId) -> TransactionDigest {
     mesh.nodes[from].sent[&id].as_ref().unwrap().digest
 }
 
-/// So much time passes. All of these are off for most of it, and back early enough for their downtime to count.
+/// Advances time by `ms`. The nodes are down for most of it, and return early enough for their
+/// downtime to count.
 fn rest(mesh: &mut Mesh, nodes: &[usize], ms: u64) {
     for &index in nodes {
         mesh.crash(index, true);
@@ -63,7 +64,7 @@ fn mail_that_nobody_took_in_its_time_is_told_to_have_expired_also_to_a_sender_th
     for &(by, id) in &ids {
         assert_eq!(arrived(&mesh, by, id), "held");
     }
-    // Not a minute less than its time, though those who hold it were off.
+    // The mail does not expire early, although its holders were down.
     rest(&mut mesh, &others, MAIL_LIFE_DEFAULT_MS - 8 * MINUTE_MS);
     mesh.run_for(3 * MINUTE_MS);
     for &holder in &holders {
@@ -83,12 +84,12 @@ fn mail_that_nobody_took_in_its_time_is_told_to_have_expired_also_to_a_sender_th
     assert_eq!(ends(&mesh, from), expected[0]);
     let mail = mesh.mail_of(from);
     assert_eq!((mail.held.len(), mail.ended.len()), (0, 1));
-    // The other hears of it when they meet.
+    // The other sender is notified when it reconnects.
     assert!(ends(&mesh, late).is_empty());
     comes_back(&mut mesh, late, holders[0]);
     mesh.run_for(2 * MINUTE_MS);
     assert_eq!(ends(&mesh, late), expected[1]);
-    // Whom it was for comes too late, and nothing is told anew.
+    // The recipient returns too late, and no outcome is reported again.
     comes_back(&mut mesh, away, holders[0]);
     mesh.run_for(2 * MINUTE_MS);
     assert!(mesh.mail_of(away).waiting.is_empty());
@@ -109,7 +110,7 @@ fn mail_has_expired_though_one_that_held_it_never_comes_back() {
     rest_of.retain(|it| *it != holders[2]);
     rest(&mut mesh, &rest_of, MAIL_LIFE_DEFAULT_MS - 2 * MINUTE_MS);
     mesh.run_for(5 * MINUTE_MS);
-    // The two that answer say so; the third may have said that it was taken.
+    // Two holders report the outcome, but the silent third might know that the mail was taken.
     assert!(ends(&mesh, from).is_empty());
     mesh.run_for(SILENT_FOR_MS);
     let digest = digest_of(&mesh, from, id);
@@ -141,7 +142,8 @@ fn mail_that_made_room_for_mail_of_others_is_told_to_have_been_evicted() {
     }
     mesh.crash(from, true);
     mesh.run_for(2 * MINUTE_MS);
-    // One that has less in the inbox comes in for the latest of who has most, and no more than that.
+    // A sender with fewer mails in the inbox evicts the newest mail of the sender with the most,
+    // and no more than that.
     let mut theirs = Vec::new();
     for it in 4..7 {
         theirs.push(mesh.mail(other, away, &[it; 5]));
@@ -159,7 +161,7 @@ fn mail_that_made_room_for_mail_of_others_is_told_to_have_been_evicted() {
     assert_eq!(ends(&mesh, from), BTreeMap::from(evicted));
     let mail = mesh.mail_of(from);
     assert_eq!((mail.held.len(), mail.ended.len()), (2, 2));
-    // What is left comes, and its senders hear of that too.
+    // The remaining mail is delivered, and its senders are notified.
     comes_back(&mut mesh, away, holders[0]);
     mesh.run_for(2 * MINUTE_MS);
     let came = taken(&mut mesh, away);
@@ -173,7 +175,7 @@ fn mail_that_made_room_for_mail_of_others_is_told_to_have_been_evicted() {
     assert_eq!((took(&mesh, from), took(&mesh, other)), (2, 2));
 }
 
-/// All that held it have handed it on: the sender knows none of those that hold it now.
+/// All original holders have handed the mail off, so the sender knows none of the current ones.
 #[test]
 fn mail_that_was_handed_on_by_all_has_its_end_told_by_those_it_was_handed_to() {
     let mut mesh = ring_of(7, 4, INBOX_MAILS);
@@ -207,13 +209,14 @@ fn mail_that_was_handed_on_by_all_has_its_end_told_by_those_it_was_handed_to() {
     assert!(ends.values().all(|it| *it == OutcomeKind::Taken));
 }
 
-/// Those that it was handed on to told its end while its sender was away, and its sender is linked to none of them.
+/// The new holders reported the outcome while the sender was offline, and the sender has no link to
+/// any of them.
 fn a_sender_that_was_away_hears_of_the_end_from_those_it_is_not_linked_to() {
     let mut mesh = ring_of(11, 4, INBOX_MAILS);
     let away = 1;
     let others = behind(&mesh, away);
     let (later, first) = (&others[..3], &others[3..6]);
-    // The ring needs no link between it and those that come later.
+    // The ring needs no link between the sender and the nodes that join later.
     let (from, by) = (others[6], first[2]);
     mesh.crash(away, true);
     for &index in later {

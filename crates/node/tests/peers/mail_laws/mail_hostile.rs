@@ -1,4 +1,4 @@
-//! What strangers say of mail, what becomes of it where its keeper breaks off, and who tells a key.
+//! Mail messages from strangers, failure of the mail worker, and key lookup for offline nodes.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use super::{
 use crate::mesh::broken::{Broken, caught};
 use crate::mesh::{self, Mesh, signer};
 
-/// A receipt that this node signs, whatever it holds.
+/// Returns a receipt signed by node `by`, whether or not it holds the mail.
 fn receipt(mesh: &Mesh, by: usize, digest: TransactionDigest) -> Said {
     let life = Life {
         issued_ms: mesh.now_ms,
@@ -28,7 +28,7 @@ fn receipt(mesh: &Mesh, by: usize, digest: TransactionDigest) -> Said {
     Said::Inbox(Frame::Held(Box::new(proof)).to_bytes())
 }
 
-/// Who holds a sender's one mail, by its book.
+/// Returns the holders of a sender's only mail, according to the sender's records.
 fn held_by(mesh: &mut Mesh, from: usize) -> BTreeSet<Did> {
     let held = mesh.mail_of(from).held;
     held.into_iter().flat_map(|it| it.by.into_keys()).collect()
@@ -54,7 +54,7 @@ fn mail_counts_as_held_by_those_that_were_asked_and_by_nobody_else_that_says_so(
     let sent = |mesh: &Mesh| mesh.nodes[from].sent.get(&id).cloned();
     mesh.run(|mesh| sent(mesh).is_some());
     let digest = sent(&mesh).unwrap().unwrap().digest;
-    // Before the chain was asked, while it is, and when all is settled.
+    // Send the receipt before, during and after the requests to the chain.
     for wait_ms in [1, 5_000, 500, 1_000, 10_000, 1_000] {
         let said = receipt(&mesh, stranger, digest);
         mesh.say_of_mail(stranger, own, &said);
@@ -64,7 +64,7 @@ fn mail_counts_as_held_by_those_that_were_asked_and_by_nobody_else_that_says_so(
     let by: BTreeSet<usize> = mesh.holders(from, id).into_iter().collect();
     assert_eq!(by, holders[..2].iter().copied().collect());
     assert_eq!(held_by(&mut mesh, from), some);
-    // Nor is its word on the end of any weight.
+    // The stranger's report of an outcome is ignored too.
     let taken = Outcome {
         digest,
         destination: to,
@@ -75,11 +75,11 @@ fn mail_counts_as_held_by_those_that_were_asked_and_by_nobody_else_that_says_so(
     mesh.say_of_mail(stranger, own, &taken);
     mesh.run_for(1_000);
     assert_eq!(ends_told(&mesh, from), 0);
-    // One that was asked counts, however late.
+    // A receipt from a node that was asked counts, however late it is.
     mesh.deaf.clear();
     mesh.run_for(10_000);
     assert_eq!(held_by(&mut mesh, from), all);
-    // What a stranger said is counted as what says nothing.
+    // The stranger's messages are counted as malformed.
     let mail = mesh.mail_of(from);
     assert!(
         mail.counters.malformed + mail.holdings.bad_frames >= 3,
@@ -87,7 +87,7 @@ fn mail_counts_as_held_by_those_that_were_asked_and_by_nobody_else_that_says_so(
     );
 }
 
-/// An answer to whatever the owner asks that agrees with nobody, another one each time.
+/// Returns a reconciliation answer that never matches, and differs for each `number`.
 fn endless(owner: Did, number: u64) -> Said {
     let mut cover = Writer::new();
     cover.array(2).uint(1).array(2);
@@ -116,7 +116,7 @@ fn mail_comes_from_the_others_while_one_holder_never_ends() {
     mesh.run_for(MINUTE_MS);
     let liar = holders[0];
     assert_eq!(mesh.held(liar, away), 3);
-    // Its own keeper says nothing; this test does.
+    // The liar's mail worker is stalled, and this test answers for it.
     mesh.nodes[liar].mail.is_stuck = true;
     comes_back(&mut mesh, away, from);
     let mut answers = 0;
@@ -149,7 +149,7 @@ fn its_places_are_free() {
     mesh.join_ring();
     mesh.run_for(MINUTE_MS);
     let to = mesh.nodes[1].did;
-    // Its keeper waits for a disk, and what comes for it holds its places.
+    // The mail worker is blocked on its disk, so incoming messages keep their dispatch slots.
     mesh.nodes[1].mail.is_stuck = true;
     for _ in 0..400 {
         mesh.say_of_mail(0, to, &Said::Inbox(vec![0]));
@@ -163,7 +163,7 @@ fn its_places_are_free() {
     let taken = &mesh.nodes[1].taken;
     assert_eq!(taken.len(), 1, "its places are held for ever");
     assert_eq!(taken[0].body, b"behind it");
-    // Nothing more holds one.
+    // Later messages no longer occupy a slot.
     for _ in 0..400 {
         mesh.say_of_mail(0, to, &Said::Inbox(vec![0]));
     }
@@ -171,13 +171,13 @@ fn its_places_are_free() {
     mesh.run_for(5_000);
     assert_eq!(mesh.nodes[1].taken.len(), 2, "places are held again");
     assert!(mesh.peer(1).is_settled());
-    // Its own mail is refused by name, and what was under way has its end.
+    // The node's own mail is refused with a specific code, and sends in progress have ended.
     let id = mesh.mail(1, 0, b"a letter");
     mesh.run_for(MINUTE_MS);
     assert_eq!(arrived(&mesh, 1, id), "inbox/store_failed");
 }
 
-/// What it would hold itself alone, it says at once that it cannot.
+/// If the sender would be the only holder and its mail worker has failed, the send fails at once.
 #[test]
 fn mail_that_nobody_but_its_sender_would_hold_is_refused_at_once_where_its_keeper_broke_off() {
     let mut mesh = Mesh::new(2, 5);
@@ -185,7 +185,7 @@ fn mail_that_nobody_but_its_sender_would_hold_is_refused_at_once_where_its_keepe
     mesh.link(0, 1);
     mesh.join_ring();
     mesh.run_for(MINUTE_MS);
-    // Its destination is silent, and not known to be away.
+    // The destination is silent, but not known to be offline.
     mesh.deaf.insert(1);
     let asked = mesh.mail(0, 1, b"asked after");
     mesh.run_for(1_000);
@@ -203,14 +203,15 @@ fn mail_that_nobody_but_its_sender_would_hold_is_refused_at_once_where_its_keepe
     assert_eq!(mesh.mail_of(0).counters.not_held, 2);
 }
 
-/// A node that was started when its friend was away already: it never met it, and has to be told its key.
+/// A node that started after the recipient went offline has never met it, and must get its key from
+/// others.
 fn who_was_never_met_has_its_key_told() {
     let mut mesh = ring_of(6, 11, INBOX_MAILS);
     let (away, from, _) = cast(&mesh);
     let all = behind(&mesh, away);
     mesh.crash(away, true);
     mesh.run_for(2 * MINUTE_MS);
-    // Keys are forgotten with a process: the sender knows none of before.
+    // Keys are not persisted, so the restarted sender knows none.
     let again = match mesh::broken::now() {
         Some(Broken::KeysForgottenBehind) => all.clone(),
         _ => vec![from],

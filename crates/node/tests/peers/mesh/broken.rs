@@ -1,51 +1,51 @@
-//! Meshes with one part broken on purpose: the law that the part keeps has to say so.
+//! Meshes with one deliberate defect, which the corresponding invariant test must detect.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// What is broken between a peer and what it drives.
+/// A defect between a peer and its driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Broken {
-    /// A batch is told to be durable as it is handed over; it is written later, or never.
+    /// A batch is reported durable when it is submitted, and written later or never.
     DurableBeforeItIs,
-    /// A store's failure is told as a success.
+    /// A store failure is reported as success.
     StoreFailureSwallowed,
-    /// A worker's answer goes to another frame than the one it checked.
+    /// A verification result is delivered for the wrong frame.
     AnswersOfWorkersSwapped,
-    /// The credit of a refused frame does not go back.
+    /// A refused frame's credit is not returned.
     RefusedFrameNotCredited,
-    /// A frame waits for what it lacks while those behind it pass.
+    /// A frame waits for a missing dependency while later frames overtake it.
     FrameHeldBack,
-    /// The places of messages are free before the application took them.
+    /// Dispatch slots are freed before the application has taken their messages.
     PlacesFreedBeforeTaken,
-    /// A message that is to be sealed is sent as it is.
+    /// A message that should be sealed is sent in plaintext.
     SentPlain,
-    /// What a worker sealed or opened goes to another message than the one it was.
+    /// A sealing or opening result is delivered for the wrong message.
     AnswersOfSealersSwapped,
-    /// A wish to take a message back is forgotten while the driver has it in hand.
+    /// A cancellation is lost while the driver holds the message.
     CancelForgottenInHand,
-    /// What a keeper of mail tells is told before its store has it.
+    /// The mail worker's outputs are released before its writes are durable.
     MailToldBeforeDurable,
-    /// Holders are told to let go of mail when it is in custody, and was not taken.
+    /// Holders are told to delete mail that is in custody but not yet taken.
     MailReleasedUntaken,
-    /// A holder that leaves a chain lets go of its mail before the chain has it.
+    /// A holder that leaves a chain deletes its mail before the chain has it.
     MailDroppedByLeaver,
-    /// A sender says to nobody that it is not linked to that it is here.
+    /// A sender announces its return only to nodes that it is linked to.
     HeirsNotSought,
-    /// Nobody is told that a keeper of mail broke off.
+    /// A failure of the mail worker is not reported.
     KeeperBreaksUntold,
-    /// Those behind a place forget the keys of whom they met.
+    /// Successors forget the keys of the nodes that they have met.
     KeysForgottenBehind,
 }
 
 thread_local!(static BROKEN: Cell<Option<Broken>> = const { Cell::new(None) });
 
-/// What is broken in the meshes that this thread makes.
+/// Returns the defect of the meshes that this thread creates.
 pub(crate) fn now() -> Option<Broken> {
     BROKEN.get()
 }
 
-/// Runs a law's test over meshes that are broken, and gives the words it fails with.
+/// Runs an invariant test over defective meshes and returns its failure message.
 pub(crate) fn caught(broken: Broken, law: fn()) -> String {
     BROKEN.set(Some(broken));
     let said = catch_unwind(AssertUnwindSafe(law));

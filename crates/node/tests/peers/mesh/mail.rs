@@ -1,4 +1,4 @@
-//! The mail's part of a mesh: keepers over stores in memory, and an application that takes.
+//! Mail support for the mesh: mail workers over in-memory stores, and a receiving application.
 
 #![allow(
     dead_code,
@@ -25,30 +25,30 @@ use zeroize::Zeroizing;
 use super::broken::Broken;
 use super::{Mesh, NETWORK, data_in};
 
-/// What one node of a mesh has of mail.
+/// The mail state of one mesh node.
 #[derive(Default)]
 pub(crate) struct Mail {
     keeper: Option<Keeper<MemoryLogs>>,
-    /// What is durable while the node is crashed.
+    /// The durable state while the node is crashed.
     store: Option<MemoryLogs>,
-    /// What is durable in a broken mesh: nothing that came since.
+    /// The durable state in a defective mesh, which lacks all later writes.
     before: Option<MemoryLogs>,
     mails_max: u64,
     work: VecDeque<Work>,
-    /// Where its messages are, by their sends.
+    /// The result of each send.
     pub(crate) arrived: BTreeMap<SendId, Result<Arrived, InboxError>>,
-    /// Everything its application ever took: who sent it, what it says.
+    /// The digest and bytes of every mail that the application has taken.
     pub(crate) taken: Vec<(TransactionDigest, Vec<u8>)>,
     pub(crate) not_taken: Vec<&'static str>,
     next_take: u64,
-    /// Whether its keeper waits for a disk: nothing it is given is done.
+    /// Whether the mail worker is stalled, as if blocked on its disk.
     pub(crate) is_stuck: bool,
-    /// Whether its keeper broke off.
+    /// Whether the mail worker has failed.
     is_broken: bool,
 }
 
 impl Mail {
-    /// Has a store of mail from its next start on.
+    /// Gives the node a mail store from its next start on.
     pub(crate) fn give_store(&mut self, mails_max: u64) {
         self.before = Some(MemoryLogs::default());
         self.mails_max = mails_max;
@@ -120,13 +120,13 @@ impl Mail {
     }
 }
 
-/// What is told of a keeper that broke off.
+/// The output that reports a failed mail worker.
 fn broke_off() -> Told {
     Told::Failed("it broke off".to_owned())
 }
 
 impl Mesh {
-    /// Gives every node a store of mail, and starts it again with it.
+    /// Restarts every node with a mail store.
     pub(crate) fn with_mail(&mut self, mails_max: u64) {
         for index in 0..self.nodes.len() {
             let mail = &mut self.nodes[index].mail;
@@ -141,7 +141,7 @@ impl Mesh {
         let mail = &mut self.nodes[index].mail;
         let Some(keeper) = &mut mail.keeper else {
             mail.work.clear();
-            // As of a thread that is gone.
+            // Act as if the worker thread had exited.
             if mail.is_broken {
                 self.peer(index).handle_kept(vec![broke_off()], now);
                 self.drain(index);
@@ -160,7 +160,7 @@ impl Mesh {
         self.drain(index);
     }
 
-    /// A node's keeper of mail breaks off: what it was given is answered by nobody.
+    /// Fails a node's mail worker. Its pending work is never answered.
     pub(crate) fn keeper_breaks(&mut self, index: usize) {
         let (now, broken) = (self.now(index), self.broken);
         let mail = &mut self.nodes[index].mail;
@@ -173,7 +173,7 @@ impl Mesh {
         self.drain(index);
     }
 
-    /// Has a node seal this to another and send it, to be delivered or held.
+    /// Makes a node seal `data` and send it as mail, to be delivered or held.
     pub(crate) fn mail_to_seal(&mut self, from: usize, to: Did, data: Data) -> SendId {
         let id = self.next_send(from);
         let mut name = [8; 16];
@@ -186,7 +186,7 @@ impl Mesh {
         id
     }
 
-    /// Has a node send what is sealed to another, to be delivered or held.
+    /// Makes a node send an already sealed body as mail, to be delivered or held.
     pub(crate) fn mail(&mut self, from: usize, to: usize, body: &[u8]) -> SendId {
         let (origin, destination) = (self.nodes[from].did, self.nodes[to].did);
         let context = SealContext {
@@ -212,13 +212,13 @@ impl Mesh {
         id
     }
 
-    /// Has a node say this about mail, as whoever breaks the protocol does.
+    /// Makes a node send an arbitrary mail protocol message, as a misbehaving peer would.
     pub(crate) fn say_of_mail(&mut self, from: usize, to: Did, said: &Said) {
         let data = said.to_data().unwrap();
         self.send_data(from, to, data);
     }
 
-    /// Has a node's application take the mail that came first.
+    /// Makes a node's application take its oldest mail.
     pub(crate) fn take_mail(&mut self, index: usize) {
         let now = self.now(index);
         let mail = &mut self.nodes[index].mail;
@@ -228,7 +228,7 @@ impl Mesh {
         self.drain(index);
     }
 
-    /// Has it take all that waits, and gives what it ever took, opened.
+    /// Takes all waiting mail, and returns the plaintext of every mail taken so far.
     pub(crate) fn take_all(&mut self, index: usize) -> Vec<Vec<u8>> {
         for _ in 0..self.mail_of(index).waiting.len() {
             self.take_mail(index);
@@ -237,7 +237,7 @@ impl Mesh {
         self.opened(index)
     }
 
-    /// Whether a node says to another that it is not linked to that it is here.
+    /// Whether `frame` announces the node's presence to a node that it has no link to.
     pub(super) fn seeks(&self, index: usize, frame: &[u8]) -> bool {
         let Ok(payload) = Payload::from_frame(frame) else {
             return false;
@@ -260,7 +260,8 @@ impl Mesh {
         SealingSecret::for_account(&self.nodes[index].account).unwrap()
     }
 
-    /// What a node's application took, opened; and that it took nothing twice.
+    /// Returns the plaintext of the mail that a node's application took. Asserts that none was
+    /// taken twice.
     pub(crate) fn opened(&mut self, index: usize) -> Vec<Vec<u8>> {
         let taken = &self.nodes[index].mail.taken;
         let digests: BTreeSet<_> = taken.iter().map(|it| it.0).collect();
@@ -286,7 +287,7 @@ impl Mesh {
         self.peer(index).mail()
     }
 
-    /// Mails that a node holds for another, also while it is crashed.
+    /// Counts the mails that `holder` stores for `owner`. Also works while `holder` is crashed.
     pub(crate) fn held(&mut self, holder: usize, owner: usize) -> usize {
         let log = LogId::inbox(&self.nodes[owner].did);
         let mail = &mut self.nodes[holder].mail;
@@ -298,7 +299,7 @@ impl Mesh {
         entries.unwrap().len()
     }
 
-    /// The nodes that a receipt of this send is of; none if it was not held.
+    /// Returns the nodes that signed a receipt for this send, or none if the mail was not held.
     pub(crate) fn holders(&mut self, from: usize, id: SendId) -> Vec<usize> {
         let Some(Ok(Arrived::Held(receipts))) = self.nodes[from].mail.arrived.get(&id) else {
             return Vec::new();

@@ -1,5 +1,5 @@
-//! Many peers on virtual time: simulated links, a store each that crashes, and one seed that
-//! decides every interleaving. Nothing here waits for anything.
+//! A test network of peers on virtual time, with simulated links and stores that can crash. One
+//! seed decides every interleaving. Nothing blocks.
 
 pub(crate) mod broken;
 pub(crate) mod mail;
@@ -39,10 +39,10 @@ pub(crate) const START_MS: u64 = 1_900_000_000_000;
 /// The network of a mesh.
 pub(crate) const NETWORK: NetworkId = NetworkId(7);
 
-/// Frames that a simulated lane queues.
+/// The capacity of a simulated lane, in frames.
 pub(crate) const LANE_PLACES: usize = 24;
 
-/// Frames that a simulated lane lets be untaken at its far end.
+/// The number of frames that may be unconsumed at the far end of a simulated lane.
 const LANE_CREDIT: usize = 16;
 
 /// One node of a mesh.
@@ -54,45 +54,45 @@ pub(crate) struct SimNode {
     peer: Option<Peer>,
     jobs: Vec<(VerifyTicket, VerifyJob)>,
     seals: Vec<(SealTicket, SealJob)>,
-    /// Its account, and whether it takes the application's messages only if they are sealed.
+    /// Its account, and whether it accepts only sealed application messages.
     account: Account,
     pub(crate) requires_sealed: bool,
-    /// Bodies that came in sessions: from whom, and what.
+    /// The sender and body of each message received in a session.
     pub(crate) in_sessions: Vec<(Did, Vec<u8>)>,
     starts: u8,
     writing: Option<Batch>,
     waiting: VecDeque<(PlaceId, Class, Delivery)>,
-    /// Frames in its driver's hand, where drivers are slow.
+    /// Frames that a slow driver has not yet put in a lane.
     placing: VecDeque<(LinkId, Class, Vec<u8>)>,
     /// How far its wall clock is ahead of the mesh's time.
     pub(crate) ahead_ms: u64,
-    /// Namespaces that it starts with as delegating their replay.
+    /// Namespaces that it registers at startup as handling their own replay protection.
     pub(crate) delegating: Vec<&'static str>,
-    /// Whether its application takes what was dispatched.
+    /// Whether its application takes dispatched messages.
     pub(crate) takes: bool,
-    /// Everything its application ever took, over all its lives.
+    /// Every message that its application has taken, across restarts.
     pub(crate) taken: Vec<Taken>,
     pub(crate) sent: BTreeMap<SendId, Result<Receipt, SendError>>,
     pub(crate) events: Vec<Event>,
     pub(crate) ring: ring::Ring,
     pub(crate) batches: u64,
     next_send: u64,
-    /// What its store of references holds, if it has one.
+    /// The contents of its reference store, if it has one.
     pub(crate) rows: Option<BTreeMap<Vec<u8>, Vec<u8>>>,
     committing: Option<refs::Commit>,
-    /// What references told its application, in this life.
+    /// The reference effects that its application has received since the last start.
     pub(crate) told: Vec<refs::Effect>,
     next_ask: u64,
     lives: u8,
-    /// Its groups, if it has a store of logs and is up.
+    /// Its groups, if it has a log store and is up.
     pub(crate) groups: Option<Groups<MemoryLogs>>,
-    /// Its store of logs, while it is down.
+    /// Its log store, while it is down.
     logs: Option<MemoryLogs>,
-    /// What its groups have not heard yet.
+    /// Inputs that its groups have not processed yet.
     hearing: VecDeque<Heard>,
     pub(crate) answered: BTreeMap<groups::AskId, Result<groups::Reply, groups::GroupsError>>,
     pub(crate) mail: mail::Mail,
-    /// The receipts that it asked for and that came.
+    /// The admission receipts that it requested and received.
     pub(crate) proofs: Vec<AdmissionSubject>,
 }
 
@@ -112,7 +112,7 @@ struct Lane {
     untaken: usize,
     refused: bool,
     delivered: u64,
-    /// In a broken mesh: what waits, and since which delivery.
+    /// In a defective mesh: the frame that is held back, and the delivery count at that time.
     held: Option<(u64, Vec<u8>)>,
 }
 
@@ -141,35 +141,35 @@ impl Lane {
     }
 }
 
-/// The nodes, the links between them, the time.
+/// The nodes, their links, and the clock.
 pub(crate) struct Mesh {
     pub(crate) nodes: Vec<SimNode>,
     links: BTreeMap<LinkId, [usize; 2]>,
     lanes: BTreeMap<(LinkId, usize, Class), Lane>,
     next_link: u64,
-    /// Links that take no frames any more, and are not told to be down.
+    /// Links that accept no more frames but have not been reported down.
     pub(crate) leaving: BTreeSet<LinkId>,
     pub(crate) now_ms: u64,
     random: Seeded,
     broken: Option<Broken>,
-    /// Whether drivers put a frame in its lane some time after they were told to.
+    /// Whether drivers delay putting a frame in its lane.
     pub(crate) slow_lanes: bool,
-    /// Whether offers that come wait for ever.
+    /// Whether incoming offers are never answered.
     pub(crate) holds_offers: bool,
     /// Nodes that no link can be made between.
     pub(crate) apart: BTreeSet<usize>,
-    /// Two nodes each that no link can be made between.
+    /// Pairs of nodes that cannot link to each other.
     pub(crate) strangers: BTreeSet<[usize; 2]>,
     /// Nodes that read nothing.
     pub(crate) deaf: BTreeSet<usize>,
-    /// Nodes that read everything and do nothing about it.
+    /// Nodes that read every frame and ignore it.
     pub(crate) idle: BTreeSet<usize>,
-    /// Control frames that those read, and who sent them.
+    /// The control frames that idle nodes have read, with their senders.
     pub(crate) told_idle: Vec<(usize, Vec<u8>)>,
-    /// Whether nodes may close links, and those they closed: by whom, to whom.
+    /// Whether nodes may close links, and the closing node and its peer for each closed link.
     pub(crate) may_close: bool,
     pub(crate) closed: Vec<(usize, Did)>,
-    /// Every frame that this node put in a lane, or that came to it, if somebody listens.
+    /// If set, a node and every frame that it has sent or received.
     pub(crate) overheard: Option<(usize, Vec<Vec<u8>>)>,
 }
 
@@ -253,7 +253,7 @@ impl Mesh {
         mesh
     }
 
-    /// Now by the clocks of one node.
+    /// The current time on one node's clocks.
     pub(crate) fn now(&self, index: usize) -> Now {
         Now {
             wall_ms: self.now_ms + self.nodes[index].ahead_ms,
@@ -261,7 +261,7 @@ impl Mesh {
         }
     }
 
-    /// Time passes, and nothing happens meanwhile.
+    /// Advances time without running any step.
     pub(crate) fn pass(&mut self, ms: u64) {
         self.now_ms += ms;
     }
@@ -282,7 +282,7 @@ impl Mesh {
         }
     }
 
-    /// Starts a crashed node over what its store holds; without a store if told so.
+    /// Restarts a crashed node from its store, or without one if `with_store` is false.
     pub(crate) fn start(&mut self, index: usize, with_store: bool) {
         let now = self.now(index);
         let node = &mut self.nodes[index];
@@ -323,7 +323,7 @@ impl Mesh {
         node.peer = Some(peer);
     }
 
-    /// Gives the node another account, and starts it again with it.
+    /// Restarts the node with another account.
     pub(crate) fn with_account(&mut self, index: usize, account: Account) {
         let number = u8::try_from(index).unwrap();
         let signer = signer_of(&account, number, NETWORK, START_MS);
@@ -332,13 +332,13 @@ impl Mesh {
         self.start(index, true);
     }
 
-    /// Gives the node a store of logs, and starts it again with it.
+    /// Restarts the node with a log store.
     pub(crate) fn with_groups(&mut self, index: usize) {
         self.nodes[index].logs = Some(MemoryLogs::default());
         self.start(index, true);
     }
 
-    /// Asks a node about groups; what comes of it is among what it has `answered`.
+    /// Submits a group request. Its result appears in the node's `answered`.
     pub(crate) fn ask_groups(&mut self, index: usize, ask: groups::Ask) -> groups::AskId {
         let now = self.now(index);
         let node = &mut self.nodes[index];
@@ -352,7 +352,7 @@ impl Mesh {
         id
     }
 
-    /// Lets a node's groups hear what waits, makes it durable, and does what they want done.
+    /// Feeds the pending inputs to a node's groups, commits, and performs their effects.
     fn keep(&mut self, index: usize) {
         let now = self.now(index);
         let node = &mut self.nodes[index];
@@ -388,13 +388,13 @@ impl Mesh {
         }
     }
 
-    /// Gives the node a store of references, and starts it again with it.
+    /// Restarts the node with a reference store.
     pub(crate) fn with_references(&mut self, index: usize) {
         self.nodes[index].rows = Some(BTreeMap::new());
         self.start(index, true);
     }
 
-    /// Asks a node about references; what comes of it is among what it is `told`.
+    /// Submits a reference request. Its result appears in the node's `told`.
     pub(crate) fn ask_references(&mut self, index: usize, ask: Ask) -> AskId {
         let now = self.now(index);
         let node = &mut self.nodes[index];
@@ -405,7 +405,8 @@ impl Mesh {
         id
     }
 
-    /// The node loses everything but its store; a batch in flight becomes durable or not.
+    /// Crashes the node, which keeps only its store. `batch_lands` decides whether a batch in
+    /// flight becomes durable.
     pub(crate) fn crash(&mut self, index: usize, batch_lands: bool) {
         let node = &mut self.nodes[index];
         if let Some(batch) = node.writing.take()
@@ -434,7 +435,7 @@ impl Mesh {
         }
     }
 
-    /// The link is gone, with everything on it.
+    /// Removes the link and drops every frame on it.
     pub(crate) fn cut(&mut self, link: LinkId) {
         self.lanes.retain(|(of, ..), _| *of != link);
         for end in self.links.remove(&link).expect("there is such a link") {
@@ -447,7 +448,7 @@ impl Mesh {
         }
     }
 
-    /// A link that `one` dialled to `other`, which answered just now, by its clock.
+    /// Creates a link that `one` dialled and `other` has just answered, by its own clock.
     pub(crate) fn link(&mut self, one: usize, other: usize) -> LinkId {
         let link = LinkId(self.next_link);
         self.next_link += 1;
@@ -455,7 +456,7 @@ impl Mesh {
         link
     }
 
-    /// A link of this number between two nodes.
+    /// Creates a link with the given ID.
     pub(crate) fn link_as(&mut self, link: LinkId, one: usize, other: usize) {
         self.links.insert(link, [one, other]);
         let answered_ms = self.now(other).wall_ms;
@@ -475,17 +476,17 @@ impl Mesh {
         self.send_data(from, to, data(class, body))
     }
 
-    /// As [`send`](Self::send), of an application's message in this namespace.
+    /// Like [`send`](Self::send), for an application message in the namespace `name`.
     pub(crate) fn send_in(&mut self, from: usize, to: Did, name: &str, body: &[u8]) -> SendId {
         self.send_data(from, to, data_in(name, body))
     }
 
-    /// As [`send`](Self::send), of an application's message that is sealed.
+    /// Like [`send`](Self::send), for a sealed application message.
     pub(crate) fn send_sealed(&mut self, from: usize, to: Did, body: &[u8]) -> SendId {
         self.send_to_seal(from, to, data_in("test", body))
     }
 
-    /// As [`send_sealed`](Self::send_sealed), of this data.
+    /// Like [`send_sealed`](Self::send_sealed), for arbitrary data.
     pub(crate) fn send_to_seal(&mut self, from: usize, to: Did, data: Data) -> SendId {
         if self.broken == Some(Broken::SentPlain) {
             return self.send_data(from, to, data);
@@ -508,7 +509,7 @@ impl Mesh {
         id
     }
 
-    /// As [`send`](Self::send), of this data.
+    /// Like [`send`](Self::send), for arbitrary data.
     pub(crate) fn send_data(&mut self, from: usize, to: Did, data: Data) -> SendId {
         self.send_outgoing(from, to, data, None)
     }
@@ -532,7 +533,7 @@ impl Mesh {
         id
     }
 
-    /// Whether a lane of this node's has no place free.
+    /// Whether any of the node's lanes is full.
     pub(crate) fn is_full(&self, from: usize) -> bool {
         let mut lanes = self.lanes.iter().filter(|((_, of, _), _)| *of == from);
         lanes.any(|(_, lane)| lane.frames.len() >= LANE_PLACES)
@@ -545,7 +546,7 @@ impl Mesh {
         self.drain(from);
     }
 
-    /// Asks a node to take a send back.
+    /// Asks a node to cancel a send.
     pub(crate) fn cancel(&mut self, from: usize, id: SendId) {
         let in_hand = !self.nodes[from].placing.is_empty();
         if self.broken == Some(Broken::CancelForgottenInHand) && in_hand {
@@ -556,7 +557,7 @@ impl Mesh {
         self.drain(from);
     }
 
-    /// Asks for the receipt of what a node sent; whether it waits for it.
+    /// Requests the admission receipt for a sent message. Returns whether the request is pending.
     pub(crate) fn ask_receipt(&mut self, from: usize, of: Admission) -> bool {
         let now = self.now(from);
         let waits = self.peer(from).ask_receipt(of, now);
@@ -564,7 +565,7 @@ impl Mesh {
         waits
     }
 
-    /// Asks a node to offer signed bytes again, by way of `via`.
+    /// Asks a node to resend signed bytes through `via`.
     pub(crate) fn offer(&mut self, from: usize, signed: &[u8], via: Option<Did>) -> SendId {
         let id = self.next_send(from);
         let now = self.now(from);
@@ -587,7 +588,7 @@ impl Mesh {
         lane.or_default().frames.push_back(frame);
     }
 
-    /// Lets things happen in an order the seed decides, until nothing more can, or `stop` says so.
+    /// Runs steps in seeded order, advancing time, until none is left or `stop` returns true.
     pub(crate) fn run(&mut self, mut stop: impl FnMut(&Self) -> bool) {
         loop {
             while !stop(self) {
@@ -604,18 +605,18 @@ impl Mesh {
         }
     }
 
-    /// Lets everything happen that can.
+    /// Runs until no step is left.
     pub(crate) fn settle(&mut self) {
         self.run(|_| false);
     }
 
-    /// Refusals a node told of, by code.
+    /// Returns a node's refusal counts by code.
     pub(crate) fn refusals(&self, index: usize) -> BTreeMap<&'static str, u64> {
         let peer = self.nodes[index].peer.as_ref().expect("the node is up");
         peer.counters().refused.clone()
     }
 
-    /// Every digest that the node's application took, and that it took none twice.
+    /// Returns the digests that the node's application took. Asserts that none was taken twice.
     pub(crate) fn taken_once(&self, index: usize) -> BTreeSet<TransactionDigest> {
         let taken = &self.nodes[index].taken;
         let digests: BTreeSet<_> = taken.iter().map(|taken| taken.digest).collect();
@@ -729,7 +730,7 @@ impl Mesh {
         }
     }
 
-    /// Puts a frame in its lane, and says what became of it.
+    /// Puts a frame in its lane and reports the result to the peer.
     fn place(&mut self, index: usize, link: LinkId, class: Class, frame: Vec<u8>) {
         let gone = self.leaving.contains(&link) || !self.links.contains_key(&link);
         let answer = if gone {
@@ -842,7 +843,7 @@ impl Mesh {
                 Effect::Write(batch) => {
                     if self.broken == Some(Broken::DurableBeforeItIs) {
                         let id = batch.id;
-                        // What is not yet written when the next batch comes is as good as lost.
+                        // A batch that is still unwritten when the next one arrives counts as lost.
                         node.writing = Some(batch);
                         self.batch_done(index, id, Ok(()));
                         continue;
@@ -921,7 +922,7 @@ impl SimNode {
             .collect()
     }
 
-    /// Frames in its driver's hand.
+    /// The number of frames that its driver has not yet put in a lane.
     pub(crate) fn in_hand(&self) -> usize {
         self.placing.len()
     }
@@ -962,7 +963,7 @@ impl Taken {
 /// A signer of its own account, under a delegation issued at `issued_ms`.
 pub(crate) fn signer(number: u8, network: NetworkId, issued_ms: u64) -> Arc<Signer> {
     type Made = BTreeMap<(u8, NetworkId, u64), Arc<Signer>>;
-    // Many meshes of one test have the same accounts.
+    // Cached, because the meshes of one test share their accounts.
     thread_local!(static MADE: RefCell<Made> = RefCell::default());
     let make = || delegatee_of(number, number, network, issued_ms);
     MADE.with_borrow_mut(|made| {

@@ -1,4 +1,4 @@
-//! The ring's part of a mesh: links made by signed offers that others carry, questions and answers.
+//! Ring support for the mesh: links made through relayed signed offers, and ring requests.
 
 #![allow(
     dead_code,
@@ -15,11 +15,11 @@ use overlane_node::peer::{Ask, AskId, OfferId};
 
 use super::{Mesh, NETWORK};
 
-/// What one node of a mesh has asked.
+/// The ring requests of one mesh node.
 #[derive(Default)]
 pub(crate) struct Ring {
     dials: BTreeMap<AskId, (Did, OfferDigest)>,
-    /// What became of the test's own questions.
+    /// The results of the test's own requests.
     pub(crate) answers: BTreeMap<AskId, Result<RingAnswer, RingError>>,
     /// Offers it answered.
     pub(crate) offers_answered: u64,
@@ -34,14 +34,14 @@ impl Ring {
 }
 
 impl Mesh {
-    /// Has every node join the ring, by way of whom it is linked to.
+    /// Makes every node join the ring through its current links.
     pub(crate) fn join_ring(&mut self) {
         for index in 0..self.nodes.len() {
             self.join_one(index);
         }
     }
 
-    /// Has one node join.
+    /// Makes one node join the ring.
     pub(crate) fn join_one(&mut self, index: usize) {
         let mut seed = [0; 32];
         seed[..8].copy_from_slice(&self.random.below(u64::MAX).to_le_bytes());
@@ -50,7 +50,7 @@ impl Mesh {
         self.drain(index);
     }
 
-    /// Has one node join as a leaf.
+    /// Makes one node join as a leaf.
     pub(crate) fn join_leaf(&mut self, index: usize) {
         let mut seed = [0; 32];
         seed[..8].copy_from_slice(&self.random.below(u64::MAX).to_le_bytes());
@@ -59,7 +59,7 @@ impl Mesh {
         self.drain(index);
     }
 
-    /// Lets so much time pass, and everything that happens in it.
+    /// Runs for `ms` of virtual time.
     pub(crate) fn run_for(&mut self, ms: u64) {
         let until_ms = self.now_ms + ms;
         self.run(|mesh| {
@@ -68,7 +68,7 @@ impl Mesh {
         self.now_ms = self.now_ms.max(until_ms);
     }
 
-    /// Asks by way of the ring; the answer is in the node's `ring.answers`.
+    /// Submits a ring request. Its result appears in the node's `ring.answers`.
     pub(crate) fn ask(&mut self, index: usize, ask: Ask) -> AskId {
         let id = self.nodes[index].ring.draw();
         let now = self.now(index);

@@ -14,7 +14,7 @@ use crate::peer_laws::{Life, Signer};
 
 const LARGE_BYTES: usize = 3 * DATA_MAX_BYTES;
 
-/// More chunks than a lane has places: some have left, some wait, when the link goes.
+/// More chunks than a lane holds, so some are sent and some still queued when the link fails.
 const LARGER_BYTES: usize = 5 * LARGE_BYTES;
 
 fn large(number: u8) -> Vec<u8> {
@@ -59,7 +59,7 @@ fn law_a_message_in_chunks_keeps_its_place_among_others_and_is_admitted_once() {
             mesh.refusals(1)
         );
         assert_eq!(mesh.peer(1).in_part(), (0, 0, 0));
-        // Five sequences, and no more, whatever the chunks were.
+        // Exactly five sequence numbers are used, however many chunks there were.
         let counters = *mesh.peer(1).engine().counters();
         assert_eq!(counters.first + counters.advance + counters.late, 5);
         let steps = mesh.nodes[0].events.iter();
@@ -67,7 +67,7 @@ fn law_a_message_in_chunks_keeps_its_place_among_others_and_is_admitted_once() {
             .filter(|it| matches!(it, Event::SendProgress { .. }))
             .count();
         assert!(steps > 2 * LARGE_BYTES / (16 * 1024) - 4, "{steps}");
-        // The same bytes again: its id is remembered, chunk by chunk.
+        // Resend the same bytes. Each chunk is recognised by the message's ID.
         let receipt = mesh.nodes[0].receipts()[1].clone();
         mesh.offer(0, &receipt.signed, None);
         mesh.settle();
@@ -101,19 +101,20 @@ fn law_a_message_in_chunks_outlives_its_link() {
     }
 }
 
-/// The message pays when its last chunk leaves, so a destination at the default quota never
-/// refuses one that an honest sender paced.
+/// A message is charged to the pacer when its last chunk is sent, so a destination with the default
+/// quota never refuses an honest sender.
 #[test]
 fn law_pace_holds_for_messages_in_chunks() {
     let mut mesh = Mesh::new(2, 7);
     mesh.link(0, 1);
     let to = mesh.nodes[1].did;
-    // More than the burst holds, as large as they may be.
+    // Large messages that together exceed the burst.
     let body = vec![7; usize::try_from(PACE.burst_bytes).unwrap() / 3 + 1];
     for _ in 0..3 {
         mesh.send(0, to, Class::Storage, &body);
     }
-    // A fourth is over the destination's share of the bytes under way until the first has left.
+    // A fourth exceeds the destination's share of the bytes in flight until the first has been
+    // sent.
     mesh.run(|mesh| !mesh.nodes[0].sent.is_empty());
     mesh.send(0, to, Class::Storage, &body);
     mesh.settle();
@@ -126,7 +127,7 @@ const LIFE: Life = Life {
     ttl_ms: 600_000,
 };
 
-/// A message of this sequence, signed at no pace.
+/// Signs a message with this sequence number, bypassing the pacer.
 fn signed(signer: &Signer, to: Did, number: u64, message: Message<'_>) -> Payload {
     let terms = Terms {
         destination: to,
@@ -156,14 +157,15 @@ fn chunks(signer: &Signer, payload: &Payload) -> Vec<Vec<u8>> {
     (0..cutter.total()).map(frame).collect()
 }
 
-/// What a bound held off was not admitted: once the bound lets it through it is, and once only.
+/// A message refused by a limit was not admitted. It is admitted exactly once when the limit allows
+/// it.
 #[test]
 fn law_a_message_in_chunks_that_a_bound_refused_may_come_again() {
     let mut mesh = Mesh::new(2, 5);
     mesh.link(0, 1);
     let to = mesh.nodes[1].did;
     let signer = mesh.nodes[0].signer.clone();
-    // All that a stream may say at once, which no honest sender does.
+    // Use up the stream's whole burst, which no honest sender does.
     let burst = QuotaLimits::DEFAULT.burst_messages;
     for number in 1..=burst {
         let frame = signed(&signer, to, number, Message::Storage(b"small"));
@@ -209,7 +211,7 @@ fn law_a_peer_that_never_ends_its_messages_holds_no_more_than_its_share() {
         let frame = envelope(&signer, to, number, head(Class::Application, 0, 9));
         mesh.inject(0, 1, Class::Application, frame);
     }
-    // Two that make no payload together, of a message that was not there before.
+    // Two chunks of a new message that do not form a valid payload.
     for index in 0..2 {
         let frame = envelope(&signer, to, 1 << 40, head(Class::Storage, index, 2));
         mesh.inject(0, 1, Class::Storage, frame);
@@ -220,7 +222,7 @@ fn law_a_peer_that_never_ends_its_messages_holds_no_more_than_its_share() {
     assert!(refused.contains_key("chunk/link_sets"), "{refused:?}");
     assert_eq!(mesh.peer(1).in_part().0, SETS_PER_LINK_MAX);
     assert!(mesh.peer(1).links().any(|(it, _)| it == link));
-    // Time gives the places back, and whoever sends goes on.
+    // The reassembly slots time out, and the sender can continue.
     mesh.pass(CHUNKS_IDLE_MS);
     mesh.send(0, to, Class::Application, b"after");
     mesh.settle();

@@ -1,4 +1,4 @@
-//! Admission receipts: durable first, the origin's alone, bounded.
+//! Admission receipts are issued only after the commit and only to the origin, and are bounded.
 
 use overlane_core::receipt::Entered;
 use overlane_core::{Class, TransactionDigest};
@@ -44,7 +44,8 @@ pub(super) fn law_a_receipt_is_signed_of_what_no_crash_takes_back() {
                 "seed {seed}: a crash took back what a receipt is of"
             );
         }
-        // What the window still knows is answered after the start, too; what was lost is not.
+        // After the restart, messages that are still in the replay window get a receipt. Lost ones
+        // do not.
         mesh.link(0, 1);
         let proofs = mesh.nodes[0].proofs.len();
         for sent in mesh.nodes[0].receipts() {
@@ -71,7 +72,7 @@ fn receipts_are_given_to_the_origin_alone_and_what_waits_is_bounded() {
     mesh.send(0, to, Class::Storage, b"mine");
     mesh.settle();
     let sent = mesh.nodes[0].receipts().remove(0);
-    // Another asks for it under its own name: there is no such transaction.
+    // Another node requests the receipt as its own origin, where no such transaction exists.
     let other = mesh.nodes[2].did;
     let mut forged = of(&sent);
     forged.stream.origin = other;

@@ -1,5 +1,5 @@
-//! What is bounded on either side of the lanes: places of the application's side, frames of lost links,
-//! sends on their way.
+//! The limits on both sides of the lanes: dispatch slots, frames from lost links, and sends in
+//! flight.
 
 use overlane_core::Class;
 use overlane_core::identity::Life;
@@ -10,7 +10,7 @@ use overlane_node::peer::{
 use crate::mesh::{Mesh, START_MS};
 use crate::peer_laws::{frame, numbers};
 
-/// What one lane alone gets of its class's places.
+/// The share of a class's dispatch slots that a single lane may use.
 const SHARE: usize = DISPATCH_QUEUE_MAX / 2;
 
 #[test]
@@ -51,7 +51,8 @@ fn frames_of_lost_links_are_bounded_and_what_is_dropped_is_counted() {
         issued_ms: START_MS,
         ttl_ms: 600_000,
     };
-    // The application's side is full, and every link leaves as much behind as it has credit for.
+    // The dispatch queue is full, and each closed link leaves behind as many frames as its credit
+    // allows.
     let mut sequences = 1..;
     let mut brought = 0;
     while mesh.refusals(1).is_empty() {

@@ -1,4 +1,4 @@
-//! Sends that are taken back, wherever they are when that is asked.
+//! Cancellation of sends at every stage.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use overlane_storage_native::testkit::Seeded;
 
 use crate::mesh::Mesh;
 
-/// Every so many messages one travels in chunks.
+/// One in this many messages travels in chunks.
 const LARGE_EVERY: u64 = 40;
 
 fn body(number: u64) -> Vec<u8> {
@@ -20,8 +20,8 @@ fn body(number: u64) -> Vec<u8> {
     body
 }
 
-/// A driver that answers late, so that messages are cancelled in its hand too, and an application
-/// that takes nothing for a while.
+/// The driver answers late, so that messages are also cancelled while it holds them. The
+/// application stalls for a while.
 #[test]
 fn law_cancellation_a_send_is_either_cancelled_or_admitted() {
     let (mut cancelled, mut late) = (0, 0);
@@ -66,7 +66,7 @@ fn law_cancellation_a_send_is_either_cancelled_or_admitted() {
         );
         assert!(mesh.refusals(1).is_empty(), "seed {seed}");
         assert_eq!(mesh.peer(0).pending_sends(), 0, "seed {seed}");
-        // What was in part there is given up in time, and the stream goes on.
+        // Partly reassembled messages time out, and the stream continues.
         mesh.send(0, to, Class::Storage, b"after");
         mesh.settle();
         assert_eq!(mesh.nodes[1].taken.last().unwrap().body, b"after");
@@ -86,7 +86,7 @@ pub(crate) fn law_cancellation_is_never_lost_where_nothing_moves() {
         let sends: Vec<SendId> = (0..400u64)
             .map(|number| mesh.send(0, to, Class::E2e, &number.to_be_bytes()))
             .collect();
-        // One is in the driver's hand, and the lane is full when that answers.
+        // The driver holds one frame, and the lane is full when the driver answers.
         mesh.run(|mesh| {
             mesh.nodes[0].sent.len() > 150 && mesh.nodes[0].in_hand() > 0 && mesh.is_full(0)
         });
@@ -99,7 +99,7 @@ pub(crate) fn law_cancellation_is_never_lost_where_nothing_moves() {
         assert!(wished.len() > 100, "seed {seed}");
         for &id in &wished {
             mesh.cancel(0, id);
-            // A second wish is none.
+            // A second cancellation has no effect.
             mesh.cancel(0, id);
         }
         mesh.settle();

@@ -1,4 +1,4 @@
-//! The bounds of a node's references, each filled.
+//! Fills each limit of a node's references.
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::Writer;
@@ -122,18 +122,19 @@ fn law_strangers_are_bounded_idle_ones_give_way_and_what_is_over_is_answered() {
         refs.handle_message(stranger(number), 1, &begin(1), now);
     }
     assert_eq!(refs.fars().count(), FARS_MAX);
-    // All of them are linked: there is no place.
+    // All of them are linked, so no slot is free.
     refs.handle_linked(stranger(FARS_MAX), now);
     refs.handle_message(stranger(FARS_MAX), 1, &begin(1), now);
     assert_eq!(refs.fars().count(), FARS_MAX);
     assert_eq!(refs.counters().refused_begins, 1);
-    // One goes away and shares nothing: it gives way.
+    // A peer that is unlinked and shares nothing is evicted.
     refs.handle_unlinked(stranger(5), now);
     refs.handle_message(stranger(FARS_MAX), 1, &begin(1), now);
     assert_eq!(refs.fars().count(), FARS_MAX);
     assert!(refs.fars().any(|far| far.did == stranger(FARS_MAX)));
     assert!(refs.fars().all(|far| far.did != stranger(5)));
-    // Frames of one that nothing is shared with are answered that it is over, so often.
+    // Frames from a peer without shared state are answered with the end of the epoch, at a limited
+    // rate.
     refs.handle_linked(stranger(5), now);
     let resume = Frame::Resume(Resume {
         epoch: Epoch(1),

@@ -1,4 +1,4 @@
-//! Epochs of two nodes: begun when a store was lost or put back, once, and not again and again.
+//! A pair of nodes starts exactly one new epoch when a store is lost or restored from a backup.
 
 use overlane_node::peer::refs::{Ask, EPOCH_PAUSE_MS, ReferenceError, Reply};
 use overlane_relay::refs::wire::{Body, Outcome, Reason};
@@ -26,7 +26,7 @@ fn law_a_node_that_lost_its_store_begins_a_later_epoch_and_the_other_is_told() {
         Some(Outcome::Data(Body::data(b"anew")))
     );
     let _ = before;
-    // The owner of what is shared lost its store: who holds it is told when it calls.
+    // The object's owner lost its store. The holder finds out when it calls.
     net.unlink(0, 1);
     net.ends[0].rows.clear();
     net.restart(0);
@@ -111,7 +111,7 @@ fn law_epoch_pause_a_node_that_begins_again_and_again_makes_no_more_work() {
     net.ends[1].rows.clear();
     assert_eq!(net.ends[0].refs.counters().begins, 1);
     assert_eq!(net.ends[0].refs.counters().refused_begins, 49);
-    // The last number there is leaves none for another: nothing overflows.
+    // The highest epoch number has no successor, and nothing overflows.
     net.pass_to(EPOCH_PAUSE_MS);
     net.inject(1, 0, &begin(u64::MAX));
     assert_eq!(net.ends[0].refs.counters().begins, 2);

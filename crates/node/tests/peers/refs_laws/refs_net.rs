@@ -1,5 +1,5 @@
-//! The references of several nodes on virtual time, over a network that loses, repeats and reorders
-//! what they say, with stores that crash. One seed decides every interleaving.
+//! A test network for references, on virtual time. It loses, duplicates and reorders messages, and
+//! its stores can crash. One seed decides every interleaving.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,15 +23,15 @@ pub(crate) struct End {
     pub(crate) refs: References,
     pub(crate) rows: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) committing: Option<Commit>,
-    /// Everything it was told in this life, in order.
+    /// The effects that it has received since its last start, in order.
     pub(crate) told: Vec<Effect>,
-    /// Calls that were given to it and are not answered, in this life.
+    /// The unanswered calls that it has received since its last start.
     pub(crate) calls: Vec<Call>,
-    /// Every call it was ever given, by its name.
+    /// Every call that it has ever received, by ID.
     pub(crate) given: BTreeMap<CallId, Vec<u8>>,
-    /// The names of calls in the order they came first.
+    /// The call IDs in order of first arrival.
     pub(crate) order: Vec<CallId>,
-    /// Whether its services answer what they are given, with the bytes they got.
+    /// Whether its services echo each call's bytes.
     pub(crate) echoes: bool,
     pub(crate) taken: usize,
     next_ask: u64,
@@ -40,17 +40,17 @@ pub(crate) struct End {
 pub(crate) struct Net {
     pub(crate) ends: Vec<End>,
     pub(crate) under_way: Vec<(usize, usize, u64, Vec<u8>)>,
-    /// Transactions that were signed, over all.
+    /// The total number of signed transactions.
     signed: u64,
     pub(crate) linked: BTreeSet<(usize, usize)>,
     pub(crate) now_ms: u64,
     pub(crate) random: Seeded,
-    /// Of a hundred messages, how many are lost, and how many are repeated.
+    /// The percentages of messages that are lost and duplicated.
     pub(crate) loses: u64,
     pub(crate) repeats: u64,
     /// Whether messages overtake each other.
     pub(crate) reorders: bool,
-    /// What was said before it was durable, if anything was.
+    /// The limits of every node.
     pub(crate) limits: Limits,
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn did(index: usize) -> Did {
 }
 
 impl Net {
-    /// Nodes, each linked to every other, over a network that does no harm yet.
+    /// Creates fully linked nodes on a network without faults.
     pub(crate) fn new(count: usize, seed: u64) -> Self {
         Self::limited(count, seed, Limits::default())
     }
@@ -141,7 +141,7 @@ impl Net {
         id
     }
 
-    /// Asks, lets everything happen, and gives the answer.
+    /// Submits a request, settles the network, and returns the answer.
     pub(crate) fn asked(&mut self, at: usize, ask: Ask) -> Result<Reply, ReferenceError> {
         let id = self.ask(at, ask);
         self.settle();
@@ -159,7 +159,7 @@ impl Net {
         handle(self.asked(at, Ask::Export))
     }
 
-    /// Calls, and gives the promise.
+    /// Makes a call and returns its promise.
     pub(crate) fn call(
         &mut self,
         at: usize,
@@ -170,7 +170,8 @@ impl Net {
         promise(self.asked(at, send(target, bytes, refs)))
     }
 
-    /// An object of `at`, kept, with a ticket whose secret is this; and its token.
+    /// Exports and persists an object at `at`, with a ticket for `secret`. Returns the object and
+    /// its token.
     pub(crate) fn share(&mut self, at: usize, secret: [u8; 32]) -> (Local, Token) {
         let local = self.export(at);
         let note = b"note".to_vec();
@@ -182,7 +183,7 @@ impl Net {
         (local, token)
     }
 
-    /// What `at` gets for a secret of `from`'s.
+    /// Redeems one of `from`'s secrets at `at`.
     pub(crate) fn redeem(&mut self, at: usize, from: usize, secret: [u8; 32]) -> Outcome<Handle> {
         let did = self.ends[from].did;
         let promise = promise(self.asked(at, Ask::Redeem(did, secret)));
@@ -195,7 +196,7 @@ impl Net {
         outcome
     }
 
-    /// A reference of `from`'s at `at`.
+    /// Gives `at` a reference to an object of `from`.
     pub(crate) fn give(&mut self, from: usize, at: usize, secret: [u8; 32]) -> Local {
         match self.redeem(at, from, secret) {
             Outcome::Reference(handle) => handle.local,
@@ -213,7 +214,7 @@ impl Net {
         })
     }
 
-    /// The last state that the node was told of.
+    /// Returns the last state that the node was notified of.
     pub(crate) fn state(&self, at: usize, object: Local) -> Option<RefState> {
         self.ends[at].told.iter().rev().find_map(|told| match told {
             Effect::State { object: of, state } if Local::Object(*of) == object => {
@@ -232,7 +233,8 @@ impl Net {
         .collect()
     }
 
-    /// The node loses everything but its rows; a commit on its way becomes durable or not.
+    /// Crashes the node, which keeps only its rows. `lands` decides whether a commit in flight
+    /// becomes durable.
     pub(crate) fn crash(&mut self, at: usize, lands: bool) {
         if let (Some(commit), true) = (self.ends[at].committing.take(), lands) {
             self.ends[at].keep(&commit);
@@ -252,7 +254,7 @@ impl Net {
         }
     }
 
-    /// The node starts on what its rows are.
+    /// Restarts the node from its rows.
     pub(crate) fn restart(&mut self, at: usize) {
         let now = self.now();
         let limits = self.limits;
@@ -269,7 +271,7 @@ impl Net {
         self.drain(at);
     }
 
-    /// One thing happens, as the seed decides; `false` when nothing can.
+    /// Runs one step chosen by the seed. Returns `false` if none is possible.
     pub(crate) fn step(&mut self) -> bool {
         let mut could: Vec<Step> = Vec::new();
         let messages = if self.reorders {
@@ -306,12 +308,12 @@ impl Net {
         true
     }
 
-    /// Everything happens that can, without time passing.
+    /// Runs every step that is possible without advancing time.
     pub(crate) fn settle(&mut self) {
         while self.step() {}
     }
 
-    /// Everything happens, and time passes until this long was quiet.
+    /// Runs for `for_ms` of virtual time.
     pub(crate) fn quiet(&mut self, for_ms: u64) {
         let until_ms = self.now_ms + for_ms;
         loop {
@@ -340,7 +342,7 @@ impl Net {
         }
     }
 
-    /// A message comes to `to` as if `from` had just said it.
+    /// Delivers a message to `to` as if `from` had just sent it.
     pub(crate) fn inject(&mut self, from: usize, to: usize, body: &[u8]) {
         self.signed += 1;
         self.bring(from, to, self.signed, body);
@@ -386,7 +388,7 @@ impl Net {
                 Effect::Call(call) => self.ends[at].take(*call),
                 Effect::Taken => self.ends[at].taken += 1,
                 Effect::Became { promise, outcome } => {
-                    // Who waits for an outcome knows of the promise by then.
+                    // A caller must receive its promise before the outcome.
                     let told = &mut self.ends[at].told;
                     let promised = told.iter().any(|told| {
                         matches!(told, Effect::Answer(_, Ok(Reply::Promise(of))) if *of == promise)
@@ -435,7 +437,7 @@ impl End {
         self.calls.push(call);
     }
 
-    /// What every node is in when nothing happens: nothing waits anywhere.
+    /// Asserts that the node is idle, with nothing pending.
     pub(crate) fn assert_at_rest(&self) {
         assert!(self.refs.is_settled());
         for far in self.refs.fars() {
@@ -478,7 +480,7 @@ pub(crate) fn object(local: Local) -> LocalObject {
     }
 }
 
-/// Why it is broken.
+/// Returns the reason for a broken outcome.
 pub(crate) fn broken(outcome: &Outcome<Handle>) -> Option<(u32, String)> {
     match outcome {
         Outcome::Broken { reason, error } => {

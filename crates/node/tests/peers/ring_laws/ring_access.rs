@@ -1,4 +1,4 @@
-//! Whom a peer carries for: the members of a private overlay, within its operator's relay limits.
+//! A peer relays only for members of its private overlay, and within its operator's relay limits.
 
 use overlane_core::overlay::{OverlayId, Roster, Standing};
 use overlane_core::{Class, Did};

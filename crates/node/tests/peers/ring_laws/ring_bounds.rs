@@ -1,5 +1,4 @@
-//! The bounds of a node's part of the ring, each filled: what is refused, how it is told, and that it
-//! recovers.
+//! Fills each limit of a ring node, and checks the refusal, its report, and the recovery.
 
 use overlane_core::replay::SLOTS;
 use overlane_core::ring::bounds::REQUEST_MS;
@@ -44,7 +43,7 @@ fn a_neighbour_that_reads_nothing_leaves_the_rings_other_messages_their_places()
         let id = mesh.ask(0, Ask::Ping(deaf));
         asked += 1;
         match code(answer(&mesh, 0, id)) {
-            // As many as may be open are: they end with their time, what carries them does not.
+            // The request table is full. Requests time out, but the sends that carry them do not.
             Some("ring/too_many_requests") => mesh.run_for(REQUEST_MS),
             Some(code) => break code,
             None => {}
@@ -54,7 +53,7 @@ fn a_neighbour_that_reads_nothing_leaves_the_rings_other_messages_their_places()
     assert!(asked > OWN_SENDS_MAX / 4, "{asked}");
     let refused = mesh.peer(0).counters().sends_refused.clone();
     assert!(refused["send/too_many_pending"] > 0, "{refused:?}");
-    // Once it is known to be silent, answers do not come by way of it either.
+    // Once the node is known to be silent, answers are not routed through it either.
     let pong = (0..8).find_map(|_| {
         mesh.run_for(REQUEST_MS);
         let id = mesh.ask(0, Ask::Ping(other));
@@ -62,7 +61,7 @@ fn a_neighbour_that_reads_nothing_leaves_the_rings_other_messages_their_places()
         answer(&mesh, 0, id).cloned()?.ok()
     });
     assert!(matches!(pong, Some(RingAnswer::Pong { .. })), "{pong:?}");
-    // It reads again: everything leaves, and it is asked as any other.
+    // The node reads again: the queue drains, and it answers requests like any other.
     mesh.deaf.clear();
     mesh.run_for(MINUTE_MS);
     let id = mesh.ask(0, Ask::Ping(deaf));
@@ -111,7 +110,7 @@ fn what_waits_for_a_next_hop_is_bounded_and_the_rest_is_told_and_no_other_lane_w
     assert_eq!(mesh.nodes[2].taken.last().unwrap().body, b"again");
 }
 
-/// A report of node `by` to node `to`, over the link between them.
+/// Sends an unreachable report from node `by` to node `to` over their link.
 fn reports(mesh: &mut Mesh, (by, to): (usize, usize), digest: TransactionDigest, about: Did) {
     let report = RingMessage::Unreachable {
         digest,
@@ -138,7 +137,7 @@ fn reports(mesh: &mut Mesh, (by, to): (usize, usize), digest: TransactionDigest,
 fn reports_count_for_the_latest_transactions_alone() {
     let mut mesh = ring_of(2, 23);
     settled(&mut mesh, 5 * MINUTE_MS, "two");
-    // Node 1 takes what it is to pass on, and says nothing.
+    // Node 1 reads the messages that it should forward, and ignores them.
     mesh.idle.insert(1);
     let nobody = Did([0x5a; 20]);
     let mut asked = 0;
@@ -174,7 +173,7 @@ fn reports_are_paced_and_what_is_dropped_without_one_is_counted() {
     mesh.link(0, 2);
     mesh.join_ring();
     settled(&mut mesh, 5 * MINUTE_MS, "a middle");
-    // Right behind node 2: the way there ends at the middle, which tells node 1.
+    // An ID just after node 2. The route ends at the middle node, which reports to node 1.
     let mut nobody = mesh.nodes[2].did;
     nobody.0[19] = nobody.0[19].wrapping_add(1);
     let unreported = |mesh: &mut Mesh| {
@@ -194,7 +193,7 @@ fn reports_are_paced_and_what_is_dropped_without_one_is_counted() {
     let dropped = unreported(&mut mesh);
     assert!((1..=50).contains(&dropped), "{dropped}");
     assert_eq!(told(&mesh) + dropped, sent, "told, or counted where not");
-    // A second later there is room for reports again.
+    // A second later the rate limit allows reports again.
     mesh.run_for(1_000);
     mesh.send(1, nobody, Class::Application, b"again");
     mesh.run_for(5);
@@ -209,8 +208,8 @@ fn limits(links_max: usize) -> Limits {
     }
 }
 
-/// A node of few links among many that want one: those that its place in the ring needs, and those its
-/// user keeps, stay; whoever else came first gives way.
+/// A node with few link slots keeps the links that the ring needs and those that its user pinned.
+/// It evicts the others, oldest first.
 #[test]
 fn law_links_give_way_to_others_and_never_one_that_the_ring_needs_s24() {
     const NODES: usize = 14;
@@ -232,7 +231,7 @@ fn law_links_give_way_to_others_and_never_one_that_the_ring_needs_s24() {
         mesh.peer(0).pin(pinned);
         mesh.peer(0).set_limits(&limits(places));
         mesh.may_close = true;
-        // Who is not linked comes back again and again, as a node that keeps its first peer does.
+        // An unlinked node keeps redialling, as a node does with its bootstrap peer.
         let gone = mesh.nodes[spare[1]].did;
         let link = mesh.peer(0).links().find(|(_, peer)| *peer == gone);
         mesh.cut(link.expect("it is linked").0);
@@ -246,7 +245,7 @@ fn law_links_give_way_to_others_and_never_one_that_the_ring_needs_s24() {
         }
         let evicted = mesh.peer(0).counters().links_evicted;
         assert!(evicted >= 4, "seed {seed}: {evicted}");
-        // The mesh fails where a needed one is closed.
+        // The mesh itself panics if a needed link is closed.
         assert!(!mesh.closed.contains(&(0, pinned)), "seed {seed}");
         settled(&mut mesh, 5 * MINUTE_MS, &format!("seed {seed}"));
         mesh.run_for(MINUTE_MS);
@@ -255,7 +254,7 @@ fn law_links_give_way_to_others_and_never_one_that_the_ring_needs_s24() {
             assert!(kept, "seed {seed}: {index}");
         }
 
-        // An offer of one that it does not need is declined, and taken once there are more places.
+        // An offer from an unneeded peer is declined, and accepted once there are more slots.
         let needs = mesh.peer(0).ring().unwrap().needs();
         let spare = (1..NODES)
             .find(|&index| !mesh.linked(0, index) && !needs.contains(&mesh.nodes[index].did));
@@ -310,7 +309,7 @@ fn a_link_more_than_there_are_connection_slots_is_closed_and_counted() {
     assert_eq!(closed(&mut peer), [LinkId(slots)]);
     assert_eq!(peer.counters().links_without_slot, 1);
     assert_eq!(peer.links().count() as u64, slots);
-    // One that goes leaves its slot to the next.
+    // A closed link frees its slot for the next.
     peer.handle_link_down(LinkId(7), "gone", now);
     peer.handle_link_up(LinkId(slots + 1), did(slots), None, now);
     assert!(closed(&mut peer).is_empty());
@@ -318,7 +317,8 @@ fn a_link_more_than_there_are_connection_slots_is_closed_and_counted() {
     assert_eq!(peer.links().count() as u64, slots);
 }
 
-/// What a node says to itself is no progress at whoever carries it, and would cost it its links.
+/// A message to itself would make no routing progress at any relay, and would cost the node its
+/// links.
 #[test]
 fn a_node_that_asks_itself_is_told_so_and_keeps_its_links() {
     let mut mesh = ring_of(3, 23);

@@ -1,4 +1,4 @@
-//! Peers that lie to a whole node, or whose clock does: each refused with its code, and nothing changed.
+//! Peers that lie or have a wrong clock. Each is refused with its code and changes no state.
 
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::ring::{RequestId, RingMessage};
@@ -8,7 +8,8 @@ use overlane_core::{Class, Did, TxId};
 use crate::mesh::Mesh;
 use crate::ring_laws::{MINUTE_MS, life, ring_of, settled};
 
-/// What node `from` asked whom it takes for its successor last, of all that an idle node overheard.
+/// Returns the last request that node `from` sent to its presumed successor, among the frames that
+/// idle nodes read.
 fn asked(mesh: &Mesh, from: usize) -> Option<RequestId> {
     let asks = |frame: &Vec<u8>| {
         let payload = Payload::from_frame(frame).ok()?;
@@ -25,7 +26,7 @@ fn asked(mesh: &Mesh, from: usize) -> Option<RequestId> {
     heard.map(|(_, frame)| frame).find_map(asks)
 }
 
-/// The liar says this to node 0, which it signed.
+/// Makes the liar sign `message` and send it to node 0.
 fn says(mesh: &mut Mesh, liar: usize, message: &RingMessage) {
     let body = message.to_body();
     let said = mesh.nodes[0].store.writes() + mesh.refusals(0).values().sum::<u64>();
@@ -85,7 +86,7 @@ fn law_what_a_successor_lies_about_its_neighbours_is_refused_and_changes_nothing
         assert_eq!(refused(&mesh), counted + 1, "{code}: {lie:?}");
         assert_eq!(*mesh.peer(0).ring().unwrap().members(), before, "{lie:?}");
     }
-    // One that nobody is behind is asked, and is no successor until it answers.
+    // An ID that belongs to no node is probed, and does not become a successor until it answers.
     let mut nobody = own;
     nobody.0[19] = nobody.0[19].wrapping_add(1);
     says(&mut mesh, liar, &state(id, nobody, vec![other]));
@@ -109,7 +110,7 @@ fn a_node_whose_clock_is_off_by_more_than_the_skew_is_refused_until_it_is_right(
         assert_eq!(mesh.nodes[1].taken.len(), usize::from(taken), "{ahead_ms}");
         let refused = mesh.refusals(1).get("payload/from_the_future").copied();
         assert_eq!(refused, (!taken).then_some(1), "{ahead_ms}");
-        // For it, the others are only late.
+        // To the node with the wrong clock, the others' messages only look late.
         mesh.send(1, wrong, Class::Application, b"from the past");
         mesh.settle();
         assert_eq!(mesh.nodes[0].taken.len(), 1);

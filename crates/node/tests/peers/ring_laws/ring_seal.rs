@@ -1,5 +1,5 @@
-//! Sealed messages of whole peers: what a relay sees, in which order they come, whose key is asked for, and
-//! what becomes of one that does not open.
+//! Sealed messages between whole peers: what a relay sees, ordering, key lookup, and messages that
+//! fail to decrypt.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use zeroize::Zeroizing;
 use crate::mesh::broken::{Broken, caught};
 use crate::mesh::{Mesh, NETWORK, account, data, data_in};
 
-/// What nobody but its destination may see.
+/// Plaintext that only the destination may see.
 const CANARY: &[u8] = b"a canary that sings to one alone";
 
-/// A middle that both ends are linked to, and no link between the two.
+/// Creates two nodes that are linked only through a relay.
 fn through_a_middle(seed: u64) -> Mesh {
     let mut mesh = Mesh::new(3, seed);
     mesh.apart = [1, 2].into();
@@ -134,14 +134,14 @@ fn law_a_key_that_is_not_known_is_asked_for_and_nothing_leaves_without_it() {
     assert_eq!(bodies(&mesh, 2), vec![b"one".to_vec(); 5]);
     let asked = mesh.peer(1).counters().keys_asked - before;
     assert!(asked <= 1, "one question for all: {asked}");
-    // Nobody is there: the send fails, and says what is missing.
+    // The destination does not exist, so the send fails and says what is missing.
     let nobody = Did([0x5a; 20]);
     let id = mesh.send_sealed(1, nobody, CANARY);
     mesh.run_for(30_000);
     let sent = mesh.nodes[1].sent[&id].clone();
     assert!(matches!(sent, Err(SendError::NoKey { destination, .. }) if destination == nobody));
     assert_eq!(mesh.peer(1).pending_sends(), 0);
-    // One that is taken back while it waits is cancelled, and the next goes its way.
+    // A send can be cancelled while it waits, and the next one proceeds.
     let id = mesh.send_sealed(1, nobody, CANARY);
     mesh.cancel(1, id);
     assert_eq!(mesh.nodes[1].sent[&id], Err(SendError::Cancelled));
@@ -190,7 +190,7 @@ fn law_a_message_that_does_not_open_is_consumed_and_holds_nothing() {
     let refusals = mesh.refusals(1);
     assert_eq!(refusals["seal/does_not_open"], 1);
     assert_eq!(refusals["seal/malformed"], 1);
-    // It was admitted: it does not come again, and its place is free.
+    // The message was admitted, so a resend is not delivered, and its slot is free.
     let receipt = mesh.nodes[0].sent[&id].clone().unwrap();
     mesh.offer(0, &receipt.signed, None);
     mesh.run_for(10_000);
@@ -230,7 +230,7 @@ fn an_account_of_another_kind_is_sealed_to_by_its_card() {
     mesh.run_for(30_000);
     let to = mesh.nodes[2].did;
     for from in [0, 1] {
-        // That its account is met does not say what it is sealed to.
+        // Having met the account does not reveal its sealing key.
         let before = mesh.peer(from).counters().keys_asked;
         mesh.send_sealed(from, to, b"to another kind");
         mesh.run_for(10_000);

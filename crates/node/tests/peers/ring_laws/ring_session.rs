@@ -48,7 +48,7 @@ fn law_session_bodies_come_once_in_order_and_a_relay_sees_none() {
         let (_, frames) = mesh.overheard.as_ref().unwrap();
         let sings = |frame: &&Vec<u8>| frame.windows(CANARY.len()).any(|it| it == CANARY);
         assert_eq!(frames.iter().filter(sings).count(), 0);
-        // Ten minutes later another session follows, and nobody notices.
+        // Ten minutes later the session is rekeyed transparently.
         let opened = mesh.peer(1).sessions().unwrap().counters().opened;
         mesh.run_for(REKEY_MS);
         for _ in 0..3 {

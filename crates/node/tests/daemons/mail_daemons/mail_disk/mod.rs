@@ -19,25 +19,27 @@ use tokio::task::block_in_place;
 use crate::mail_node::{Node, ring_with};
 use crate::support::{Answer, Place, SINGLE};
 
-/// What the records, the databases and some mail take, and little more.
+/// Just enough for the records, the databases and some mail.
 const DISK: &str = "40m";
 
 /// Mails that these nodes keep for one account.
 const MAILS_KEPT: u64 = 256;
 
-/// Letters that are sent to a disk that is full until one is not held: more than a database has room for inside.
+/// The most mails to send to a full disk before one must be refused. It exceeds the free space
+/// inside a database.
 const LETTERS_MAX: usize = 200;
 
-/// A small disk: a file system in memory, in a mount namespace that a process keeps.
+/// A small in-memory file system, in a mount namespace that a process keeps alive.
 struct Disk {
     keeper: Child,
     root: PathBuf,
-    /// Where it was mounted, empty outside the namespace, and where its name is.
+    /// The mount point, which is empty outside the namespace, and the directory of the symlink to
+    /// it.
     _folders: [TempDir; 2],
 }
 
 impl Disk {
-    /// None where nobody may make one.
+    /// Returns `None` if the system does not allow creating one.
     fn small() -> Option<Self> {
         Self::of(DISK)
     }
@@ -69,7 +71,7 @@ impl Disk {
             );
             return None;
         }
-        // By a name of its own, as a node flushes the folders above its home.
+        // Use a path of its own, because a node syncs the directories above its home.
         let name = tempfile::tempdir().expect("a folder");
         let root = name.path().join("disk");
         let seen = format!("/proc/{}/root{}", keeper.id(), at.path().display());
@@ -81,7 +83,7 @@ impl Disk {
         })
     }
 
-    /// Takes all room that is left; the file that has it.
+    /// Fills the remaining space, and returns the file that occupies it.
     fn fill(&self) -> PathBuf {
         let path = self.root.join("ballast");
         let file = File::options().create(true).append(true).open(&path);
@@ -109,7 +111,7 @@ fn run(node: &Node, args: &[&str]) -> Answer {
     block_in_place(|| node.place.overlane(args))
 }
 
-/// Sends a letter to one who is away; whether that node is among those that say they hold it.
+/// Sends mail to an offline node. Returns whether `holder` signed a receipt for it.
 fn letter(from: &Node, to: &str, text: &str, holder: &Node) -> bool {
     let sent = run(from, &["send", to, text, SINGLE, "--json"]);
     assert_eq!(sent.code, 0, "{sent:?}");
@@ -119,7 +121,7 @@ fn letter(from: &Node, to: &str, text: &str, holder: &Node) -> bool {
     by.iter().any(|it| it["did"] == holder.did.as_str())
 }
 
-/// The number of this name among those of mail.
+/// Returns the named mail counter.
 fn number(node: &Node, name: &str) -> u64 {
     let status = run(node, &["status", "--json"]).json();
     let number = status["mail"][name].as_u64();
@@ -171,7 +173,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
         acknowledged.insert(text);
     }
     let ballast = disk.fill();
-    // A receipt may come too late to be told; that it refuses says its number.
+    // A receipt may arrive too late to be reported, so detect the refusal from the counter.
     let more = (3..LETTERS_MAX).find(|letters| {
         let text = format!("letter {letters} {}", "x".repeat(10_000));
         if letter(&sender, &to, &text, &holder) {
@@ -182,7 +184,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
     more.expect("its disk is full");
     assert!(!letter(&sender, &to, "and again", &holder), "nor later");
 
-    // It says so itself, in words, in numbers and with a code.
+    // The holder reports the full disk in text, in its counters, and with a code.
     let doctor = run(&holder, &["doctor"]);
     assert!(
         doctor.code == 1 && doctor.out.contains("the disk is full"),
@@ -190,7 +192,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
     );
     assert!(number(&holder, "turned_away") >= 2, "each that it refused");
 
-    // There is room again. It is started anew, alone, and has all that it said it holds.
+    // With space freed, the holder restarts alone and still has all the mail that it acknowledged.
     sender.stop();
     holder.kill();
     fs::remove_file(ballast).expect("removed");
@@ -213,7 +215,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
     let taken = run(&receiver, &take);
     assert_eq!(taken.code, 0, "{taken:?}");
     let mut taken = texts(&taken);
-    // It holds again: this is one more of its own.
+    // It accepts mail again, here one that it sends itself.
     holder.holds(&to, 0).await;
     receiver.stop();
     holder.until(|seen| seen.holders.is_empty()).await;
@@ -227,7 +229,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
         "{own:?}"
     );
 
-    // The rest was with the sender all the while.
+    // The sender held the remaining mail all along.
     sender.start().await;
     run(&receiver, &["peer", "add", &sender.url()]);
     run(&receiver, &["peer", "add", &holder.url()]);

@@ -1,4 +1,4 @@
-//! Accounts, and one node over any store without a net around it.
+//! Test accounts, and a single node over any store, without a network.
 
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ pub(super) fn signer_at(account: &Account, number: u8, issued_ms: u64) -> Arc<Si
     Arc::new(Signer::new(delegatee, delegation).unwrap())
 }
 
-/// The groups of one node over any store, without a net around it.
+/// Creates one node's `Groups` over any store, without a network.
 pub(crate) fn over<S: LogStore>(store: S, number: u8) -> Groups<S> {
     let own = Own {
         signer: signer(&account(number), number),
@@ -75,7 +75,7 @@ pub(crate) fn at(ms: u64) -> Now {
     }
 }
 
-/// Makes a group at `owner` with the account of this number as its other member.
+/// Creates a group at `owner` whose other member is the account numbered `member`.
 pub(crate) fn group_of_two<S: LogStore>(owner: &mut Groups<S>, member: u8) -> GroupTicket {
     let hosts = Vec::new();
     let name = "team".to_owned();
@@ -107,8 +107,8 @@ pub(crate) fn answer<S: LogStore>(groups: &mut Groups<S>) -> Reply {
     answer.expect("it is answered")
 }
 
-/// Has `author` join and post, one post after another, with `host` on the other side; the names of
-/// those that the host acknowledged.
+/// Makes `author` join and send posts to `host` one at a time. Returns the IDs of the posts that
+/// the host acknowledged.
 pub(crate) fn acknowledged<S: LogStore>(
     author: &mut Groups<MemoryLogs>,
     host: &mut Groups<S>,

@@ -1,5 +1,5 @@
-//! Nodes with groups on virtual time: messages that a seed delivers, loses and delays, stores that
-//! crash and fail. Nothing here waits for anything.
+//! A test network for groups, on virtual time. A seed decides how messages are delivered, lost and
+//! delayed. Stores can crash and fail. Nothing blocks.
 
 pub(crate) mod alone;
 
@@ -36,7 +36,7 @@ pub(crate) struct Node {
     signer: Arc<Signer>,
     /// `None` while it is down.
     groups: Option<Groups<MemoryLogs>>,
-    /// What its store keeps while it is down.
+    /// Its durable state while it is down.
     store: Option<MemoryLogs>,
     pub(crate) answers: BTreeMap<AskId, Result<Reply, GroupsError>>,
     pub(crate) events: Vec<GroupEvent>,
@@ -48,20 +48,20 @@ pub(crate) struct Node {
     dirty: bool,
 }
 
-/// The nodes, what is on its way between them, the time.
+/// The nodes, the messages in flight, and the clock.
 pub(crate) struct Net {
     pub(crate) nodes: Vec<Node>,
     pub(crate) wires: BTreeMap<(usize, usize), VecDeque<Data>>,
     links: BTreeSet<(usize, usize)>,
     pub(crate) now_ms: u64,
     random: Seeded,
-    /// Of a thousand messages, so many are lost.
+    /// Message loss, per thousand.
     pub(crate) loses: u64,
-    /// Messages said so far.
+    /// The number of messages sent so far.
     pub(crate) said: u64,
-    /// Nodes whose machines hear nothing: a test answers in their place.
+    /// Nodes that receive nothing, so that a test can answer on their behalf.
     pub(crate) deaf: BTreeSet<usize>,
-    /// Whether messages are lost that give the roster of an epoch that is over.
+    /// Whether to drop messages that carry the roster of a past epoch.
     pub(crate) loses_earlier: bool,
     /// How far the wall clocks of some nodes are ahead, in milliseconds.
     pub(crate) ahead_ms: BTreeMap<usize, i64>,
@@ -111,7 +111,7 @@ impl Net {
         net
     }
 
-    /// As [`new`](Self::new), everybody linked to everybody.
+    /// Like [`new`](Self::new), with a link between every pair of nodes.
     pub(crate) fn linked(count: u8, seed: u64) -> Self {
         let mut net = Self::new(count, seed);
         for one in 0..usize::from(count) {
@@ -129,7 +129,7 @@ impl Net {
         }
     }
 
-    /// The same by the clocks of one node.
+    /// The current time on one node's clocks.
     fn now_of(&self, node: usize) -> Now {
         let now = self.now();
         let ahead_ms = self.ahead_ms.get(&node).copied().unwrap_or_default();
@@ -180,7 +180,7 @@ impl Net {
         }
     }
 
-    /// The node loses everything but what is durable.
+    /// Crashes the node, which keeps only its durable state.
     pub(crate) fn crash(&mut self, node: usize) {
         let groups = self.nodes[node].groups.take().expect("the node is up");
         self.nodes[node].store = Some(groups.into_store());
@@ -197,12 +197,12 @@ impl Net {
         }
     }
 
-    /// What is durable at a node now.
+    /// Returns a copy of the node's durable state.
     pub(crate) fn copied(&mut self, node: usize) -> MemoryLogs {
         self.groups(node).logs().store().clone()
     }
 
-    /// The node is put back from a copy of what was durable.
+    /// Restores the node from a copy of its durable state.
     pub(crate) fn put_back(&mut self, node: usize, copy: MemoryLogs) {
         self.crash(node);
         self.nodes[node].store = Some(copy);
@@ -242,7 +242,7 @@ impl Net {
             })
     }
 
-    /// Asks; what comes of it is among the node's answers.
+    /// Submits a request. Its result appears in the node's `answers`.
     pub(crate) fn ask(&mut self, node: usize, ask: Ask) -> AskId {
         let now = self.now_of(node);
         self.nodes[node].next_ask += 1;
@@ -251,7 +251,7 @@ impl Net {
         id
     }
 
-    /// Asks, and lets happen what can until it is answered.
+    /// Submits a request and runs until it is answered.
     pub(crate) fn asked(&mut self, node: usize, ask: Ask) -> Result<Reply, GroupsError> {
         let id = self.ask(node, ask);
         self.run_until(|net| net.nodes[node].answers.contains_key(&id));
@@ -261,7 +261,7 @@ impl Net {
             .expect("it is answered")
     }
 
-    /// Lets things happen in an order the seed decides, and time pass, until `done`.
+    /// Runs steps in seeded order, advancing time, until `done` returns true.
     pub(crate) fn run_until(&mut self, mut done: impl FnMut(&mut Self) -> bool) {
         for _ in 0..200_000 {
             if done(self) {
@@ -274,12 +274,12 @@ impl Net {
         panic!("it never comes to that");
     }
 
-    /// Lets everything happen that can without time passing.
+    /// Runs every step that is possible without advancing time.
     pub(crate) fn settle(&mut self) {
         while self.step() {}
     }
 
-    /// Lets so much time pass, and everything happen in it.
+    /// Runs for `ms` of virtual time.
     pub(crate) fn run_for(&mut self, ms: u64) {
         let until_ms = self.now_ms + ms;
         self.settle();
@@ -390,7 +390,7 @@ impl Net {
         }
     }
 
-    // What groups do most.
+    // Common group operations.
 
     pub(crate) fn create(&mut self, node: usize, hosts: &[usize]) -> GroupId {
         let ask = Ask::Create {
@@ -439,7 +439,7 @@ impl Net {
         self.ask(node, Ask::Post { group, bodies })
     }
 
-    /// All posts that a node has, in the order it reads them.
+    /// Returns all of a node's posts in reading order.
     pub(crate) fn read(&mut self, node: usize, group: GroupId, complete: bool) -> Vec<PostView> {
         let mut posts = Vec::new();
         let mut next = Some(0);
@@ -467,19 +467,19 @@ impl Net {
         posts.map(body).collect()
     }
 
-    /// Envelopes that a node holds, without any step.
+    /// Returns the number of envelopes that a node holds, without running a step.
     pub(crate) fn held(&mut self, node: usize, group: GroupId) -> u64 {
         let groups = self.nodes[node].groups.as_mut().expect("the node is up");
         groups.logs().size(&LogId::group(group)).unwrap().0
     }
 
-    /// Counts of a node, without any step.
+    /// Returns a node's counters, without running a step.
     pub(crate) fn counters(&self, node: usize) -> GroupCounters {
         let groups = self.nodes[node].groups.as_ref().expect("the node is up");
         groups.counters()
     }
 
-    /// Runs until the nodes hold as many posts as said, and those that follow know that it is all.
+    /// Runs until the nodes hold `count` posts and the followers know that they are up to date.
     pub(crate) fn run_until_all_hold(&mut self, nodes: &[usize], group: GroupId, count: u64) {
         self.run_until(|net| nodes.iter().all(|node| net.held(*node, group) == count));
         self.run_until(|net| {
@@ -500,7 +500,7 @@ impl Net {
         });
     }
 
-    /// The frames of logs on their way from one node to another.
+    /// Returns the kinds of the log frames in flight from one node to another.
     pub(crate) fn frames(&self, from: usize, to: usize) -> Vec<&'static str> {
         let wire = self.wires.get(&(from, to)).into_iter().flatten();
         wire.flat_map(|data| frames_in(data.message().body()))

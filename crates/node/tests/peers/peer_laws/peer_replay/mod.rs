@@ -1,5 +1,5 @@
-//! What a peer tells its replay engine beside the messages: whose clock was witnessed, which
-//! namespaces guard themselves, which links ended.
+//! The inputs of a peer's replay engine other than messages: clock witnesses, namespaces with their
+//! own replay protection, and closed links.
 
 mod fence;
 
@@ -12,8 +12,8 @@ use crate::mesh::{Mesh, START_MS};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Node 1 retired the stream of node 0 under a clock a day ahead, which node 2's agreed with.
-/// Both clocks came back; nodes 0 and 1 are not linked.
+/// Node 1 retired node 0's stream while its clock was a day ahead, and node 2's clock agreed. Both
+/// clocks are now correct again. Nodes 0 and 1 are not linked.
 fn retired_ahead_of_time(seed: u64) -> Mesh {
     let mut mesh = Mesh::new(3, seed);
     let dids = [0, 1, 2].map(|index: usize| mesh.nodes[index].did);
@@ -25,14 +25,14 @@ fn retired_ahead_of_time(seed: u64) -> Mesh {
     for index in [1, 2] {
         mesh.nodes[index].ahead_ms = DAY_MS;
     }
-    // The clock alone retires nothing: nobody fresh has agreed with it.
+    // The local clock alone retires nothing without a fresh witness.
     let link = mesh.link(2, 1);
     mesh.send(1, dids[2], Class::Control, b"is it so late?");
     mesh.settle();
     assert_eq!(mesh.peer(1).engine().counters().retired_receiver, 0);
     assert_eq!(mesh.peer(1).engine().receivers().count(), 1);
     mesh.cut(link);
-    // A peer that answers a fresh offer by a clock as wrong: the residual.
+    // The residual risk: a peer with an equally wrong clock answers a fresh offer.
     let link = mesh.link(1, 2);
     mesh.send(1, dids[2], Class::Control, b"it is");
     mesh.settle();
@@ -53,7 +53,7 @@ fn law_two_clocks_a_fresh_link_confirms_a_clock_that_came_back() {
             let refusals = mesh.refusals(1);
             refusals.get("replay/clock_suspect").copied().unwrap_or(0)
         };
-        // An offer says nothing fresh: the link that node 0 dialled is no witness.
+        // An offer proves no freshness, so the link that node 0 dialled is not a witness.
         let link = mesh.link(0, 1);
         mesh.send(0, receiver, Class::Control, b"after");
         mesh.settle();
@@ -63,7 +63,7 @@ fn law_two_clocks_a_fresh_link_confirms_a_clock_that_came_back() {
             "{seed}"
         );
         mesh.cut(link);
-        // Nor is an answer by a clock that agrees with no other.
+        // Neither is an answer from a clock that agrees with no other.
         mesh.nodes[0].ahead_ms = DAY_MS;
         let link = mesh.link(1, 0);
         mesh.nodes[0].ahead_ms = 0;
@@ -106,7 +106,7 @@ fn law_two_clocks_a_fresh_link_lets_go_what_is_spent_until_it_is_old() {
     }
 }
 
-/// The same transaction, carried by another than its origin.
+/// Returns the same transaction, forwarded by `carrier` instead of its origin.
 fn carried_by(carrier: &Signer, destination: Did, signed: &[u8]) -> Vec<u8> {
     let payload = Payload::from_frame(signed).unwrap();
     let life = Life {
@@ -121,7 +121,7 @@ fn carried_by(carrier: &Signer, destination: Did, signed: &[u8]) -> Vec<u8> {
 
 const SELF_GUARDED: &str = "onion";
 
-/// Nodes 0 and 1 linked, node 1's namespace guarding itself.
+/// Creates a mesh in which node 1 has a namespace with its own replay protection.
 fn delegating(count: usize, seed: u64) -> Mesh {
     let mut mesh = Mesh::new(count, seed);
     mesh.crash(1, true);
@@ -147,7 +147,7 @@ fn law_link_local_a_message_on_its_origins_link_writes_no_record() {
         mesh.settle();
         let counters = *mesh.peer(1).engine().counters();
         assert_eq!((counters.link_local, mesh.nodes[1].taken.len()), (40, 40));
-        // The window of the link refuses what it admitted, and nothing of it was written.
+        // The link's window refuses the duplicates, and nothing was written to the store.
         assert_eq!(counters.replay + counters.stale, 40, "seed {seed}");
         assert_eq!(mesh.nodes[1].store.writes(), 0, "seed {seed}");
         assert_eq!(mesh.peer(1).engine().receivers().count(), 0);
@@ -160,7 +160,7 @@ fn law_link_local_every_other_message_keeps_the_durable_window() {
         let counters = *mesh.peer(1).engine().counters();
         (counters.link_local, mesh.nodes[1].store.writes())
     };
-    // Of another namespace, or of another class.
+    // A message of another namespace or class.
     let mut mesh = delegating(2, 1);
     mesh.link(0, 1);
     let to = mesh.nodes[1].did;
@@ -171,7 +171,7 @@ fn law_link_local_every_other_message_keeps_the_durable_window() {
     mesh.settle();
     assert_eq!(admitted(&mut mesh), (0, 2));
 
-    // On the link of another than its origin.
+    // A message on a link to a node other than its origin.
     let mut mesh = delegating(3, 2);
     let link = mesh.link(0, 1);
     let to = mesh.nodes[1].did;
@@ -187,7 +187,7 @@ fn law_link_local_every_other_message_keeps_the_durable_window() {
     assert_eq!(mesh.refusals(1).len(), 0);
     assert_eq!(admitted(&mut mesh), (1, 1));
 
-    // Where nobody registered the namespace.
+    // A namespace that was not registered.
     let mut mesh = Mesh::new(2, 3);
     mesh.link(0, 1);
     let to = mesh.nodes[1].did;
