@@ -29,8 +29,8 @@ fn fingerprint(set: &mut ItemSet, range: std::ops::Range<usize>) -> [u8; 32] {
     }
 }
 
-/// Ranges hashed for the first time, beside a bare BLAKE3 pass over as many bytes. A range of another start is another
-/// range, so each turn moves on by an item, and forgets what was kept when it has come to the end.
+/// Uncached range fingerprints, compared with a bare BLAKE3 pass over as many bytes. Each iteration
+/// shifts the range by one item to miss the cache, which is cleared at the end of the set.
 fn first_pass(c: &mut Criterion) {
     let mut group = c.benchmark_group("recon/fingerprint");
     let fresh = set(200_000);
@@ -56,7 +56,7 @@ fn first_pass(c: &mut Criterion) {
     group.finish();
 }
 
-/// What a set that was asked before answers from what it kept, and what a change costs. One set serves all.
+/// Cached fingerprints, and the cost of a change. All cases share one set.
 fn kept_and_changed(c: &mut Criterion) {
     let mut group = c.benchmark_group("recon/set");
     let mut all: ItemSet = (1..=LARGE).map(|seq| item(2 * seq)).collect();

@@ -13,14 +13,14 @@ use overlane_relay::refs::wire::{Body, Epoch, Outcome};
 
 const LINK: LinkId = LinkId(1);
 
-/// What an operation is, in the numbers below: a mention, the message that carries it, the drop, and
-/// the acknowledgement of each side are counted as one each.
+/// The operations counted per iteration: the mention, its message, the drop and the
+/// acknowledgement.
 const OPERATIONS: u64 = 4;
 
 struct Pair {
     owner: Tables,
     importer: Tables,
-    /// The importer's door, as the owner holds it.
+    /// The importer's bootstrap object, as the owner holds it.
     door: LocalObject,
 }
 
@@ -60,7 +60,7 @@ impl Pair {
         }
     }
 
-    /// A reference is mentioned in a message, arrives, is let go of, and freed.
+    /// Sends a reference in a message, then drops and frees it.
     fn live_and_die(&mut self, local: Local) {
         let step = self.mention(local);
         let arrived = self.importer.handle_frame(LINK, only_frame(&step), 0);
@@ -88,7 +88,7 @@ fn handed(event: &Event) -> Option<Local> {
     }
 }
 
-/// One reference after another, with as many others alive.
+/// The life cycle of one reference, with varying numbers of other live references.
 fn life_of_a_reference(c: &mut Criterion) {
     let mut group = c.benchmark_group("refs/mention, deliver, drop, ack");
     group.throughput(Throughput::Elements(OPERATIONS));

@@ -1,5 +1,6 @@
-//! The ring: hops in a simulated ring of 1,024 nodes, 10 % joining at once, what passing a message on
-//! costs beside verifying it, and what a node holds of a peer. `cargo bench -p overlane-benches --bench ring`.
+//! The ring: hop counts among 1,024 simulated nodes, 10 % of them joining at once, the cost of
+//! forwarding compared with verifying, and memory per peer.
+//! `cargo bench -p overlane-benches --bench ring`.
 
 #![allow(
     missing_docs,
@@ -102,7 +103,7 @@ fn simulated_ring() {
     );
 }
 
-/// What a node's protocol holds of a peer that it is linked to, beside the link itself.
+/// The protocol state that a node keeps per linked peer, excluding the link itself.
 fn memory() {
     const PEERS: u32 = 32;
     let now = Now {
@@ -168,7 +169,7 @@ fn signer(number: u8) -> Signer {
     Signer::new(delegatee, delegation.verify(&context).unwrap()).unwrap()
 }
 
-/// Processor time of this thread for one call, over some.
+/// This thread's mean processor time per call, in microseconds.
 fn cpu_us(call: &dyn Fn()) -> f64 {
     const CALLS: u32 = 100;
     let now = || {
@@ -180,7 +181,7 @@ fn cpu_us(call: &dyn Fn()) -> f64 {
     (now() - began) / f64::from(CALLS)
 }
 
-/// Beside verification, passing on is a signature and the writing of a frame.
+/// Forwarding adds one signature and one frame encoding to verification.
 fn forwarding() {
     const TURNS: u32 = 40;
     let (origin, hop, relay) = (signer(1), signer(2), signer(3));
@@ -231,7 +232,7 @@ fn forwarding() {
             let payload = Payload::carry(transaction, fields, &relay, life).unwrap();
             black_box(payload.to_frame(|_| false));
         };
-        // In turns, and the least of each: what else the machine does is in neither.
+        // Alternate them and keep the minimum of each, which filters out other load on the machine.
         let (mut verified, mut forwarded) = (f64::INFINITY, f64::INFINITY);
         for _ in 0..TURNS {
             verified = verified.min(cpu_us(&verify));

@@ -1,4 +1,4 @@
-//! Full tables: every stream that a node may have, each as a stream in use is.
+//! Full replay tables: the maximum number of streams, each with a realistic record.
 
 use overlane_core::replay::record::{ReceiverRecord, Record, SenderRecord};
 use overlane_core::replay::{Gaps, Introducer, STREAM_CAPACITY, Window, spent_ms};
@@ -15,7 +15,7 @@ const PAIRS: u64 = STREAM_CAPACITY as u64 / Class::ALL.len() as u64;
 /// The stream of this number, below [`STREAM_CAPACITY`].
 pub fn stream(number: u64) -> StreamKey {
     let class = Class::ALL.get((number / PAIRS) as usize % Class::ALL.len());
-    // Accounts' places are hashes.
+    // Real DIDs are hashes.
     let hash = blake3::hash(&(number % PAIRS).to_be_bytes());
     let mut origin = [0; 20];
     let bytes = hash.as_bytes().iter();

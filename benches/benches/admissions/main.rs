@@ -46,7 +46,7 @@ fn observe(c: &mut Criterion) {
     group.finish();
 }
 
-/// The engine alone: judged, charged, staged, batched, released, and nothing encoded.
+/// The engine alone, without encoding or I/O.
 fn engine(c: &mut Criterion) {
     let mut group = c.benchmark_group("admissions/engine");
     for in_flight in [1usize, 64] {
@@ -88,7 +88,7 @@ fn engine(c: &mut Criterion) {
     group.finish();
 }
 
-/// The whole way to the disk, with this many admissions waiting at any time.
+/// Admissions up to the disk flush, at several levels of concurrency.
 fn durable(c: &mut Criterion) {
     for (kind, in_flights) in [
         (StoreKind::Files, &[1usize, 64][..]),
@@ -161,7 +161,8 @@ fn restore(c: &mut Criterion) {
     group.finish();
 }
 
-/// Every signature checked strictly, two a delegation and one a proof: what bounds a node's rate.
+/// Strict verification, which limits a node's rate: two signatures per delegation and one per
+/// proof.
 fn verification(c: &mut Criterion) {
     let mut group = c.benchmark_group("admissions/verify");
     group.throughput(Throughput::Elements(1));

@@ -1,4 +1,4 @@
-//! What the admission benches run on: a full table, a payload, and a place on a real disk.
+//! Fixtures for the admission benches: a full table, a payload, and a folder on a real disk.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -139,7 +139,7 @@ impl Admissions {
         self.stage();
     }
 
-    /// The open batch, once it waits for no more.
+    /// The open batch, once it has stopped waiting for verification results.
     pub(crate) fn gather_batch(&mut self, verifying: usize) -> Option<Batch> {
         self.gather.take_batch(&mut self.engine, verifying)
     }
@@ -204,7 +204,7 @@ pub(crate) const fn name(kind: StoreKind) -> &'static str {
     }
 }
 
-/// What a scan of a store with both tables full finds.
+/// The scan of a store with both tables full.
 pub(crate) fn full_scan() -> Scan {
     let mut records: Vec<_> = full::records()
         .map(|record| (record.id().name(), Found::Bytes(to_vec(&record))))

@@ -1,6 +1,6 @@
-//! From the signed payload to the disk, as a node's threads share the work: a verification worker
-//! a core, one thread that drives the engine, one that owns the store. A batch waits for what is being verified as a
-//! node's does (`replay::Gather`).
+//! Admission from the signed payload to the disk, with a node's threads: one verification worker
+//! per core, one thread for the engine and one for the store. As in a node, a batch waits for
+//! payloads that are being verified (`replay::Gather`).
 //!
 //! `verify_only` runs the same loop without engine and store. `verify_strict` is the yardstick: two
 //! calls of the library's strict check per element, on every core, with nothing else.
@@ -22,7 +22,7 @@ use overlane_peer::driver::verify_batch_size;
 
 use crate::support::{Admissions, verify_context};
 
-/// What comes back to the driving thread.
+/// A result for the engine's thread.
 enum Done {
     Verified,
     Written(BatchId, Result<(), StoreError>),
@@ -50,7 +50,7 @@ pub(crate) fn verify_strict(count: usize) -> Duration {
     started.elapsed()
 }
 
-/// A verification worker a core.
+/// One verification worker per core.
 pub(crate) struct Workers {
     jobs: async_channel::Sender<(Payload, VerifyContext)>,
     payloads: Vec<Payload>,
@@ -101,7 +101,7 @@ impl Workers {
         }
     }
 
-    /// Waits for the next thing done, then takes what else is.
+    /// Waits for the next result, then drains any others.
     fn next(&self) -> impl Iterator<Item = Done> {
         self.done.recv().into_iter().chain(self.done.try_iter())
     }
@@ -122,8 +122,7 @@ impl Workers {
         started.elapsed()
     }
 
-    /// Verifies `count` payloads and makes their admissions durable, `in_flight` of them on the
-    /// way at any time.
+    /// Verifies `count` payloads and makes their admissions durable, with `in_flight` at a time.
     pub(crate) fn admit(
         &self,
         writer: &Writer,

@@ -1,4 +1,4 @@
-//! A channel of the library as it is, with a window kept by hand: what a program without lanes would do.
+//! The baseline: a bare WebRTC data channel with a hand-written flow-control window.
 
 use std::sync::{Arc, Mutex};
 
@@ -164,7 +164,7 @@ impl Sums {
     }
 }
 
-/// The window: what may be under way and not yet taken.
+/// The window: how much may be sent but not yet consumed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Most {
     pub(crate) messages: u64,
@@ -184,7 +184,7 @@ impl Default for Most {
 #[derive(Debug, Default)]
 struct Window {
     most: Most,
-    /// Sent, and of that taken.
+    /// The totals sent and consumed.
     sums: Mutex<(Sums, Sums)>,
     granted: Notify,
 }
@@ -255,7 +255,7 @@ async fn hear_grants(channel: Arc<dyn DataChannel>, window: Arc<Window>) {
     }
 }
 
-/// Takes what comes, and grants it by the quarter of the window.
+/// Consumes messages, and grants credit after each quarter of the window.
 async fn take(channel: Arc<dyn DataChannel>, meter: Arc<Meter>, size: usize, most: Most) {
     let (mut taken, mut granted) = (Sums::default(), Sums::default());
     while let Some(event) = channel.poll().await {

@@ -1,4 +1,4 @@
-//! A lane of a link between two nodes' link layers: what a node itself sends and takes frames by.
+//! One lane of a real link, as a node uses it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ use super::meter::Meter;
 
 const NETWORK: NetworkId = NetworkId(7);
 
-/// A link layer that answers offers, and where.
+/// Starts a link layer that answers offers, and returns it with its URL.
 async fn listening(seed: u8) -> (Links, mpsc::Receiver<LinkEvent>, String, JoinHandle<()>) {
     let (links, events) = Links::start(LinkConfig::default(), Arc::new(Identity::new(seed)));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -34,13 +34,13 @@ async fn listening(seed: u8) -> (Links, mpsc::Receiver<LinkEvent>, String, JoinH
 /// Prints the resident memory of a link's end that carries nothing.
 pub(crate) async fn idle(count: usize) {
     let (_links, _events, url, _server) = listening(0).await;
-    // One before, so that what every node has once is there.
+    // Open one link first, so that one-time allocations are not counted.
     let mut others = vec![dial(1, &url).await];
     let before = resident();
     for number in 0..count {
         others.push(dial(u8::try_from(number + 2).unwrap(), &url).await);
     }
-    // Until what the opening needed is given back.
+    // Wait for the handshakes' memory to be freed.
     tokio::time::sleep(Duration::from_secs(3)).await;
     let kib = (resident() - before) as f64 / 1_024.0 / (2 * count) as f64;
     println!("{count} idle links: {kib:.0} KiB of resident memory for each of a link's two ends");
@@ -174,7 +174,7 @@ async fn send(
     }
 }
 
-/// Takes what comes, and sends control messages back.
+/// Consumes frames, and echoes control messages.
 async fn take(link: LinkHandle, mut events: mpsc::Receiver<LinkEvent>, meter: Arc<Meter>) {
     while let Some(event) = events.recv().await {
         match event {

@@ -1,16 +1,17 @@
-//! What a lane costs beside a bare channel: the same messages, over the same library, under the same
-//! window, in one run. `cargo bench -p overlane-benches --bench lanes`.
+//! Compares a lane with a bare data channel, using the same messages, library and window in one
+//! run: `cargo bench -p overlane-benches --bench lanes`.
 //!
-//! Both ends are in this process, over UDP on loopback, with two workers. A pair of runs is one of each
-//! side, on a fresh connection each; which side goes first changes from pair to pair. In a run: round
-//! trips of control messages alone, then messages as fast as they go, then both together.
+//! Both ends are in this process, over UDP on loopback, with two workers. Runs come in pairs, one
+//! per variant on a fresh connection, in alternating order. A run measures control round trips
+//! alone, then full-speed data, then both together.
 //!
-//! The same on both sides: the connection's settings and socket buffers, a message is made as its own
-//! `Vec`, handed out whole at the other end and taken at once; at most 16 messages of the channel and
-//! 256 KiB untaken, granted again by the quarter; small messages leave 32 at a time, in 16 KiB at most.
-//! Not the same: a lane is one of four with turns, queues and bounds, and its ends are links of a node
-//! (`overlane_node::link`), which hand the datagrams of a message to the system in one call.
-//! Nothing is signed or verified here: that is of the messages, not of the lane.
+//! Both variants share the connection settings and socket buffers. Each message is its own `Vec`,
+//! and is consumed as soon as it arrives. The window is 16 messages and 256 KiB, granted by
+//! quarters. Small messages are batched, up to 32 in 16 KiB.
+//!
+//! A lane differs in being one of four, with scheduling, queues and limits, and its links
+//! (`overlane_node::link`) send a message's datagrams in one system call. Nothing is signed or
+//! verified, because that cost belongs to messages, not to lanes.
 
 #![allow(
     missing_docs,
@@ -40,10 +41,10 @@ use table::Pairs;
 /// Sizes of messages, in bytes, that are measured.
 const SIZES: [usize; 3] = [100, 1_024, 16_384];
 
-/// Before anything is measured under load.
+/// The warm-up before measuring under load.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// From the answer to one control message to the next.
+/// The pause between a control round trip and the next.
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Parser)]
@@ -163,7 +164,7 @@ async fn measure(side: Side, size: usize, seconds: f64, most: bare::Most) -> Fig
     Figures::new(&alone, gaps, idle, busy)
 }
 
-/// How long control messages took there and back, one at a time.
+/// Measures the round trips of control messages, one at a time.
 async fn round_trips(ends: &dyn Ends, meter: &Meter, part: Duration) -> Vec<Duration> {
     let until = tokio::time::Instant::now() + part;
     let mut took = Vec::new();

@@ -1,4 +1,4 @@
-//! What is counted of a run, the same for both sides.
+//! The measurements of a run, shared by both variants.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-/// No answer for so long ends the program.
+/// The program fails after this long without an answer.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(20);
 
-/// What the two ends and the one who measures share.
+/// The state shared by the two ends and the measuring task.
 pub(crate) struct Meter {
     epoch: Instant,
     sends: AtomicBool,
@@ -57,7 +57,7 @@ impl Meter {
         self.started.notify_one();
     }
 
-    /// Resolves when it changed whether data is to flow.
+    /// Resolves when data flow is switched on or off.
     pub(crate) async fn turned(&self) {
         self.started.notified().await;
     }
@@ -93,7 +93,7 @@ impl Meter {
         }
     }
 
-    /// The times between messages, the last one's to now with them.
+    /// The gaps between messages, including the time since the last one.
     pub(crate) fn end(&self) -> Vec<Duration> {
         let arrivals = self.arrivals.lock().unwrap().take().unwrap();
         let mut gaps = arrivals.gaps;
@@ -101,13 +101,13 @@ impl Meter {
         gaps
     }
 
-    /// Now, for a control message.
+    /// A timestamp for a control message.
     pub(crate) fn stamp(&self) -> [u8; 8] {
         let nanos = u64::try_from(self.epoch.elapsed().as_nanos()).unwrap();
         nanos.to_be_bytes()
     }
 
-    /// A control message came back; it ends on its stamp.
+    /// Records an echoed control message, which ends with its timestamp.
     pub(crate) fn ponged(&self, message: &[u8]) {
         let (_, stamp) = message.split_last_chunk().unwrap();
         let sent = Duration::from_nanos(u64::from_be_bytes(*stamp));
@@ -134,11 +134,11 @@ fn cpu() -> Duration {
     )
 }
 
-/// What came of one run.
+/// The results of one run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Figures {
     pub(crate) per_second: f64,
-    /// Processor time of both ends, a message.
+    /// The processor time per message, of both ends.
     pub(crate) cpu_us: f64,
     pub(crate) gap_p50_ms: f64,
     pub(crate) gap_p99_ms: f64,

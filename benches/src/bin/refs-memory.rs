@@ -18,7 +18,7 @@ use overlane_relay::refs::wire::{Body, Epoch};
 
 const LINK: LinkId = LinkId(1);
 
-/// Everything happens at one moment, and by this one every acknowledgement is due.
+/// The time at which every acknowledgement is due. All other events happen at one instant.
 const LATE_MS: u64 = 1_000;
 
 /// Measures the memory of references.
@@ -50,7 +50,7 @@ impl Side {
         Ok(Self { tables, door })
     }
 
-    /// What the allocator gets back when the tables go: all that they held.
+    /// The bytes freed by dropping the tables, which is all that they held.
     fn into_bytes(self) -> i64 {
         let tables = self.tables;
         -measure(|| drop(tables)).bytes_current
@@ -73,8 +73,8 @@ impl Pair {
         })
     }
 
-    /// Frames go both ways until there are none, in their order, then what is due is said. The
-    /// references that the importer was handed are returned.
+    /// Exchanges frames in order until both sides are idle, then sends the delayed
+    /// acknowledgements. Returns the references that the importer received.
     fn settle(&mut self, by_owner: bool, step: Step) -> Vec<Local> {
         let mut held = Vec::new();
         let mut steps = VecDeque::from([(by_owner, step)]);
@@ -106,8 +106,7 @@ impl Pair {
     }
 }
 
-/// References that are alive, of these so many in the order in which they were made, or every second
-/// one dropped.
+/// Creates `entries` live references. With the seed `drops`, every second one is then dropped.
 fn alive(entries: u32, drops: Option<u64>) -> anyhow::Result<(Pair, u32)> {
     let mut pair = Pair::new(entries)?;
     let mut held = Vec::new();

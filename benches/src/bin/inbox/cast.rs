@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 pub(crate) const NETWORK: NetworkId = NetworkId(7);
 pub(crate) const NOW_MS: u64 = 1_900_000_000_000;
 
-/// One account, with what signs for it.
+/// An account and its signer.
 pub(crate) struct Someone {
     account: Account,
     pub(crate) signer: Signer,
@@ -82,7 +82,7 @@ impl Someone {
     }
 }
 
-/// 32 bytes that these alone give.
+/// 32 bytes derived from these parts.
 fn drawn(parts: &[&[u8]]) -> Zeroizing<[u8; 32]> {
     let mut hasher = blake3::Hasher::new();
     for part in parts {

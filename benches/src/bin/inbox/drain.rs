@@ -1,4 +1,4 @@
-//! An owner that comes back: what it costs to fetch what three holders keep, and to have it removed.
+//! The cost for a returning owner to fetch its mail from three holders and have it removed.
 
 use std::time::{Duration, Instant};
 
@@ -67,7 +67,7 @@ pub(crate) fn measure(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Delivers until nobody has anything to say; what the owner fetched.
+/// Exchanges frames until all sides are idle, and returns the digests that the owner fetched.
 fn settle(
     drain: &mut Drain,
     holders: &mut [Inboxes<LogsStore>],

@@ -1,4 +1,4 @@
-//! Mails a second with a durable receipt: a transaction each, and 64 in flight.
+//! Mails per second with a durable receipt: one per transaction, and then 64 in flight.
 
 use std::path::Path;
 use std::time::Instant;
@@ -14,7 +14,7 @@ use crate::cast::{NETWORK, NOW_MS, Someone};
 
 const IN_FLIGHT: usize = 64;
 
-/// A holder on the disk, alone in the chains of these.
+/// A holder with an on-disk store, which is the only holder for these owners.
 pub(crate) fn holder(dir: &Path, own: &Someone, owners: &[Someone]) -> Result<Inboxes<LogsStore>> {
     let mut holder = Inboxes::open(LogsStore::open(dir)?, NETWORK, own.did(), NOW_MS)?;
     for owner in owners {
@@ -23,7 +23,7 @@ pub(crate) fn holder(dir: &Path, own: &Someone, owners: &[Someone]) -> Result<In
     Ok(holder)
 }
 
-/// Brings them in, so many a transaction, and gives how many a second had their receipt.
+/// Deposits the mails, `in_flight` per transaction, and returns the receipts per second.
 pub(crate) fn deposit(
     holder: &mut Inboxes<LogsStore>,
     own: &Someone,
@@ -37,7 +37,8 @@ pub(crate) fn deposit(
     let mut slot = 0;
     while receipts < count {
         for mail in mails.by_ref().take(in_flight) {
-            // A slot a thousand mails: what is measured is no slot's share.
+            // Use a new slot for every thousand mails, so that no slot's share limits the
+            // measurement.
             slot += 1;
             let by = own.peer(slot / 1_000);
             holder.handle_deposit(mail, by, &own.signer, NOW_MS)?;

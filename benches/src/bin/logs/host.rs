@@ -1,4 +1,4 @@
-//! The host of the large log: frames in and out on its standard streams, each behind its length.
+//! The host of the large log. It exchanges length-prefixed frames on its standard streams.
 
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::Path;
@@ -10,7 +10,7 @@ use overlane_storage_native::LogsStore;
 
 use crate::rules::{Open, peer};
 
-/// Frames of one answer end with one of no bytes; the time it took stands before it.
+/// Serves requests. Each response ends with its elapsed time and then an empty frame.
 pub(crate) fn serve(dir: &Path) -> Result<()> {
     let started = Instant::now();
     let mut logs = Logs::open(LogsStore::open(dir)?, Open)?;
@@ -69,7 +69,7 @@ pub(crate) fn read_frame(input: &mut impl Read) -> Result<Option<Vec<u8>>> {
     Ok(Some(frame))
 }
 
-/// Memory now, and at most, as the platform says.
+/// The current and peak memory use, as the platform reports them.
 fn memory() -> Result<String> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let lines = status

@@ -10,7 +10,7 @@ use crate::Args;
 use crate::rules::{LOG, Open, envelope, peer};
 
 const IN_FLIGHT: u64 = 64;
-/// Transactions of one kind in a row: the two take turns, as a disk's speed changes from second to second.
+/// The length of a turn. The two modes alternate because a disk's speed varies over seconds.
 const TURN: u64 = 50;
 /// Enough for recent names to be filed several times, which is part of the cost.
 const TURNS: u64 = 16;
@@ -28,7 +28,7 @@ pub(crate) fn measure(args: &Args) -> Result<()> {
             let envelope = envelope(next, args.envelope_bytes);
             let envelope = envelope.as_slice();
             let frame = Frame::Send { log: LOG, envelope }.to_bytes();
-            // A minute a frame, so that no allowance is measured.
+            // Advance a minute per frame, so that no rate limit applies.
             logs.handle_frame(peer(), &frame, next * 60_000)?;
             next += 1;
         }

@@ -35,7 +35,7 @@ impl Shape {
     }
 }
 
-/// The items of the two sides, made as they are asked for: neither contender is measured beside a copy of its input.
+/// The items of the two sides, generated lazily so that no copy of the input counts as memory use.
 pub(crate) struct Pair {
     case: Case,
     client_lacks: BTreeSet<u64>,
