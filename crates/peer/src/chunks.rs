@@ -1,10 +1,9 @@
-//! Messages in chunks on their way in: gathered in their lane's order, checked as a whole, admitted
-//! once.
+//! Incoming chunked messages: reassembled in lane order, verified as a whole, and admitted once.
 //!
-//! Law **lane order** holds for them too: a message takes the place of its last chunk in the lane, and
-//! what came behind it waits until its signatures are checked. The last chunk's credit goes back when
-//! the message leaves the lane, so a peer cannot heap whole messages up. Chunks pay no quota and touch
-//! no window; the message does both once. Source: protocol decision 6 (chunks), seed 1.
+//! The **lane order** invariant holds for them too. A message takes the position of its last chunk,
+//! and later frames wait until its signatures are verified. The last chunk's credit is returned
+//! only when the message leaves the lane, so a peer cannot pile up complete messages. Chunks use no
+//! quota and no replay window; the whole message uses both once.
 
 use overlane_core::identity::Verified;
 use overlane_core::lane::chunks::{ChunkRefusal, ChunksOf, Gathered};

@@ -1,11 +1,11 @@
-//! Places on the application's side: one bounded queue a class.
+//! The application's bounded queues, one per class.
 //!
-//! Law **room**: a message is staged for admission only while it holds a place in its class's
-//! queue, so what was admitted always has somewhere to go and is never dropped. A full queue
-//! leaves the class's next frames where they are: verified, not admitted, their credit not
-//! returned, so the far side stops. Peers take turns for the places that come free, each within its
-//! share (law **share**), so that one lane whose messages are not taken leaves places to the others.
-//! Source: protocol decision 4 (order at the destination).
+//! Invariant (**room**): a message is staged for admission only while it holds a slot in its
+//! class's queue, so an admitted message is never dropped. When a queue is full, the class's next
+//! frames wait, verified but not admitted. Their credit is not returned, so the sender stops.
+//!
+//! Peers take turns for freed slots, each within its **share**, so that a lane whose messages are
+//! not consumed leaves room for the others.
 
 use std::collections::VecDeque;
 

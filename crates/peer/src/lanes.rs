@@ -1,11 +1,9 @@
-//! Frames in the order their lanes brought them, through workers that finish in any order.
+//! Restores lane order after verification workers, which finish in any order.
 //!
-//! Law **lane order**: what a lane's frames became leaves here in the order the frames arrived on
-//! that lane, however verification finishes; no lane waits for another. A lane is a peer's, not a
-//! link's: what a new link to the same peer brings goes behind what the old one left, so that a
-//! stream is not overtaken by itself. How many frames a link has here is bounded by the credit it
-//! granted, which comes back only for frames that left.
-//! Source: protocol decision 4, seed 1 ("Stream and transcript").
+//! Invariant (**lane order**): a lane's results leave in the order in which its frames arrived, and
+//! no lane waits for another. A lane belongs to a peer, not to a link: frames from a new link queue
+//! behind those of the old one, so that a stream cannot overtake itself. Credit bounds the frames
+//! that a link has here, because it is returned only when they leave.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -9,10 +9,10 @@
 //! decode → both signatures (`Verified`) → final destination → a place on the application's side →
 //! the engine's one serialised boundary → durable (`Admitted`) → dispatch.
 //!
-//! Laws, and where they are kept: **lane order** (`lanes`), **room** (`dispatch`), **pace**
-//! (`pace`), **sealed or refused** and **opened in its turn** (`seal`), and of this module **no store, no service**: without an authoritative store every
-//! send and every admission is refused with `ReplayStorageUnavailable`; nothing is kept in memory
-//! instead. Source: protocol decisions 3, 4 and 6; seed 1.
+//! The invariants and their modules are **lane order** (`lanes`), **room** (`dispatch`), **pace**
+//! (`pace`), and **sealed or refused** and **opened in its turn** (`seal`). This module adds **no
+//! store, no service**: without an authoritative store, every send and admission is refused with
+//! `ReplayStorageUnavailable`, because state in memory would not survive a restart.
 //!
 //! [`poll_effect`]: Peer::poll_effect
 //! [`poll_timeout`]: Peer::poll_timeout
@@ -353,9 +353,9 @@ impl Peer {
 
     // What happened.
 
-    /// A link to `peer` was admitted. Where the peer signed over a nonce of ours for it, what its
-    /// clock shows now is a witness of this node's. Source: protocol decision 4 (two-clock
-    /// retirement).
+    /// A link to `peer` was admitted. `witness_ms` is the peer's current time, if it signed one of
+    /// our nonces for the link. It confirms this node's wall clock, which retiring a stream
+    /// requires.
     pub fn handle_link_up(&mut self, link: LinkId, peer: Did, witness_ms: Option<u64>, now: Now) {
         // The peer may have been removed since its handshake.
         if self.policies.member(peer).is_err() {

@@ -9,8 +9,8 @@ use overlane_core::replay::{Bucket, QuotaLimits, Slot};
 
 use crate::LinkId;
 
-/// Verified delegations that a link remembers; the earliest leaves first. Forgetting one costs two
-/// signature checks and nothing else. Source: protocol decision 6 (delegation references).
+/// The number of verified delegations cached per link. The oldest is evicted first, and a miss
+/// costs only two signature checks.
 pub const DELEGATIONS_MAX: usize = 128;
 
 /// How many transactions whose origin's proof fails a link may pass on under good hop proofs, at

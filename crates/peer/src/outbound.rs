@@ -1,11 +1,12 @@
-//! Sends on their way out: paced, reserved, signed, placed in a lane.
+//! The send pipeline: messages are paced, given a sequence, signed and queued in a lane.
 //!
-//! Law **signing order**: within one stream, messages are reserved, signed and placed in the order
-//! they were asked for, and a lane that is full holds the next one back instead of losing it. At
-//! most [`SIGNING_MAX`] messages and [`SIGNING_MAX_BYTES`] bytes of a stream are past its pace and not yet in a lane.
-//! A message too large for one frame stays at the head of its lane until its last chunk is placed; that
-//! one waits for the stream's pace, as the destination charges the message when it is whole.
-//! Source: seed 1 ("Stream and transcript"), protocol decisions 3, 4 and 6.
+//! Invariant (**signing order**): within one stream, messages are reserved, signed and queued in
+//! the order they were submitted, and a full lane delays the next one instead of dropping it. At
+//! most [`SIGNING_MAX`] messages and [`SIGNING_MAX_BYTES`] bytes of a stream are between pacing and
+//! the lane.
+//!
+//! A chunked message stays at the head of its lane until its last chunk is queued. That chunk waits
+//! for the stream's pacing, because the destination charges the message when it is complete.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,12 +1,13 @@
-//! Admission receipts: asked for by the origin, signed by the destination, each a message of the node's own.
+//! Admission receipts, which the origin requests and the destination signs, in the node's own
+//! messages. Only a transaction's origin gets an answer.
 //!
-//! Law **durable first**: a receipt is signed of what the engine released as admitted, which is durable, or of
-//! what a window holds while nothing is on its way to the store. Law **bounded**: what is remembered, what
-//! waits to be answered and what is waited for have a bound each; beyond it the oldest is forgotten, and
-//! whoever still wants a receipt asks again. Law **fair** (`owed`): nobody's questions push out those of an
-//! origin that has fewer waiting.
+//! Invariants:
 //!
-//! Only the origin of a transaction is answered. Source: protocol decision 4 (what a verdict is).
+//! - **Durable first.** A receipt is signed only for an admission that the engine has released, or
+//!   that a window holds while no write is pending.
+//! - **Bounded.** Remembered admissions, unanswered requests and awaited receipts each have a
+//!   limit. Beyond it the oldest is dropped, and an origin that still wants its receipt asks again.
+//! - **Fair** (`owed`). One origin's requests never evict those of an origin with fewer waiting.
 
 mod owed;
 

@@ -1,9 +1,11 @@
-//! A peer's E2E sessions: bodies that leave in one, and those that came.
+//! A peer's end-to-end encrypted sessions.
 //!
-//! Sessions are the machine of `overlane_core::e2e`; here its messages become E2E transactions: signed,
-//! admitted at most once. Law (a body has one result): what was asked to be sent in a session has its
-//! receipt once the message that holds it is in its lane, or the reason why it is not sent. A body that came
-//! holds its message's place on the application's side until it is taken. Source: protocol decision 8.
+//! The state machine is in `overlane_core::e2e`. Here its messages become E2E transactions, which
+//! are signed and admitted at most once. A received body holds its message's slot in the
+//! application's queue until it is consumed.
+//!
+//! Invariant (a body has one result): each send in a session gets either a receipt, once its
+//! message is in its lane, or an error.
 
 use std::collections::BTreeMap;
 

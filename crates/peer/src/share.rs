@@ -1,10 +1,10 @@
-//! Shares of a bound that many have to live within.
+//! Fair shares of a limit that many peers compete for.
 //!
-//! Law **share**: whoever asks takes a place only while more places are free than it holds, and bytes
-//! only while it holds, with them, no more than is free. So one alone gets half of the bound, `k` of
-//! them together leave one place in `k + 1` free, and whoever holds none finds a place while there
-//! are fewer of them than places: who is stuck keeps nobody else out. The same law as that of sources
-//! in signalling. Source: protocol decision 6 (sends made while handling never wait on another peer).
+//! Invariant (**share**): a holder gets a slot only while more slots are free than it holds, and
+//! gets bytes only if it then holds no more than is free. One holder thus gets at most half of the
+//! limit, and `k` holders leave `1 / (k + 1)` of it free. A newcomer finds a slot while there are
+//! fewer holders than slots, so a stalled peer cannot block the others. Signalling limits its
+//! sources by the same rule.
 
 use std::collections::BTreeMap;
 

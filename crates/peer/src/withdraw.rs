@@ -1,10 +1,11 @@
-//! Sends that are taken back.
+//! Cancellation of sends.
 //!
-//! Law **cancellation**: a send that was withdrawn has one result as any has: that it was cancelled,
-//! and then no lane took it whole and its destination never admits it; or its receipt, and then the
-//! wish came too late. The wish is never lost, wherever the message is: waiting for its pace, with the
-//! engine, in the queue of a lane, with the driver. A sequence that was reserved is passed over.
-//! Dropping a wait is no such wish: it abandons only the wait. Source: protocol decision 6, seed 1.
+//! Invariant (**cancellation**): a withdrawn send still has exactly one result. Either it is
+//! cancelled, in which case no lane took all of it and its destination never admits it, or the
+//! request came too late and it gets its receipt. The request is never lost, whether the message is
+//! waiting for pacing, the engine, a lane or the driver. A reserved sequence is skipped.
+//!
+//! Dropping the future of a send does not cancel it.
 
 use super::outbound::{LaneKey, Paced, Placing, Withdrawn};
 use super::ring::is_own;

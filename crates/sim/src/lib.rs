@@ -12,8 +12,6 @@
 //! Then everything heals, and **liveness** must: every link comes back, and what is sent from then on
 //! arrives. Each law has a checker of its own (`check`) that knows only what can be seen from
 //! outside; for each there are [`Broken`] variants that it must catch.
-//!
-//! Source: protocol decision 0 (values and state machines), failure stories 1, 2, 3, 10, 14 and 16.
 
 mod apps;
 mod channel;

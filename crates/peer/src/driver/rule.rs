@@ -1,9 +1,8 @@
-//! Which of two links between the same two nodes stands.
+//! Decides which of two links between the same two nodes survives.
 //!
-//! Law (one link): both nodes judge two offers by what is signed in them alone, so both keep the
-//! same link, whatever order they hear of them in.
-//!
-//! Source: protocol decision 6 (two crossing offers: the smaller Did's wins).
+//! Invariant (one link): both nodes compare two offers only by their signed contents, so both keep
+//! the same link in whatever order the offers arrive. If the offers cross, the one from the smaller
+//! DID wins.
 
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;

@@ -1,23 +1,26 @@
-//! The groups of a node, as a state machine over the store of its logs.
+//! A node's groups, as a state machine over its log store.
 //!
-//! [`Groups`] carries the frames of logs (`overlane_relay::log`) between the members and the hosts
-//! of groups, in application transactions of a namespace of its own; it hosts the logs of groups
-//! whose rosters list this node as a host, and follows those of the others. It reads no clock and
-//! draws nothing at random; its store waits for a disk, so it runs beside the peer, on a thread of
-//! its own (`runtime::groups`), and a test drives it on virtual time.
+//! [`Groups`] carries log frames (`overlane_relay::log`) between the members and hosts of groups,
+//! in application transactions of its own namespace. It hosts the logs of groups whose rosters list
+//! this node as a host, and follows the others. It reads no clock and uses no randomness. Its store
+//! blocks on the disk, so it runs on its own thread next to the peer (`runtime::groups`); tests
+//! drive it on virtual time.
 //!
-//! Laws. **Durable first**: what came of a message or a request is said, told and answered after the
-//! transaction that holds it. **Fails closed**: after a transaction that failed nothing is said, told
-//! or promised any more. **Asked for**: a group is hosted or followed here because this node's user
-//! said so; nobody else makes one begin. **Listed**: what a log holds is given to those on the roster in
-//! force, and asked of its hosts alone; whoever else speaks costs a look-up and one short answer.
-//! **Comes to rest**: with one host this node does one thing at a time, at most
-//! [`SYNCS_MAX`] reconciliations run, and one that failed is tried again after a pause that grows.
+//! Invariants:
 //!
-//! A node greets a host before it reconciles: each says which roster it has, and whoever has the
-//! newer one hands it over. So a change of the roster travels from its owner to the hosts, and from
-//! them to all members. A host tells those who follow that there is something new, once until they
-//! have asked. Source: protocol decision 8 (groups), stories 28 to 30.
+//! - **Durable first.** The frames, events and replies that a message or request causes are
+//!   released only after its transaction is durable.
+//! - **Fails closed.** Nothing more is released after a failed transaction.
+//! - **Asked for.** Only this node's user can make it host or follow a group.
+//! - **Listed.** A log is served only to accounts on the current roster, and requested only from
+//!   its hosts. Any other sender costs one lookup and one short reply.
+//! - **Comes to rest.** This node runs one operation at a time per host, and at most [`SYNCS_MAX`]
+//!   reconciliations in all. A failed one is retried with backoff.
+//!
+//! A node greets a host before reconciling. Each side names its roster, and the one with the newer
+//! roster sends it. A roster change thus travels from the owner to the hosts, and from them to all
+//! members. A host notifies each follower of new posts once, until that follower has asked for
+//! them.
 
 mod asks;
 mod book;

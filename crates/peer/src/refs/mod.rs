@@ -1,18 +1,20 @@
-//! The references of a node, as a state machine: what other nodes say about them comes in, what is
-//! to be said, kept and told goes out.
+//! A node's remote references, as a state machine: peers' messages in; frames, writes and events
+//! out.
 //!
-//! [`References`] is to the tables of references (`overlane_relay::refs`) what [`Peer`](super::Peer)
-//! is to the replay engine: it carries their frames in application transactions, which arrive once
-//! but may be lost, agrees with each other node on an epoch, keeps what outlives the process, and
-//! answers at the door. It does no I/O, reads no clock and draws nothing at random.
+//! [`References`] is to the reference tables (`overlane_relay::refs`) what [`Peer`](super::Peer) is
+//! to the replay engine. It carries their frames in application transactions, which arrive at most
+//! once, agrees on an epoch with each peer, persists its state, and serves the bootstrap object. It
+//! does no I/O, reads no clock and uses no randomness.
 //!
-//! Laws. **Durable first**: what came of a message or a request is said, told and answered after the
-//! commit that holds it, and never before; commits are one at a time, and everything that happens
-//! meanwhile shares the next. **Fails closed**: after a commit that failed nothing is said, told or
-//! promised any more. **Answered once**: a call that was committed is handed to its service until it
-//! is answered, over restarts too, and its answer and its end are one commit. **Its own link alone**:
-//! what a node sends that no honest one does ends what is shared with that node, and nothing else.
-//! Source: seed 3, protocol decision 9.
+//! Invariants:
+//!
+//! - **Durable first.** The frames, events and replies that a message or request causes are
+//!   released only after its commit. One commit runs at a time, and everything that happens
+//!   meanwhile shares the next.
+//! - **Fails closed.** Nothing more is released after a failed commit.
+//! - **Answered once.** A committed call is redelivered to its service until it is answered, across
+//!   restarts too. Its answer and its removal share one commit.
+//! - **Its own link alone.** A peer's protocol violation ends only the references shared with it.
 
 mod asks;
 mod block;

@@ -1,11 +1,13 @@
-//! A peer's part of the ring: its control messages, what it passes on for others, the links it needs.
+//! A peer's part in the ring: its control messages, forwarding, and the links that it needs.
 //!
-//! The ring itself is `overlane_core::ring`; here its messages become control transactions, signed, paced
-//! and admitted as any. Laws: **a relay keeps nothing** (`forward`): what is for others is verified, signed
-//! anew for its next hop and put in a lane; no replay state is read or changed. **A report is believed
-//! once** (`reports`): by the digest of something sent not long ago. **The topology comes first**
-//! (`slots`): a link that the ring needs is never given up for another.
-//! Source: protocol decisions 6 and 7.
+//! The algorithm is in `overlane_core::ring`. Here its messages become control transactions, which
+//! are signed, paced and admitted like any other. Invariants:
+//!
+//! - **A relay keeps nothing** (`forward`). A frame for another node is verified, signed for its
+//!   next hop and queued, without reading or changing replay state.
+//! - **A report is believed once** (`reports`), and only if it names the digest of a recent send.
+//! - **The topology comes first** (`slots`). A link that the ring needs is never evicted for
+//!   another.
 
 mod asks;
 mod challenge;

@@ -1,10 +1,12 @@
-//! Places for links: who gets one, and who gives one up.
+//! Admission and eviction of links when their number is limited.
 //!
-//! Law (the topology comes first): a link that the ring needs, at this end or as far as this node can tell at
-//! the other, or that the user keeps, is never given up for another; some places are for such links alone, so
-//! that a crowd of others cannot keep a neighbour out. The nearest before this node have it among their
-//! successors, and would be declined for ever by one whose places are taken. Each link that has a place holds the cleanest free connection slot of the replay engine.
-//! Source: protocol decision 7, seed 1 ("Receiver streams by connection slot"), failure story 24.
+//! Invariant (the topology comes first): a link is never evicted if the user configured it or the
+//! ring needs it, at this end or, as far as this node can tell, at the other. Some slots are
+//! reserved for such links, so that other peers cannot crowd out a neighbour. This includes the
+//! nearest predecessors, which have this node as a successor and would otherwise be declined
+//! forever.
+//!
+//! Each admitted link holds the replay engine's free connection slot with the fewest streams.
 
 use overlane_core::Did;
 use overlane_core::replay::Bound;

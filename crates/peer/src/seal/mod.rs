@@ -1,10 +1,9 @@
-//! A peer's sealing: sends that are sealed on their way out, admitted messages that are opened on their
-//! way in, and the keys for it.
+//! A peer's sealing: encrypts outgoing messages, decrypts admitted ones, and finds the keys.
 //!
-//! Laws: **sealed or refused** (`sealing`), **opened in its turn** (`opening`), and of this module
-//! **its own key**: a message is sealed to the key whose hash its destination's Did is, or to that account's
-//! signed card, whoever told of it. A key that is not known here is asked for by way of the ring (`asking`).
-//! Source: protocol decision 8 (sealing).
+//! The invariants are **sealed or refused** (`sealing`), **opened in its turn** (`opening`), and in
+//! this module **its own key**: a message is sealed only to the key that hashes to its
+//! destination's DID, or to that account's signed card, whoever supplied it. An unknown key is
+//! requested via the ring (`asking`).
 
 mod asking;
 mod job;

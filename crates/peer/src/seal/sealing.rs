@@ -1,9 +1,8 @@
-//! Sends that are sealed on their way out: from the wish to the stream's queue.
+//! Seals outgoing messages, between the send request and the stream's queue.
 //!
-//! Law (sealed or refused): a message that is to be sealed leaves sealed, or its send fails with what is
-//! missing. It never leaves in the clear. Law **signing order** holds through it: what is sealed waits in
-//! its stream's line, and what was asked for later waits behind it, sealed or not.
-//! Source: protocol decision 8 (sealing).
+//! Invariant (sealed or refused): a message that is to be sealed is never sent in the clear. If it
+//! cannot be sealed, its send fails with the reason. **Signing order** still holds: a message that
+//! waits to be sealed blocks later sends of its stream, whether or not they are sealed.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,10 +1,9 @@
-//! Which message is handled next, a stream at a time.
+//! Schedules messages for their handlers, one at a time per stream.
 //!
-//! Law **handler deadline**: the messages of one stream are handled one after another, those of
-//! different streams beside each other; a handler that has not ended [`HANDLER_DEADLINE_MS`] after it
-//! began is ended, and the next message of its stream goes on. So a handler that never returns costs its
-//! own stream that long, and no other anything. Its message is not handled again: it was admitted once.
-//! Source: protocol decision 6 (a slow handler holds its own lane only).
+//! Invariant (**handler deadline**): one stream's messages are handled in sequence, and different
+//! streams concurrently. A handler that runs longer than [`HANDLER_DEADLINE_MS`] is cancelled, and
+//! its stream continues. A stuck handler therefore delays only its own stream, for a bounded time.
+//! Its message is not handled again, because it was already admitted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
