@@ -45,6 +45,10 @@ const COMPACT_MIN_BYTES: u64 = 1 << 20;
 /// share a commit. Their own commit would delay the next message.
 const COMMIT_DELAY_MS: u64 = 10;
 
+/// A node that is still joining the ring holds its own mail, and hands it off once it has joined. A
+/// stop waits until this long after the first link.
+const HANDOFF_MS: u64 = 2_500;
+
 /// The token of a send whose result matters only if it fails.
 pub(crate) const UNTRACKED: u64 = 0;
 
@@ -134,6 +138,10 @@ pub struct Queues {
     unanswered: BTreeSet<RequestId>,
     /// This round's arrivals that their senders retransmit.
     retransmittable: Vec<u64>,
+    /// When the first of the current links came up.
+    linked_ms: u64,
+    /// [`Request::MailAcks`] that wait for a handoff.
+    stopping: Vec<RequestId>,
     round_bytes: usize,
     peak_bytes: u64,
     committed_ms: u64,
@@ -228,6 +236,8 @@ impl Queues {
             sends: Vec::new(),
             unanswered: BTreeSet::new(),
             retransmittable: Vec::new(),
+            linked_ms: 0,
+            stopping: Vec::new(),
             round_bytes: 0,
             committed_ms: now.steady_ms,
             commit_at_ms: None,
@@ -345,6 +355,9 @@ impl Queues {
             Input::Linked(peer) if !self.cx.linked.contains(peer) => {
                 self.confirm_clock();
                 self.queue.mailed_acks.hurry();
+                if self.cx.linked.is_empty() {
+                    self.linked_ms = now.steady_ms;
+                }
             }
             Input::Arrival(it) if it.source.mail.is_none() => {
                 // One that was admitted before a step proves nothing about the new time.
@@ -481,7 +494,7 @@ impl Queues {
                 None
             }
             Request::MailAcks => {
-                queue.mailed_acks.finish(id);
+                self.stopping.push(id);
                 None
             }
             Request::ListOutbox {
@@ -619,6 +632,14 @@ impl Queues {
             self.stage(id, accepted.map(Response::Statuses))?;
         }
         self.outbox.advance(&mut self.cx)?;
+        if self
+            .stop_at_ms()
+            .is_some_and(|at_ms| at_ms <= self.cx.now.steady_ms)
+        {
+            for id in take(&mut self.stopping) {
+                self.queue.mailed_acks.finish(id);
+            }
+        }
         self.queue.advance(&mut self.cx)?;
         self.peak_bytes = self.peak_bytes.max(self.bytes());
         let now_ms = self.cx.now.steady_ms;
@@ -637,6 +658,17 @@ impl Queues {
             self.cx.rows.compact()?;
         }
         Ok(())
+    }
+
+    /// When a stop that was announced can go ahead.
+    fn stop_at_ms(&self) -> Option<u64> {
+        (!self.stopping.is_empty()).then(|| {
+            let has_mail = self.outbox.needs_holders(&self.cx) || self.queue.mailed_acks.is_owing();
+            match has_mail && !self.cx.linked.is_empty() {
+                true => self.linked_ms + HANDOFF_MS,
+                false => 0,
+            }
+        })
     }
 
     fn bytes(&self) -> u64 {
@@ -693,6 +725,7 @@ impl Queues {
             timer,
             self.outbox.due_ms(cx),
             self.queue.due_ms(),
+            self.stop_at_ms(),
             self.commit_at_ms.or(self.compact_at_ms()),
         ];
         due.into_iter()

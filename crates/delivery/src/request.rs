@@ -104,7 +104,8 @@ pub enum Request {
     /// Answered with `Stats`.
     Stats,
     /// Mail the acknowledgements that are owed to offline senders, before a shutdown. Answered with
-    /// `Done` once holders have them or have refused them.
+    /// `Done` once holders have them or have refused them, and a node that has only just linked has
+    /// had time to hand off the mail that it holds for itself.
     MailAcks,
 }
 

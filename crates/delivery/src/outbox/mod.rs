@@ -116,6 +116,12 @@ impl Outbox {
         self.active(to).is_some()
     }
 
+    /// Whether a message is pending for a node that has no link to this one.
+    pub(crate) fn needs_holders(&self, cx: &Context) -> bool {
+        let mut all = self.conversations.values();
+        all.any(|it| it.progress().messages > 0 && !cx.linked.contains(&it.head.to))
+    }
+
     fn touch(&mut self, id: ConversationId) -> Option<&mut Conversation> {
         let conversation = self.conversations.get_mut(&id)?;
         self.touched.insert(conversation.head.to);

@@ -80,6 +80,10 @@ impl MailedAcks {
         self.waiting.push(request);
     }
 
+    pub(crate) fn is_owing(&self) -> bool {
+        !self.due.is_empty() || !self.mailing.is_empty()
+    }
+
     pub(super) fn due_ms(&self) -> Option<u64> {
         self.due.values().map(|(at_ms, _)| *at_ms).min()
     }

@@ -147,6 +147,21 @@ fn an_owed_acknowledgement_survives_a_crash_and_leaves_at_a_graceful_stop() {
     }
 }
 
+#[test]
+fn a_stop_right_after_the_first_link_waits_for_the_handoff_of_mail() {
+    for pending in [false, true] {
+        let mut pair = Pair::acquainted();
+        pair.linked = false;
+        pair.send(pending.then_some("mail"));
+        pair.a.input(Input::Linked(HOLDER));
+        let stop = pair.a.submit(Request::MailAcks);
+        pair.run(2);
+        assert_eq!(pair.a.responses.contains_key(&stop), !pending);
+        pair.run(1);
+        assert!(pair.a.responses.contains_key(&stop));
+    }
+}
+
 /// One direction of a line of 16 kbit/s carries 200 bytes in a step.
 #[test]
 fn a_slow_line_is_neither_offline_nor_sent_anything_twice() {

@@ -24,7 +24,7 @@ const SUBMITTED_MAX_BYTES: u32 = 32 << 20;
 const MESSAGE_BYTES: usize = 256;
 
 /// How long a shutdown waits for holders to take the acknowledgements that are owed.
-const MAIL_ACKS_WAIT: Duration = Duration::from_secs(3);
+const MAIL_ACKS_WAIT: Duration = Duration::from_secs(5);
 
 type Answer<T> = Result<T, DeliveryError>;
 
