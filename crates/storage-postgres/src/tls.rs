@@ -235,8 +235,12 @@ impl ServerCertVerifier for Verifier {
                 Revocations::check(&self.revocations, &parse(certificate)?, now)?;
             }
         }
-        if self.checks_name && !parse(leaf).is_ok_and(|it| certificates::has_common_name(&it, name))
-        {
+        // The chain's check applies name constraints to alternative names only.
+        let mut authorities = intermediates.iter().chain(current);
+        let by_common_name = self.checks_name
+            && parse(leaf).is_ok_and(|it| certificates::has_common_name(&it, name))
+            && authorities.all(|it| parse(it).is_ok_and(|it| !certificates::constrains_names(&it)));
+        if self.checks_name && !by_common_name {
             let parsed = ParsedCertificate::try_from(leaf);
             verify_server_name(
                 &parsed.map_err(|_| CertificateError::NotValidForName)?,

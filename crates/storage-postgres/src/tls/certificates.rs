@@ -118,6 +118,11 @@ pub(super) fn check_chain(
     Err(CertificateError::UnknownIssuer)
 }
 
+pub(super) fn constrains_names(authority: &Certificate) -> bool {
+    let mut extensions = authority.tbs_certificate.extensions.iter().flatten();
+    extensions.any(|it| it.extn_id == NameConstraints::OID)
+}
+
 /// libpq's rule: the common name counts if no alternative name has the host's type.
 pub(super) fn has_common_name(certificate: &Certificate, host: &ServerName<'_>) -> bool {
     let (fields, host) = (&certificate.tbs_certificate, host.to_str());
