@@ -23,6 +23,7 @@ mod queue;
 mod repair;
 mod request;
 mod rows;
+mod skip;
 mod stats;
 pub mod wire;
 

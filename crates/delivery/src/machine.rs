@@ -435,7 +435,10 @@ impl Queues {
                     });
                 }
             }
-            _ => cx.counters.invalid_frames += 1,
+            _ => match crate::skip::Skip::decode(&arrival.body) {
+                Some(skip) if arrival.source.sealed => self.queue.skip(cx, &arrival, skip)?,
+                _ => cx.counters.invalid_frames += 1,
+            },
         }
         Ok(())
     }

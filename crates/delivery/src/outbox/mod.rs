@@ -434,6 +434,7 @@ impl Outbox {
             if let Some(due_ms) = destination.due_ms.take() {
                 self.timers.remove(&(due_ms, to));
             }
+            let mut skips = Vec::new();
             for id in &destination.conversations {
                 let Some(conversation) = self.conversations.get_mut(id) else {
                     continue;
@@ -442,6 +443,7 @@ impl Outbox {
                 conversation.linked = cx.linked.contains(&to);
                 if active == Some(*id) {
                     conversation.tx.waiting_destinations = waiting;
+                    conversation.tx.skips = take(&mut skips);
                     conversation.transmit(cx)?;
                     if conversation.progress().messages == 0 {
                         // The next conversation takes over.
@@ -451,6 +453,7 @@ impl Outbox {
                 } else if conversation.progress().messages == 0 {
                     conversation.tx.reset(&conversation.head.progress);
                     conversation.in_doubt = false;
+                    skips.extend(conversation.skip());
                 }
                 conversation.save_stranger(cx);
                 conversation.answer_settled(cx)?;

@@ -7,9 +7,11 @@
 
 use super::conversation::Conversation;
 use super::transmit::Span;
-use crate::machine::Context;
+use crate::machine::{Context, UNTRACKED};
 use crate::rows::Stored;
-use crate::{Action, Carrier, SendState};
+use crate::skip::Skip;
+use crate::wire::Bundle;
+use crate::{Action, Carrier, Route, SendState};
 
 /// A bundle whose receipt was requested.
 pub(super) struct Asked {
@@ -22,6 +24,27 @@ pub(super) struct Asked {
 impl Conversation {
     pub(super) fn is_restored(&self) -> bool {
         self.progress().sent == u64::MAX
+    }
+
+    /// `None` unless its last messages ended without an acknowledgement.
+    pub(super) fn skip(&self) -> Option<Skip> {
+        let (epoch, progress) = (self.head.epoch, self.progress());
+        let to = progress.low;
+        (progress.acked < progress.ended_to && progress.acked < to).then_some(Skip { epoch, to })
+    }
+
+    /// Precedes every bundle that could be the first of this epoch to be stored.
+    pub(super) fn send_skips(&self, cx: &mut Context, bundle: &Bundle, route: Route) {
+        if bundle.from == 0 && bundle.acked == 0 && self.progress().capable {
+            for skip in &self.tx.skips {
+                cx.act(Action::Send {
+                    to: self.head.to,
+                    token: UNTRACKED,
+                    frame: skip.encode(),
+                    route,
+                });
+            }
+        }
     }
 
     pub(super) fn ask_receipt(&mut self, cx: &mut Context, carrier: Carrier, span: Span) {

@@ -15,6 +15,7 @@ use super::restored::Asked;
 use super::singles::Singles;
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
+use crate::skip::Skip;
 use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
 use crate::{
     BUNDLE_BYTES, Carrier, Hold, Input, MAIL_BUNDLE_BYTES, Outcome, REMEMBERED_MS, Route, SendState,
@@ -101,6 +102,8 @@ pub(super) struct Transmitter {
     /// Live bundles whose transaction matters, by token.
     receiptable: BTreeMap<u64, Span>,
     pub(super) asked: Vec<Asked>,
+    /// What the destination must skip in earlier epochs before it takes this one's messages.
+    pub(super) skips: Vec<Skip>,
     /// The one bundle that is being deposited, and its token.
     pub(super) mailing: Option<(u64, Span)>,
     pub(super) deposit_at_ms: Option<u64>,
@@ -271,6 +274,7 @@ impl Conversation {
                 route = Route::Receiptable;
             }
             let bytes = bundle.records.iter().map(Record::cost).sum();
+            self.send_skips(cx, &bundle, Route::Live);
             cx.send(self.head.to, token, &Frame::Bundle(bundle), route);
             self.tx.cursor = span.end;
             self.tx.window.push(span.end, bytes, cx.now.steady_ms);
@@ -304,6 +308,7 @@ impl Conversation {
         {
             let token = cx.token();
             self.tx.mailing = Some((token, span));
+            self.send_skips(cx, &bundle, Route::Mail);
             cx.send(self.head.to, token, &Frame::Bundle(bundle), Route::Mail);
         }
         Ok(())

@@ -14,6 +14,7 @@ use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
+use crate::skip::Skip;
 use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
 use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, MailInfo, MessageId,
@@ -143,6 +144,22 @@ impl Intake {
     fn may_begin(&self, from: Did, via: Did) -> bool {
         let own = self.introduced.get(&via).copied().unwrap_or_default();
         own + self.len() < CONVERSATIONS_MAX && self.epochs(from) < EPOCHS_MAX
+    }
+
+    /// Starts a conversation if it is new and there is room for it.
+    fn begin(&mut self, cx: &Context, (from, epoch): Key, via: Did) {
+        if !self.conversations.contains_key(&(from, epoch)) && self.may_begin(from, via) {
+            self.insert(Incoming {
+                from,
+                epoch,
+                via,
+                next: 0,
+                skipped_to: 0,
+                rejected: None,
+                partial: None,
+                active: cx.clock.now(),
+            });
+        }
     }
 
     fn ack(&self, key: Key, via: Did, echo: Option<u64>) -> Ack {
@@ -290,18 +307,7 @@ impl ReceiveQueue {
             }
         }
         intake.owed.entry(key).or_insert((via, None));
-        if !intake.conversations.contains_key(&key) && intake.may_begin(from, via) {
-            intake.insert(Incoming {
-                from,
-                epoch,
-                via,
-                next: 0,
-                skipped_to: 0,
-                rejected: None,
-                partial: None,
-                active: cx.clock.now(),
-            });
-        }
+        intake.begin(cx, key, via);
         let Some(incoming) = intake.conversations.get_mut(&key) else {
             return Ok(());
         };
@@ -345,6 +351,18 @@ impl ReceiveQueue {
             );
         }
         self.pages.append(cx, id, source, taken.messages)
+    }
+
+    pub(crate) fn skip(&mut self, cx: &mut Context, arrival: &Arrival, skip: Skip) -> Stored {
+        let key = (arrival.source.from, skip.epoch);
+        self.intake.begin(cx, key, arrival.via);
+        let incoming = self.intake.conversations.get_mut(&key);
+        if let Some(incoming) = incoming.filter(|it| it.next < skip.to) {
+            incoming.drop_partial(cx, &mut self.pages)?;
+            (incoming.next, incoming.skipped_to) = (skip.to, skip.to);
+            cx.rows.put(Table::Incoming.key(&incoming.id(cx)), incoming);
+        }
+        Ok(())
     }
 
     /// Answers a bundle without storing it.

@@ -52,6 +52,25 @@ fn prop_a_restored_sender_reports_delivered_only_what_arrived() {
 }
 
 #[test]
+fn mail_that_was_cancelled_before_a_restore_never_follows_newer_messages() {
+    for live in [true, false] {
+        let mut pair = Pair::acquainted();
+        pair.linked = false;
+        let cancelled = pair.send(["cancelled"])[0];
+        pair.run(2);
+        let late = pair.mails.remove(&B).unwrap();
+        pair.a.ask(Request::Cancel(cancelled)).unwrap();
+        pair.a.restore(pair.a.backup());
+        pair.linked = live;
+        pair.send(["newer"]);
+        pair.run(5);
+        pair.fetch(B);
+        late.into_iter().for_each(|mail| pair.b.arrive(mail));
+        assert_eq!(texts(&pair.b.drain()), ["newer"]);
+    }
+}
+
+#[test]
 fn an_older_node_gets_every_message_after_a_restore() {
     let mut pair = Pair::strangers();
     (pair.old_node, pair.linked) = (Some(Vec::new()), false);

@@ -1,0 +1,40 @@
+//! Closes the gaps of an earlier epoch, so that its mail cannot overtake the order of a later one.
+//!
+//! Within an epoch, the next bundle makes the destination skip cancelled and expired messages. The
+//! last ones of an epoch have no next bundle, and a holder may still deliver them.
+
+use bytes::Bytes;
+
+use crate::codec::{Field, Reader, Writer, record};
+use crate::wire::{POSITION_END, VERSION};
+
+const KIND: u64 = 27;
+
+record! {
+    /// Every message of `epoch` below offset `to` has ended at its sender.
+    #[derive(Debug, Clone, Copy)]
+    pub(crate) struct Skip {
+        pub(crate) epoch: u64,
+        pub(crate) to: u64,
+    }
+}
+
+impl Skip {
+    pub(crate) fn encode(self) -> Bytes {
+        let mut writer = Writer::append(Vec::new());
+        self.write(writer.array(3).uint(VERSION).uint(KIND));
+        writer.into_bytes().into()
+    }
+
+    /// `None` for any other frame.
+    pub(crate) fn decode(source: &Bytes) -> Option<Self> {
+        let mut reader = Reader::new(source);
+        reader.expect_array(3).ok()?;
+        if (reader.uint().ok()?, reader.uint().ok()?) != (VERSION, KIND) {
+            return None;
+        }
+        let skip = Self::read(&mut reader, source).ok()?;
+        reader.finish().ok()?;
+        (skip.to <= POSITION_END).then_some(skip)
+    }
+}
