@@ -90,6 +90,19 @@ pub struct BacklogReport {
     pub problem: Option<String>,
 }
 
+/// How long a linked destination may be silent before that counts as a fault.
+const SILENCE_MAX_MS: u64 = 60_000;
+
+impl BacklogReport {
+    /// Whether it waits for something other than an offline or full destination, which is ordinary.
+    pub(super) fn is_stuck(&self) -> bool {
+        match self.problem.as_deref() {
+            Some("delivery/no_answer") => self.oldest_age_ms > SILENCE_MAX_MS,
+            problem => problem == Some("delivery/diverged"),
+        }
+    }
+}
+
 impl From<Depth> for DepthReport {
     fn from(depth: Depth) -> Self {
         Self {

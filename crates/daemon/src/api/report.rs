@@ -161,6 +161,14 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
                    consume or cancel messages";
         return not(why.to_owned());
     }
+    let mut backlogs = full.delivery.iter().flat_map(|it| &it.destinations);
+    if let Some(backlog) = backlogs.find(|it| it.is_stuck()) {
+        return not(format!(
+            "messages to {} are stuck ({}); run `overlane doctor`",
+            backlog.to,
+            backlog.problem.as_deref().unwrap_or_default()
+        ));
+    }
     if let Some(cause) = full.sql.as_ref().and_then(|it| it.failures().next()) {
         return not(cause.message);
     }
