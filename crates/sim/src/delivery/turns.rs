@@ -3,7 +3,6 @@
 //! During the faults, one pair alternates at random. After healing, another follows a script in
 //! which every visit has a goal.
 
-use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_delivery::SendState;
 
 use super::conditions::Change;
@@ -24,6 +23,8 @@ enum Visit {
     Nobody,
     /// The sender sends.
     Send,
+    /// The receiver comes while one of the two is fenced after a restore, and may refuse the mail.
+    Fenced,
     /// All nodes are off for days. The sender then finds that one message has expired, and mails
     /// the others again.
     Redeposit,
@@ -90,7 +91,7 @@ impl World<'_> {
             }
             Some(Visit::Nobody) => None,
             Some(Visit::Send | Visit::Redeposit | Visit::Confirm) => Some((pair.0, pair.1)),
-            Some(Visit::Glance | Visit::Receive) => Some((pair.1, pair.0)),
+            Some(Visit::Fenced | Visit::Glance | Visit::Receive) => Some((pair.1, pair.0)),
         };
         let may_start = visitor.is_some_and(|(it, other)| it == node && !self.is_up(other));
         [pair.0, pair.1].contains(&node) && !may_start
@@ -106,17 +107,15 @@ impl World<'_> {
     }
 
     pub(super) fn begin_script(&mut self) {
+        let (sender, receiver) = self.delivery.turns.pair;
+        let is_restored = |node: &usize| self.nodes.get(*node).is_some_and(|it| it.restored);
+        let restored = [sender, receiver].iter().any(is_restored);
         let mut script = vec![Visit::Nobody, Visit::Send];
-        script.extend(self.permille(600).then_some(Visit::Redeposit));
-        script.extend(self.permille(600).then_some(Visit::Glance));
+        script.extend(restored.then_some(Visit::Fenced));
+        script.extend((self.permille(600) || restored).then_some(Visit::Redeposit));
+        script.extend((self.permille(600) && !restored).then_some(Visit::Glance));
         script.extend([Visit::Receive, Visit::Confirm, Visit::Both]);
         script.reverse();
-        let (sender, receiver) = self.delivery.turns.pair;
-        // A restored node refuses mail until its fence has passed, by the clocks of both nodes.
-        let restored = |node: &usize| self.nodes.get(*node).is_some_and(|it| it.restored);
-        if [sender, receiver].iter().any(restored) {
-            self.switch_off(3 * CLOCK_SKEW_MS);
-        }
         // Without this, some nodes could know only the two that are offline.
         let hub = (0..self.nodes.len()).find(|it| ![sender, receiver].contains(it));
         for node in 0..self.nodes.len() {
@@ -211,7 +210,7 @@ impl World<'_> {
             messages.find(|(_, it)| !has(it)).map(|(&serial, _)| serial)
         };
         let (serial, text) = match visit {
-            Visit::Nobody | Visit::Both => return None,
+            Visit::Nobody | Visit::Fenced | Visit::Both => return None,
             Visit::Send => (lacking(|it| it.id.is_some())?, "is not accepted"),
             Visit::Redeposit => (
                 turns
