@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked};
 use super::json::Json;
 use super::object::Object;
-use super::openapi::Refused;
-use super::server::{Answer, Asked, Shared};
+use super::state::Shared;
 use super::types::PeerRequest;
 use crate::home::peer_url;
 

@@ -14,11 +14,11 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::caller::Caller;
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked};
 use super::json::Json;
 use super::object::Object;
-use super::openapi::Refused;
-use super::server::{Answer, Asked, Shared, stopped};
+use super::state::{Shared, stopped};
 use super::streams::line;
 use super::types::{BackupReport, BackupRequest, Nothing, Refusal};
 use crate::home::{self, BackupError, Piece};

@@ -11,7 +11,7 @@ use overlane_core::Did;
 use overlane_runtime::contacts::{Accept, ContactList};
 use serde_json::{Map, Value};
 
-use super::server::Shared;
+use super::state::Shared;
 
 /// The fields that hold a DID, or a list of them. Other fields can hold a peer's text.
 pub(super) const FIELDS: &[&str] = &[

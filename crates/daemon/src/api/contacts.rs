@@ -10,11 +10,13 @@ use overlane_runtime::refs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked};
+use super::handlers;
 use super::json::Json;
 use super::object::Object;
-use super::openapi::Refused;
-use super::server::{Answer, Asked, Daemon, Shared};
-use super::{ApiError, PeerRequest, handlers};
+use super::state::{Daemon, Shared};
+use super::types::PeerRequest;
 use crate::home::peer_url;
 
 /// The contact list.
@@ -166,16 +168,6 @@ impl From<&ContactList> for ContactsReport {
 }
 
 impl Daemon {
-    /// The account that a request identifies.
-    pub(super) fn resolve(&self, text: &str) -> Result<Did, ApiError> {
-        Ok(self.node.resolve(text)?.did)
-    }
-
-    /// An account's name, if it is a contact.
-    pub(super) fn name_of(&self, did: Did) -> Option<String> {
-        self.node.contacts().list().name(did).map(str::to_owned)
-    }
-
     async fn edit_contact(&self, edit: ContactEdit<'_>, peer: &str) -> Answer<ContactChanged> {
         let node = &self.node;
         let changed = edit.apply(peer, node.contacts(), node.known_peers(), node.network());

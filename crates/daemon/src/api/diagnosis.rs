@@ -4,9 +4,10 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::error::Refused;
+use super::extract::Answer;
 use super::json::Json;
-use super::openapi::Refused;
-use super::server::{Answer, Shared};
+use super::state::Shared;
 
 /// The faults that the node observed in the last three minutes and cannot repair.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

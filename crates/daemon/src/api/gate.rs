@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
+use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -277,6 +278,20 @@ pub(super) async fn guard_page(
 ) -> Response {
     let checked = guard.gate.check_page(request.headers());
     guard.let_in(checked, request, next).await
+}
+
+/// Refuses requests that name the host otherwise than by an address of the loopback, or `localhost`.
+pub(super) async fn by_address(request: Request, next: Next) -> Response {
+    let host = request.headers().get(HOST).and_then(|it| it.to_str().ok());
+    let host = host.and_then(|host| host.parse::<Authority>().ok());
+    let local = host.is_some_and(|host| {
+        let name = host.host().trim_matches(['[', ']']);
+        name == "localhost" || name.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+    });
+    match local {
+        true => next.run(request).await,
+        false => ApiError::NoSuchRequest.into_response(),
+    }
 }
 
 /// Reads the home's token, if it has one.

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use utoipa::ToSchema;
 
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked, bytes};
 use super::json::Json;
 use super::object::Object;
-use super::openapi::Refused;
-use super::server::{Answer, Asked, Shared, bytes};
+use super::state::Shared;
 use super::streams::{line, lines};
 use super::types::Refusal;
 

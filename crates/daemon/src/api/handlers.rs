@@ -10,16 +10,17 @@ use overlane_runtime::SentMail;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::delivery::{Params, idempotency_key, keyed};
-use super::error::ApiError;
+use super::delivery::keyed;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked, Params, bytes, idempotency_key};
 use super::json::Json;
 use super::metrics::METRICS_CONTENT_TYPE;
+use super::mode::{FullHealthReport, ModeName};
 use super::object::Object;
-use super::openapi::{Refused, openapi};
 use super::queue_status::FullStatusReport;
 use super::role::FullPeersReport;
-use super::server::{Answer, Asked, Daemon, Edit, Shared, bytes, sealing};
-use super::standby::{FullHealthReport, ModeName};
+use super::state::admissions::AdmissionsReport;
+use super::state::{Daemon, Edit, Shared, sealing};
 use super::types::{
     BoundsReport, DelegateeReport, DestinationRequest, LinksReport, LogReport, LogRequest, Nothing,
     OfferAgainRequest, PeerChanged, PeerRequest, PeersReport, PingReport, RouteReport, SendReceipt,
@@ -27,13 +28,6 @@ use super::types::{
 };
 use super::{inbox, report};
 use crate::home::{StoreName, peer_url};
-
-/// Returns this OpenAPI document.
-#[utoipa::path(get, path = "/v1/openapi.json",
-    responses((status = 200, description = "success", body = serde_json::Value), Refused))]
-pub(super) async fn document() -> Response {
-    Json(openapi()).into_response()
-}
 
 /// Checks whether the node is healthy.
 #[utoipa::path(get, path = "/v1/health",
@@ -355,4 +349,12 @@ pub(super) async fn drop_peer(
 fn asked_url(asked: Asked<PeerRequest>) -> Result<String, ApiError> {
     let Json(Object(PeerRequest { url })) = asked?;
     peer_url(&url).map_err(|cause| ApiError::BadPeerUrl { cause })
+}
+
+/// Returns replay verdicts in ten-second intervals.
+#[utoipa::path(get, path = "/v1/admissions",
+    responses((status = 200, description = "success", body = AdmissionsReport), Refused))]
+pub(super) async fn admissions(State(daemon): Shared) -> Answer<AdmissionsReport> {
+    let counters = daemon.node.seen(|peer| *peer.engine().counters()).await?;
+    Ok(Json(daemon.admissions.report(&counters)))
 }

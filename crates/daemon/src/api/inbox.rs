@@ -15,13 +15,13 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 use utoipa::ToSchema;
 
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked};
 use super::json::Json;
 use super::object::Object;
-use super::openapi::Refused;
 use super::report;
-use super::server::{Answer, Asked, Daemon, Shared};
-use super::types::{Refusal, TakenMessage};
+use super::state::{Daemon, Shared};
+use super::types::{ArrivedReport, HoldReport, Refusal, TakenMessage};
 
 /// How long a probe waits for what it left.
 const PROBE_WITHIN: Duration = Duration::from_secs(20);
@@ -86,21 +86,6 @@ pub struct HolderReport {
     pub drained: bool,
 }
 
-/// The result of a send that may be delivered or held.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "state", rename_all = "snake_case")]
-pub enum ArrivedReport {
-    /// The destination has admitted the message.
-    Delivered,
-    /// The destination is offline, and other nodes hold the message.
-    Held {
-        /// The holders.
-        by: Vec<HoldReport>,
-    },
-    /// The message was neither delivered nor held.
-    Refused(Refusal),
-}
-
 /// A mail from this node that is being held for its destination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldReport {
@@ -125,18 +110,6 @@ pub struct EndedReport {
     pub by: String,
     /// When it happened, by the holder's clock, in Unix milliseconds.
     pub at_ms: u64,
-}
-
-/// A holder of a mail.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct HoldReport {
-    /// The node.
-    pub did: String,
-    /// When the holder's copy expires, in Unix milliseconds.
-    pub until_ms: u64,
-    /// Whether the holder is this node.
-    #[serde(default)]
-    pub here: bool,
 }
 
 /// An inbox that this node holds for another account.

@@ -60,7 +60,6 @@
 //! Everything else is answered with [`Refusal`]. The socket has mode 0600, and a process of
 //! another user is refused by its credentials. On TCP, if that is switched on, [`Gate`] stands before it.
 
-mod admissions;
 mod advertised;
 mod backup;
 mod caller;
@@ -71,12 +70,14 @@ mod dashboard;
 pub mod delivery;
 mod diagnosis;
 mod error;
+mod extract;
 mod gate;
 mod groups;
 mod handlers;
 mod inbox;
 mod json;
 mod metrics;
+mod mode;
 mod names;
 mod object;
 mod openapi;
@@ -90,6 +91,8 @@ mod share_copies;
 mod socket;
 mod sql_status;
 mod standby;
+mod state;
+mod status;
 mod story;
 mod streams;
 mod types;
@@ -98,7 +101,6 @@ mod urls;
 
 pub use crate::home::ALLOWED_MAX;
 pub use crate::words::{counted, instant};
-pub use admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
 pub use advertised::AdvertisedReport;
 #[doc(hidden)]
 pub use backup::BackupLine;
@@ -107,7 +109,7 @@ pub use client::{Call, Client, ClientError, Connection, Lines};
 pub use contact_names::{annotate, annotates};
 pub use contacts::{ContactChanged, ContactEdit, ContactReport, ContactsReport};
 pub use dashboard::DASHBOARD_PATH;
-pub use dashboard::routes::{DashboardReport, Problem, ProblemCheck};
+pub use dashboard::routes::DashboardReport;
 pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};
 pub use error::ApiError;
 pub use gate::{Gate, GateError, token_of};
@@ -118,14 +120,14 @@ pub use groups::{
     RefusedPostsReport, RemoveGroupRequest, SyncedReport,
 };
 pub use inbox::{
-    ArrivedReport, EndedReport, HeldInboxReport, HeldReport, HoldReport, HolderReport, InboxReport,
-    ProbeReport, ProbedReport, TakeMailRequest, WaitingReport,
+    EndedReport, HeldInboxReport, HeldReport, HolderReport, InboxReport, ProbeReport, ProbedReport,
+    TakeMailRequest, WaitingReport,
 };
 pub use json::to_json;
 pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
+pub use mode::{FullHealthReport, ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
-pub use openapi::openapi;
 pub use overlay::{InvitationReport, InviteReport, InviteRequest, MemberReport, OverlayReport};
 pub use queue_status::{BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
 pub use references::{
@@ -135,18 +137,21 @@ pub use references::{
 };
 pub use report::verdict_word;
 pub use role::{FullPeersReport, LeafReport, RoleName, RoleReport};
-pub use server::{LocalApi, OpenedStore, Renewal};
+pub use server::{LocalApi, openapi};
 pub use socket::{LocalListener, bind};
 pub use sql_status::SqlReport;
-pub use standby::{FullHealthReport, ModeName, ModeReport, StandbyApi};
+pub use standby::StandbyApi;
+pub use state::admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
+pub use state::dashboard::{Problem, ProblemCheck};
+pub use state::{OpenedStore, Renewal};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
 pub use types::{
-    AttemptReport, BackupReport, BackupRequest, BoundReport, BoundsReport, BucketReport, Cause,
-    DelegateeReport, DestinationRequest, DistributionReport, EventLine, HealthReport,
-    IceServerReport, Identity, LaneReport, LinkReport, LinksReport, LogReport, LogRequest,
-    NeighbourReport, Nothing, OfferAgainRequest, PeerChanged, PeerReport, PeerRequest, PeersReport,
-    PingReport, QueueReport, ReceivingReport, Refusal, RouteReport, SendOutcome, SendReceipt,
-    SendRequest, SendingReport, SlotReport, StatusReport, StoreReport, StreamsReport, TakeRequest,
-    TakenMessage, UploadLine, UploadRequest, WayReport,
+    ArrivedReport, AttemptReport, BackupReport, BackupRequest, BoundReport, BoundsReport,
+    BucketReport, Cause, DelegateeReport, DestinationRequest, DistributionReport, EventLine,
+    HealthReport, HoldReport, IceServerReport, Identity, LaneReport, LinkReport, LinksReport,
+    LogReport, LogRequest, NeighbourReport, Nothing, OfferAgainRequest, PeerChanged, PeerReport,
+    PeerRequest, PeersReport, PingReport, QueueReport, ReceivingReport, Refusal, RouteReport,
+    SendOutcome, SendReceipt, SendRequest, SendingReport, SlotReport, StatusReport, StoreReport,
+    StreamsReport, TakeRequest, TakenMessage, UploadLine, UploadRequest, WayReport,
 };
 pub use urls::UrlsReport;

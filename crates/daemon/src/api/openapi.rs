@@ -1,13 +1,10 @@
 //! The OpenAPI document, made from what is answered.
 
-use std::collections::BTreeMap;
-
+use utoipa::OpenApi;
 use utoipa::openapi::schema::{ArrayItems, Object, ObjectBuilder, Schema, SchemaType, Type};
-use utoipa::openapi::{ContentBuilder, OpenApi as Document, Ref, RefOr, Response, ResponseBuilder};
-use utoipa::{IntoResponses, OpenApi};
+use utoipa::openapi::{OpenApi as Document, RefOr};
 
 use super::contact_names::FIELDS as DID_FIELDS;
-use super::error::REFUSED_WITH;
 use super::json::{SUFFIX, WIDE_FIELDS};
 use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
 
@@ -40,10 +37,8 @@ impl utoipa::Modify for Bearer {
     }
 }
 
-/// Returns the OpenAPI document of the local API.
-pub fn openapi() -> Document {
-    let mut document = super::server::routes().into_openapi();
-    document.merge(super::server::pages().into_openapi());
+/// Adds what the route annotations cannot express.
+pub(super) fn complete(mut document: Document) -> Document {
     let components = document.components.iter_mut();
     for (name, schema) in components.flat_map(|it| &mut it.schemas) {
         each_open_object(schema, add_string_fields);
@@ -122,22 +117,5 @@ fn has_type(schema: &RefOr<Schema>, wanted: &Type) -> bool {
         SchemaType::Type(kind) => kind == wanted,
         SchemaType::Array(kinds) => kinds.contains(wanted),
         SchemaType::AnyValue => false,
-    }
-}
-
-/// What every path may answer instead.
-pub(super) struct Refused;
-
-impl IntoResponses for Refused {
-    fn responses() -> BTreeMap<String, RefOr<Response>> {
-        let refusal = || {
-            let content = ContentBuilder::new().schema(Some(Ref::from_schema_name("Refusal")));
-            ResponseBuilder::new()
-                .description("an error, with its stable code")
-                .content("application/json", content.build())
-                .build()
-        };
-        let status = REFUSED_WITH.iter().map(|status| status.as_str().to_owned());
-        status.map(|status| (status, RefOr::T(refusal()))).collect()
     }
 }

@@ -11,11 +11,11 @@ use overlane_runtime::membership::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked};
 use super::json::Json;
 use super::object::Object;
-use super::openapi::Refused;
-use super::server::{Answer, Asked, Daemon, Edit, Shared};
+use super::state::{Daemon, Edit, Shared};
 use super::types::{Cause, PeerChanged};
 use crate::home::peer_url;
 

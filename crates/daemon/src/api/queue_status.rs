@@ -7,11 +7,9 @@ use overlane_runtime::delivery::{DeliveryError, Depth, QueueStats};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::error::ApiError;
+use super::mode::ModeName;
 use super::role::RoleReport;
-use super::server::Daemon;
 use super::sql_status::SqlReport;
-use super::standby::ModeName;
 use super::types::{BoundReport, Cause, StatusReport};
 
 /// The whole answer of `GET /v1/status`.
@@ -177,37 +175,5 @@ impl BoundReport {
                 "senders wait with delivery/receiver_full; a single sender waits at half",
             ),
         ]
-    }
-}
-
-impl Daemon {
-    pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
-        let node = self.status().await?;
-        let delivery = self.queue_stats().await?.map(DeliveryReport::from);
-        let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
-        let sql = self.node.queue().sql_status();
-        Ok(FullStatusReport {
-            node,
-            role: self.node.role().await?.into(),
-            delivery,
-            mode: ModeName::Active,
-            sql: sql.map(|it| SqlReport::new(it, has_parked)),
-        })
-    }
-
-    /// `None` if the node has no queue store.
-    pub(super) async fn queue_stats(&self) -> Result<Option<QueueStats>, ApiError> {
-        let stats = match self.node.queue_stats().await {
-            // The store failed during this request. From now on the statistics report the failure.
-            Err(DeliveryError::StoreFailed(_) | DeliveryError::Uncertain { .. }) => {
-                self.node.queue_stats().await
-            }
-            stats => stats,
-        };
-        match stats {
-            Ok(stats) => Ok(Some(stats)),
-            Err(DeliveryError::NoStore) => Ok(None),
-            Err(_) => Err(ApiError::Stopping),
-        }
     }
 }

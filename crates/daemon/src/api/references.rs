@@ -17,13 +17,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::caller::Caller;
-use super::delivery::Params;
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked, Params};
 use super::json::Json;
 use super::object::Object;
-use super::openapi::Refused;
-use super::server::{Answer, Asked, Shared};
-use super::share_copies::sweep;
+use super::state::Shared;
 use super::streams::{line, lines};
 use super::types::Refusal;
 
@@ -255,7 +253,7 @@ pub(super) async fn revoke(
         of.revoke_soft(Reason::FIRST_FREE, &asked.reason).await?;
     }
     let revoked = one(&daemon.node, asked.number).await;
-    sweep(daemon).await;
+    daemon.sweep_copies().await;
     revoked.map(Json)
 }
 
@@ -269,7 +267,7 @@ pub(super) async fn drop(
     let Json(Object(DropRequest { number })) = asked?;
     let was = one(&daemon.node, number).await?;
     daemon.node.forget(Token(number)).await?;
-    sweep(daemon).await;
+    daemon.sweep_copies().await;
     Ok(Json(was))
 }
 

@@ -1,61 +1,45 @@
 //! The daemon's end of the local API.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header::HOST;
-use axum::http::uri::Authority;
-use axum::middleware::{self, Next};
+use axum::extract::DefaultBodyLimit;
+use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use overlane_core::Did;
-use overlane_core::identity::Signer;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
-use overlane_core::wire::cbor::to_vec;
 use overlane_link::server::{ServerLimits, serve};
-use overlane_runtime::membership::{Denied, MembershipError};
-use overlane_runtime::{Node, Outcome, Receipt, Sealing};
+use overlane_runtime::Node;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use utoipa::OpenApi;
+use utoipa::openapi::OpenApi as Document;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::admissions::{self, Admissions};
 use super::caller::Caller;
-use super::dashboard;
-use super::delivery::{self, Consumers};
-use super::error::ApiError;
-use super::gate::{self, Gate, Guard, Turned};
+use super::error::{ApiError, Refused};
+use super::extract::REQUEST_MAX_BYTES;
+use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
-use super::object::Object;
-use super::openapi::ApiDoc;
+use super::openapi::{ApiDoc, complete};
 use super::socket::LocalListener;
-use super::types::{BoundReport, SendReceipt, StatusReport, StoreReport};
+use super::state::admissions::Admissions;
+use super::state::dashboard::ProblemCheck;
+use super::state::watching::Watching;
+use super::state::{Daemon, OpenedStore, Renewal, stopped};
 use super::{
-    backup, contact_names, contacts, groups, handlers, inbox, references, report, share_copies,
-    story, streams, upload,
+    backup, contact_names, contacts, dashboard, delivery, groups, handlers, inbox, references,
+    share_copies, story, streams, upload,
 };
-use crate::home::{Home, Stillness};
+use crate::home::Home;
 use crate::logs::Logs;
-
-/// The longest body of a request: the longest signed frame in hexadecimal, and what surrounds it.
-pub(super) const REQUEST_MAX_BYTES: usize = 256 << 10;
 
 /// The longest upload: the largest message, and its line.
 const UPLOAD_MAX_BYTES: usize = MESSAGE_MAX_BYTES + 4 * 1024;
-
-/// The longest that a receipt is waited for.
-const RECEIPT_WAIT_MAX_MS: u64 = 600_000;
-
-/// How long a request waits for a link at most: the longest that `send --wait` can name.
-const LINK_WAIT_MAX_MS: u64 = 65_535_000;
 
 /// How long answers under way may take once the API is told to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
@@ -90,8 +74,8 @@ impl LocalApi {
             store,
             logs,
             stopping: stopping.clone(),
-            watching: streams::Watching::new(),
-            consumers: Consumers::default(),
+            watching: Watching::new(),
+            consumers: Default::default(),
             uploads: Default::default(),
             dashboard: Default::default(),
             editing: Mutex::new(()),
@@ -99,10 +83,12 @@ impl LocalApi {
             turned: Arc::default(),
             admissions: Admissions::new(),
             renewal: OnceLock::new(),
+            serve_tcp,
         };
         let daemon = Arc::new(daemon);
-        tokio::spawn(Admissions::follow(Arc::clone(&daemon)));
-        tokio::spawn(share_copies::sweep(Arc::clone(&daemon)));
+        let (sampled, until) = (Arc::clone(&daemon), stopping.clone());
+        tokio::spawn(async move { sampled.admissions.follow(&sampled.node, until).await });
+        tokio::spawn(Arc::clone(&daemon).sweep_copies());
         let service = router(Arc::clone(&daemon)).into_make_service_with_connect_info::<Caller>();
         let server = axum::serve(listener, service);
         let server = server.with_graceful_shutdown(stopped(stopping));
@@ -146,11 +132,11 @@ impl LocalApi {
             // Once for a daemon.
             let _ = self.daemon.tcp.set(format!("http://{address}"));
         }
-        self.daemon.serve_tcp(listener, gate);
+        serve_tcp(&self.daemon, listener, gate);
     }
 
     /// Uses `check` for `GET /v1/problems`, which otherwise reports only failed stores.
-    pub fn check_problems_by(&self, check: super::ProblemCheck) {
+    pub fn check_problems_by(&self, check: ProblemCheck) {
         let _ = self.daemon.dashboard.check.set(check);
     }
 
@@ -172,58 +158,11 @@ impl LocalApi {
     }
 }
 
-/// Loads the signer from a home whose account key is kept elsewhere.
-pub type Renewal = Arc<dyn Fn() -> Result<Signer, ApiError> + Send + Sync>;
-
-/// The replay store that a daemon opened.
-#[derive(Debug, Clone)]
-pub struct OpenedStore {
-    /// The storage engine.
-    pub kind: String,
-    /// The store's directory.
-    pub path: String,
-    /// Pauses writes to the stores during a backup.
-    pub still: Stillness,
-}
-
-impl OpenedStore {
-    /// The `kind` of a store in PostgreSQL, whose `path` is the database's URL.
-    pub const POSTGRES: &str = "postgres";
-}
-
-/// What every answer is made from.
-pub(super) struct Daemon {
-    pub(super) node: Node,
-    pub(super) home: Home,
-    pub(super) store: OpenedStore,
-    pub(super) logs: Logs,
-    pub(super) stopping: watch::Receiver<bool>,
-    pub(super) watching: streams::Watching,
-    pub(super) consumers: Consumers,
-    pub(super) uploads: share_copies::Uploads,
-    pub(super) dashboard: dashboard::routes::Dashboard,
-    /// Held while the configured peers are read, changed and written.
-    pub(super) editing: Mutex<()>,
-    /// Where the API is answered on TCP, if it is.
-    tcp: OnceLock<String>,
-    /// What was refused there.
-    turned: Arc<Turned>,
-    pub(super) admissions: Admissions,
-    renewal: OnceLock<Renewal>,
-}
-
-pub(super) type Shared = State<Arc<Daemon>>;
-
-pub(super) type Answer<T> = Result<Json<T>, ApiError>;
-
-/// A request's body, or why it is none.
-pub(super) type Asked<T> = Result<Json<Object<T>>, JsonRejection>;
-
 /// What is answered, and the document of it: no path is in the one and not in the other.
-pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
+fn routes() -> OpenApiRouter<Arc<Daemon>> {
     OpenApiRouter::with_openapi(ApiDoc::openapi())
         .routes(routes!(handlers::metrics))
-        .routes(routes!(handlers::document))
+        .routes(routes!(document))
         .routes(routes!(handlers::status))
         .routes(routes!(handlers::health))
         .routes(routes!(super::standby::mode))
@@ -231,7 +170,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(super::urls::urls))
         .routes(routes!(handlers::streams))
         .routes(routes!(handlers::bounds))
-        .routes(routes!(admissions::admissions))
+        .routes(routes!(handlers::admissions))
         .routes(routes!(handlers::send))
         .routes(routes!(handlers::sign))
         .routes(routes!(handlers::offer_again))
@@ -295,10 +234,24 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
 }
 
 /// The dashboard's page, and what it loads: on TCP alone, without a token.
-pub(super) fn pages() -> OpenApiRouter {
+fn pages() -> OpenApiRouter {
     OpenApiRouter::new()
         .routes(routes!(dashboard::page))
         .routes(routes!(dashboard::file))
+}
+
+/// Returns the OpenAPI document of the local API.
+pub fn openapi() -> Document {
+    let mut document = routes().into_openapi();
+    document.merge(pages().into_openapi());
+    complete(document)
+}
+
+/// Returns this OpenAPI document.
+#[utoipa::path(get, path = "/v1/openapi.json",
+    responses((status = 200, description = "success", body = serde_json::Value), Refused))]
+async fn document() -> Response {
+    Json(openapi()).into_response()
 }
 
 fn router(daemon: Arc<Daemon>) -> Router {
@@ -313,193 +266,25 @@ fn router(daemon: Arc<Daemon>) -> Router {
         .with_state(daemon)
 }
 
-/// Refuses requests that name the host otherwise than by an address of the loopback, or `localhost`.
-pub(super) async fn by_address(request: Request, next: Next) -> Response {
-    let host = request.headers().get(HOST).and_then(|it| it.to_str().ok());
-    let host = host.and_then(|host| host.parse::<Authority>().ok());
-    let local = host.is_some_and(|host| {
-        let name = host.host().trim_matches(['[', ']']);
-        name == "localhost" || name.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
-    });
-    match local {
-        true => next.run(request).await,
-        false => ApiError::NoSuchRequest.into_response(),
-    }
-}
-
-#[derive(Clone, Copy)]
-pub(super) enum Edit {
-    Add,
-    Drop,
-}
-
-impl Daemon {
-    /// The URL of the PostgreSQL database, if the stores are in one.
-    pub(super) fn database(&self) -> Option<&str> {
-        (self.store.kind == OpenedStore::POSTGRES).then_some(&self.store.path)
-    }
-
-    pub(super) fn serve_tcp(self: &Arc<Self>, listener: TcpListener, gate: Gate) {
-        let stopping = self.stopping.clone();
-        let guard = Guard {
-            gate: Arc::new(gate),
-            turned: Arc::clone(&self.turned),
-        };
-        let guarded = middleware::from_fn_with_state(guard.clone(), gate::guard);
-        let for_all = middleware::from_fn_with_state(guard, gate::guard_page);
-        let router = router(Arc::clone(self)).layer(guarded);
-        let (pages, _) = pages().split_for_parts();
-        let pages = pages
-            .method_not_allowed_fallback(|| async { ApiError::NoSuchRequest })
-            .layer(for_all);
-        let router = router
-            .merge(pages)
-            .layer(middleware::from_fn(dashboard::for_browsers));
-        let limits = ServerLimits {
-            connection_deadline: Duration::MAX,
-            ..ServerLimits::default()
-        };
-        tokio::spawn(serve(listener, router, limits, stopped(stopping)));
-    }
-
-    pub(super) async fn status(&self) -> Result<StatusReport, ApiError> {
-        let status = self.node.status().await?;
-        let store = StoreReport {
-            kind: self.store.kind.clone(),
-            path: self.store.path.clone(),
-            ..report::store(&status.store)
-        };
-        let home = self.home.dir().display().to_string();
-        let account = self.node.account();
-        let links = report::links(&self.node);
-        let (failed, numbers) = references::numbers(&self.node.references().await?);
-        let (groups_failed, groups) = groups::numbers(self.node.group_numbers().await);
-        let (mail_failed, mail) = inbox::numbers(&self.node.mail().await?);
-        Ok(StatusReport {
-            references_failed: failed,
-            references: numbers,
-            groups_failed,
-            groups,
-            mail_failed,
-            mail,
-            api: self.tcp.get().cloned(),
-            api_refused: self.turned.counts(),
-            ..report::status(&account, home, store, &links, &status)
-        })
-    }
-
-    pub(super) async fn bounds(&self) -> Result<Vec<BoundReport>, ApiError> {
-        let status = self.node.status().await?;
-        let queues = self.queue_stats().await?;
-        let bounds = status.bounds.into_iter().map(BoundReport::from);
-        Ok(bounds
-            .chain(queues.iter().flat_map(BoundReport::of_queues))
-            .collect())
-    }
-
-    /// Waits until a link leads to `destination`, and at most `wait_ms`, [`LINK_WAIT_MAX_MS`] in any case. What comes of it the
-    /// node says when it is asked to send.
-    pub(super) async fn wait_for(&self, destination: Did, wait_ms: u64) {
-        if destination == self.node.did() {
-            return;
-        }
-        let wait = Duration::from_millis(wait_ms.min(LINK_WAIT_MAX_MS));
-        let mut stopping = self.stopping.clone();
-        let linked = tokio::time::timeout(wait, self.node.reachable(destination));
-        tokio::select! {
-            _ = linked => {}
-            _ = stopping.wait_for(|stopping| *stopping) => {}
-        }
-    }
-
-    /// The destination that a request names. Who names an account by its key says the key, too.
-    pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
-        let peer = self.node.resolve(text)?;
-        // An unknown account may be a new member whose admission has yet to arrive.
-        if let Some(membership) = self.node.membership()
-            && let Err(denied @ Denied::Removed(_)) = membership.check(peer.did)
-        {
-            return Err(ApiError::Node(MembershipError::from(denied).into()));
-        }
-        if let Some(account) = peer.key {
-            self.node.learn(account).await?;
-        }
-        Ok(peer.did)
-    }
-
-    /// What is known of a send: also what became of it, and whether its link had gone quiet.
-    pub(super) fn receipt(&self, receipt: Receipt, outcome: Option<Outcome>) -> SendReceipt {
-        let to = receipt.stream.destination;
-        let mut links = self.node.links().into_iter();
-        let disturbed = links.any(|link| link.peer == to && !link.leaving && link.disturbed);
-        SendReceipt {
-            stream: receipt.stream.to_string(),
-            sequence: receipt.sequence,
-            digest: receipt.digest.to_string(),
-            signed: hex::encode(&receipt.signed),
-            disturbed,
-            arrived: None,
-            outcome: outcome.map(report::outcome),
-            receipt: None,
-        }
-    }
-
-    /// The same, with the destination's receipt if it is asked for and comes within so long.
-    pub(super) async fn with_receipt(
-        &self,
-        sent: Receipt,
-        within_ms: u64,
-        outcome: Option<Outcome>,
-    ) -> Result<SendReceipt, ApiError> {
-        if within_ms == 0 {
-            return Ok(self.receipt(sent, outcome));
-        }
-        let within = Duration::from_millis(within_ms.min(RECEIPT_WAIT_MAX_MS));
-        let mut stopping = self.stopping.clone();
-        let received = tokio::select! {
-            received = self.node.receipt(&sent, within) => received?,
-            _ = stopping.wait_for(|stopping| *stopping) => None,
-        };
-        Ok(SendReceipt {
-            receipt: received.map(|receipt| hex::encode(to_vec(&*receipt))),
-            ..self.receipt(sent, outcome)
-        })
-    }
-
-    /// Signs with what the home holds since, read off the asynchronous workers.
-    pub(super) async fn renew(&self) -> Result<(), ApiError> {
-        let renewal = self.renewal.get().ok_or(ApiError::NoSuchRequest)?.clone();
-        let signer = spawn_blocking(move || renewal());
-        let signer = signer.await.map_err(|_| ApiError::Stopping)??;
-        Ok(self.node.renew_delegatee(signer).await?)
-    }
-
-    /// Changes the list in the configuration, off the asynchronous workers; whether it is
-    /// another list now.
-    pub(super) async fn edit_peers(&self, url: String, edit: Edit) -> Result<bool, ApiError> {
-        let home = self.home.clone();
-        let edited = spawn_blocking(move || match edit {
-            Edit::Add => home.add_peer(&url),
-            Edit::Drop => home.drop_peer(&url),
-        });
-        let edited = edited.await.map_err(|_| ApiError::Stopping)?;
-        Ok(edited?)
-    }
-}
-
-pub(super) async fn stopped(mut stopping: watch::Receiver<bool>) {
-    // Ends as well when nobody is left who could say so.
-    let _ = stopping.wait_for(|stopping| *stopping).await;
-}
-
-/// How a message is to travel.
-pub(super) fn sealing(plain: bool) -> Sealing {
-    match plain {
-        true => Sealing::Plain,
-        false => Sealing::Sealed,
-    }
-}
-
-pub(super) fn bytes(field: &'static str, text: &str) -> Result<Vec<u8>, ApiError> {
-    hex::decode(text).map_err(|_| ApiError::NotHex { field })
+fn serve_tcp(daemon: &Arc<Self>, listener: TcpListener, gate: Gate) {
+    let stopping = daemon.stopping.clone();
+    let guard = Guard {
+        gate: Arc::new(gate),
+        turned: Arc::clone(&daemon.turned),
+    };
+    let guarded = middleware::from_fn_with_state(guard.clone(), gate::guard);
+    let for_all = middleware::from_fn_with_state(guard, gate::guard_page);
+    let router = router(Arc::clone(daemon)).layer(guarded);
+    let (pages, _) = pages().split_for_parts();
+    let pages = pages
+        .method_not_allowed_fallback(|| async { ApiError::NoSuchRequest })
+        .layer(for_all);
+    let router = router
+        .merge(pages)
+        .layer(middleware::from_fn(dashboard::for_browsers));
+    let limits = ServerLimits {
+        connection_deadline: Duration::MAX,
+        ..ServerLimits::default()
+    };
+    tokio::spawn(serve(listener, router, limits, stopped(stopping)));
 }

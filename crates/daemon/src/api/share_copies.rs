@@ -3,39 +3,24 @@
 //! Each copy is in a directory of its own below `HOME/shares`, and is deleted once no live
 //! reference points into that.
 
-use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::Body;
 use axum::extract::{Query, State};
 use futures_util::StreamExt;
-use overlane_runtime::refs::RefState;
-use overlane_runtime::share::{self, About, Download, NAME_MAX_BYTES, Note, ShareError};
+use overlane_runtime::share::{self, About, Download, NAME_MAX_BYTES, ShareError};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use utoipa::IntoParams;
 
-use super::delivery::Params;
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Params, bad_request};
 use super::json::Json;
-use super::openapi::Refused;
 use super::references::{SharedContent, offer};
-use super::server::{Answer, Daemon, Shared};
+use super::state::Shared;
 use crate::home::{Home, HomeError};
-
-/// The directories of copies that have no reference yet.
-#[derive(Default)]
-pub(super) struct Uploads(Mutex<BTreeSet<OsString>>);
-
-impl Uploads {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<OsString>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -47,11 +32,6 @@ pub(super) struct CopyParams {
     size: u64,
     /// The BLAKE3 hash of the body, in hexadecimal.
     hash: String,
-}
-
-fn bad_request(cause: &str) -> ApiError {
-    let cause = cause.to_owned();
-    ApiError::BadRequest { cause }
 }
 
 impl CopyParams {
@@ -95,7 +75,7 @@ pub(super) async fn share_copy(
         let shared = shared.await;
         daemon.uploads.lock().remove(&id);
         if shared.is_err() {
-            sweep(daemon).await;
+            daemon.sweep_copies().await;
         }
         shared
     });
@@ -126,37 +106,8 @@ async fn receive(dir: PathBuf, about: About, body: Body) -> Result<PathBuf, ApiE
             Err(bad_request("the body does not match its size and hash"))
         }
         Err(ApiError::Share(ShareError::BadManifest(cause))) => {
-            Err(bad_request(&format!("the body is not a folder: {cause}")))
+            Err(bad_request(format!("the body is not a folder: {cause}")))
         }
         written => written,
     }
-}
-
-/// Deletes the copies that are neither shared nor being uploaded.
-pub(super) async fn sweep(daemon: Arc<Daemon>) {
-    let root = daemon.home.shares_path();
-    let listed = spawn_blocking(move || fs::read_dir(root).map(|it| it.flatten().collect()));
-    let mut copies: Vec<fs::DirEntry> = match listed.await {
-        Ok(Ok(copies)) => copies,
-        _ => return,
-    };
-    // In this order, an upload that ends meanwhile is seen as an upload or as a reference.
-    let mut used = daemon.uploads.lock().clone();
-    let Ok(kept) = daemon.node.kept().await else {
-        return;
-    };
-    for kept in kept.iter().filter(|it| it.state == RefState::Live) {
-        if let Some(Note::Shared { path, .. }) = Note::read(&kept.note) {
-            used.extend(path.iter().map(OsStr::to_owned));
-        }
-    }
-    copies.retain(|it| !used.contains(&it.file_name()));
-    let removed = spawn_blocking(move || {
-        for path in copies.iter().map(fs::DirEntry::path) {
-            if let Err(error) = fs::remove_dir_all(&path) {
-                tracing::warn!(path = %path.display(), %error, "cannot delete a shared copy");
-            }
-        }
-    });
-    let _ = removed.await;
 }

@@ -7,13 +7,13 @@ use overlane_relay::inbox::OutcomeKind;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked};
 use super::json::Json;
 use super::names::ClassName;
 use super::object::Object;
-use super::openapi::Refused;
 use super::report::verdict_word;
-use super::server::{Answer, Asked, Shared};
+use super::state::Shared;
 use crate::words::instant;
 
 /// Facts that are answered at most; a sequence may be one of many streams.

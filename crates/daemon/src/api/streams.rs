@@ -1,8 +1,6 @@
 //! Events, and the right to take messages, for as long as somebody reads.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -14,15 +12,15 @@ use futures_util::stream::{Stream, unfold};
 use overlane_runtime::Event;
 use serde::Serialize;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
-use tokio::time::timeout;
+use tokio::sync::{broadcast, watch};
 
-use super::error::ApiError;
+use super::error::{ApiError, Refused};
+use super::extract::Asked;
 use super::json::{Json, to_json};
 use super::object::Object;
-use super::openapi::Refused;
 use super::report;
-use super::server::{Asked, Daemon};
+use super::state::Daemon;
+use super::state::watching::Right;
 use super::types::{EventLine, TakeRequest, TakenMessage};
 
 /// Streams node events and makes the client the watcher.
@@ -121,50 +119,6 @@ pub(super) async fn take(
         _ = stopping.wait_for(|stopping| *stopping) => None,
     };
     Ok(Json(delivery.as_ref().map(report::message)))
-}
-
-/// Who may take messages.
-#[derive(Debug)]
-pub(super) struct Watching {
-    right: Arc<Semaphore>,
-    /// The number of the watch that has the right, or last had it.
-    current: AtomicU64,
-}
-
-/// The right to take messages, until dropped.
-struct Right {
-    watch: u64,
-    _permit: OwnedSemaphorePermit,
-}
-
-/// How long a watcher waits for one that is leaving.
-const LEAVING_WITHIN: Duration = Duration::from_secs(1);
-
-impl Watching {
-    pub(super) fn new() -> Self {
-        Self {
-            right: Arc::new(Semaphore::new(1)),
-            current: AtomicU64::new(0),
-        }
-    }
-
-    async fn begin(&self) -> Result<Right, ApiError> {
-        let right = Arc::clone(&self.right).acquire_owned();
-        let permit = timeout(LEAVING_WITHIN, right).await;
-        let permit = permit.ok().and_then(Result::ok).ok_or(ApiError::Watched)?;
-        // Only the holder of the one permit gets here.
-        let watch = self.current.fetch_add(1, Ordering::Relaxed) + 1;
-        Ok(Right {
-            watch,
-            _permit: permit,
-        })
-    }
-
-    fn check(&self, watch: u64) -> Result<(), ApiError> {
-        let current = self.current.load(Ordering::Relaxed);
-        let holds = watch == current && self.right.available_permits() == 0;
-        holds.then_some(()).ok_or(ApiError::NotWatching)
-    }
 }
 
 pub(super) type Line = Result<Bytes, serde_json::Error>;

@@ -17,7 +17,8 @@ use super::names::FaultName;
 
 pub use events::{EventLine, TakeRequest, TakenMessage};
 pub use sends::{
-    OfferAgainRequest, SendOutcome, SendReceipt, SendRequest, UploadLine, UploadRequest,
+    ArrivedReport, HoldReport, OfferAgainRequest, SendOutcome, SendReceipt, SendRequest,
+    UploadLine, UploadRequest,
 };
 pub use status::{
     AttemptReport, BucketReport, DistributionReport, IceServerReport, LaneReport, LinkReport,

@@ -14,11 +14,11 @@ use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_runtime::Progress;
 use tokio::sync::{mpsc, watch};
 
-use super::delivery::{idempotency_key, keyed};
-use super::error::ApiError;
+use super::delivery::keyed;
+use super::error::{ApiError, Refused};
+use super::extract::{REQUEST_MAX_BYTES, idempotency_key};
 use super::object::Object;
-use super::openapi::Refused;
-use super::server::{Daemon, REQUEST_MAX_BYTES, sealing};
+use super::state::{Daemon, sealing};
 use super::streams::{line, lines};
 use super::types::{Refusal, UploadLine, UploadRequest};
 

@@ -4,9 +4,9 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::error::Refused;
 use super::json::Json;
-use super::openapi::Refused;
-use super::server::Shared;
+use super::state::Shared;
 
 /// The URLs for a ticket to this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

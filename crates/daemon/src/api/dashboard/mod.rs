@@ -14,8 +14,7 @@ use axum::http::{HeaderName, HeaderValue};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::error::ApiError;
-use super::openapi::Refused;
+use super::error::{ApiError, Refused};
 
 /// The URL path of the dashboard.
 pub const DASHBOARD_PATH: &str = "/dashboard";

@@ -1,34 +1,27 @@
 //! Routes for the dashboard: its listener on demand, the problem list and invitations.
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use axum::extract::State;
 use overlane_core::ring::Ticket;
 use overlane_runtime::membership::InviteOptions;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
-use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::DASHBOARD_PATH;
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Answer, Asked};
+use crate::api::gate::Gate;
 use crate::api::json::Json;
 use crate::api::object::Object;
-use crate::api::openapi::Refused;
-use crate::api::server::{Answer, Asked, Daemon, Shared};
-use crate::api::{ApiError, Gate, Nothing, report};
-
-/// Finds the problems of the running node. It may block, and may call the node's socket.
-pub type ProblemCheck = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
-
-#[derive(Default)]
-pub(in crate::api) struct Dashboard {
-    /// The page's address with its token, once a listener is open.
-    pub(in crate::api) url: OnceCell<Zeroizing<String>>,
-    pub(in crate::api) check: OnceLock<ProblemCheck>,
-}
+use crate::api::report;
+use crate::api::state::dashboard::Problem;
+use crate::api::state::{Daemon, Shared};
+use crate::api::types::Nothing;
 
 /// Where a browser on this machine shows the node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -36,20 +29,6 @@ pub(in crate::api) struct Dashboard {
 pub struct DashboardReport {
     /// The page's address. The token after `#` gives full control of the node.
     pub url: String,
-}
-
-/// Something that needs the operator's attention.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct Problem {
-    /// `bad` if something does not work, otherwise `warning`.
-    pub severity: String,
-    /// What was found.
-    pub summary: String,
-    /// What it means.
-    pub explanation: Option<String>,
-    /// What to do.
-    pub remedy: Option<String>,
 }
 
 /// The node's current problems.
@@ -102,7 +81,7 @@ async fn listen(daemon: &Arc<Daemon>) -> Result<Zeroizing<String>, ApiError> {
     let address = listener.local_addr().map_err(|it| failed(&it))?;
     let gate = Gate::temporary(address).map_err(|it| failed(&it))?;
     let url = page_url(&format!("http://{address}"), &gate);
-    daemon.serve_tcp(listener, gate);
+    (daemon.serve_tcp)(daemon, listener, gate);
     Ok(url)
 }
 

@@ -9,16 +9,15 @@ use overlane_runtime::delivery::{NewMessage, SendState, SendStatus};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use super::BatchAccepted;
-use super::input::{
-    Batch, Goal, Params, Period, RawBody, bad_request, batch_of, idempotency_key, is_json, json,
-    new_message,
+use super::input::{Batch, Goal, batch_of, json, new_message};
+use super::types::BatchAccepted;
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{
+    Answer, Params, Period, RawBody, bad_request, bytes, idempotency_key, is_json,
 };
-use crate::api::ApiError;
 use crate::api::json::Json;
 use crate::api::object::Object;
-use crate::api::openapi::Refused;
-use crate::api::server::{Answer, Shared, bytes};
+use crate::api::state::Shared;
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

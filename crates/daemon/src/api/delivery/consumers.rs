@@ -1,61 +1,23 @@
 //! Consumers whose leases last as long as a connection, so that a crash returns them at once.
 
-use std::collections::HashMap;
 use std::future::ready;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::SystemTime;
+use std::sync::Arc;
 
 use axum::extract::{Query, State};
 use axum::response::Response;
 use futures_util::StreamExt;
 use futures_util::stream::once;
-use overlane_runtime::delivery::Receiver;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::ConsumerOpened;
-use super::input::{Params, filter};
-use crate::api::ApiError;
+use super::input::filter;
+use super::types::ConsumerOpened;
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::Params;
 use crate::api::inbox::parse_digest;
-use crate::api::openapi::Refused;
-use crate::api::server::Shared;
+use crate::api::state::Shared;
+use crate::api::state::consumers::Consumer;
 use crate::api::streams::{line, lines};
-
-type Consumer = tokio::sync::Mutex<Receiver>;
-
-/// The open consumers. Their connections own them.
-#[derive(Default)]
-pub(in crate::api) struct Consumers(Mutex<Registry>);
-
-#[derive(Default)]
-struct Registry {
-    opened: u64,
-    by_name: HashMap<String, Weak<Consumer>>,
-}
-
-impl Consumers {
-    fn register(&self, consumer: &Arc<Consumer>) -> String {
-        let mut registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        registry.by_name.retain(|_, it| it.strong_count() > 0);
-        registry.opened += 1;
-        // The time keeps a name from before a restart from matching a new consumer.
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let name = format!("{:x}-{}", now.as_micros(), registry.opened);
-        registry
-            .by_name
-            .insert(name.clone(), Arc::downgrade(consumer));
-        name
-    }
-
-    pub(super) fn get(&self, name: &str) -> Result<Arc<Consumer>, ApiError> {
-        let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        registry
-            .by_name
-            .get(name)
-            .and_then(Weak::upgrade)
-            .ok_or(ApiError::NoSuchConsumer)
-    }
-}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

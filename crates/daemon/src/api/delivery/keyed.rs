@@ -5,10 +5,13 @@ use std::time::Duration;
 use axum::body::Bytes;
 use serde::Serialize;
 
-use super::input::{Goal, bad_request, new_message};
+use super::input::{Goal, new_message};
 use super::outbox::accept;
-use crate::api::server::Daemon;
-use crate::api::{ApiError, ClassName, SendReceipt, UploadRequest};
+use crate::api::error::ApiError;
+use crate::api::extract::bad_request;
+use crate::api::names::ClassName;
+use crate::api::state::Daemon;
+use crate::api::types::{SendReceipt, UploadRequest};
 
 /// The least time that these routes wait for the first attempt, which gives the digest.
 const ATTEMPT_WAIT_MS: u64 = 10_000;

@@ -17,10 +17,8 @@ use axum::extract::DefaultBodyLimit;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::server::Daemon;
-pub(super) use consumers::Consumers;
+use super::state::Daemon;
 pub use input::parse_duration;
-pub(super) use input::{Params, idempotency_key};
 pub use types::{
     BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
     PendingMessage, ReceivedMessage, Settled,

@@ -8,14 +8,12 @@ use overlane_runtime::delivery::{NewMessage, SendStatus, Tally, Until};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::input::{
-    Goal, LISTED_DEFAULT, Params, Period, RawBody, count, idempotency_key, new_message,
-};
-use super::{MessageStatus, OutboxList, OutboxTally};
-use crate::api::ApiError;
+use super::input::{Goal, LISTED_DEFAULT, count, new_message};
+use super::types::{MessageStatus, OutboxList, OutboxTally};
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Answer, Params, Period, RawBody, idempotency_key};
 use crate::api::json::Json;
-use crate::api::openapi::Refused;
-use crate::api::server::{Answer, Daemon, Shared};
+use crate::api::state::{Daemon, Shared};
 
 type IdInPath = Result<Path<String>, PathRejection>;
 

@@ -11,16 +11,14 @@ use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use super::input::{
-    Batch, LISTED_DEFAULT, Params, Period, RawBody, bad_request, batch_of, count, filter, is_json,
-    json,
-};
-use super::{MessageList, ReceivedMessage, Settled};
+use super::input::{Batch, LISTED_DEFAULT, batch_of, count, filter, json};
+use super::types::{MessageList, ReceivedMessage, Settled};
 use crate::api::client::ESCAPED;
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Answer, Params, Period, RawBody, bad_request, is_json};
 use crate::api::json::Json;
-use crate::api::openapi::Refused;
-use crate::api::server::{Answer, Daemon, Shared};
-use crate::api::{ApiError, report};
+use crate::api::report;
+use crate::api::state::{Daemon, Shared};
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(5);
 

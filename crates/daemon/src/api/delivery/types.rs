@@ -6,7 +6,7 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::api::{ArrivedReport, HoldReport, TakenMessage};
+use crate::api::types::{ArrivedReport, HoldReport, TakenMessage};
 
 /// The state of a message that the outbox accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -12,9 +12,9 @@ use overlane_runtime::{PeerState, Receipt};
 use tokio::time::{Instant, timeout};
 
 use super::input::Goal;
-use super::{MessageStatus, PendingMessage};
-use crate::api::HoldReport;
-use crate::api::server::Daemon;
+use super::types::{MessageStatus, PendingMessage};
+use crate::api::state::Daemon;
+use crate::api::types::HoldReport;
 
 /// How long a node without links waits for one, in case another node is dialling it.
 const INCOMING_DIAL_WAIT: Duration = Duration::from_secs(1);

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::super::inbox::ArrivedReport;
 use super::super::names::ClassName;
 use super::Refusal;
 
@@ -134,4 +133,31 @@ pub enum SendOutcome {
     },
     /// It was forwarded to a neighbour, but no reply or failure report arrived in time.
     Unanswered,
+}
+
+/// The result of a send that may be delivered or held.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum ArrivedReport {
+    /// The destination has admitted the message.
+    Delivered,
+    /// The destination is offline, and other nodes hold the message.
+    Held {
+        /// The holders.
+        by: Vec<HoldReport>,
+    },
+    /// The message was neither delivered nor held.
+    Refused(Refusal),
+}
+
+/// A holder of a mail.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HoldReport {
+    /// The node.
+    pub did: String,
+    /// When the holder's copy expires, in Unix milliseconds.
+    pub until_ms: u64,
+    /// Whether the holder is this node.
+    #[serde(default)]
+    pub here: bool,
 }

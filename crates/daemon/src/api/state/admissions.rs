@@ -4,18 +4,15 @@
 //! adds up to what was counted, however late a look comes.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use axum::extract::State;
 use overlane_core::replay::Counters;
+use overlane_runtime::Node;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use utoipa::ToSchema;
-
-use super::json::Json;
-use super::openapi::Refused;
-use super::server::{Answer, Daemon, Shared};
 
 /// The number of intervals that are kept.
 pub const ADMISSION_SPANS_MAX: usize = 180;
@@ -119,13 +116,13 @@ fn named(counts: Counts) -> impl Iterator<Item = (String, u64)> {
 
 /// The history of a running node.
 #[derive(Debug)]
-pub(super) struct Admissions {
+pub(in crate::api) struct Admissions {
     started: Instant,
     history: Mutex<History>,
 }
 
 impl Admissions {
-    pub(super) fn new() -> Self {
+    pub(in crate::api) fn new() -> Self {
         Self {
             started: Instant::now(),
             history: Mutex::default(),
@@ -149,8 +146,7 @@ impl Admissions {
     }
 
     /// Looks at the node again and again, until the API is told to stop or the node has ended.
-    pub(super) async fn follow(daemon: Arc<Daemon>) {
-        let mut stopping = daemon.stopping.clone();
+    pub(in crate::api) async fn follow(&self, node: &Node, mut stopping: watch::Receiver<bool>) {
         let mut next = interval(ADMISSION_SPAN);
         // After a machine slept, one long span says more than many that are empty.
         next.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -160,30 +156,22 @@ impl Admissions {
                 _ = next.tick() => {}
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             }
-            let Ok(counters) = daemon.node.seen(|peer| *peer.engine().counters()).await else {
+            let Ok(counters) = node.seen(|peer| *peer.engine().counters()).await else {
                 return;
             };
-            let look = daemon.admissions.look(&counters);
-            daemon
-                .admissions
-                .locked(|history| history.handle_look(look));
+            let look = self.look(&counters);
+            self.locked(|history| history.handle_look(look));
         }
+    }
+
+    pub(in crate::api) fn report(&self, counters: &Counters) -> AdmissionsReport {
+        let look = self.look(counters);
+        self.locked(|history| history.report(look))
     }
 
     fn locked<T>(&self, on: impl FnOnce(&mut History) -> T) -> T {
         on(&mut self.history.lock().unwrap_or_else(PoisonError::into_inner))
     }
-}
-
-/// Returns replay verdicts in ten-second intervals.
-#[utoipa::path(get, path = "/v1/admissions",
-    responses((status = 200, description = "success", body = AdmissionsReport), Refused))]
-pub(super) async fn admissions(State(daemon): Shared) -> Answer<AdmissionsReport> {
-    let counters = daemon.node.seen(|peer| *peer.engine().counters()).await?;
-    let look = daemon.admissions.look(&counters);
-    Ok(Json(
-        daemon.admissions.locked(|history| history.report(look)),
-    ))
 }
 
 #[cfg(test)]

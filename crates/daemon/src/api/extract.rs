@@ -1,0 +1,113 @@
+//! Reads the parameters, headers and bodies of requests.
+
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::Query;
+use axum::extract::rejection::{BytesRejection, JsonRejection, PathRejection, QueryRejection};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use overlane_runtime::delivery::{BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES};
+use overlane_runtime::input::parse_duration;
+use serde::Deserialize;
+
+use super::error::ApiError;
+use super::json::Json;
+use super::object::Object;
+
+/// The longest body of a request: the longest signed frame in hexadecimal, and what surrounds it.
+pub(super) const REQUEST_MAX_BYTES: usize = 256 << 10;
+
+pub(super) type Answer<T> = Result<Json<T>, ApiError>;
+
+/// A request's body, or why it is invalid.
+pub(super) type Asked<T> = Result<Json<Object<T>>, JsonRejection>;
+
+pub(super) type Params<T> = Result<Query<T>, QueryRejection>;
+
+pub(super) type RawBody = Result<Bytes, BytesRejection>;
+
+/// A duration in a query parameter.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct Period(pub(super) Duration);
+
+impl TryFrom<String> for Period {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        parse_duration(&text).map(Self)
+    }
+}
+
+pub(super) fn bad_request(cause: impl ToString) -> ApiError {
+    ApiError::BadRequest {
+        cause: cause.to_string(),
+    }
+}
+
+impl From<QueryRejection> for ApiError {
+    fn from(rejection: QueryRejection) -> Self {
+        let text = rejection.body_text();
+        let cause = text.trim_start_matches("Failed to deserialize query string: ");
+        let reworded = ["unknown", "missing", "duplicate"].iter().find_map(|kind| {
+            let (_, name) = cause.split_once(&format!("{kind} field "))?;
+            Some(format!("{kind} query parameter {name}"))
+        });
+        bad_request(reworded.unwrap_or_else(|| format!("query parameter {cause}")))
+    }
+}
+
+impl From<PathRejection> for ApiError {
+    fn from(rejection: PathRejection) -> Self {
+        bad_request(rejection.body_text())
+    }
+}
+
+impl From<BytesRejection> for ApiError {
+    fn from(rejection: BytesRejection) -> Self {
+        match rejection.status() {
+            StatusCode::PAYLOAD_TOO_LARGE => Self::TooLarge {
+                limit: BODY_MAX_BYTES,
+                unit: "bytes",
+            },
+            _ => bad_request(rejection.body_text()),
+        }
+    }
+}
+
+/// The `Idempotency-Key` header. Double quotes around the key are optional, and an enclosed key may
+/// be percent-encoded if a `%` precedes them (a display string of RFC 9651).
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
+    let mut values = headers.get_all("idempotency-key").iter();
+    let Some(value) = values.next() else {
+        return Ok(None);
+    };
+    let invalid = || bad_request("expected one Idempotency-Key header, in UTF-8");
+    let value = str::from_utf8(value.as_bytes())
+        .ok()
+        .filter(|_| values.next().is_none());
+    let value = value.ok_or_else(invalid)?;
+    let key = match value.strip_suffix('"').and_then(|it| it.split_once('"')) {
+        Some(("", key)) => key.into(),
+        Some(("%", key)) => percent_encoding::percent_decode_str(key)
+            .decode_utf8()
+            .map_err(|_| invalid())?,
+        _ => value.into(),
+    };
+    match key.len() {
+        1..=KEY_MAX_BYTES => Ok(Some(key.into_owned())),
+        _ => Err(DeliveryError::BadKey.into()),
+    }
+}
+
+pub(super) fn is_json(headers: &HeaderMap) -> bool {
+    let kind = headers
+        .get(CONTENT_TYPE)
+        .and_then(|it| it.to_str().ok()?.split(';').next());
+    kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
+}
+
+pub(super) fn bytes(field: &'static str, text: &str) -> Result<Vec<u8>, ApiError> {
+    hex::decode(text).map_err(|_| ApiError::NotHex { field })
+}

@@ -1,0 +1,32 @@
+//! What the daemon keeps for its dashboard.
+
+use std::sync::{Arc, OnceLock};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::OnceCell;
+use utoipa::ToSchema;
+use zeroize::Zeroizing;
+
+/// Finds the problems of the running node. It may block, and may call the node's socket.
+pub type ProblemCheck = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
+
+#[derive(Default)]
+pub(in crate::api) struct Dashboard {
+    /// The page's address with its token, once a listener is open.
+    pub(in crate::api) url: OnceCell<Zeroizing<String>>,
+    pub(in crate::api) check: OnceLock<ProblemCheck>,
+}
+
+/// Something that needs the operator's attention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Problem {
+    /// `bad` if something does not work, otherwise `warning`.
+    pub severity: String,
+    /// What was found.
+    pub summary: String,
+    /// What it means.
+    pub explanation: Option<String>,
+    /// What to do.
+    pub remedy: Option<String>,
+}

@@ -1,0 +1,212 @@
+//! The state that all routes share.
+
+pub(super) mod admissions;
+pub(super) mod consumers;
+pub(super) mod dashboard;
+pub(super) mod uploads;
+pub(super) mod watching;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::extract::State;
+use overlane_core::Did;
+use overlane_core::identity::Signer;
+use overlane_core::wire::cbor::to_vec;
+use overlane_runtime::membership::{Denied, MembershipError};
+use overlane_runtime::{Node, Outcome, Receipt, Sealing};
+use tokio::net::TcpListener;
+use tokio::sync::{Mutex, watch};
+use tokio::task::spawn_blocking;
+
+use self::admissions::Admissions;
+use self::consumers::Consumers;
+use self::dashboard::Dashboard;
+use self::uploads::Uploads;
+use self::watching::Watching;
+use super::error::ApiError;
+use super::gate::{Gate, Turned};
+use super::report;
+use super::types::SendReceipt;
+use crate::home::{Home, Stillness};
+use crate::logs::Logs;
+
+/// The longest that a receipt is waited for.
+const RECEIPT_WAIT_MAX_MS: u64 = 600_000;
+
+/// How long a request waits for a link at most: the longest that `send --wait` can name.
+const LINK_WAIT_MAX_MS: u64 = 65_535_000;
+
+/// Loads the signer from a home whose account key is kept elsewhere.
+pub type Renewal = Arc<dyn Fn() -> Result<Signer, ApiError> + Send + Sync>;
+
+/// The replay store that a daemon opened.
+#[derive(Debug, Clone)]
+pub struct OpenedStore {
+    /// The storage engine.
+    pub kind: String,
+    /// The store's directory.
+    pub path: String,
+    /// Pauses writes to the stores during a backup.
+    pub still: Stillness,
+}
+
+impl OpenedStore {
+    /// The `kind` of a store in PostgreSQL, whose `path` is the database's URL.
+    pub const POSTGRES: &str = "postgres";
+}
+
+/// What every answer is made from.
+pub(super) struct Daemon {
+    pub(super) node: Node,
+    pub(super) home: Home,
+    pub(super) store: OpenedStore,
+    pub(super) logs: Logs,
+    pub(super) stopping: watch::Receiver<bool>,
+    pub(super) watching: Watching,
+    pub(super) consumers: Consumers,
+    pub(super) uploads: Uploads,
+    pub(super) dashboard: Dashboard,
+    /// Held while the configured peers are read, changed and written.
+    pub(super) editing: Mutex<()>,
+    /// Where the API is answered on TCP, if it is.
+    pub(super) tcp: OnceLock<String>,
+    /// What was refused there.
+    pub(super) turned: Arc<Turned>,
+    pub(super) admissions: Admissions,
+    pub(super) renewal: OnceLock<Renewal>,
+    /// Serves the API on one more listener. The router that it needs depends on every route.
+    pub(super) serve_tcp: fn(&Arc<Self>, TcpListener, Gate),
+}
+
+pub(super) type Shared = State<Arc<Daemon>>;
+
+#[derive(Clone, Copy)]
+pub(super) enum Edit {
+    Add,
+    Drop,
+}
+
+impl Daemon {
+    /// The account that a request identifies.
+    pub(super) fn resolve(&self, text: &str) -> Result<Did, ApiError> {
+        Ok(self.node.resolve(text)?.did)
+    }
+
+    /// An account's name, if it is a contact.
+    pub(super) fn name_of(&self, did: Did) -> Option<String> {
+        self.node.contacts().list().name(did).map(str::to_owned)
+    }
+
+    /// The URL of the PostgreSQL database, if the stores are in one.
+    pub(super) fn database(&self) -> Option<&str> {
+        (self.store.kind == OpenedStore::POSTGRES).then_some(&self.store.path)
+    }
+
+    /// Waits until a link leads to `destination`, and at most `wait_ms`, [`LINK_WAIT_MAX_MS`] in any case. What comes of it the
+    /// node says when it is asked to send.
+    pub(super) async fn wait_for(&self, destination: Did, wait_ms: u64) {
+        if destination == self.node.did() {
+            return;
+        }
+        let wait = Duration::from_millis(wait_ms.min(LINK_WAIT_MAX_MS));
+        let mut stopping = self.stopping.clone();
+        let linked = tokio::time::timeout(wait, self.node.reachable(destination));
+        tokio::select! {
+            _ = linked => {}
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+        }
+    }
+
+    /// The destination that a request names. Who names an account by its key says the key, too.
+    pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
+        let peer = self.node.resolve(text)?;
+        // An unknown account may be a new member whose admission has yet to arrive.
+        if let Some(membership) = self.node.membership()
+            && let Err(denied @ Denied::Removed(_)) = membership.check(peer.did)
+        {
+            return Err(ApiError::Node(MembershipError::from(denied).into()));
+        }
+        if let Some(account) = peer.key {
+            self.node.learn(account).await?;
+        }
+        Ok(peer.did)
+    }
+
+    /// What is known of a send: also what became of it, and whether its link had gone quiet.
+    pub(super) fn receipt(&self, receipt: Receipt, outcome: Option<Outcome>) -> SendReceipt {
+        let to = receipt.stream.destination;
+        let mut links = self.node.links().into_iter();
+        let disturbed = links.any(|link| link.peer == to && !link.leaving && link.disturbed);
+        SendReceipt {
+            stream: receipt.stream.to_string(),
+            sequence: receipt.sequence,
+            digest: receipt.digest.to_string(),
+            signed: hex::encode(&receipt.signed),
+            disturbed,
+            arrived: None,
+            outcome: outcome.map(report::outcome),
+            receipt: None,
+        }
+    }
+
+    /// The same, with the destination's receipt if it is asked for and comes within so long.
+    pub(super) async fn with_receipt(
+        &self,
+        sent: Receipt,
+        within_ms: u64,
+        outcome: Option<Outcome>,
+    ) -> Result<SendReceipt, ApiError> {
+        if within_ms == 0 {
+            return Ok(self.receipt(sent, outcome));
+        }
+        let within = Duration::from_millis(within_ms.min(RECEIPT_WAIT_MAX_MS));
+        let mut stopping = self.stopping.clone();
+        let received = tokio::select! {
+            received = self.node.receipt(&sent, within) => received?,
+            _ = stopping.wait_for(|stopping| *stopping) => None,
+        };
+        Ok(SendReceipt {
+            receipt: received.map(|receipt| hex::encode(to_vec(&*receipt))),
+            ..self.receipt(sent, outcome)
+        })
+    }
+
+    /// Deletes the copies of files that are no longer shared.
+    pub(super) async fn sweep_copies(self: Arc<Self>) {
+        self.uploads.sweep(&self.home, &self.node).await;
+    }
+
+    /// Signs with what the home holds since, read off the asynchronous workers.
+    pub(super) async fn renew(&self) -> Result<(), ApiError> {
+        let renewal = self.renewal.get().ok_or(ApiError::NoSuchRequest)?.clone();
+        let signer = spawn_blocking(move || renewal());
+        let signer = signer.await.map_err(|_| ApiError::Stopping)??;
+        Ok(self.node.renew_delegatee(signer).await?)
+    }
+
+    /// Changes the list in the configuration, off the asynchronous workers; whether it is
+    /// another list now.
+    pub(super) async fn edit_peers(&self, url: String, edit: Edit) -> Result<bool, ApiError> {
+        let home = self.home.clone();
+        let edited = spawn_blocking(move || match edit {
+            Edit::Add => home.add_peer(&url),
+            Edit::Drop => home.drop_peer(&url),
+        });
+        let edited = edited.await.map_err(|_| ApiError::Stopping)?;
+        Ok(edited?)
+    }
+}
+
+pub(super) async fn stopped(mut stopping: watch::Receiver<bool>) {
+    // Ends as well when nobody is left who could say so.
+    let _ = stopping.wait_for(|stopping| *stopping).await;
+}
+
+/// How a message is to travel.
+pub(super) fn sealing(plain: bool) -> Sealing {
+    match plain {
+        true => Sealing::Plain,
+        false => Sealing::Sealed,
+    }
+}

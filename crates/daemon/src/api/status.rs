@@ -1,0 +1,78 @@
+//! Collects the status of the node and of its services.
+
+use overlane_runtime::delivery::{DeliveryError, QueueStats};
+
+use super::error::ApiError;
+use super::mode::ModeName;
+use super::queue_status::{DeliveryReport, FullStatusReport};
+use super::sql_status::SqlReport;
+use super::state::Daemon;
+use super::types::{BoundReport, StatusReport, StoreReport};
+use super::{groups, inbox, references, report};
+
+impl Daemon {
+    pub(super) async fn status(&self) -> Result<StatusReport, ApiError> {
+        let status = self.node.status().await?;
+        let store = StoreReport {
+            kind: self.store.kind.clone(),
+            path: self.store.path.clone(),
+            ..report::store(&status.store)
+        };
+        let home = self.home.dir().display().to_string();
+        let account = self.node.account();
+        let links = report::links(&self.node);
+        let (failed, numbers) = references::numbers(&self.node.references().await?);
+        let (groups_failed, groups) = groups::numbers(self.node.group_numbers().await);
+        let (mail_failed, mail) = inbox::numbers(&self.node.mail().await?);
+        Ok(StatusReport {
+            references_failed: failed,
+            references: numbers,
+            groups_failed,
+            groups,
+            mail_failed,
+            mail,
+            api: self.tcp.get().cloned(),
+            api_refused: self.turned.counts(),
+            ..report::status(&account, home, store, &links, &status)
+        })
+    }
+
+    pub(super) async fn bounds(&self) -> Result<Vec<BoundReport>, ApiError> {
+        let status = self.node.status().await?;
+        let queues = self.queue_stats().await?;
+        let bounds = status.bounds.into_iter().map(BoundReport::from);
+        Ok(bounds
+            .chain(queues.iter().flat_map(BoundReport::of_queues))
+            .collect())
+    }
+
+    pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
+        let node = self.status().await?;
+        let delivery = self.queue_stats().await?.map(DeliveryReport::from);
+        let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
+        let sql = self.node.queue().sql_status();
+        Ok(FullStatusReport {
+            node,
+            role: self.node.role().await?.into(),
+            delivery,
+            mode: ModeName::Active,
+            sql: sql.map(|it| SqlReport::new(it, has_parked)),
+        })
+    }
+
+    /// `None` if the node has no queue store.
+    pub(super) async fn queue_stats(&self) -> Result<Option<QueueStats>, ApiError> {
+        let stats = match self.node.queue_stats().await {
+            // The store failed during this request. From now on the statistics report the failure.
+            Err(DeliveryError::StoreFailed(_) | DeliveryError::Uncertain { .. }) => {
+                self.node.queue_stats().await
+            }
+            stats => stats,
+        };
+        match stats {
+            Ok(stats) => Ok(Some(stats)),
+            Err(DeliveryError::NoStore) => Ok(None),
+            Err(_) => Err(ApiError::Stopping),
+        }
+    }
+}
