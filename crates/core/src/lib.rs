@@ -5,6 +5,10 @@
 //! return their outputs as values. The same code runs natively, in the simulator and in browsers.
 
 mod backoff;
+#[doc(hidden)]
+pub mod catalogue;
+#[doc(hidden)]
+pub mod codes;
 pub mod e2e;
 pub mod fault;
 pub mod group;

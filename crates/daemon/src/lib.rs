@@ -3,6 +3,8 @@
 //! Programs use them through the `overlane-node` crate, with its `daemon` feature.
 
 pub mod api;
+#[doc(hidden)]
+pub mod codes;
 pub mod logs;
 
 use overlane_runtime::{home, words};

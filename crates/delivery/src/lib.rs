@@ -12,6 +12,8 @@
 mod accounts;
 mod clock;
 mod codec;
+#[doc(hidden)]
+pub mod codes;
 mod error;
 mod id;
 mod limits;

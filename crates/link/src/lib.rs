@@ -13,6 +13,8 @@
 
 mod admission;
 mod beside;
+#[doc(hidden)]
+pub mod codes;
 pub mod config;
 pub mod connection;
 pub mod count;

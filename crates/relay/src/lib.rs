@@ -8,6 +8,8 @@
 //! - [`manifest`]: the list of files in a shared folder.
 //! - [`refs`]: references between two nodes, which can be dropped, revoked and resolved.
 
+#[doc(hidden)]
+pub mod codes;
 pub mod inbox;
 pub mod log;
 pub mod manifest;

@@ -4,6 +4,8 @@
 
 mod addresses;
 mod builder;
+#[doc(hidden)]
+pub mod codes;
 pub mod contacts;
 pub mod delivery;
 mod diagnosis;
@@ -19,6 +21,7 @@ mod messages;
 mod node;
 mod outcome;
 mod overlay;
+mod peer_codes;
 mod places;
 mod profile;
 mod quota;

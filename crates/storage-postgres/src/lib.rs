@@ -16,6 +16,8 @@
 //! Every call blocks, and panics if it is made from an asynchronous task.
 
 pub mod application;
+#[doc(hidden)]
+pub mod codes;
 mod continuity;
 mod database;
 mod error;

@@ -1,91 +1,41 @@
-//! The catalogue of error codes, with a meaning and a remedy for each. It is the source of
-//! `overlane explain`, the last line of every error, and `docs/errors.md`.
-//!
-//! Put commands and configuration keys in backticks. Tests check that they exist, and that the
-//! catalogue has exactly the codes that the sources use.
+//! `overlane explain`, from the error codes that each crate lists.
 
-mod bench;
-mod browser;
-mod consumers;
-mod contacts;
-mod delivery;
-mod files;
-mod groups;
-mod inbox;
-mod leaf;
-mod links;
-mod local;
-mod mail;
-mod messages;
-mod overlay;
-mod postgres;
-mod recovery;
-mod references;
-mod remedies;
-mod retention;
-mod ring;
-mod sql;
+mod codes;
 mod story;
 #[cfg(test)]
 mod tests;
 
 use overlane_core::Fault;
+use overlane_core::catalogue::Entry;
 use overlane_node::home::Home;
 use serde::Serialize;
 
 use super::args::Explain;
 use super::output::{Done, Failure, Output};
 
-/// One code.
-#[derive(Debug, Clone, Copy, Serialize)]
-pub(super) struct Entry {
+/// An entry in JSON.
+#[derive(Serialize)]
+struct Explained {
     code: &'static str,
     meaning: &'static str,
-    /// Empty where the message itself says all there is.
     to_do: &'static str,
 }
-
-const fn entry(code: &'static str, meaning: &'static str, to_do: &'static str) -> Entry {
-    Entry {
-        code,
-        meaning,
-        to_do,
-    }
-}
-
-const NOTHING: &str = "";
-
-/// The remedy for a protocol violation by the other node.
-const THEIRS: &str = "the other node sent invalid data; if you operate it, check that both nodes run \
-                      compatible versions";
 
 /// How this home is meant on the command line, in what to do.
 const COMMAND: &str = "{overlane}";
 
 fn entries() -> impl Iterator<Item = &'static Entry> {
-    let areas = [
-        bench::ENTRIES,
-        browser::ENTRIES,
-        consumers::ENTRIES,
-        contacts::ENTRIES,
-        local::ENTRIES,
-        delivery::ENTRIES,
-        files::ENTRIES,
-        groups::ENTRIES,
-        inbox::ENTRIES,
-        leaf::ENTRIES,
-        links::ENTRIES,
-        mail::ENTRIES,
-        messages::ENTRIES,
-        overlay::ENTRIES,
-        postgres::ENTRIES,
-        recovery::ENTRIES,
-        references::ENTRIES,
-        retention::ENTRIES,
-        ring::ENTRIES,
-        sql::ENTRIES,
+    let crates = [
+        overlane_core::codes::ENTRIES,
+        overlane_relay::codes::ENTRIES,
+        overlane_storage_postgres::codes::ENTRIES,
+        overlane_link::codes::ENTRIES,
+        overlane_runtime::codes::ENTRIES,
+        overlane_daemon::codes::ENTRIES,
+        codes::ENTRIES,
     ];
-    areas.into_iter().flatten()
+    let crates = crates.into_iter().chain(overlane_runtime::codes::INHERITED);
+    crates.flatten()
 }
 
 /// What to do about a code, in words or as a command to type; `overlane` is how this home is
@@ -123,9 +73,21 @@ pub(super) fn explain(
     let wanted = |entry: &&Entry| asked.code.as_ref().is_none_or(|code| code == entry.code);
     let mut all: Vec<_> = entries().filter(wanted).collect();
     all.sort_by_key(|entry| entry.code);
-    for entry in all {
+    for &Entry {
+        code,
+        meaning,
+        to_do,
+    } in all
+    {
         found = true;
-        output.answer(entry, |entry| in_words(entry, &output.overlane))?;
+        output.answer(
+            &Explained {
+                code,
+                meaning,
+                to_do,
+            },
+            |entry| in_words(entry, &output.overlane),
+        )?;
     }
     let unknown = asked.code.as_ref().filter(|_| !found);
     unknown.map_or(Ok(Done::Yes), |code| {
@@ -136,8 +98,8 @@ pub(super) fn explain(
     })
 }
 
-fn in_words(entry: &Entry, overlane: &str) -> String {
-    let Entry { code, meaning, .. } = entry;
+fn in_words(entry: &Explained, overlane: &str) -> String {
+    let Explained { code, meaning, .. } = entry;
     let mut text = format!("{code}\n  {meaning}");
     if let Some(to_do) = to_do(code, overlane) {
         text += &format!("\n  to do: {to_do}");

@@ -1,22 +1,12 @@
-//! Codes of stores in PostgreSQL, and of standbys.
+//! The codes of this crate's errors, with their meanings and remedies.
 
-use super::{Entry, entry};
+use overlane_core::catalogue::{Entry, NOTHING, entry};
 
-pub(super) const ENTRIES: &[Entry] = &[
-    entry(
-        "api/standby",
-        "This daemon is a standby. It serves only while it holds the lease of its database.",
-        "use the active daemon, which `{overlane} status` names, or wait with `{overlane} health --active --wait 30s`",
-    ),
+pub const ENTRIES: &[Entry] = &[
     entry(
         "postgres/authentication",
         "The server refused the role, its password or this machine.",
         "correct the user and password in `postgres.url`, or the server's rules for client authentication",
-    ),
-    entry(
-        "postgres/autovacuum_off",
-        "The server does not vacuum by itself, so the node's tables grow and slow down.",
-        "set autovacuum = on and track_counts = on in the server's configuration, or schedule VACUUM",
     ),
     entry(
         "postgres/bad_url",
@@ -39,19 +29,9 @@ pub(super) const ENTRIES: &[Entry] = &[
         "set fsync = on in the server's configuration and reload it",
     ),
     entry(
-        "postgres/home_has_data",
-        "A database is configured, but the home has embedded stores that the database knows nothing of.",
-        "move the data with `{overlane} store migrate --to postgres`, or unset `postgres.url`",
-    ),
-    entry(
         "postgres/in_use",
         "A node of this identity is active and holds the lease of the database.",
         "stop every daemon of this identity first, standbys included",
-    ),
-    entry(
-        "postgres/long_transaction",
-        "An old transaction keeps the server from removing the rows of handled messages, so receiving in SQL gets ever slower.",
-        "end that transaction; idle_in_transaction_session_timeout for its role prevents a forgotten one",
     ),
     entry(
         "postgres/moved",
@@ -64,16 +44,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "create the database with the node's role as its owner; see docs/postgres.md",
     ),
     entry(
-        "postgres/not_drained",
-        "Messages wait in the tables of the SQL functions, which embedded stores do not have.",
-        "run the node until the workers have acknowledged every message, parked ones too, and it has taken every send",
-    ),
-    entry(
-        "postgres/not_empty",
-        "A node of this identity has already used the database, so a migration would overwrite its data.",
-        "migrate into a new database; if that node sent or received anything, run `{overlane} replay recover` first",
-    ),
-    entry(
         "postgres/other_database",
         "This home has used a database before, and the configured one is empty or a different one.",
         "correct `postgres.url`; only if the former database is lost for good, stop the node and run `{overlane} replay recover`",
@@ -82,16 +52,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "postgres/other_node",
         "The database holds the state of another identity or network.",
         "give each node its own database; a standby needs the key and the `network` of the active node",
-    ),
-    entry(
-        "postgres/plaintext",
-        "TLS failed and sslmode=prefer allows plaintext, so messages cross the network to the database unencrypted.",
-        "correct the cause, and set sslmode=verify-full in `postgres.url`",
-    ),
-    entry(
-        "postgres/possibly_restored",
-        "The node could not prove that the database has every commit, so it refuses what it may have admitted before, and has revoked open invitations.",
-        "if the database was restored, see docs/backups.md for what is lost; a home on a persistent volume avoids this after a mere restart",
     ),
     entry(
         "postgres/rolled_back",
@@ -119,13 +79,33 @@ pub(super) const ENTRIES: &[Entry] = &[
         "change what the message names; docs/postgres.md lists the requirements",
     ),
     entry(
-        "postgres/unsupported",
-        "The command works only on embedded stores, or this program was built without PostgreSQL support.",
-        "back up and restore the database with PostgreSQL's tools, and copy the home's key and config.toml; see docs/postgres.md",
+        "sql/bad_argument",
+        "An argument of an SQL function is NULL, out of range, or not a DID. Nothing was changed.",
+        NOTHING,
     ),
     entry(
-        "postgres/url_missing",
-        "This home keeps its data in PostgreSQL. On new embedded stores the node could admit messages twice.",
-        "set `postgres.url` in config.toml, or OVERLANE_POSTGRES_URL in the environment; do not delete replay.marker",
+        "sql/not_parked",
+        "The id names no message that is parked in SQL.",
+        "list them with the SQL function `parked`",
+    ),
+    entry(
+        "sql/not_received",
+        "A transaction acknowledged a message that it had not received, or acknowledged it twice.",
+        "receive and acknowledge in one transaction, with autocommit off",
+    ),
+    entry(
+        "sql/not_routed",
+        "The node does not route this namespace to SQL, so its messages go to other consumers.",
+        "add it to `postgres.namespaces` in config.toml, and restart the node and its standbys",
+    ),
+    entry(
+        "sql/sends_full",
+        "Too many sends from SQL wait to enter the outbox. This one was not accepted.",
+        "roll back and retry later; check that a node is active with `{overlane} health --active`",
+    ),
+    entry(
+        "sql/unknown_ticket",
+        "No send from SQL has this ticket: it was not committed, or its outcome is no longer kept.",
+        NOTHING,
     ),
 ];

@@ -1,14 +1,181 @@
-//! Errors of remote references and file sharing.
+//! The codes of this crate's errors and of reconciliation, with their meanings and remedies.
 
-use super::remedies::DISK_OR_DAMAGE;
-use super::{Entry, NOTHING, THEIRS, entry};
+use overlane_core::catalogue::{
+    DISK_OR_DAMAGE, Entry, LOGS_CORRUPT, MAY_ARRIVE, NOTHING, PEER_CODE, REFETCH, RETRIED, THEIRS,
+    entry,
+};
 
-const DROP: &str = "find unused references with `{overlane} ref list`, and remove them with `{overlane} ref drop \
-     NUMBER`";
-
-const REFETCH: &str = "get the reference again with `{overlane} fetch TICKET`";
-
-pub(super) const ENTRIES: &[Entry] = &[
+pub const ENTRIES: &[Entry] = &[
+    entry(
+        "inbox/inboxes_full",
+        "A holder has reached its limit of inboxes and cannot create another.",
+        MAY_ARRIVE,
+    ),
+    entry(
+        "inbox/not_a_holder",
+        "A node was asked to hold mail for an account, but is not one of that account's \
+         successors on the ring.",
+        MAY_ARRIVE,
+    ),
+    entry(
+        "inbox/not_fresh",
+        "The message's signature had already expired according to the holder's clock.",
+        "check the clocks of both nodes with `date -u`; the outbox retries automatically",
+    ),
+    entry(
+        "inbox/removed",
+        "The destination has already collected this mail, so it is not stored again.",
+        NOTHING,
+    ),
+    entry(
+        "log/authors_full",
+        "A host sent a post by a former member, and the log has reached its limit of former \
+         authors. Posts by current members are still accepted.",
+        "no action needed; posts by former members expire over time",
+    ),
+    entry(
+        "log/below_floor",
+        "The post is older than what the log has evicted, so the log cannot tell whether it held the post before.",
+        "if `{overlane} group refused GROUP` lists the post, post it again",
+    ),
+    entry(
+        "log/busy",
+        "The log's write batch is full, or the log is being trimmed in steps to fit \
+         `groups.keep_posts` and `groups.keep_max_bytes`.",
+        "syncs are retried automatically; if your own post was refused, post it again in a minute",
+    ),
+    entry(
+        "log/evicted",
+        "The log held this post and evicted it. It does not accept the post again.",
+        "no action needed; `groups.keep_posts`, `groups.keep_max_bytes` and `groups.keep_ms` set how \
+         much a node keeps",
+    ),
+    entry(
+        "log/exchanges_full",
+        "The node is running the maximum number of concurrent log syncs.",
+        RETRIED,
+    ),
+    entry(
+        "log/exhausted",
+        "A peer exceeded its per-minute rate limit for log requests.",
+        RETRIED,
+    ),
+    entry(
+        "log/malformed",
+        "A log protocol frame could not be decoded.",
+        THEIRS,
+    ),
+    entry(
+        "log/not_asked",
+        "A peer sent log entries that were not requested.",
+        THEIRS,
+    ),
+    entry(
+        "log/not_here",
+        "The other node does not have the log, or does not let this node access it.",
+        "ask the group's owner whether this node is a member",
+    ),
+    entry(
+        "log/not_its_author",
+        "A member sent another member's post. Only hosts may forward posts.",
+        THEIRS,
+    ),
+    entry(
+        "log/number_taken",
+        "A host assigned the same number to two posts. It has lost its store or is faulty.",
+        "no action needed; this node keeps all posts and numbers them locally from now on",
+    ),
+    entry(
+        "log/number_too_high",
+        "A host assigned an impossibly high post number.",
+        "this node keeps all posts and numbers them locally from now on; the owner can remove the \
+         host with `overlane group remove GROUP DID`",
+    ),
+    entry(
+        "log/peers_full",
+        "The node is serving logs to the maximum number of peers.",
+        RETRIED,
+    ),
+    entry(
+        "log/share_full",
+        "An offline recipient's inbox or a group's log is full, and this sender has used its \
+         share of it.",
+        "for mail, raise `inbox.mails` on the holders, or wait: the outbox keeps the message and \
+         retries; for a group, raise `groups.keep_posts` or `groups.keep_max_bytes` on its host",
+    ),
+    entry(
+        "log/slot_full",
+        "The data stored for one connection has reached its quota, or the holder is short of disk \
+         space.",
+        "wait until recipients collect their mail or it expires",
+    ),
+    entry(
+        "log/store_closed",
+        "The group or mail store is closed after an earlier failure.",
+        DISK_OR_DAMAGE,
+    ),
+    entry(
+        "log/store_corrupt",
+        "A record in the group or mail store is corrupt.",
+        LOGS_CORRUPT,
+    ),
+    entry(
+        "log/store_failed",
+        "The group or mail store is damaged or cannot be written.",
+        DISK_OR_DAMAGE,
+    ),
+    entry(
+        "log/too_large",
+        "The log has too many entries for this node to sync in memory.",
+        "lower `groups.keep_posts` on the group's host",
+    ),
+    entry(
+        "log/too_old",
+        "A log entry is older than the retention period or is dated in the future.",
+        "check the clocks of both nodes with `date -u`; for groups, `groups.keep_ms` sets the \
+         retention period",
+    ),
+    entry(
+        "log/unread",
+        "A peer sent a new request before reading the earlier replies.",
+        RETRIED,
+    ),
+    entry(
+        "recon/broke_rules",
+        "A peer sent an invalid reply during a sync.",
+        THEIRS,
+    ),
+    entry(
+        "recon/gave_up_bytes",
+        "A sync was aborted because it exceeded its byte limit.",
+        RETRIED,
+    ),
+    entry(
+        "recon/gave_up_idle",
+        "A sync timed out because the peer made no progress.",
+        RETRIED,
+    ),
+    entry(
+        "recon/gave_up_link",
+        "The link closed during a sync.",
+        RETRIED,
+    ),
+    entry(
+        "recon/gave_up_pushes",
+        "A sync was aborted because the peer pushed too many entries.",
+        THEIRS,
+    ),
+    entry(
+        "recon/gave_up_rounds",
+        "A sync was aborted because it exceeded its round limit.",
+        RETRIED,
+    ),
+    entry(
+        "recon/gave_up_stalled",
+        "A sync was aborted because the peer kept announcing entries without sending them.",
+        THEIRS,
+    ),
+    entry("recon/refused", "The peer refused to sync.", PEER_CODE),
     entry(
         "refs/ack_beyond_sent",
         "The peer acknowledged a frame that was never sent. All references shared with it are now \
@@ -27,27 +194,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "to erase its identity as well, run `{overlane} ref revoke NUMBER --hard --reason TEXT`",
     ),
     entry(
-        "refs/bad_ticket",
-        "The text is not a complete file or reference ticket.",
-        "copy the whole ticket, starting with \"ref:\"",
-    ),
-    entry(
-        "refs/busy",
-        "The called node has reached its limit of concurrent calls from this caller.",
-        "wait for pending calls to finish, then retry",
-    ),
-    entry(
-        "refs/cannot_send_to_data",
-        "The called promise resolved to plain data, which cannot receive calls.",
-        NOTHING,
-    ),
-    entry(
-        "refs/disconnected",
-        "One of the two nodes lost its reference store or ended the session. All references \
-         shared with it are now invalid.",
-        REFETCH,
-    ),
-    entry(
         "refs/double_drop",
         "The peer dropped the same reference twice. All references shared with it are now \
          invalid.",
@@ -59,20 +205,10 @@ pub(super) const ENTRIES: &[Entry] = &[
         NOTHING,
     ),
     entry(
-        "refs/exports_full",
-        "The node has reached its limit of exported services.",
-        "find unused ones with `{overlane} ref list`, then revoke and drop them",
-    ),
-    entry(
         "refs/forged_ref",
         "The peer used a reference that it was never given. All references shared with it are now \
          invalid.",
         THEIRS,
-    ),
-    entry(
-        "refs/held_elsewhere",
-        "The reference cannot be dropped while other nodes hold it.",
-        "revoke it first with `{overlane} ref revoke NUMBER --reason TEXT`",
     ),
     entry(
         "refs/id_jump",
@@ -83,11 +219,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "refs/id_reuse",
         "The peer reused a reference id. All references shared with it are now invalid.",
         THEIRS,
-    ),
-    entry(
-        "refs/kept_full",
-        "The node has reached its limit of stored references.",
-        DROP,
     ),
     entry(
         "refs/kind_mismatch",
@@ -118,26 +249,9 @@ pub(super) const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "refs/no_answer",
-        "The peer does not reply to reference requests.",
-        "check that it has a reference store and free disk space; release 0.1.0 also needs a \
-         direct link",
-    ),
-    entry(
         "refs/no_link",
         "There is no reference session with this peer.",
         REFETCH,
-    ),
-    entry(
-        "refs/no_store",
-        "The node was built without a reference store, so references and file sharing are \
-         disabled.",
-        "start it with `Node::open`, or call `NodeBuilder::refs_store`",
-    ),
-    entry(
-        "refs/no_such_call",
-        "The call has already been answered, or its caller is gone.",
-        NOTHING,
     ),
     entry(
         "refs/not_decider",
@@ -158,11 +272,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "refs/not_kept",
-        "No stored reference has that number.",
-        "list the references with `{overlane} ref list`",
-    ),
-    entry(
         "refs/not_open",
         "The promise is already resolved, or belongs to another node.",
         NOTHING,
@@ -173,20 +282,9 @@ pub(super) const ENTRIES: &[Entry] = &[
         "to release your copy, run `{overlane} ref drop NUMBER`",
     ),
     entry(
-        "refs/note_too_long",
-        "The note attached to a stored reference is too long.",
-        "shorten the note; the error states the limit",
-    ),
-    entry(
         "refs/other_epoch",
         "The peer started a new reference session. All references shared with it are now invalid.",
         REFETCH,
-    ),
-    entry(
-        "refs/other_node",
-        "A different node answers at the ticket's address.",
-        "ask the ticket's owner for the current URL, run `{overlane} peer add URL`, and fetch \
-         again",
     ),
     entry(
         "refs/peer_closed",
@@ -201,11 +299,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "notify its operator, then run `{overlane} fetch TICKET` again",
     ),
     entry(
-        "refs/peers_full",
-        "The node shares references with the maximum number of peers.",
-        DROP,
-    ),
-    entry(
         "refs/queue_full",
         "Too many calls are queued on one unresolved promise.",
         "wait until the promise resolves",
@@ -216,30 +309,10 @@ pub(super) const ENTRIES: &[Entry] = &[
         NOTHING,
     ),
     entry(
-        "refs/refused",
-        "The called service rejected the call for the reason given in the error.",
-        NOTHING,
-    ),
-    entry(
         "refs/repeated_revoke",
         "The peer revoked the same reference twice. All references shared with it are now \
          invalid.",
         THEIRS,
-    ),
-    entry(
-        "refs/resolved_to_promise",
-        "A promise cannot be resolved to another promise.",
-        "resolve it to an object or to data",
-    ),
-    entry(
-        "refs/revoked",
-        "The owner revoked the reference for the reason given in the error.",
-        "ask the owner for a new ticket",
-    ),
-    entry(
-        "refs/service_ended",
-        "The service behind the reference stopped and will not restart.",
-        "ask the owner for a new reference",
     ),
     entry(
         "refs/soft_violations",
@@ -264,11 +337,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         DISK_OR_DAMAGE,
     ),
     entry(
-        "refs/store_unreadable",
-        "The reference store cannot be read.",
-        "check the permissions of the home's `references` directory, then run `{overlane} store verify`",
-    ),
-    entry(
         "refs/table_full",
         "The peer holds the maximum number of references from this node.",
         "revoke some with `{overlane} ref revoke NUMBER --reason TEXT`, or wait until the peer \
@@ -278,16 +346,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "refs/taboo",
         "The message contains a reference that was hard-revoked.",
         "remove that reference from the message",
-    ),
-    entry(
-        "refs/tickets_full",
-        "The reference has reached its limit of tickets.",
-        "reuse a ticket, or create a new reference with `{overlane} share FILE`",
-    ),
-    entry(
-        "refs/to_itself",
-        "The reference belongs to this node.",
-        "use the ticket on another node",
     ),
     entry(
         "refs/too_large",
@@ -300,31 +358,10 @@ pub(super) const ENTRIES: &[Entry] = &[
         "split it into smaller messages",
     ),
     entry(
-        "refs/too_many_waiting",
-        "Too many requests are waiting for a reference session with this peer.",
-        "retry when some have finished",
-    ),
-    entry(
-        "refs/undeliverable",
-        "The call hit a limit on the way to the reference or at its service.",
-        "retry later; if this persists, make fewer or smaller calls",
-    ),
-    entry(
         "refs/unknown_ref",
         "The peer used a reference that it had already dropped. All references shared with it are \
          now invalid.",
         THEIRS,
-    ),
-    entry(
-        "refs/unknown_ticket",
-        "The node does not recognise the ticket. Its reference was dropped, or another node \
-         issued it.",
-        "ask the owner for a new ticket",
-    ),
-    entry(
-        "refs/unreachable",
-        "There is no link or route to the node.",
-        "check that it is online with `{overlane} doctor peer DID`",
     ),
     entry(
         "refs/we_rolled_back",
@@ -336,41 +373,5 @@ pub(super) const ENTRIES: &[Entry] = &[
         "refs/window_full",
         "Too many frames are waiting for the peer's acknowledgement.",
         "wait for pending calls to finish, then retry",
-    ),
-    entry(
-        "share/cut_short",
-        "The download was interrupted.",
-        "make sure that the node is running, then repeat `{overlane} fetch TICKET` to resume",
-    ),
-    entry(
-        "share/exists",
-        "The output path already exists.",
-        "choose another path with `{overlane} fetch TICKET -o PATH`",
-    ),
-    entry(
-        "share/io",
-        "A file could not be read or written.",
-        "check the path, its permissions and the free disk space",
-    ),
-    entry(
-        "share/no_file",
-        "The path is not a regular file or a folder, or the folder contains a node's home.",
-        "share a regular file, or a folder that contains no home",
-    ),
-    entry(
-        "share/not_a_file",
-        "The ticket refers to a service that is not a shared file.",
-        "ask the owner for a ticket from `overlane share FILE`",
-    ),
-    entry(
-        "share/unreadable",
-        "The node cannot read the file to share.",
-        "check that the file exists and is readable; unlike the HTTP API, `{overlane} share PATH` \
-         also reads outside the node's sandbox",
-    ),
-    entry(
-        "share/wrong_hash",
-        "The downloaded data does not match its hash. A partial file or folder has been removed.",
-        "fetch it again; if this persists, ask the owner to share the file again",
     ),
 ];

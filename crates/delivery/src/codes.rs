@@ -1,9 +1,13 @@
-//! Errors of the outbox and the receive queue, and the reasons why a pending message waits.
+//! The codes of this crate's errors, with their meanings and remedies.
 
-use super::remedies::DISK_OR_DAMAGE;
-use super::{Entry, entry};
+use overlane_core::catalogue::{DISK_OR_DAMAGE, Entry, START, entry};
 
-pub(super) const ENTRIES: &[Entry] = &[
+pub const ENTRIES: &[Entry] = &[
+    entry(
+        "delivery/bad_file_name",
+        "The message's file name is empty, too long, or a path.",
+        "give the name alone, without directories",
+    ),
     entry(
         "delivery/bad_id",
         "The text is not a message id.",
@@ -101,9 +105,19 @@ pub(super) const ENTRIES: &[Entry] = &[
          frees disk space or raises `queue.max_bytes`",
     ),
     entry(
+        "delivery/refused",
+        "The destination does not accept messages from this account. It accepts only its contacts, or has blocked the account.",
+        "ask its operator to add your DID (`{overlane} id`) as a contact, then send the message again",
+    ),
+    entry(
         "delivery/retransmitting",
         "Messages were lost in transit and are being retransmitted.",
         "do not resend; if this persists, check the route with `{overlane} doctor peer DID`",
+    ),
+    entry(
+        "delivery/routed_to_sql",
+        "The configuration routes this namespace to SQL, so no other consumer gets its messages.",
+        "receive them in the database (docs/postgres-sql.md), or remove the namespace from `postgres.namespaces` in config.toml",
     ),
     entry(
         "delivery/store_failed",
@@ -142,5 +156,22 @@ pub(super) const ENTRIES: &[Entry] = &[
         "The outbox has no record of this id. Final states are kept for 7 days.",
         "check the id, and that this home sent the message; an unknown id does not mean that the \
          message was lost",
+    ),
+    entry("node/closed", "The node has shut down.", START),
+    entry(
+        "send/reserved_namespace",
+        "The namespace is reserved for the node's own protocols.",
+        "choose another namespace with --namespace",
+    ),
+    entry(
+        "send/to_itself",
+        "The destination is this node.",
+        "use another node's DID",
+    ),
+    entry(
+        "send/unreachable",
+        "There is no link or route to the destination.",
+        "check the links with `{overlane} peer list`, and connect with `{overlane} join TICKET` \
+         or `{overlane} peer add URL`; to reach an offline node, use its did:key",
     ),
 ];

@@ -1,11 +1,17 @@
-//! Errors of encoding, signing, replay protection and the replay store.
+//! The codes of this crate's errors, with their meanings and remedies.
 
-use super::remedies::{CLOCKS, DISK, NETWORK, RESEND};
-use super::{Entry, NOTHING, THEIRS, entry};
+use crate::catalogue::{Entry, FIREWALL, NOTHING, PEER_CODE, RESEND, RETRIED, THEIRS, entry};
+
+const CLOCKS: &str = "check the clocks of both nodes with `date -u` and enable NTP; they may differ by at most \
+     five minutes";
+
+const DISK: &str = "free some space or repair the disk; the node then reopens the store by itself";
+
+const NETWORK: &str = "set the same `network` in config.toml on both nodes";
 
 const STALLED: &str = "no action needed; stalled messages are dropped after 30 seconds";
 
-pub(super) const ENTRIES: &[Entry] = &[
+pub const ENTRIES: &[Entry] = &[
     entry(
         "cbor/indefinite",
         "The CBOR data uses an indefinite length, which is not allowed.",
@@ -165,6 +171,63 @@ pub(super) const ENTRIES: &[Entry] = &[
         "The delegatee's proof of key possession is invalid.",
         THEIRS,
     ),
+    entry("e2e/again", "A session message was received twice.", THEIRS),
+    entry(
+        "e2e/does_not_open",
+        "A session message could not be decrypted.",
+        THEIRS,
+    ),
+    entry(
+        "e2e/ended",
+        "The encrypted session ended before the message was sent.",
+        "send it again, which opens a new session",
+    ),
+    entry(
+        "e2e/handshake",
+        "A session handshake does not match the identity of its signer.",
+        THEIRS,
+    ),
+    entry(
+        "e2e/malformed",
+        "A session message could not be decoded.",
+        THEIRS,
+    ),
+    entry(
+        "e2e/no_answer",
+        "The other node did not answer the session handshake.",
+        "check that it is online with `{overlane} peer ping DID`",
+    ),
+    entry(
+        "e2e/paced",
+        "A peer exceeded the per-minute rate limit for session handshakes.",
+        NOTHING,
+    ),
+    entry(
+        "e2e/too_large",
+        "The body exceeds the size limit of a session message.",
+        "split it, or send it as an ordinary sealed message",
+    ),
+    entry(
+        "e2e/unasked",
+        "A handshake response matches no pending handshake.",
+        THEIRS,
+    ),
+    entry(
+        "e2e/unknown_session",
+        "A message belongs to a session that was evicted or lost in a restart. The sender is \
+         notified and opens a new session.",
+        NOTHING,
+    ),
+    entry(
+        "e2e/waiting_full",
+        "Too many messages are waiting for a session with this peer.",
+        "retry later, and check that the peer is online with `{overlane} peer ping DID`",
+    ),
+    entry(
+        "e2e/weak_key",
+        "The peer's public key is a low-order point and cannot secure a session.",
+        THEIRS,
+    ),
     entry(
         "fork/apart_streams",
         "The evidence shows no fork: its two headers differ in stream or sequence number.",
@@ -187,6 +250,42 @@ pub(super) const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
+        "group/does_not_open",
+        "A group post could not be decrypted with the key of its epoch.",
+        THEIRS,
+    ),
+    entry(
+        "group/malformed",
+        "A group post or roster could not be decoded.",
+        THEIRS,
+    ),
+    entry(
+        "group/no_key",
+        "A post was written before this member joined or after it left, so the member has no key \
+         for it.",
+        NOTHING,
+    ),
+    entry(
+        "group/not_a_member",
+        "An account that is not a member tried to post to the group or requested its key.",
+        "ask the group's owner for an invitation",
+    ),
+    entry(
+        "group/old_revision",
+        "A roster was ignored because it is not newer than the current one.",
+        NOTHING,
+    ),
+    entry(
+        "group/other_group",
+        "A post or roster belongs to a different group.",
+        THEIRS,
+    ),
+    entry(
+        "group/over_bound",
+        "The group has too many members or hosts, or a post is too long.",
+        "split the group or the post; the error states the limit",
+    ),
+    entry(
         "identity/malformed_key",
         "The data is not a canonical Ed25519 or secp256k1 public key.",
         "copy the did:key that `overlane id` prints on the other node",
@@ -202,9 +301,168 @@ pub(super) const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "payload/bad_origins",
-        "The peer forwarded too many transactions with invalid signatures, so its link was \
-         closed.",
+        "lane/ended",
+        "The link is closing or closed and accepts no more frames.",
+        "wait until `{overlane} peer list` shows the link again; the outbox retries automatically",
+    ),
+    entry(
+        "lane/full",
+        "The send queue for this peer has reached its frame limit.",
+        "wait for it to drain; if it stays full, check the peer with `{overlane} doctor peer DID`",
+    ),
+    entry(
+        "lane/full_bytes",
+        "The send queue for this peer has reached its byte limit, because the peer reads too \
+         slowly.",
+        "wait for it to drain; a peer that stops reading is disconnected automatically",
+    ),
+    entry(
+        "lane/node_full",
+        "The send queues of all links together have reached their byte limit.",
+        "wait for them to drain, or raise `limits.queued_max_bytes`",
+    ),
+    entry(
+        "lane/not_payload",
+        "The data passed to a lane is not a payload frame.",
+        NOTHING,
+    ),
+    entry(
+        "link/after_fin",
+        "The peer sent data on a lane after closing it.",
+        THEIRS,
+    ),
+    entry(
+        "link/before_hello",
+        "The peer sent a frame before its HELLO.",
+        THEIRS,
+    ),
+    entry(
+        "link/closed_local",
+        "This node closed the link after the peer had received all queued frames.",
+        NOTHING,
+    ),
+    entry(
+        "link/closed_peer",
+        "The peer closed the link after receiving all queued frames.",
+        NOTHING,
+    ),
+    entry(
+        "link/control_gap",
+        "Link control frames are missing or out of order.",
+        THEIRS,
+    ),
+    entry(
+        "link/control_malformed",
+        "A link control frame could not be decoded.",
+        THEIRS,
+    ),
+    entry(
+        "link/credit_unsent",
+        "The peer returned flow control credit for data that was never sent.",
+        THEIRS,
+    ),
+    entry(
+        "link/fin_count",
+        "The peer closed a lane with a frame count that does not match the frames received.",
+        THEIRS,
+    ),
+    entry(
+        "link/fin_timeout",
+        "Closing the link timed out. Queued frames may not have been delivered.",
+        RESEND,
+    ),
+    entry(
+        "link/handshake_timeout",
+        "The handshake of a new link timed out.",
+        FIREWALL,
+    ),
+    entry(
+        "link/heard_unsent",
+        "The peer acknowledged a control frame that was never sent.",
+        THEIRS,
+    ),
+    entry(
+        "link/hello_changed",
+        "The peer sent a HELLO that contradicts its first one.",
+        THEIRS,
+    ),
+    entry(
+        "link/hello_flood",
+        "The peer sent too many HELLO frames.",
+        THEIRS,
+    ),
+    entry(
+        "link/over_control",
+        "The peer exceeded the flow control window for control frames.",
+        THEIRS,
+    ),
+    entry(
+        "link/over_lane_bytes",
+        "The peer exceeded a lane's flow control window in bytes.",
+        THEIRS,
+    ),
+    entry(
+        "link/over_lane_frames",
+        "The peer exceeded a lane's flow control window in frames.",
+        THEIRS,
+    ),
+    entry(
+        "link/over_link_bytes",
+        "The peer exceeded the link's flow control window in bytes.",
+        THEIRS,
+    ),
+    entry(
+        "link/peer_gone",
+        "The peer did not answer a keepalive probe for 45 seconds.",
+        "check that it is running and online; the node reconnects automatically",
+    ),
+    entry(
+        "link/transport_ended",
+        "The link's underlying connection was lost.",
+        "check the network; the node reconnects automatically",
+    ),
+    entry(
+        "link/unasked",
+        "The peer sent an unsolicited reply.",
+        THEIRS,
+    ),
+    entry(
+        "link/wrong_channel",
+        "A link control frame arrived on the wrong channel.",
+        THEIRS,
+    ),
+    entry(
+        "link/wrong_network",
+        "The other node belongs to a different network.",
+        NETWORK,
+    ),
+    entry("mail/malformed", "Held mail could not be decoded.", THEIRS),
+    entry(
+        "mail/not_application",
+        "Only messages of the application class can be held for an offline node.",
+        "send without --class, or wait until the destination is online",
+    ),
+    entry(
+        "mail/not_sealed",
+        "Unencrypted messages are not held for an offline node, because the holders could read \
+         them.",
+        "send without --plain, or wait until the destination is online",
+    ),
+    entry(
+        "mail/other_transaction",
+        "A hold proof does not match the mail that it came with.",
+        THEIRS,
+    ),
+    entry(
+        "mail/too_large",
+        "The message exceeds 32 KiB, the limit for mail that other nodes hold for an offline \
+         destination.",
+        "use the outbox (`{overlane} send DID --file FILE --id KEY`), which keeps up to 60 MB \
+         until the destination is online; for larger files, use `{overlane} share FILE`",
+    ),
+    entry(
+        "mail/wrong_destination",
+        "Mail was deposited in the inbox of the wrong account.",
         THEIRS,
     ),
     entry(
@@ -229,11 +487,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "payload/link_cut",
-        "The frame was dropped because its link had been closed for a protocol violation.",
-        THEIRS,
-    ),
-    entry(
         "payload/malformed",
         "A payload frame could not be decoded.",
         THEIRS,
@@ -244,60 +497,14 @@ pub(super) const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "policy/broken",
-        "A policy hook of the embedding program panicked, which counts as a rejection.",
-        "fix the hook; the node's log shows the link, message or mail that caused the panic",
-    ),
-    entry(
-        "policy/refused_link",
-        "The node's policy does not allow a link with this account.",
-        NOTHING,
-    ),
-    entry(
-        "policy/refused_mail",
-        "The node's policy does not allow holding this mail.",
-        NOTHING,
-    ),
-    entry(
-        "policy/refused_message",
-        "The node's policy rejected the message. The replay window is unchanged, so the message \
-         can be admitted later.",
-        NOTHING,
-    ),
-    entry(
-        "payload/orphaned",
-        "A frame was dropped because its link closed while the admission queue was full.",
-        RESEND,
-    ),
-    entry(
         "payload/unknown_delegation",
         "The frame refers to a delegation that this node has not received.",
         RESEND,
     ),
     entry(
-        "payload/verifier_stopped",
-        "The signature verification task stopped unexpectedly, and the frame was dropped.",
-        "the sender's outbox retries automatically; if this persists, restart the node",
-    ),
-    entry(
-        "payload/wrong_destination",
-        "The transaction is addressed to another node, and this node cannot forward it.",
-        "link the sender directly to the destination with `overlane peer add URL`",
-    ),
-    entry(
-        "payload/wrong_hop",
-        "The peer forwarded a frame with another node's hop signature.",
-        THEIRS,
-    ),
-    entry(
-        "payload/wrong_lane",
-        "The message arrived on a lane of a different traffic class.",
-        THEIRS,
-    ),
-    entry(
-        "payload/wrong_next_hop",
-        "The frame names a different node as its next hop.",
-        THEIRS,
+        "receipt/not_the_destination",
+        "The receipt was not signed by the message's destination.",
+        "do not accept it as proof of delivery",
     ),
     entry(
         "replay/clock_suspect",
@@ -318,9 +525,9 @@ pub(super) const ENTRIES: &[Entry] = &[
          confirms that no copy arrived",
     ),
     entry(
-        "replay/floor_unavailable",
-        "The record of the replay floors is corrupt.",
-        "stop the node and run `{overlane} replay recover`",
+        "replay/fenced",
+        "This node was restored or recovered, and may have admitted the transaction before that.",
+        "the sender's outbox retransmits by itself; send any other message again only if it never arrived",
     ),
     entry(
         "replay/fork",
@@ -340,11 +547,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "replay/link_local_streams_full",
         "The connection has reached its limit of link-local streams.",
         NOTHING,
-    ),
-    entry(
-        "replay/no_store",
-        "This home has no replay store yet.",
-        "start the node once with `{overlane} run` to create it",
     ),
     entry(
         "replay/not_in_custody",
@@ -439,35 +641,98 @@ pub(super) const ENTRIES: &[Entry] = &[
          NAME --yes` unblocks its stream safely",
     ),
     entry(
-        "send/not_signed",
-        "The data is not a signed message.",
-        "use a file written by `{overlane} send DID TEXT --keep FILE`",
+        "ring/declined",
+        "The other node declined a direct link. Messages are routed through other nodes instead.",
+        PEER_CODE,
     ),
     entry(
-        "send/reserved_namespace",
-        "The namespace is reserved for the node's own protocols.",
-        "choose another namespace with --namespace",
+        "ring/disordered",
+        "A peer listed its neighbours out of ring order.",
+        THEIRS,
     ),
     entry(
-        "send/to_itself",
-        "The destination is this node.",
-        "use another node's DID",
+        "ring/malformed",
+        "A ring control message could not be decoded.",
+        THEIRS,
     ),
     entry(
-        "send/cancelled",
-        "The message was cancelled before it was transmitted and will not arrive.",
-        "send it again if you still need it",
+        "ring/no_answer",
+        "The other node did not reply in time.",
+        "check that it is running and on the same network; `{overlane} route DID` shows where the \
+         route ends",
     ),
     entry(
-        "send/too_many_pending",
-        "Too many sends are in flight, in total or to this destination. This one was not sent.",
+        "ring/no_progress",
+        "A peer answered a lookup with a node that is no closer to the target.",
+        THEIRS,
+    ),
+    entry(
+        "ring/not_joined",
+        "This node has not joined a ring.",
+        "restart the node, which joins at startup",
+    ),
+    entry(
+        "ring/other_answer",
+        "A reply does not match the type of its request.",
+        THEIRS,
+    ),
+    entry(
+        "ring/to_itself",
+        "The DID is this node's own.",
+        "use the DID that `overlane id` prints on the other node",
+    ),
+    entry(
+        "ring/too_many_requests",
+        "Too many ring requests are waiting for replies.",
         "retry when some have finished",
     ),
     entry(
-        "send/unreachable",
-        "There is no link or route to the destination.",
-        "check the links with `{overlane} peer list`, and connect with `{overlane} join TICKET` \
-         or `{overlane} peer add URL`; to reach an offline node, use its did:key",
+        "ring/unasked",
+        "A peer sent an unsolicited or duplicate reply.",
+        THEIRS,
+    ),
+    entry(
+        "route/congested",
+        "A node on the route dropped the message because its send queue is full.",
+        RESEND,
+    ),
+    entry(
+        "route/destination_unreachable",
+        "There is no route to the destination. It is offline or not in this ring.",
+        "check the DID and that the destination is running; `{overlane} route DID` shows where \
+         the route ends",
+    ),
+    entry(
+        "route/hop_budget",
+        "The message reached its hop limit before it arrived.",
+        "inspect the route with `{overlane} route DID`; the outbox retries automatically",
+    ),
+    entry(
+        "seal/does_not_open",
+        "A sealed message could not be decrypted. It was encrypted for another key, sender or \
+         network, or was modified in transit.",
+        "if this node's key or contact card changed recently, ask the sender to send the message \
+         again",
+    ),
+    entry(
+        "seal/malformed",
+        "A sealed message could not be decoded.",
+        THEIRS,
+    ),
+    entry(
+        "seal/not_a_message",
+        "The decrypted content is not an application message, or is sealed twice.",
+        THEIRS,
+    ),
+    entry(
+        "seal/too_large",
+        "The message exceeds the size limit once it is encrypted.",
+        "split it, or run `{overlane} share FILE` and send the ticket",
+    ),
+    entry(
+        "seal/weak_key",
+        "The destination's encryption key is a low-order point and would protect nothing.",
+        "ask its owner to publish a new contact card",
     ),
     entry(
         "sign/life_too_long",
@@ -493,6 +758,93 @@ pub(super) const ENTRIES: &[Entry] = &[
         "sign/unresolved_delegation",
         "The transaction cannot be forwarded until its delegation is known.",
         NOTHING,
+    ),
+    entry(
+        "signal/bad_signature",
+        "The offer or answer has an invalid signature.",
+        THEIRS,
+    ),
+    entry(
+        "signal/before_floor",
+        "The offer is too old to be checked against this node's replay cache.",
+        RETRIED,
+    ),
+    entry(
+        "signal/description_too_long",
+        "The session description in the offer exceeds 16 KiB.",
+        THEIRS,
+    ),
+    entry(
+        "signal/expired",
+        "The offer or answer has expired.",
+        "the dial is retried automatically; if this persists, check the clocks of both nodes with \
+         `date -u`",
+    ),
+    entry(
+        "signal/from_the_future",
+        "The offer or answer is dated in the future.",
+        CLOCKS,
+    ),
+    entry(
+        "signal/guard_full",
+        "The replay cache for offers is full.",
+        "retry later, when cached offers have expired",
+    ),
+    entry(
+        "signal/life_too_long",
+        "The offer or answer has a longer lifetime than the protocol allows.",
+        THEIRS,
+    ),
+    entry(
+        "signal/malformed",
+        "The offer or answer could not be decoded.",
+        THEIRS,
+    ),
+    entry(
+        "signal/other_offer",
+        "The answer belongs to a different offer.",
+        THEIRS,
+    ),
+    entry(
+        "signal/oversized",
+        "The offer or answer exceeds the size limit.",
+        THEIRS,
+    ),
+    entry(
+        "signal/replayed",
+        "The offer has already been used.",
+        THEIRS,
+    ),
+    entry(
+        "signal/resigned",
+        "The session description was already signed by a different node.",
+        THEIRS,
+    ),
+    entry(
+        "signal/share_full",
+        "One source address has used its share of the replay cache for offers.",
+        "retry later; behind a reverse proxy, list the proxy in `http.trusted_proxies` on the \
+         refusing node",
+    ),
+    entry(
+        "statement/bad_signature",
+        "A signed statement has an invalid signature.",
+        THEIRS,
+    ),
+    entry(
+        "statement/expired",
+        "A contact card, hold proof, removal or roster has expired.",
+        "check the clocks of both nodes with `date -u`; otherwise its issuer must renew it",
+    ),
+    entry(
+        "statement/from_the_future",
+        "A signed statement is dated in the future.",
+        CLOCKS,
+    ),
+    entry(
+        "statement/life_too_long",
+        "A signed statement has a longer lifetime than the protocol allows.",
+        THEIRS,
     ),
     entry(
         "store/bad_record",
@@ -560,6 +912,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         NOTHING,
     ),
     entry(
+        "store/rolled_back",
+        "The replay store was deleted, damaged or replaced by an older copy, or its marker is unreadable.",
+        "run `{overlane} replay recover`, then start the node; do not delete replay.marker",
+    ),
+    entry(
         "store/unknown_record",
         "The store has no record with that name.",
         "list the records with `{overlane} replay list`",
@@ -569,5 +926,10 @@ pub(super) const ENTRIES: &[Entry] = &[
         "A store's file `kind` is damaged, or names another type of store or a later format.",
         "for the replay store, set `store` in config.toml to the type that the home was created with; \
          for another store, use the release that wrote it or run `{overlane} store repair`",
+    ),
+    entry(
+        "ticket/malformed",
+        "The text is not a complete invitation ticket.",
+        "copy the whole output of `overlane invite`",
     ),
 ];
