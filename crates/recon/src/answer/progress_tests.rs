@@ -11,7 +11,7 @@ use crate::pair::{Event, Relay, reconcile};
 use crate::set::ItemSet;
 use crate::{End, Patience, Report};
 
-#[path = "../../tests/common/progress.rs"]
+#[path = "../../tests/recon/common/progress.rs"]
 mod progress;
 
 /// The fault to inject into the planner.

@@ -419,8 +419,8 @@ fn the_page_shows_the_golden_bytes() {
         let mut lines = bytes.lines().filter_map(|it| it.rsplit_once(' '));
         lines.find(|(of, _)| *of == name).expect("it is there").1
     };
-    let identity = include_str!("data/identity_golden.txt");
-    let transaction = include_str!("data/transaction_golden.txt");
+    let identity = include_str!("../data/identity_golden.txt");
+    let transaction = include_str!("../data/transaction_golden.txt");
     let shown: Vec<String> = page
         .split("```")
         .skip(1)

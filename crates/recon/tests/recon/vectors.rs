@@ -9,10 +9,9 @@
     reason = "a case that cannot be read fails the test"
 )]
 
-mod common;
-
 use std::collections::BTreeMap;
 
+use crate::common;
 use overlane_recon::frames::{Envelope, Frame};
 use overlane_recon::pair::Relay;
 use overlane_recon::{

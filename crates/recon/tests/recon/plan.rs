@@ -2,9 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
 
-mod common;
-
-use common::{Rng, item, run};
+use crate::common::{Rng, item, run};
 use overlane_recon::pair::Relay;
 use overlane_recon::{Differences, End, ItemSet, Limits, plan};
 

@@ -89,7 +89,7 @@ fn golden_offer_of_fixed_keys() {
         hex::encode(offer().digest().0),
         hex::encode(answer(offer().digest()).to_bytes()),
     );
-    assert_eq!(shown, include_str!("data/signal_golden.txt"));
+    assert_eq!(shown, include_str!("../data/signal_golden.txt"));
     let read = receive(&bytes).unwrap();
     assert_eq!((read.sdp(), read.signer()), (SDP, signer(1).did()));
 }

@@ -3,9 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
 
-mod common;
-
-use common::{Rng, item};
+use crate::common::{self, Rng, item};
 use overlane_recon::bounds::{
     IDLE_MS, MESSAGE_BYTES, MISSING_TRACKED_MAX, REASON_BYTES_MAX, REPEATS_MAX, TOP,
 };

@@ -131,7 +131,7 @@ fn golden_payload_of_fixed_keys() {
         hex::encode(to_vec(&verified.header())),
         verified.digest(),
     );
-    assert_eq!(shown, include_str!("data/transaction_golden.txt"));
+    assert_eq!(shown, include_str!("../data/transaction_golden.txt"));
     // Each is one item of CBOR and nothing more, whoever reads it.
     for bytes in [to_vec(payload.transaction()), to_vec(&verified.header())] {
         assert!(from_slice::<Value>(&bytes).is_ok());

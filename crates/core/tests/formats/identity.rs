@@ -62,7 +62,7 @@ fn golden_accounts_and_delegations_of_fixed_keys() {
             shown += &format!("{kind} {name} {value}\n");
         }
     }
-    assert_eq!(shown, include_str!("data/identity_golden.txt"));
+    assert_eq!(shown, include_str!("../data/identity_golden.txt"));
 }
 
 #[test]

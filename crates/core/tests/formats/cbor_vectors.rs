@@ -12,7 +12,7 @@ use overlane_core::wire::cbor::{CborReason, Value, from_slice, to_vec};
 use std::iter::Peekable;
 use std::str::Chars;
 
-const APPENDIX_A: &str = include_str!("data/rfc8949_appendix_a.txt");
+const APPENDIX_A: &str = include_str!("../data/rfc8949_appendix_a.txt");
 
 #[test]
 fn golden_every_example_of_rfc_8949_is_read_and_written_or_refused_with_its_reason() {

@@ -7,9 +7,7 @@
     reason = "a broken case fails the test"
 )]
 
-mod common;
-
-use common::{Rng, item, run, run_between};
+use crate::common::{self, Rng, item, run, run_between};
 use overlane_recon::bounds::{MESSAGE_BYTES, RANGES_MAX};
 use overlane_recon::pair::Relay;
 use overlane_recon::{Bound, End, Item, ItemSet, Limits, Message};

@@ -6,14 +6,12 @@
     reason = "a broken case fails the test"
 )]
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 
-use common::{Rng, item};
+use crate::common::{Rng, item};
 use overlane_recon::{
     Item, ItemSet, Limits, RECORD_BYTES, Record, Storage, fingerprint, initiate, record_seq,
     respond,
