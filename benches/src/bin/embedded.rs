@@ -154,12 +154,8 @@ fn key(row: u64) -> [u8; 40] {
     key
 }
 
-/// splitmix64.
 fn mix(number: u64) -> u64 {
-    let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
+    overlane_core::Seeded::new(number).next_u64()
 }
 
 struct Redb {

@@ -120,14 +120,11 @@ fn alive(entries: u32, drops: Option<u64>) -> anyhow::Result<(Pair, u32)> {
         held.extend(pair.settle(true, step));
     }
     anyhow::ensure!(held.len() == entries as usize, "{} arrived", held.len());
-    let Some(mut chance) = drops else {
+    let Some(mut random) = drops.map(overlane_core::Seeded::new) else {
         return Ok((pair, entries));
     };
     while held.len() > entries as usize / 2 {
-        chance = chance
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        let at = usize::try_from(chance >> 33)? % held.len();
+        let at = usize::try_from(random.below(held.len() as u64))?;
         let local = held.swap_remove(at);
         let step = pair.importer.tables.release(local, 0)?;
         pair.settle(false, step);

@@ -21,6 +21,7 @@ pub mod receipt;
 pub mod replay;
 pub mod ring;
 pub mod seal;
+mod seeded;
 pub mod signal;
 pub mod store;
 pub mod transaction;
@@ -30,3 +31,5 @@ pub mod wire;
 pub use backoff::Backoff;
 pub use fault::{Coded, Fault};
 pub use ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
+#[doc(hidden)]
+pub use seeded::Seeded;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use overlane_core::Seeded;
 use overlane_core::store::{Change, Effect, Image, RecordName, Step};
 use overlane_core::wire::cbor::Writer;
 
@@ -134,13 +135,10 @@ impl Image for Admitted {
 
 /// Bytes that no compression shortens, cheap to make.
 fn digest(stream: u64, sequence: u64) -> Digest {
-    let mut state = stream.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ sequence;
+    let mut random = Seeded::new(Seeded::new(stream).next_u64() ^ sequence);
     let mut digest = [0; 32];
     for chunk in digest.chunks_mut(8) {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        chunk.copy_from_slice(&(mixed ^ (mixed >> 31)).to_le_bytes());
+        chunk.copy_from_slice(&random.next_u64().to_le_bytes());
     }
     digest
 }

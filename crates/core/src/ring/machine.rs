@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::bounds::{FINGER_SLOTS, FOUND_BY_MAX, REQUEST_MS, STABILISE_QUICK_MS, SUCCESSORS_KEPT};
-use super::chance::Chance;
 use super::error::{RingError, RingRefusal};
 use super::fingers::Fingers;
 use super::leaf::Leaf;
@@ -12,9 +11,11 @@ use super::members::Members;
 use super::message::{RequestId, RingMessage, WhyUnreachable};
 use super::requests::{Purpose, Request, Requests, RingAnswer};
 use super::rounds::Rounds;
+use super::rounds::with_jitter;
 use super::route::{Route, first_after, route};
 use super::trace::{PathEnd, Trace};
 use super::wants::Wants;
+use crate::Seeded;
 use crate::ids::Did;
 use crate::transaction::HOP_BUDGET_MAX;
 
@@ -103,7 +104,7 @@ pub struct Ring {
     pub(super) found_by: BTreeMap<Did, Did>,
     pub(super) wants: Wants,
     pub(super) rounds: Rounds,
-    pub(super) chance: Chance,
+    pub(super) random: Seeded,
     pub(super) counters: Counters,
     pub(super) leaving: bool,
     /// Set if this node is a leaf.
@@ -120,8 +121,8 @@ pub struct Ring {
 impl Ring {
     /// Creates a node that has not joined a ring yet.
     pub fn new(own: Did, config: RingConfig, now_ms: u64) -> Self {
-        let mut chance = Chance::new(config.seed);
-        let requests = Requests::new(chance.next() >> 1);
+        let mut random = Seeded::new(config.seed);
+        let requests = Requests::new(random.next_u64() >> 1);
         Self {
             own,
             linked: BTreeSet::new(),
@@ -133,8 +134,10 @@ impl Ring {
             silent: BTreeMap::new(),
             found_by: BTreeMap::new(),
             wants: Wants::default(),
-            rounds: Rounds::new(now_ms.saturating_add(chance.spread(STABILISE_QUICK_MS))),
-            chance,
+            rounds: Rounds::new(
+                now_ms.saturating_add(with_jitter(&mut random, STABILISE_QUICK_MS)),
+            ),
+            random,
             counters: Counters::default(),
             leaving: false,
             leaf: None,
@@ -270,7 +273,7 @@ impl Ring {
 
     /// A requested connection attempt failed.
     pub fn handle_connect_failed(&mut self, peer: Did, now_ms: u64) {
-        self.wants.failed(peer, now_ms, &mut self.chance);
+        self.wants.failed(peer, now_ms, &mut self.random);
     }
 
     /// Processes a message signed by `from`. It took `hops` hops, and its response should go via
@@ -362,7 +365,7 @@ impl Ring {
         if std::mem::take(&mut self.lookup_ended) {
             self.look_for_finger(false, now_ms);
         }
-        while let Some(peer) = self.wants.poll(now_ms, &mut self.chance) {
+        while let Some(peer) = self.wants.poll(now_ms, &mut self.random) {
             self.actions.push_back(RingAction::Connect { peer });
         }
     }

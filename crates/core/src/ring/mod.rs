@@ -14,7 +14,6 @@ mod mutant;
 
 pub mod bounds;
 mod chain;
-mod chance;
 mod error;
 #[cfg(test)]
 mod explore;

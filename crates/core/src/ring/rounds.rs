@@ -16,8 +16,14 @@ use super::members::Members;
 use super::message::{RequestId, RingMessage};
 use super::requests::Purpose;
 use crate::Backoff;
+use crate::Seeded;
 use crate::ids::Did;
 use crate::lane::bounds::BACKLOG_WAIT_MAX_MS;
+
+/// Lengthens a delay by a random part of it.
+pub(super) fn with_jitter(random: &mut Seeded, delay_ms: u64) -> u64 {
+    delay_ms.saturating_add(random.below(delay_ms / super::bounds::JITTER_PART + 1))
+}
 
 /// Rounds slow down while nothing changes.
 const INTERVAL: Backoff = Backoff::new(STABILISE_QUICK_MS, STABILISE_MS);
@@ -49,7 +55,7 @@ impl Ring {
         self.rounds.number = self.rounds.number.wrapping_add(1);
         self.rounds.candidates = 0;
         let pause_ms = INTERVAL.next_ms(&mut self.rounds.since_change);
-        self.rounds.next_ms = now_ms.saturating_add(self.chance.spread(pause_ms));
+        self.rounds.next_ms = now_ms.saturating_add(with_jitter(&mut self.random, pause_ms));
         self.silent.retain(|_, until_ms| *until_ms > now_ms);
 
         let contact = self.contact();
@@ -86,7 +92,7 @@ impl Ring {
     /// Resets the backoff and brings the next round forward.
     pub(super) fn hurry(&mut self, now_ms: u64) {
         self.rounds.since_change = 0;
-        let soon_ms = now_ms.saturating_add(self.chance.spread(STABILISE_QUICK_MS));
+        let soon_ms = now_ms.saturating_add(with_jitter(&mut self.random, STABILISE_QUICK_MS));
         self.rounds.next_ms = self.rounds.next_ms.min(soon_ms);
     }
 
@@ -346,7 +352,7 @@ impl Ring {
     /// A random linked peer, so that no peer is queried by everyone or by no one.
     fn contact(&mut self) -> Option<Did> {
         let peers = u64::try_from(self.linked.len()).unwrap_or(u64::MAX);
-        let at = self.chance.next().checked_rem(peers)?;
+        let at = self.random.next_u64().checked_rem(peers)?;
         self.linked.iter().nth(usize::try_from(at).ok()?).copied()
     }
 }

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use super::bounds::{
     CONNECT_AGAIN_MAX_MS, CONNECT_AGAIN_MS, CONNECT_MS, CONNECTS_MAX, PREDECESSOR_DIALS_MS,
 };
-use super::chance::Chance;
+use super::rounds::with_jitter;
 use crate::Backoff;
+use crate::Seeded;
 use crate::ids::Did;
 
 const RECONNECT: Backoff = Backoff::new(CONNECT_AGAIN_MS, CONNECT_AGAIN_MAX_MS);
@@ -50,10 +51,10 @@ impl Wants {
     }
 
     /// Returns the next node to connect to now.
-    pub(super) fn poll(&mut self, now_ms: u64, chance: &mut Chance) -> Option<Did> {
+    pub(super) fn poll(&mut self, now_ms: u64, random: &mut Seeded) -> Option<Did> {
         for want in self.wanted.values_mut() {
             if want.asked && want.next_ms <= now_ms {
-                want.failed(now_ms, chance);
+                want.failed(now_ms, random);
             }
         }
         if self.under_way() >= CONNECTS_MAX {
@@ -78,9 +79,9 @@ impl Wants {
     }
 
     /// Records a failed connection attempt.
-    pub(super) fn failed(&mut self, node: Did, now_ms: u64, chance: &mut Chance) {
+    pub(super) fn failed(&mut self, node: Did, now_ms: u64, random: &mut Seeded) {
         if let Some(want) = self.wanted.get_mut(&node) {
-            want.failed(now_ms, chance);
+            want.failed(now_ms, random);
         }
     }
 
@@ -96,8 +97,8 @@ impl Wants {
 }
 
 impl Want {
-    fn failed(&mut self, now_ms: u64, chance: &mut Chance) {
-        let pause_ms = chance.spread(RECONNECT.next_ms(&mut self.failures));
+    fn failed(&mut self, now_ms: u64, random: &mut Seeded) {
+        let pause_ms = with_jitter(random, RECONNECT.next_ms(&mut self.failures));
         self.asked = false;
         self.next_ms = now_ms.saturating_add(pause_ms);
     }
@@ -113,20 +114,20 @@ mod tests {
 
     #[test]
     fn a_few_at_once_in_order_and_later_after_each_failure() {
-        let mut chance = Chance::new(1);
+        let mut random = Seeded::new(1);
         let mut wants = Wants::default();
         let needed: Vec<_> = (1..=6).map(did).collect();
         wants.set(needed.clone(), Some(did(2)), 0);
         let mut asked = Vec::new();
-        while let Some(node) = wants.poll(0, &mut chance) {
+        while let Some(node) = wants.poll(0, &mut random) {
             asked.push(node);
         }
         assert_eq!(asked, [1, 3, 4, 5].map(did));
         assert_eq!(wants.due_ms(), Some(CONNECT_MS));
-        wants.failed(did(3), 0, &mut chance);
-        assert_eq!(wants.poll(0, &mut chance), Some(did(6)));
-        wants.failed(did(1), 0, &mut chance);
-        assert_eq!(wants.poll(0, &mut chance), None);
+        wants.failed(did(3), 0, &mut random);
+        assert_eq!(wants.poll(0, &mut random), Some(did(6)));
+        wants.failed(did(1), 0, &mut random);
+        assert_eq!(wants.poll(0, &mut random), None);
         wants.set(vec![did(1)], None, 0);
         let (mut now_ms, mut last_ms) = (0, 0);
         for failures in 1..12 {
@@ -135,20 +136,20 @@ mod tests {
             let pause_ms = due_ms - now_ms;
             assert!(pause_ms >= last_ms.min(CONNECT_AGAIN_MAX_MS) && pause_ms >= CONNECT_AGAIN_MS);
             assert!(pause_ms <= CONNECT_AGAIN_MAX_MS * 6 / 5);
-            assert_eq!(wants.poll(due_ms, &mut chance), Some(did(1)));
-            wants.failed(did(1), due_ms, &mut chance);
+            assert_eq!(wants.poll(due_ms, &mut random), Some(did(1)));
+            wants.failed(did(1), due_ms, &mut random);
             (now_ms, last_ms) = (due_ms, pause_ms);
         }
     }
 
     #[test]
     fn what_is_needed_no_more_is_forgotten_and_what_never_ends_has_failed() {
-        let mut chance = Chance::new(1);
+        let mut random = Seeded::new(1);
         let mut wants = Wants::default();
         wants.set(vec![did(1)], None, 0);
-        assert_eq!(wants.poll(0, &mut chance), Some(did(1)));
-        assert_eq!(wants.poll(CONNECT_MS - 1, &mut chance), None);
-        assert_eq!(wants.poll(CONNECT_MS, &mut chance), None);
+        assert_eq!(wants.poll(0, &mut random), Some(did(1)));
+        assert_eq!(wants.poll(CONNECT_MS - 1, &mut random), None);
+        assert_eq!(wants.poll(CONNECT_MS, &mut random), None);
         assert_eq!(wants.failures(did(1)), 1);
         wants.set(Vec::new(), None, 0);
         assert_eq!(wants.due_ms(), None);

@@ -10,7 +10,9 @@ const MINUTE_MS: u64 = 60_000;
 /// A ring of `nodes` nodes that joined one by one via the first.
 fn ring_of(nodes: usize, seed: u64) -> (World, Vec<Did>) {
     let mut world = World::new(seed);
-    let dids: Vec<Did> = (0..nodes).map(|_| world.chance.did()).collect();
+    let dids: Vec<Did> = (0..nodes)
+        .map(|_| crate::world::random_did(&mut world.random))
+        .collect();
     for &did in &dids {
         world.join(did, Some(dids[0]).filter(|&first| first != did));
         world.run(2_000);
@@ -60,7 +62,9 @@ fn law_rings_of_any_small_size_settle_and_all_reach_all() {
 fn law_all_join_at_once_by_one_node_s23() {
     for seed in 1..=10 {
         let mut world = World::new(seed);
-        let dids: Vec<Did> = (0..24).map(|_| world.chance.did()).collect();
+        let dids: Vec<Did> = (0..24)
+            .map(|_| crate::world::random_did(&mut world.random))
+            .collect();
         for &did in &dids {
             world.join(did, Some(dids[0]).filter(|&first| first != did));
         }
@@ -80,7 +84,7 @@ fn law_a_ring_heals_after_failures_joins_and_leaves_under_loss_s23() {
         }
         world.leave(dids[9]);
         for _ in 0..4 {
-            let did = world.chance.did();
+            let did = crate::world::random_did(&mut world.random);
             world.join(did, Some(dids[1]));
         }
         world.run(3 * MINUTE_MS);
@@ -94,7 +98,9 @@ fn law_a_ring_heals_after_failures_joins_and_leaves_under_loss_s23() {
 fn law_two_rings_that_meet_become_one() {
     for seed in 1..=10 {
         let mut world = World::new(seed);
-        let dids: Vec<Did> = (0..20).map(|_| world.chance.did()).collect();
+        let dids: Vec<Did> = (0..20)
+            .map(|_| crate::world::random_did(&mut world.random))
+            .collect();
         for (at, &did) in dids.iter().enumerate() {
             world.join(did, (at > 1).then(|| dids[at % 2]));
             world.run(1_000);
@@ -113,9 +119,11 @@ fn law_two_rings_that_meet_become_one() {
 fn law_nodes_that_can_only_link_to_a_middle_reach_each_other() {
     for seed in 1..=20 {
         let mut world = World::new(seed);
-        let middle = world.chance.did();
+        let middle = crate::world::random_did(&mut world.random);
         world.join(middle, None);
-        let dids: Vec<Did> = (0..5).map(|_| world.chance.did()).collect();
+        let dids: Vec<Did> = (0..5)
+            .map(|_| crate::world::random_did(&mut world.random))
+            .collect();
         world.unlinkable = dids.iter().copied().collect();
         for &did in &dids {
             world.join(did, Some(middle));

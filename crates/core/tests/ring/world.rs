@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
+use overlane_core::Seeded;
 use overlane_core::ring::{
     RequestId, Ring, RingAction, RingAnswer, RingConfig, RingError, RingMessage, Route,
     WhyUnreachable,
@@ -19,24 +20,12 @@ const CONNECT_MS: u64 = 500;
 /// The time from a node's failure until its links go down.
 const DETECT_MS: u64 = 10_000;
 
-/// SplitMix64.
-pub(crate) struct Chance(pub(crate) u64);
-
-impl Chance {
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+pub(crate) fn random_did(random: &mut Seeded) -> Did {
+    let mut bytes = [0; 20];
+    for chunk in bytes.chunks_mut(8) {
+        chunk.copy_from_slice(&random.next_u64().to_be_bytes()[..chunk.len()]);
     }
-
-    pub(crate) fn did(&mut self) -> Did {
-        let mut bytes = [0; 20];
-        for chunk in bytes.chunks_mut(8) {
-            chunk.copy_from_slice(&self.next().to_be_bytes()[..chunk.len()]);
-        }
-        Did(bytes)
-    }
+    Did(bytes)
 }
 
 /// A message in flight.
@@ -74,7 +63,7 @@ pub(crate) struct Sent {
 /// The whole simulation.
 pub(crate) struct World {
     pub(crate) now_ms: u64,
-    pub(crate) chance: Chance,
+    pub(crate) random: Seeded,
     pub(crate) nodes: BTreeMap<Did, Ring>,
     pub(crate) sent: Sent,
     /// One in this many messages is lost. Zero disables loss.
@@ -91,7 +80,7 @@ impl World {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             now_ms: 0,
-            chance: Chance(seed),
+            random: Seeded::new(seed),
             nodes: BTreeMap::new(),
             sent: Sent::default(),
             loses_one_in: 0,
@@ -105,7 +94,7 @@ impl World {
 
     /// A new node, linked to `contact`.
     pub(crate) fn join(&mut self, did: Did, contact: Option<Did>) {
-        let config = RingConfig::new(self.chance.next());
+        let config = RingConfig::new(self.random.next_u64());
         let ring = Ring::new(did, config, self.now_ms);
         self.nodes.insert(did, ring);
         if let Some(contact) = contact {
@@ -307,12 +296,12 @@ impl World {
         parcel.handed_off |= matches!(routed, Route::Across(_));
         parcel.hops += 1;
         self.sent.hops += 1;
-        if self.loses_one_in > 0 && self.chance.next().is_multiple_of(self.loses_one_in) {
+        if self.loses_one_in > 0 && self.random.next_u64().is_multiple_of(self.loses_one_in) {
             self.sent.lost += 1;
             return;
         }
         if let Some(next) = routed.next_hop() {
-            let takes_ms = HOP_MS + self.chance.next() % HOP_MS;
+            let takes_ms = HOP_MS + self.random.next_u64() % HOP_MS;
             self.after(takes_ms, Event::Arrive(next, parcel));
         }
     }

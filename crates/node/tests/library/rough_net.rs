@@ -53,13 +53,9 @@ struct Proxy {
     arrived: Mutex<BTreeMap<(SocketAddr, SocketAddr), u64>>,
 }
 
-/// Returns the random value that decides the fate of datagram `number`, the same in every run
-/// (SplitMix64).
+/// The random value that decides the fate of datagram `number`, the same in every run.
 fn drawn(seed: u64, number: u64) -> u64 {
-    let mut drawn = seed.wrapping_add((number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-    drawn = (drawn ^ (drawn >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    drawn = (drawn ^ (drawn >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    drawn ^ (drawn >> 31)
+    overlane_core::Seeded::new((seed << 32).wrapping_add(number)).next_u64()
 }
 
 impl Proxy {

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
 
-use crate::common::{self, Rng, item};
+use crate::common::{self, Seeded, item};
 use overlane_recon::bounds::{
     IDLE_MS, MESSAGE_BYTES, MISSING_TRACKED_MAX, REASON_BYTES_MAX, REPEATS_MAX, TOP,
 };
@@ -19,8 +19,8 @@ fn set(items: u64) -> ItemSet {
 
 /// Generates a valid message with random ranges and contents.
 fn legal_message(seed: u64, ranges: usize) -> Vec<u8> {
-    let mut rng = Rng(seed);
-    let bounds = rng.distinct(ranges.min(1_000), 10_000);
+    let mut rng = Seeded::new(seed);
+    let bounds = crate::common::distinct(&mut rng, ranges.min(1_000), 10_000);
     let mut payload = vec![0x82, 0x01];
     head(&mut payload, 4, bounds.len() as u64 + 1);
     for upper in bounds.into_iter().chain([TOP]) {
@@ -30,7 +30,7 @@ fn legal_message(seed: u64, ranges: usize) -> Vec<u8> {
             0 => payload.extend([0x00, 0xf6]),
             1 | 2 => {
                 payload.extend([0x01, 0x58, 0x20]);
-                payload.extend(common::hashed_id(rng.next()).0);
+                payload.extend(common::hashed_id(rng.next_u64()).0);
             }
             _ => {
                 let mut ids: Vec<_> = (0..rng.below(20))

@@ -7,7 +7,7 @@
     reason = "a broken case fails the test"
 )]
 
-use crate::common::{self, Rng, item, run, run_between};
+use crate::common::{self, Seeded, item, run, run_between};
 use overlane_recon::bounds::{MESSAGE_BYTES, RANGES_MAX};
 use overlane_recon::pair::Relay;
 use overlane_recon::{Bound, End, Item, ItemSet, Limits, Message};
@@ -30,9 +30,9 @@ enum Shape {
 
 /// Generates two sets of up to `size` items, whose differences follow `shape`.
 fn pair(shape: Shape, size: usize, differing: usize, seed: u64) -> (ItemSet, Relay) {
-    let mut rng = Rng(seed);
+    let mut rng = Seeded::new(seed);
     let top = 3 * size as u64 + 1;
-    let seqs = rng.distinct(size, top);
+    let seqs = crate::common::distinct(&mut rng, size, top);
     let from = rng.below(size as u64 + 1) as usize;
     let mut client = ItemSet::new();
     let mut relay = Vec::new();
@@ -138,7 +138,9 @@ proptest! {
 
 /// Each side lacks half of `differing` random items of `size`.
 fn symmetric(size: u64, differing: usize, seed: u64) -> (ItemSet, Relay) {
-    let chosen: Vec<u64> = Rng(seed).distinct(differing, size).into_iter().collect();
+    let chosen: Vec<u64> = crate::common::distinct(&mut Seeded::new(seed), differing, size)
+        .into_iter()
+        .collect();
     let half = |parity: usize| -> std::collections::BTreeSet<u64> {
         let of_half = chosen
             .iter()

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
 
-use crate::common::{Rng, item, run};
+use crate::common::{Seeded, item, run};
 use overlane_recon::pair::Relay;
 use overlane_recon::{Differences, End, ItemSet, Limits, plan};
 
@@ -23,7 +23,9 @@ fn law_a_plan_is_near_what_the_exchange_takes() {
         (100_000, Differences::Run(1_000), 1024),
     ] {
         let lacked = match differences {
-            Differences::Spread(count) => Rng(items + count).distinct(count as usize, items),
+            Differences::Spread(count) => {
+                crate::common::distinct(&mut Seeded::new(items + count), count as usize, items)
+            }
             Differences::Run(count) => (items - count + 1..=items).collect(),
         };
         let limits = Limits::default().message_bytes(kibibytes * 1024);

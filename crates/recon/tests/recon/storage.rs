@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 
-use crate::common::{Rng, item};
+use crate::common::{Seeded, item};
 use overlane_recon::{
     Item, ItemSet, Limits, RECORD_BYTES, Record, Storage, fingerprint, initiate, record_seq,
     respond,
@@ -25,7 +25,7 @@ proptest! {
     /// ones.
     #[test]
     fn prop_the_set_is_its_model(seed in any::<u64>(), start in 0_u64..12_000) {
-        let mut rng = Rng(seed);
+        let mut rng = Seeded::new(seed);
         let mut set: ItemSet = (1..=start).map(|seq| item(2 * seq)).collect();
         let mut model: BTreeSet<Item> = set.iter().collect();
         for _ in 0..40 {

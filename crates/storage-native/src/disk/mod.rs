@@ -6,7 +6,6 @@
 mod effects;
 mod faults;
 mod image;
-mod seeded;
 mod space;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use effects::{CrashChoices, Recording};
 pub use faults::{FaultKind, FaultPlan};
 pub use image::Image;
-pub use seeded::Seeded;
+pub use overlane_core::Seeded;
 
 use crate::vfs::{Entry, EntryKind, OpenMode, Vfs, VfsFile};
 use effects::{Effect, Inode, Logged};

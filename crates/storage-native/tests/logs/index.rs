@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use overlane_core::Did;
+use overlane_core::Seeded;
 use overlane_recon::{Item, ItemSet, Limits, Storage, advance, initiate, respond};
 use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogStore, shared_place};
 use overlane_storage_native::testkit::Disk;
@@ -12,19 +13,6 @@ use overlane_storage_native::{
 
 const FOLDER: &str = "/home/logs";
 const LOG: LogId = LogId([3; 32]);
-
-/// SplitMix64.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-}
 
 fn id(seq: u64) -> EnvelopeId {
     let mut id = [0; 32];
@@ -67,7 +55,7 @@ fn shared(item: Item) -> Item {
 }
 
 /// Both orders.
-fn compare(store: &mut LogsStore, set: &mut ItemSet, rng: &mut Rng) {
+fn compare(store: &mut LogsStore, set: &mut ItemSet, rng: &mut Seeded) {
     store.verify(&LOG).unwrap();
     compare_one(store.index(&LOG).unwrap(), set, rng);
     let mut by_name: Vec<_> = set.iter().map(shared).collect();
@@ -77,7 +65,7 @@ fn compare(store: &mut LogsStore, set: &mut ItemSet, rng: &mut Rng) {
 }
 
 /// Everything a reconciliation asks of an index.
-fn compare_one(mut index: LogIndex<'_>, set: &mut ItemSet, rng: &mut Rng) {
+fn compare_one(mut index: LogIndex<'_>, set: &mut ItemSet, rng: &mut Seeded) {
     let len = set.len();
     for _ in 0..20 {
         let near = set.iter().nth(rng.below(len as u64 + 1) as usize);
@@ -106,7 +94,7 @@ fn compare_one(mut index: LogIndex<'_>, set: &mut ItemSet, rng: &mut Rng) {
 fn law_logs_the_index_on_disk_is_the_set_in_memory() {
     for seed in 0..2 {
         let disk = Disk::new();
-        let mut rng = Rng(seed);
+        let mut rng = Seeded::new(seed);
         let mut store = open(&disk);
         let mut set = ItemSet::new();
         let mut end = 1;
@@ -279,7 +267,7 @@ fn law_logs_recent_names_are_answered_as_if_they_were_filed() {
     const RECENT_MAX: usize = 500;
     for seed in 0..4 {
         println!("seed {seed}");
-        let (disk, mut rng) = (Disk::new(), Rng(seed));
+        let (disk, mut rng) = (Disk::new(), Seeded::new(seed));
         let mut store = open(&disk).filing(50, RECENT_MAX);
         let mut held = std::collections::BTreeMap::new();
         let (mut next, mut with_recent) = (0, 0);

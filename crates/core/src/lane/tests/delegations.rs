@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use zeroize::Zeroizing;
 
-use super::pair::{NETWORK, Rng};
+use super::pair::NETWORK;
+use crate::Seeded;
 use crate::identity::{
     Account, Delegatee, Delegation, DelegationDigest, Life, Signer, VerifyContext,
 };
@@ -114,13 +115,13 @@ type Lane = VecDeque<(u64, Vec<u8>, Vec<u8>)>;
 /// Sends frames from changing origins, with delays up to the delivery bound. Returns the number of
 /// references that missed.
 fn lease(seed: u64, rules: Rules) -> u64 {
-    let mut rng = Rng(seed);
+    let mut rng = Seeded::new(seed);
     let (mut shown, mut held) = (Shown::new(Rules::PROTOCOL), Held::new(rules));
     let mut now_ms = 0;
     // A quick lane and a slow one.
     let mut lanes: [Lane; 2] = Default::default();
     let mut control: VecDeque<(u64, Statements)> = VecDeque::new();
-    let due = |rng: &mut Rng, now_ms: u64, slow: bool, last_ms: Option<u64>| {
+    let due = |rng: &mut Seeded, now_ms: u64, slow: bool, last_ms: Option<u64>| {
         let takes_ms = rng.below(if slow { DELIVERY_BOUND_MS } else { 200 });
         // A channel keeps its order.
         (now_ms + takes_ms).max(last_ms.unwrap_or(0))
@@ -145,7 +146,7 @@ fn lease(seed: u64, rules: Rules) -> u64 {
         let origin = step / 2 + rng.below(12);
         let whole = outline(&delegation(origin), &delegation(1_000_000));
         let sent = shorten(&mut shown, &whole).unwrap_or_else(|| whole.clone());
-        let slow = rng.chance(30);
+        let slow = rng.percent(30);
         let lane = &mut lanes[usize::from(slow)];
         let at_ms = due(&mut rng, now_ms, slow, lane.back().map(|it| it.0));
         lane.push_back((at_ms, sent, whole));

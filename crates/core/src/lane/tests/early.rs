@@ -2,7 +2,8 @@
 //! that will not come.
 
 use super::laws::{HONEST, broken, caught, fill, for_each_seed};
-use super::pair::{Broken, Net, Pair, Rng};
+use super::pair::{Broken, Net, Pair};
+use crate::Seeded;
 use crate::ids::Class;
 use crate::lane::LaneMutant;
 use crate::lane::bounds::{
@@ -32,7 +33,7 @@ const OLDER: Rules = Rules {
 
 /// The peak bytes in flight to a near peer while the lanes are kept full.
 fn kept_full(seed: u64, rules: [Rules; 2]) -> Result<u64, Broken> {
-    let mut rng = Rng(seed);
+    let mut rng = Seeded::new(seed);
     let mut pair = Pair::opened(seed, NEAR, rules)?;
     // This makes the receiver signal early grants.
     pair.send(0, Class::Application, 100).ok();
@@ -124,7 +125,7 @@ fn a_sender_that_was_not_shown_early_grants_and_relies_on_them_waits() {
 /// More grants cross than fit the early limit, and then three lanes send too little to make one
 /// due. Returns whether that many crossed.
 fn crossed(seed: u64, rules: [Rules; 2]) -> Result<bool, Broken> {
-    let mut rng = Rng(seed ^ 0x0065_6172_6c79);
+    let mut rng = Seeded::new(seed ^ 0x0065_6172_6c79);
     let net = Net {
         jitter_ms: rng.below(2),
         ..NEAR
@@ -182,7 +183,7 @@ const RELEASED: Rules = LaneMutant::AmbiguousEarlySignal.rules();
 
 /// Both ends send bursts of mixed sizes. End 0 has measured a short round trip, and end 1 a longer one.
 fn unequal_round_trips(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
-    let mut rng = Rng(seed ^ 0x0075_6e65_7175_616c);
+    let mut rng = Seeded::new(seed ^ 0x0075_6e65_7175_616c);
     let net = Net {
         latency_ms: 1 + rng.below(3),
         jitter_ms: rng.below(2),

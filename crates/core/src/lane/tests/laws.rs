@@ -1,7 +1,8 @@
 //! The invariants of a link between honest ends. Each is also shown to catch a session with one
 //! broken rule.
 
-use super::pair::{self, Broken, Net, Pair, Rng, Takes};
+use super::pair::{self, Broken, Net, Pair, Takes};
+use crate::Seeded;
 use crate::ids::Class;
 use crate::lane::bounds::{
     BATCH_MAX_BYTES, BATCH_MAX_FRAMES, GONE_MS, LANE_IN_FLIGHT_MAX, LANE_RESERVE_BYTES,
@@ -64,7 +65,7 @@ fn traffic(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
 }
 
 fn traffic_over(seed: u64, rules: [Rules; 2], overtakes: bool) -> Result<(), Broken> {
-    let mut rng = Rng(seed ^ 0x7261_6666_6963);
+    let mut rng = Seeded::new(seed ^ 0x7261_6666_6963);
     let net = Net {
         latency_ms: rng.below(120),
         jitter_ms: rng.below(80),
@@ -100,7 +101,7 @@ fn traffic_over(seed: u64, rules: [Rules; 2], overtakes: bool) -> Result<(), Bro
                     break;
                 }
             }
-            if rng.chance(10) {
+            if rng.percent(10) {
                 let until_ms = pair.now_ms + rng.below(3_000);
                 pair.stall(side, class, until_ms);
             }

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 
+use crate::Seeded;
 use crate::ids::{Class, NetworkId};
 use crate::lane::bounds::{
     CONTROL_IN_FLIGHT_MAX, CONTROL_WINDOW_FRAMES, LANE_IN_FLIGHT_MAX, LANE_WINDOW_FRAMES,
@@ -35,28 +36,6 @@ impl fmt::Display for Broken {
 pub(super) fn broken(law: &'static str, what: impl fmt::Display) -> Broken {
     let what = what.to_string();
     Broken { law, what }
-}
-
-/// A small PRNG, so that one seed reproduces a run.
-#[derive(Debug, Clone)]
-pub(super) struct Rng(pub(super) u64);
-
-impl Rng {
-    pub(super) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound.max(1)
-    }
-
-    pub(super) fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
-    }
 }
 
 /// One channel in one direction.
@@ -138,7 +117,7 @@ pub(super) struct Pair {
     /// When each end learns that the other closed the transport.
     hangs_up_ms: [Option<u64>; 2],
     pub(super) net: Net,
-    rng: Rng,
+    rng: Seeded,
     /// The larger link byte window of the two.
     window_bytes: u64,
     /// The peak number of messages in flight in one direction. `most_bytes` is the same for bytes.
@@ -160,10 +139,10 @@ impl Pair {
         rules: [Rules; 2],
         windows: [Windows; 2],
     ) -> Self {
-        let mut rng = Rng(seed);
+        let mut rng = Seeded::new(seed);
         let mut end = |side: usize| {
             let config = SessionConfig {
-                jitter_seed: rng.next(),
+                jitter_seed: rng.next_u64(),
                 windows: windows[side],
                 rules: rules[side],
                 ..SessionConfig::new(NETWORK)
@@ -373,7 +352,7 @@ impl Pair {
                 continue;
             }
             let control = message.starts_with(&CONTROL_MARKER);
-            let again = control && self.rng.chance(self.net.repeats_percent);
+            let again = control && self.rng.percent(self.net.repeats_percent);
             if again {
                 end.session
                     .handle_message(class, message.clone(), self.now_ms);

@@ -63,7 +63,7 @@ struct Simulation {
     ends: [Flow; 2],
     wires: [VecDeque<(Instant, Vec<u8>)>; 2],
     free_at: [Instant; 2],
-    random: u64,
+    random: overlane_core::Seeded,
     records: u64,
     sent: u64,
     delivered: u64,
@@ -92,20 +92,13 @@ impl Simulation {
             ends: ends(now),
             wires: Default::default(),
             free_at: [now; 2],
-            random: seed | 1,
+            random: overlane_core::Seeded::new(seed),
             records: u64::MAX,
             sent: 0,
             delivered: 0,
             delivered_at: now,
             sent_at: VecDeque::new(),
         }
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        self.random % bound
     }
 
     /// Returns whether the queue had room.
@@ -115,9 +108,9 @@ impl Simulation {
             return false;
         }
         self.free_at[from] = start + Duration::from_millis(8) * packet.len() as u32 / path.kbit;
-        let delay_us = path.rtt_ms * 500 + self.below(path.jitter_ms * 1_000 + 1);
+        let delay_us = path.rtt_ms * 500 + self.random.below(path.jitter_ms * 1_000 + 1);
         let due = self.free_at[from] + Duration::from_micros(delay_us);
-        if self.below(100) >= path.loss_percent {
+        if self.random.below(100) >= path.loss_percent {
             let at = self.wires[from].partition_point(|it| it.0 <= due);
             self.wires[from].insert(at, (due, packet));
         }

@@ -121,13 +121,8 @@ mod tests {
                 .split('|')
                 .collect();
         for seed in 0..500_u64 {
-            let mut state = seed;
-            let mut piece = || {
-                state = state
-                    .wrapping_mul(6_364_136_223_846_793_005)
-                    .wrapping_add(1);
-                pieces[(state >> 33) as usize % pieces.len()]
-            };
+            let mut random = overlane_core::Seeded::new(seed);
+            let mut piece = || pieces[random.below(pieces.len() as u64) as usize];
             let password: String = (0..3).flat_map(|_| [piece(), "SECRET", piece()]).collect();
             for text in spellings(&password) {
                 let shown = hide_passwords(&text);

@@ -71,28 +71,13 @@ pub fn run_between(
     (report, seen)
 }
 
-/// A small PRNG, so that a seed reproduces a test case.
-pub struct Rng(pub u64);
+pub use overlane_core::Seeded;
 
-impl Rng {
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+/// `count` distinct numbers in `1..=top`.
+pub fn distinct(random: &mut Seeded, count: usize, top: u64) -> std::collections::BTreeSet<u64> {
+    let mut chosen = std::collections::BTreeSet::new();
+    while chosen.len() < count {
+        chosen.insert(1 + random.below(top));
     }
-
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-
-    /// `count` distinct numbers in `1..=top`.
-    pub fn distinct(&mut self, count: usize, top: u64) -> std::collections::BTreeSet<u64> {
-        let mut chosen = std::collections::BTreeSet::new();
-        while chosen.len() < count {
-            chosen.insert(1 + self.below(top));
-        }
-        chosen
-    }
+    chosen
 }

@@ -1,4 +1,4 @@
-//! A seeded pseudorandom number generator.
+//! A seeded pseudorandom number generator for jitter and tests. Nothing secret may depend on it.
 
 /// A deterministic pseudorandom number generator (SplitMix64).
 #[derive(Debug, Clone)]
@@ -22,5 +22,10 @@ impl Seeded {
     /// A number below `bound`; zero when the bound is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next_u64().checked_rem(bound).unwrap_or(0)
+    }
+
+    /// Whether an event with this probability happens.
+    pub fn percent(&mut self, percent: u64) -> bool {
+        self.below(100) < percent
     }
 }
