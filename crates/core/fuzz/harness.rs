@@ -6,12 +6,14 @@ use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
 use overlane_core::overlay::{Credential, Invitation, OverlayId, RosterMessage};
 use overlane_core::replay::Fence;
 use overlane_core::replay::marker::Marker;
+use overlane_core::seal::{SealContext, SealingSecret, open};
 use overlane_core::signal::{Answer, Offer, OfferDigest};
 use overlane_core::transaction::{ForkEvidence, Payload, SignedHeader, Transaction};
 use overlane_core::tunnel::{FRAGMENT_MAX_BYTES, PeerKey, Reassembler};
 use overlane_core::wire::cbor::{Decode, Encode, Value, from_slice, to_vec};
 use overlane_core::wire::frame::{Frame, PAYLOAD_MARKER};
-use overlane_core::{Class, NetworkId};
+use overlane_core::wire::link_frame::LinkFrame;
+use overlane_core::{Class, Did, NetworkId};
 
 /// The context the corpus was signed in.
 const CONTEXT: VerifyContext = VerifyContext {
@@ -53,6 +55,22 @@ pub(crate) fn tunnel(bytes: &[u8]) {
             assert_eq!(message.fragments(), Ok(std::mem::take(&mut records)));
         }
     }
+}
+
+/// A link frame has one encoding and is never a payload too. No bytes open as a sealed message,
+/// in either form, that were not sealed to this key.
+pub(crate) fn direct(bytes: &[u8]) {
+    if let Some(Ok(frame)) = LinkFrame::parse(bytes) {
+        assert_eq!(frame.to_frame(), bytes);
+        assert!(Payload::from_frame(bytes).is_err());
+    }
+    let context = SealContext {
+        network: CONTEXT.network,
+        origin: Did([1; 20]),
+        destination: Did([2; 20]),
+    };
+    let secret = SealingSecret::from_seed([1; 32].into());
+    assert!(open(&secret, &context, bytes).is_err());
 }
 
 /// Bytes are read and verified as everything a stranger sends, or refused.

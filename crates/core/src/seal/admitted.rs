@@ -7,6 +7,7 @@
 use super::direct::{SEALED_NAMESPACE, SealContext, open};
 use super::error::SealError;
 use super::key::SealingSecret;
+use super::reuse::ContextKey;
 use crate::identity::Verified;
 use crate::replay::Admitted;
 use crate::transaction::{Message, Payload};
@@ -19,27 +20,49 @@ impl Admitted<Verified<Payload>> {
     /// It cannot be decrypted with this secret and its signer's context, or does not contain an
     /// application message.
     pub fn open(&mut self, secret: &SealingSecret) -> Result<(), SealError> {
+        self.open_reusing(secret, None).map(drop)
+    }
+
+    /// Like [`open`](Self::open), but needs no key agreement if `known` is the message's key.
+    /// Returns a key that it had to recover, and that opens later messages of the same context.
+    ///
+    /// # Errors
+    /// As `open`.
+    pub fn open_reusing(
+        &mut self,
+        secret: &SealingSecret,
+        known: Option<&ContextKey>,
+    ) -> Result<Option<ContextKey>, SealError> {
         let payload = self.item();
         if !payload.is_sealed() || payload.is_open() {
-            return Ok(());
+            return Ok(None);
         }
-        let stream = payload.stream();
-        let context = SealContext {
-            network: stream.network,
-            origin: stream.origin,
-            destination: stream.destination,
+        let (context, body) = (payload.seal_context(), payload.message().body());
+        let known = known.filter(|key| key.opens(&context, body));
+        let recovered = match known {
+            Some(_) => None,
+            None => ContextKey::recover(secret, &context, body)?,
         };
-        let opened = open(
-            secret,
-            &context,
-            payload.transaction().data().message().body(),
-        )?;
+        let opened = match known.or(recovered.as_ref()) {
+            Some(key) => key.open(body)?,
+            None => open(secret, &context, body)?,
+        };
         self.item_mut().set_open(opened);
-        Ok(())
+        Ok(recovered)
     }
 }
 
 impl Verified<Payload> {
+    /// The context that its message is bound to, if it is sealed.
+    pub fn seal_context(&self) -> SealContext {
+        let stream = self.stream();
+        SealContext {
+            network: stream.network,
+            origin: stream.origin,
+            destination: stream.destination,
+        }
+    }
+
     /// Whether its message travels sealed.
     pub fn is_sealed(&self) -> bool {
         match self.transaction().data().message() {

@@ -2,6 +2,7 @@
 
 use super::error::SealError;
 use super::key::{SealingKey, SealingSecret};
+use super::reuse::ContextKey;
 use crate::identity::transcript;
 use crate::ids::{Class, Did, NetworkId};
 use crate::transaction::{Data, Message, Namespace};
@@ -27,7 +28,7 @@ pub const SEALED_NAMESPACE: &str = "sealed";
 const SEALED_CONTEXT: &str = "overlane sealed message";
 
 /// The size of an encapsulated key.
-const ENC_BYTES: usize = 32;
+pub(super) const ENC_BYTES: usize = 32;
 
 /// The size of the authentication tag.
 const TAG_BYTES: usize = 16;
@@ -50,8 +51,8 @@ pub struct SealContext {
 /// `[encapsulated key (32 bytes), ciphertext]`: the body of a sealed message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SealedMessage<'a> {
-    enc: &'a [u8],
-    ciphertext: &'a [u8],
+    pub(super) enc: &'a [u8],
+    pub(super) ciphertext: &'a [u8],
 }
 
 impl<'a> SealedMessage<'a> {
@@ -140,14 +141,21 @@ pub fn open(
     context: &SealContext,
     sealed: &[u8],
 ) -> Result<Data, SealError> {
-    let opened = open_bytes(secret, &context.info(), sealed)?;
+    match ContextKey::recover(secret, context, sealed)? {
+        Some(key) => key.open(sealed),
+        None => inner_message(open_bytes(secret, &context.info(), sealed)?),
+    }
+}
+
+/// Parses and checks what was decrypted.
+pub(super) fn inner_message(opened: Vec<u8>) -> Result<Data, SealError> {
     let data = Data::parse_large(opened).map_err(SealError::NotAMessage)?;
     check_inner(&data.message())?;
     Ok(data)
 }
 
 /// Checks that the inner message is an application message that is not itself sealed.
-fn check_inner(message: &Message<'_>) -> Result<(), SealError> {
+pub(super) fn check_inner(message: &Message<'_>) -> Result<(), SealError> {
     let wrong = |what| Err(SealError::NotAMessage(Reader::invalid(0, what)));
     match message {
         Message::Application { namespace, .. } if namespace.as_str() == SEALED_NAMESPACE => {
@@ -307,7 +315,7 @@ fn some_bytes<'a>(
 }
 
 /// An RNG that yields the caller's random bytes once. Any further output is derived from them.
-struct Seed(Zeroizing<[u8; 32]>);
+pub(super) struct Seed(pub(super) Zeroizing<[u8; 32]>);
 
 impl Seed {
     fn next(&mut self) -> Zeroizing<[u8; 32]> {

@@ -19,6 +19,7 @@ mod card;
 mod direct;
 mod error;
 mod key;
+mod reuse;
 
 pub use card::{CARD_TTL_MAX_MS, CardSubject, ContactCard};
 pub use direct::{
@@ -27,5 +28,6 @@ pub use direct::{
 };
 pub use error::SealError;
 pub use key::{SealingKey, SealingSecret};
+pub use reuse::ContextKey;
 
 pub(crate) use direct::{open_bytes, seal_bytes};

@@ -3,4 +3,5 @@
 pub mod bounds;
 pub mod cbor;
 pub mod frame;
+pub mod link_frame;
 pub(crate) mod word;

@@ -17,8 +17,9 @@ use std::path::Path;
 
 type Harness = fn(&[u8]);
 
-const HARNESSES: [(&str, Harness); 4] = [
+const HARNESSES: [(&str, Harness); 5] = [
     ("cbor", harness::cbor),
+    ("direct", harness::direct),
     ("link", harness::link),
     ("payload", harness::payload),
     ("tunnel", harness::tunnel),
