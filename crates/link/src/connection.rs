@@ -141,6 +141,7 @@ impl WebRtc {
             progress_at,
             send_turn: tokio::sync::Mutex::default(),
             peer_listens_on_loopback: AtomicBool::new(false),
+            peer_has_fast_path: AtomicBool::new(false),
             config: self.config.clone(),
             runtime,
             far_host,
@@ -459,6 +460,7 @@ pub(crate) struct Connection {
     /// Makes the data channels take turns.
     send_turn: tokio::sync::Mutex<()>,
     peer_listens_on_loopback: AtomicBool,
+    peer_has_fast_path: AtomicBool,
     config: ConnectionConfig,
     runtime: Arc<LinkRuntime>,
     far_host: Arc<OnceLock<IpAddr>>,
@@ -551,6 +553,10 @@ impl Transport for Connection {
 
     fn progress_at(&self) -> Option<Instant> {
         *lock(&self.progress_at)
+    }
+
+    fn has_fast_path(&self) -> bool {
+        self.peer_has_fast_path.load(Ordering::Acquire)
     }
 
     fn beside(&self, work: Work) {

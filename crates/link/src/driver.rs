@@ -167,6 +167,11 @@ impl Link {
         self.disturbed.load(Ordering::Relaxed)
     }
 
+    pub(super) fn has_fast_path(&self) -> bool {
+        let transport = self.transport.get().and_then(Weak::upgrade);
+        transport.is_some_and(|it| it.has_fast_path())
+    }
+
     /// Whether its transport is moving a backlog.
     pub(super) fn is_backlogged(&self) -> bool {
         let transport = self.transport.get().and_then(Weak::upgrade);

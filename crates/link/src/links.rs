@@ -239,6 +239,11 @@ impl LinkHandle {
         self.0.taken(class, frames);
     }
 
+    /// Whether the peer announced that it takes link frames and reused sealing contexts.
+    pub fn has_fast_path(&self) -> bool {
+        self.0.has_fast_path()
+    }
+
     /// Whether the link is moving a backlog, so that a missing answer may only be waiting behind it.
     pub fn is_backlogged(&self) -> bool {
         self.0.is_backlogged()

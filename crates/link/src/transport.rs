@@ -91,6 +91,11 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether the peer's description announced that it takes link frames and reused sealing contexts.
+    fn has_fast_path(&self) -> bool {
+        false
+    }
+
     /// When it last moved part of a backlog, in either direction. Timeouts count from then, because
     /// requests and their answers wait behind that data. Keepalives are no progress.
     fn progress_at(&self) -> Option<Instant> {

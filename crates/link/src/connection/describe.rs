@@ -28,6 +28,9 @@ const FLOW: &str = "a=x-overlane-flow:1";
 /// Says that this end accepts reordered records.
 const REORDER: &str = "a=x-overlane-reorder:1";
 
+/// Says that this end takes version 1 of link frames and of reused sealing contexts.
+const FAST_PATH: &str = "a=x-overlane-fast:1";
+
 impl Connection {
     pub(super) async fn make_offer(&self) -> Result<String, TransportError> {
         let reach = self.scope.expects;
@@ -36,7 +39,7 @@ impl Connection {
         let offer = self.peer_connection.create_offer(None).await;
         let offer = offer.map_err(negotiation("create an offer"))?;
         let offer = self.gather(offer, &advertised, reach).await?;
-        Ok(format!("{offer}{FLOW}\r\n{REORDER}\r\n"))
+        Ok(format!("{offer}{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"))
     }
 
     pub(super) async fn make_answer(&self, offer: &str) -> Result<String, TransportError> {
@@ -49,8 +52,8 @@ impl Connection {
         let answer = answer.map_err(negotiation("create an answer"))?;
         let answer = self.gather(answer, &advertised, reach).await?;
         Ok(match self.runtime.has_flow() {
-            true => format!("{answer}{FLOW}\r\n{REORDER}\r\n"),
-            false => answer,
+            true => format!("{answer}{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"),
+            false => format!("{answer}{FAST_PATH}\r\n"),
         })
     }
 
@@ -66,6 +69,9 @@ impl Connection {
         let on_loopback = remote.candidates.iter().any(|it| it.ip().is_loopback());
         self.peer_listens_on_loopback
             .store(on_loopback, Ordering::Relaxed);
+        let has_fast_path = sdp.lines().any(|line| line == FAST_PATH);
+        self.peer_has_fast_path
+            .store(has_fast_path, Ordering::Release);
         let reach = self.scope.select(&mut remote.candidates, answering)?;
         let addresses: Vec<_> = remote.candidates.iter().map(|it| it.address).collect();
         if addresses.iter().any(|it| !self.scope.is_own(it.ip())) {

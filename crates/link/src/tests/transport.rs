@@ -218,6 +218,14 @@ async fn windows_are_wide_only_where_both_ends_recover_losses() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_fast_path_leads_only_to_a_peer_that_announces_it() {
+    let offered = |(a, b): (End, End)| [a, b].map(|end| end.connection.has_fast_path());
+    assert_eq!(offered(connected_remotely(|it| it).await), [true; 2]);
+    let older = connected_remotely(|offer| offer.replace("a=x-overlane-fast:1\r\n", ""));
+    assert_eq!(offered(older.await), [true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_loss_recovery_messages_cross_a_lossy_path_whole_or_in_fragments() {
     for mtu in [1_500, 700] {
         let (a, mut b) = connected_remotely(|it| it).await;
