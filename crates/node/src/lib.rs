@@ -28,21 +28,49 @@
 //! }
 //! ```
 //!
-//! A program needs only this crate and `tokio`. Common types are exported at the top level, and the
-//! crates that define the others are re-exported under their own names.
+//! A program needs only this crate and `tokio`. [`Node`] is a running node, and [`NodeBuilder`]
+//! changes its settings and stores. The rest is on a few handles:
 //!
-//! # Where to start
+//! | Handle | From | For |
+//! |---|---|---|
+//! | [`SendHandle`](delivery::SendHandle) | [`Node::message`] | Waiting for one message's delivery |
+//! | [`Receiver`](delivery::Receiver) | [`Node::receiver`] | Consuming and acknowledging |
+//! | [`Outbox`](delivery::Outbox) | [`Node::outbox`] | Batches, states, cancelling and retrying |
+//! | [`ReceiveQueue`](delivery::ReceiveQueue) | [`Node::queue`] | Waiting and parked messages |
+//! | [`Contacts`](contacts::Contacts) | [`Node::contacts`] | Naming and blocking accounts |
 //!
-//! - [`Node`] connects, sends and receives. [`NodeBuilder`] changes settings and stores.
-//! - [`Node::message`] and [`Node::receiver`] use the durable queues of [`delivery`].
-//! - [`inbox`] stores mail for offline nodes, and [`groups`] replicates shared logs.
-//! - [`refs`] and [`share`] offer services and files through revocable references.
-//! - [`policy`] filters links, messages and mail.
-//! - [`Coded`] gives every error a stable code.
+//! ```
+//! # use overlane_node::{Node, delivery::*};
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let dir = tempfile::tempdir()?;
+//! # let alice = Node::open(dir.path().join("alice")).await?;
+//! # let bob = Node::open(dir.path().join("bob")).await?;
+//! # alice.connect(bob.url().ok_or("no URL")?).await?;
+//! bob.contacts().add("alice", alice.did()).await?;
+//!
+//! let sent = alice.message(bob.did(), "first").key("order-1").await?;
+//! let batch = vec![NewMessage::new("second"), NewMessage::new("third")];
+//! alice.outbox().send(bob.did(), batch).await?;
+//! assert_eq!(sent.finished().await?.state, SendState::Delivered);
+//!
+//! let waiting = bob.queue().waiting(Filter::default(), 10).await?;
+//! assert_eq!(waiting[0].id, sent.id());
+//!
+//! let mut receiver = bob.receiver().from(alice.did());
+//! for text in ["first", "second", "third"] {
+//!     let message = receiver.recv().await?;
+//!     assert_eq!(message.text(), Some(text));
+//!     message.ack().await?;
+//! }
+//! # alice.shutdown().await; bob.shutdown().await; Ok(()) }
+//! ```
+//!
+//! [`groups`] replicates shared logs, [`refs`] and [`share`] offer services and files through revocable
+//! references, and [`policy`] filters links and messages. [`Coded`] gives every error a stable code.
 //!
 //! # Features
 //!
-//! All are on by default. The example above needs none of them.
+//! All are on by default. The examples above need none of them.
 //!
 //! | Feature | Adds |
 //! |---|---|
@@ -53,10 +81,14 @@
 
 #[cfg(feature = "daemon")]
 pub use overlane_daemon::{api, logs};
+#[doc(hidden)]
 pub use overlane_link as link;
-pub use overlane_peer::{self as peer, policy};
+#[doc(hidden)]
+pub use overlane_peer as peer;
+pub use overlane_peer::policy;
 pub use overlane_runtime::*;
 #[cfg(feature = "sim")]
+#[doc(hidden)]
 pub use overlane_sim as sim;
 
 pub use bytes::Bytes;
@@ -68,12 +100,16 @@ pub use zeroize::Zeroizing;
 
 // Crates that a caller needs in order to use the signatures above.
 #[cfg(feature = "postgres")]
+#[doc(hidden)]
 pub use overlane_storage_postgres;
 #[cfg(feature = "daemon")]
+#[doc(hidden)]
 pub use utoipa;
+#[doc(hidden)]
 pub use {
     async_trait, axum, blake3, bytes, futures_util, serde, serde_json, tracing_subscriber, zeroize,
 };
+#[doc(hidden)]
 pub use {overlane_core, overlane_recon, overlane_relay, overlane_storage_native};
 
 /// Tests an [`Application`](testkit::Application) on many simulated nodes. They run the production

@@ -26,6 +26,17 @@ use crate::node::Node;
 use crate::runtime::{self, AnyStore, GroupSettings, InboxStore, Keep, Neighbour, OpenGroups};
 
 /// Configures a node. [`spawn`](Self::spawn) starts it.
+///
+/// ```
+/// # use overlane_runtime::NodeBuilder;
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let home = tempfile::tempdir()?;
+/// let builder = NodeBuilder::open(home.path().join("node")).await?;
+/// let node = builder.no_listen().links_max(4).spawn().await?;
+/// assert_eq!(node.url(), None);
+/// node.shutdown().await;
+/// # Ok(()) }
+/// ```
 #[must_use = "a builder does nothing until it is spawned"]
 pub struct NodeBuilder {
     pub(crate) network: NetworkId,

@@ -28,6 +28,8 @@ pub struct SentMail {
 }
 
 impl Node {
+    /// Can lose mail that expires or is evicted; use [`message`](Self::message) instead.
+    ///
     /// Like [`send`](Self::send), but waits until the destination confirms admission or, if it is
     /// offline, until other nodes hold the message. Only application messages can be held.
     ///
@@ -42,6 +44,8 @@ impl Node {
         self.transaction(destination, message).or_hold().await
     }
 
+    /// Loses the mail if the program then fails; use [`receiver`](Self::receiver) instead.
+    ///
     /// Takes the oldest unread mail, or the one with this digest. Each mail is returned at most
     /// once, even across a crash, and its holders are told to delete it.
     ///

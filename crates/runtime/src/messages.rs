@@ -128,6 +128,8 @@ impl Messages {
         Self { durable, ..self }
     }
 
+    /// Loses the message if the program then fails; use [`Receiver`](crate::delivery::Receiver) instead.
+    ///
     /// Waits for the next message. Returns `None` once the node has shut down and no message is
     /// left. This method is cancel safe.
     pub async fn next(&self) -> Option<Delivery> {
@@ -157,6 +159,8 @@ impl Messages {
         }
     }
 
+    /// Loses the message if the program then fails; use [`Receiver`](crate::delivery::Receiver) instead.
+    ///
     /// Returns the next message if one is ready. With a queue store this blocks for one commit.
     pub fn try_next(&self) -> Option<Delivery> {
         if let Some(durable) = &self.durable {

@@ -33,28 +33,16 @@ const UP_WITHIN: Duration = Duration::from_secs(5);
 /// A handle to a running node. Clones share the node, which shuts down gracefully when the last
 /// handle is dropped or [`shutdown`](Self::shutdown) is called.
 ///
-/// Most programs use [`open`](Self::open), [`message`](Self::message) and
-/// [`receiver`](Self::receiver). This example uses a custom store and single transactions.
+/// Most programs need only [`open`](Self::open), [`message`](Self::message),
+/// [`receiver`](Self::receiver) and the handles [`outbox`](Self::outbox), [`queue`](Self::queue) and
+/// [`contacts`](Self::contacts). Every other way to send or read can lose a message, and says how.
 ///
-/// # Example
-///
-/// ```no_run
-/// # async fn example(account: overlane_core::identity::Account,
-/// #     store: Box<dyn overlane_core::store::RecordStore>,
-/// #     friend: overlane_core::Did) -> Result<(), Box<dyn std::error::Error>> {
-/// use overlane_core::transaction::{Message, Namespace};
-/// use overlane_runtime::Node;
-///
-/// let node = Node::builder().account(account).store(store).spawn().await?;
-/// node.connect("http://127.0.0.1:7400").await?;
-/// let receipt = node.send(friend, Message::Application {
-///     namespace: Namespace::new("hello")?,
-///     body: b"world",
-/// }).await?;
-/// println!("signed as {} of {}", receipt.sequence, receipt.stream);
-/// if let Some(message) = node.messages().next().await {
-///     println!("{:?} from {}", message.item().message(), message.item().origin());
-/// }
+/// ```
+/// # use overlane_runtime::Node;
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let home = tempfile::tempdir()?;
+/// let node = Node::open(home.path().join("node")).await?;
+/// println!("{} listens at {:?}", node.did(), node.url());
 /// node.shutdown().await;
 /// # Ok(()) }
 /// ```
@@ -207,6 +195,8 @@ impl Node {
 
     // Messages.
 
+    /// Loses a message if the program fails on it; use [`receiver`](Self::receiver) instead.
+    ///
     /// Returns an at-most-once reader of admitted messages. All readers share one queue.
     pub fn messages(&self) -> Messages {
         self.parts().messages.clone()

@@ -50,7 +50,9 @@ impl Node {
         }
     }
 
-    /// Sends one transaction without the outbox: it arrives at most once, and may be lost.
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
+    /// Sends one transaction without the outbox: it arrives at most once.
     pub fn transaction<'m>(&self, to: Did, message: Message<'m>) -> SendBuilder<'_, Single<'m>> {
         let what = Single {
             message,
@@ -64,6 +66,8 @@ impl Node {
         }
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Sends the bytes of [`Receipt::signed`]. The destination admits them at most once.
     pub fn presigned(&self, signed: impl Into<Bytes>) -> SendBuilder<'_, Presigned> {
         // The peer reads the destination from the bytes; until then they share one queue.

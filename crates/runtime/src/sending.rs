@@ -62,9 +62,10 @@ impl Future for Sending {
 }
 
 impl Node {
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Signs a message and queues it on a link, once. Application messages are encrypted; other
-    /// classes are not. The message may be lost, so use [`message`](Self::message) for reliable
-    /// delivery.
+    /// classes are not.
     ///
     /// Waits for queue capacity, the destination's key, its rate limit and a reserved sequence
     /// number. Dropping the future while it waits for queue capacity sends nothing. After that, the
@@ -76,6 +77,8 @@ impl Node {
         self.send_as(destination, message, Sealing::Sealed).await
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Like [`send`](Self::send), with or without encryption.
     ///
     /// # Errors
@@ -93,6 +96,8 @@ impl Node {
             .await
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Like [`send_as`](Self::send_as), and reports the progress of a large message.
     ///
     /// # Errors
@@ -109,6 +114,8 @@ impl Node {
             .await
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Like [`send_watched`](Self::send_watched), but waits only for queue capacity and returns a
     /// cancellable handle.
     ///
@@ -128,6 +135,8 @@ impl Node {
             .await
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Like [`send`](Self::send), but never waits, so a handler can reply with it. The message is
     /// sent after earlier ones in its stream, whether or not the [`Sending`] is awaited.
     ///
@@ -138,6 +147,8 @@ impl Node {
         self.post_as(destination, message, Sealing::Sealed)
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Like [`post`](Self::post), with or without encryption.
     ///
     /// # Errors
@@ -153,6 +164,8 @@ impl Node {
             .try_start()
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Resends the bytes of [`Receipt::signed`]. If the first copy was admitted, this one is
     /// refused as a replay. Otherwise it is admitted, unless its signature has expired or it is
     /// below the replay window.
@@ -163,6 +176,8 @@ impl Node {
         self.presigned(signed).start().await?.await
     }
 
+    /// Can lose the message in transit or in a crash; use [`message`](Self::message) instead.
+    ///
     /// Like [`offer_again`](Self::offer_again), through a linked peer that need not be the
     /// destination.
     ///

@@ -35,6 +35,8 @@ impl Session {
         self.with
     }
 
+    /// Can lose the message in transit or in a crash; [`Node::message`] cannot.
+    ///
     /// Sends a body of at most [`BODY_MAX_BYTES`](overlane_core::e2e::bounds::BODY_MAX_BYTES),
     /// opening a session first if necessary. The receipt means that the message is queued on a
     /// link.
@@ -49,6 +51,8 @@ impl Session {
         self.node.send_outgoing(outgoing, None).await?.await
     }
 
+    /// Loses unread messages when the node stops; [`Node::receiver`] does not.
+    ///
     /// Waits for the peer's next message. Returns `None` once the node has shut down and no message
     /// is left. This method is cancel safe.
     pub async fn recv(&self) -> Option<Zeroizing<Vec<u8>>> {

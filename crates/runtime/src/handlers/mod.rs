@@ -21,6 +21,8 @@ pub use desk::HANDLER_DEADLINE_MS;
 use desk::{Desk, Work, WorkId};
 
 impl Messages {
+    /// Loses a message whose handler fails; use [`Receiver`](crate::delivery::Receiver) instead.
+    ///
     /// Calls `handler` for every admitted message, until the node has shut down and no message is
     /// left.
     ///
