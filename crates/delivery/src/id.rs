@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use overlane_core::{Did, TransactionDigest};
 
-use crate::DeliveryError;
 use crate::codec::record;
+use crate::{DeliveryError, LeaseToken};
 
 /// Names a conversation. It is a hash over both ends, so no sender can use another's ids.
 pub(crate) type ConversationId = [u8; 12];
@@ -68,16 +68,8 @@ impl fmt::Debug for MessageId {
 impl FromStr for MessageId {
     type Err = DeliveryError;
 
-    /// Ignores surrounding whitespace and double quotes, as `jq` prints them.
+    /// Also takes a [`LeaseToken`]. Ignores surrounding whitespace and double quotes, as `jq` prints them.
     fn from_str(text: &str) -> Result<Self, DeliveryError> {
-        let parse = || {
-            let (digits, offset) = text.trim().trim_matches('"').split_once('-')?;
-            let mut conversation = ConversationId::default();
-            hex::decode_to_slice(digits, &mut conversation).ok()?;
-            Some(Self::new(conversation, offset.parse().ok()?))
-        };
-        parse().ok_or_else(|| DeliveryError::BadId {
-            text: text.chars().take(64).collect(),
-        })
+        text.parse().map(LeaseToken::id)
     }
 }

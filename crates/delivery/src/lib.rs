@@ -16,6 +16,7 @@ mod codec;
 pub mod codes;
 mod error;
 mod id;
+mod lease;
 mod limits;
 mod machine;
 mod message;
@@ -31,6 +32,7 @@ pub mod wire;
 
 pub use error::DeliveryError;
 pub use id::MessageId;
+pub use lease::{LeaseToken, Nack, Outlook};
 pub use limits::*;
 pub use machine::{Output, Queues, mark_restored};
 pub use message::{

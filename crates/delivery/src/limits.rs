@@ -41,6 +41,16 @@ pub const CONVERSATION_IDLE_MS: u64 = TTL_MAX_MS + MAIL_LIFE_MAX_MS + DAY_MS;
 /// Messages that consumers hold unacknowledged at once. Further requests wait.
 pub const LEASES_MAX: usize = 65_536;
 
+/// Messages that wait for a retry at once. From half of this, unordered consumers also wait behind
+/// them. At the limit, nothing is leased until one is due.
+pub const RETRIES_MAX: usize = 131_072;
+
+/// The longest delay of a retry.
+pub const DELAY_MAX_MS: u64 = 30 * DAY_MS;
+
+/// The reason for a failure is cut to this size.
+pub const REASON_MAX_BYTES: usize = 1_000;
+
 /// Messages in one response.
 pub const BATCH_MAX: usize = 8_192;
 
@@ -71,6 +81,16 @@ pub struct QueueLimits {
     pub queue_bytes: u64,
     /// A message is parked after this many failed attempts.
     pub failures_max: u32,
+    /// The delay of a message's first retry. Later ones wait 4, 16 and then 60 times as long.
+    pub retry_ms: u64,
+}
+
+impl QueueLimits {
+    /// The delay of the retry after this many failures.
+    pub fn backoff_ms(&self, failures: u32) -> u64 {
+        let factor = 4_u64.saturating_pow(failures.saturating_sub(1)).min(60);
+        self.retry_ms.saturating_mul(factor)
+    }
 }
 
 impl Default for QueueLimits {
@@ -79,6 +99,7 @@ impl Default for QueueLimits {
             outbox_bytes: 1 << 30,
             queue_bytes: 1 << 30,
             failures_max: 5,
+            retry_ms: 1_000,
         }
     }
 }

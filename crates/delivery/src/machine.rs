@@ -528,6 +528,16 @@ impl Queues {
             Request::Settle(ids, how, consumer) => {
                 Some(Response::Ids(queue.settle_all(cx, ids, how, consumer)?))
             }
+            Request::Nack(tokens, nack) => Some(Response::Ids(queue.nack(cx, tokens, &nack)?)),
+            Request::Extend(tokens, lease_ms) => {
+                Some(Response::Ids(queue.extend(cx, tokens, lease_ms)))
+            }
+            Request::Outlook(consumer, filter) => {
+                Some(Response::Outlook(queue.outlook(cx, consumer, &filter)))
+            }
+            Request::Inspect { id, body } => Some(Response::Messages(Vec::from_iter(
+                queue.inspect(cx, id, body)?,
+            ))),
             Request::Close(consumer) => {
                 queue.close(cx, consumer)?;
                 Some(Response::Done)
@@ -539,12 +549,12 @@ impl Queues {
             } => Some(Response::Messages(
                 queue.list(cx, &filter, parked, limit, false)?,
             )),
-            Request::Peek(filter, limit) => {
-                let limit = limit.min(crate::BATCH_MAX_BYTES / crate::PART_BYTES);
-                Some(Response::Messages(
-                    queue.list(cx, &filter, false, limit, true)?,
-                ))
-            }
+            Request::Peek(filter, limit) => Some(Response::Messages(
+                queue.list(cx, &filter, false, limit, true)?,
+            )),
+            Request::PeekParked(filter, limit) => Some(Response::Messages(
+                queue.list(cx, &filter, true, limit, true)?,
+            )),
             Request::Abandon(other) => {
                 if queue.abandon(other) || outbox.abandon(other) {
                     cx.respond(other, Response::Done);

@@ -12,7 +12,7 @@ use overlane_core::{Class, Did, TransactionDigest};
 
 use crate::codec::{numbered, record};
 use crate::wire::split_label;
-use crate::{MessageId, TTL_DEFAULT_MS};
+use crate::{LeaseToken, MessageId, TTL_DEFAULT_MS};
 
 /// The error code of a message whose destination does not accept its sender.
 pub const REFUSED: &str = "delivery/refused";
@@ -220,6 +220,14 @@ pub struct QueuedMessage {
     pub from: Did,
     /// How often it was handed to a consumer, this time included.
     pub attempt: u32,
+    /// Names this attempt. In listings it is the bare id.
+    pub lease: LeaseToken,
+    /// How many attempts have failed.
+    pub failures: u32,
+    /// The last reason that was given for a failure.
+    pub reason: Option<String>,
+    /// In listings, the time until its retry if it waits for one.
+    pub retry_in_ms: Option<u64>,
     /// Whether it is parked after too many failures.
     pub parked: bool,
     /// The size of the body.
@@ -286,4 +294,23 @@ pub struct Filter {
     pub except_senders: BTreeSet<Did>,
     /// Not those in these namespaces.
     pub except_namespaces: Vec<String>,
+    /// Also those behind a message of their sender and namespace that waits for a retry.
+    pub unordered: bool,
+    /// None while the consumer has leased this many and not settled them.
+    pub max_unacked: Option<usize>,
+}
+
+impl Filter {
+    pub(crate) fn selects(&self, from: Did, namespace: &[u8]) -> bool {
+        self.selects_sender(from) && self.selects_namespace(namespace)
+    }
+
+    pub(crate) fn selects_sender(&self, from: Did) -> bool {
+        self.from.is_none_or(|it| it == from) && !self.except_senders.contains(&from)
+    }
+
+    pub(crate) fn selects_namespace(&self, namespace: &[u8]) -> bool {
+        let is_in = |name: &String| namespace == name.as_bytes();
+        self.namespace.as_ref().is_none_or(is_in) && !self.except_namespaces.iter().any(is_in)
+    }
 }

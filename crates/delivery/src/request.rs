@@ -2,7 +2,9 @@
 
 use overlane_core::Did;
 
-use crate::{Filter, MessageId, NewMessage, QueueStats, QueuedMessage, SendStatus};
+use crate::{
+    Filter, LeaseToken, MessageId, Nack, NewMessage, Outlook, QueueStats, QueuedMessage, SendStatus,
+};
 
 /// Names a request until it is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,11 +31,11 @@ pub enum Until {
 pub enum Disposition {
     /// It is processed: delete it. Also deletes a parked message.
     Ack,
-    /// Processing failed: redeliver it, or park it after too many failures.
+    /// Processing failed: redeliver it with backoff, or park it after too many failures.
     Fail,
     /// It was not looked at: redeliver it without counting the attempt.
     Unread,
-    /// Return a parked message to the queue.
+    /// Return a parked message to the queue, or end the wait for a retry.
     Retry,
 }
 
@@ -86,6 +88,12 @@ pub enum Request {
     /// Settle messages. With a consumer, `Fail` and `Unread` affect only its own leases. Answered
     /// with the `Ids` that it did not apply to.
     Settle(Vec<MessageId>, Disposition, Option<ConsumerId>),
+    /// Return leased messages. Answered with the `Ids` whose lease had already ended.
+    Nack(Vec<LeaseToken>, Nack),
+    /// Let timed leases end this many milliseconds from now. Answered like `Nack`.
+    Extend(Vec<LeaseToken>, u64),
+    /// Ask what a consumer with this filter is waiting for. Answered with `Outlook`.
+    Outlook(ConsumerId, Filter),
     /// End a consumer's leases. Its oldest message counts as failed. Answered with `Done`.
     Close(ConsumerId),
     /// List received messages without their bodies, oldest first. Answered with `Messages`.
@@ -97,8 +105,18 @@ pub enum Request {
         /// The most to list.
         limit: usize,
     },
-    /// Like `ListQueue` for available messages, with the bodies of those that have one part.
+    /// Like `ListQueue` for messages that are not parked, with the bodies of those that have one part.
     Peek(Filter, usize),
+    /// Like `Peek`, for parked messages.
+    PeekParked(Filter, usize),
+    /// Read a received message without leasing it. Answered with `Messages`, which is empty if it
+    /// is not in the queue.
+    Inspect {
+        /// The message.
+        id: MessageId,
+        /// Whether to include its body.
+        body: bool,
+    },
     /// Stop waiting: answers that request, if it still waits, and this one with `Done`.
     Abandon(RequestId),
     /// Answered with `Stats`.
@@ -133,6 +151,8 @@ pub enum Response {
     Stats(Box<QueueStats>),
     /// Counts of messages.
     Tally(Tally),
+    /// What a consumer is waiting for.
+    Outlook(Outlook),
     /// No data.
     Done,
 }

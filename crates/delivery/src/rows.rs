@@ -43,6 +43,8 @@ pub(crate) enum Table {
     Owed = 24,
     Refused = 25,
     Account = 26,
+    Retry = 30,
+    Reason = 31,
 }
 
 impl Table {

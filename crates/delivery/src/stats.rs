@@ -74,6 +74,8 @@ pub struct QueueStats {
     pub queue: Depth,
     /// Messages that consumers hold.
     pub leased: u64,
+    /// Messages that wait for a retry.
+    pub retrying: u64,
     /// Messages that are parked.
     pub parked: u64,
     /// Senders that are held back because their share is full.

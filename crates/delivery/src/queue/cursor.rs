@@ -1,23 +1,75 @@
 //! Where each filter continues its search of the receive queue.
 //!
 //! Invariant: every message that is available to a filter lies in a range that its cursor has yet to
-//! search. A message that returns adds only itself, so its cost does not depend on the queue's length.
+//! search. A message that returns adds only itself, and the messages behind a retry are set aside
+//! once, by lane. So the cost of a retry does not depend on the queue's length.
 
 use std::collections::BTreeMap;
 
+use super::retries::Lane;
 use crate::Filter;
 
 /// Filters whose cursor is remembered, besides those of waiting requests. The least recently used
 /// is evicted, and searches from the start when it comes again.
 const CURSORS_MAX: usize = 1_024;
 
-/// Ranges of returned messages in one cursor. A further message extends the nearest range.
+/// Ranges in one set. A further one extends the nearest.
 const RANGES_MAX: usize = 1_024;
+
+/// Lanes that one cursor sets aside separately. Further ones share a set, which is searched again
+/// whenever a retry comes due.
+const LANES_MAX: usize = 1_024;
+
+/// The first message of a lane that waits for a retry, if the filter waits behind it.
+type Head<'h> = &'h dyn Fn(&Lane) -> Option<u64>;
+
+/// Disjoint ranges of message numbers, as their start and end.
+#[derive(Default)]
+struct Ranges(BTreeMap<u64, u64>);
+
+impl Ranges {
+    fn first(&self, from: u64) -> Option<u64> {
+        let before = self.0.range(..=from).next_back();
+        if before.is_some_and(|(_, &end)| from < end) {
+            return Some(from);
+        }
+        self.0.range(from..).next().map(|(&start, _)| start)
+    }
+
+    fn remove_below(&mut self, to: u64) {
+        while let Some(first) = self.0.first_entry().filter(|it| *it.key() < to) {
+            let end = first.remove();
+            self.0.extend((end > to).then_some((to, end)));
+        }
+    }
+
+    fn insert(&mut self, mut start: u64, mut end: u64) {
+        loop {
+            let before = self.0.range(..=end).next_back();
+            let before = before.map(|(&from, &to)| (start.saturating_sub(to), from, to));
+            let after = self.0.range(end + 1..).next();
+            let after = after.map(|(&from, &to)| (from - end, from, to));
+            let nearest = before.into_iter().chain(after).min();
+            let Some((_, from, to)) =
+                nearest.filter(|(gap, ..)| *gap == 0 || self.0.len() >= RANGES_MAX)
+            else {
+                break;
+            };
+            self.0.remove(&from);
+            (start, end) = (start.min(from), end.max(to));
+        }
+        self.0.insert(start, end);
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Cursor {
-    /// Disjoint ranges below `next`, as their start and end.
-    returned: BTreeMap<u64, u64>,
+    /// Messages below `next` that became available again.
+    returned: Ranges,
+    /// Messages that were behind a retry when the search passed them.
+    held: BTreeMap<Lane, Ranges>,
+    /// The same for lanes beyond [`LANES_MAX`].
+    overflow: Ranges,
     /// Nothing from here on was searched.
     next: u64,
     last_use: u64,
@@ -25,42 +77,44 @@ pub(super) struct Cursor {
 
 impl Cursor {
     /// The first number from `from` on that is to be searched.
-    pub(super) fn first(&self, from: u64) -> u64 {
-        let before = self.returned.range(..=from).next_back();
-        if before.is_some_and(|(_, &end)| from < end) {
-            return from;
-        }
-        let after = self.returned.range(from..).next();
-        after.map_or(self.next.max(from), |(&start, _)| start)
+    pub(super) fn first(&self, from: u64, head: Head<'_>) -> u64 {
+        let released = self.held.iter().filter_map(|(lane, ranges)| {
+            let first = ranges.first(from)?;
+            head(lane).is_none_or(|head| first < head).then_some(first)
+        });
+        let firsts = released.chain(self.returned.first(from));
+        firsts.fold(self.next.max(from), u64::min)
+    }
+
+    /// Like [`first`](Self::first), with the messages that are behind a retry.
+    pub(super) fn first_queued(&self, from: u64) -> u64 {
+        let first = self.first(from, &|_| None);
+        self.overflow.first(from).map_or(first, |it| it.min(first))
     }
 
     /// Records that nothing below `to` is available.
-    pub(super) fn advance(&mut self, to: u64) {
-        while let Some(first) = self.returned.first_entry().filter(|it| *it.key() < to) {
-            let end = first.remove();
-            self.returned.extend((end > to).then_some((to, end)));
-        }
+    pub(super) fn advance(&mut self, to: u64, head: Head<'_>) {
+        self.returned.remove_below(to);
+        self.held.retain(|lane, ranges| {
+            ranges.remove_below(head(lane).map_or(to, |head| head.min(to)));
+            !ranges.0.is_empty()
+        });
         self.next = self.next.max(to);
     }
 
-    fn revisit(&mut self, number: u64) {
-        if self.first(number) == number {
-            return;
-        }
-        let reach = match self.returned.len() < RANGES_MAX {
-            true => 0,
-            false => u64::MAX,
+    /// Sets a message aside until no earlier one of its lane waits for a retry.
+    pub(super) fn hold(&mut self, lane: Lane, number: u64) {
+        let ranges = match self.held.len() < LANES_MAX || self.held.contains_key(&lane) {
+            true => self.held.entry(lane).or_default(),
+            false => &mut self.overflow,
         };
-        let before = self.returned.range(..number).next_back();
-        let before = before.map(|(&start, &end)| (number - end, start, number + 1));
-        let after = self.returned.range(number..).next();
-        let after = after.map(|(&start, &end)| (start - number - 1, start, end));
-        let nearest = before.into_iter().chain(after).min();
-        let (_, start, end) = nearest
-            .filter(|(distance, ..)| *distance <= reach)
-            .unwrap_or((0, number, number + 1));
-        self.returned.remove(&start);
-        self.returned.insert(start.min(number), end);
+        ranges.insert(number, number + 1);
+    }
+
+    fn revisit(&mut self, number: u64) {
+        if number < self.next {
+            self.returned.insert(number, number + 1);
+        }
     }
 }
 
@@ -73,7 +127,11 @@ pub(super) struct Cursors {
 impl Cursors {
     pub(super) fn of(&mut self, filter: &Filter) -> &mut Cursor {
         self.uses += 1;
-        let cursor = self.by_filter.entry(filter.clone()).or_default();
+        let key = Filter {
+            max_unacked: None,
+            ..filter.clone()
+        };
+        let cursor = self.by_filter.entry(key).or_default();
         cursor.last_use = self.uses;
         cursor
     }
@@ -83,6 +141,15 @@ impl Cursors {
         for (filter, cursor) in &mut self.by_filter {
             if selects(filter) {
                 cursor.revisit(number);
+            }
+        }
+    }
+
+    /// A message no longer waits for a retry.
+    pub(super) fn release(&mut self) {
+        for cursor in self.by_filter.values_mut() {
+            for (start, end) in std::mem::take(&mut cursor.overflow).0 {
+                cursor.returned.insert(start, end);
             }
         }
     }
@@ -105,16 +172,16 @@ mod tests {
     #[test]
     fn law_a_cursor_is_bounded_and_skips_no_returned_message() {
         let mut cursor = Cursor::default();
-        cursor.advance(100_000);
+        cursor.advance(100_000, &|_| None);
         let mut returned: Vec<u64> = (0..5_000).map(|it| it * 7_919 % 100_000).collect();
         returned.iter().for_each(|number| cursor.revisit(*number));
-        assert_eq!(cursor.returned.len(), RANGES_MAX);
+        assert_eq!(cursor.returned.0.len(), RANGES_MAX);
         returned.sort_unstable();
         for number in returned {
-            assert_eq!(cursor.first(number), number);
-            cursor.advance(number + 1);
+            assert_eq!(cursor.first(number, &|_| None), number);
+            cursor.advance(number + 1, &|_| None);
         }
-        assert_eq!(cursor.first(0), 100_000);
+        assert_eq!(cursor.first(0, &|_| None), 100_000);
     }
 
     #[test]
@@ -124,10 +191,10 @@ mod tests {
             ..Filter::default()
         };
         let mut cursors = Cursors::default();
-        (0..=CURSORS_MAX).for_each(|number| cursors.of(&filter(number)).advance(9));
+        (0..=CURSORS_MAX).for_each(|number| cursors.of(&filter(number)).advance(9, &|_| None));
         cursors.of(&filter(0));
         cursors.evict(0);
-        let firsts = [0, 1, 2].map(|number| cursors.of(&filter(number)).first(0));
+        let firsts = [0, 1, 2].map(|number| cursors.of(&filter(number)).first_queued(0));
         assert_eq!(firsts, [9, 0, 9]);
     }
 }

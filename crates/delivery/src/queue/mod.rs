@@ -4,10 +4,14 @@
 mod consume;
 mod cursor;
 mod intake;
+mod list;
 mod mailed_acks;
+mod marks;
 mod pages;
 mod refusals;
 mod repair;
+mod retries;
+mod settle;
 mod singles;
 
 use overlane_core::Did;
@@ -21,6 +25,7 @@ use intake::Intake;
 use mailed_acks::MailedAcks;
 use pages::Pages;
 pub(crate) use repair::repair;
+use retries::Retries;
 pub use singles::Allowance;
 use singles::Singles;
 
@@ -32,6 +37,7 @@ pub(crate) struct ReceiveQueue {
     pages: Pages,
     intake: Intake,
     consumers: Consumers,
+    retries: Retries,
     pub(crate) singles: Singles,
     high_water_bytes: u64,
     /// When the senders that wait for room are looked at again.
@@ -45,6 +51,7 @@ impl ReceiveQueue {
             pages: Pages::open(cx, restored)?,
             intake: Intake::open(cx)?,
             consumers: Consumers::default(),
+            retries: Retries::open(cx)?,
             singles: Singles::default(),
             high_water_bytes: 0,
             recheck_ms: None,
@@ -84,6 +91,7 @@ impl ReceiveQueue {
     pub(crate) fn due_ms(&self) -> Option<u64> {
         [
             self.consumers.due_ms(),
+            self.retries.next().map(|(due_ms, _)| due_ms),
             self.mailed_acks.due_ms(),
             self.recheck_ms,
         ]
@@ -109,6 +117,7 @@ impl ReceiveQueue {
             oldest_age_ms: 0,
         };
         stats.leased = self.consumers.leases.len() as u64;
+        stats.retrying = self.retries.len() as u64;
         stats.parked = self.pages.totals.parked;
         stats.blocked_senders = self.intake.blocked_senders().into_iter().collect();
         stats.conversations = self.intake.len() as u64;

@@ -9,11 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use overlane_core::Did;
 
+use super::marks::{Mark, Run, from_runs, to_runs};
+use super::retries::Lane;
 use crate::codec::record;
 use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::rows::{Stored, Table, corrupt};
-use crate::wire::{Record, parts};
+use crate::wire::{Record, parts, split_label};
 use crate::{Action, MessageId, QueuedMessage, Source};
 
 /// Decoded pages in memory, at most.
@@ -50,35 +52,6 @@ record! {
     }
 }
 
-/// The state of one message: three flags, then 13 bits of attempts and 16 of failures.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Mark {
-    pub(super) acked: bool,
-    pub(super) parked: bool,
-    /// An at-most-once reader has had it.
-    pub(super) shown: bool,
-    pub(super) attempts: u32,
-    pub(super) failures: u32,
-}
-
-impl Mark {
-    pub(super) fn pack(&self) -> u32 {
-        let flags =
-            u32::from(self.acked) | u32::from(self.parked) << 1 | u32::from(self.shown) << 2;
-        flags | self.attempts.min(0x1fff) << 3 | self.failures.min(0xffff) << 16
-    }
-
-    pub(super) fn unpack(bits: u32) -> Self {
-        Self {
-            acked: bits & 1 != 0,
-            parked: bits & 2 != 0,
-            shown: bits & 4 != 0,
-            attempts: bits >> 3 & 0x1fff,
-            failures: bits >> 16,
-        }
-    }
-}
-
 pub(super) struct Page {
     /// The number of its first message.
     pub(super) first: u64,
@@ -91,12 +64,8 @@ pub(super) struct Page {
 }
 
 impl Page {
-    fn new(last: u64, row: PageRow, marks: Vec<u32>) -> Self {
-        let marks = marks
-            .into_iter()
-            .chain(std::iter::repeat(0))
-            .map(Mark::unpack);
-        let entries: Vec<_> = row.records.into_iter().zip(marks).collect();
+    fn new(last: u64, row: PageRow, marks: Vec<Run>) -> Self {
+        let entries: Vec<_> = row.records.into_iter().zip(from_runs(marks)).collect();
         Self {
             first: (last + 1).saturating_sub(entries.len() as u64),
             conversation: row.conversation,
@@ -115,6 +84,17 @@ impl Page {
         MessageId::new(self.conversation, record.offset)
     }
 
+    pub(super) fn entry(&self, number: u64) -> Option<&(Record, Mark)> {
+        let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
+        self.entries.get(index)
+    }
+
+    pub(super) fn lane(&self, number: u64) -> Option<Lane> {
+        let (namespace, _) = split_label(&self.entry(number)?.0.namespace);
+        // A slice would keep the whole page in memory.
+        Some((self.source.from, Bytes::copy_from_slice(namespace)))
+    }
+
     pub(super) fn mark_mut(&mut self, number: u64) -> Option<&mut Mark> {
         self.changed = true;
         let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
@@ -126,6 +106,10 @@ impl Page {
             id: self.id(record),
             from: self.source.from,
             attempt: mark.attempts,
+            lease: self.id(record).into(),
+            failures: mark.failures,
+            reason: None,
+            retry_in_ms: None,
             parked: mark.parked,
             bytes: record.total_bytes.into(),
             body,
@@ -147,6 +131,15 @@ impl Page {
         }
         Ok(body.into())
     }
+}
+
+/// Adds the last reason that was given for a failure.
+pub(super) fn add_reason(cx: &mut Context, number: u64, message: &mut QueuedMessage) -> Stored {
+    if message.failures > 0 {
+        let reason = cx.rows.get::<Bytes>(&Table::Reason.number(number))?;
+        message.reason = reason.map(|it| String::from_utf8_lossy(&it).into_owned());
+    }
+    Ok(())
 }
 
 pub(super) fn is_large(record: &Record) -> bool {
@@ -327,10 +320,7 @@ impl Pages {
             if marks.clone().all(|mark| mark.acked) {
                 done.push(last);
             } else {
-                cx.rows.put(
-                    Table::Marks.number(last),
-                    &marks.map(Mark::pack).collect::<Vec<_>>(),
-                );
+                cx.rows.put(Table::Marks.number(last), &to_runs(marks));
             }
         }
         for last in done {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::Did;
 
 use super::intake::Incoming;
-use super::pages::{Mark, PageRow, Totals, is_large, overhead};
+use super::marks::{Run, from_runs, to_runs};
+use super::pages::{PageRow, Totals, is_large, overhead};
 use crate::repair::MayHaveLost;
 use crate::rows::{Rows, Stored, Table};
 use crate::wire::Record;
@@ -24,6 +25,8 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
     };
     let mut unused_parts: BTreeSet<_> = rows.keys(Table::Part)?.into_iter().collect();
     let mut unused_marks: BTreeSet<_> = rows.keys(Table::Marks)?.into_iter().collect();
+    unused_marks.extend(rows.keys(Table::Retry)?);
+    unused_marks.extend(rows.keys(Table::Reason)?);
     for table in [Table::Index, Table::Parked, Table::Usage] {
         rows.keys(table)?
             .into_iter()
@@ -34,16 +37,16 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
         from = last + 1;
         totals.next = totals.next.max(from);
         let marks_key = Table::Marks.number(last);
-        let packed: Option<Vec<u32>> = rows.get(&marks_key)?;
+        let packed: Option<Vec<Run>> = rows.get(&marks_key)?;
         let uncertain = packed.is_none() && lost(&marks_key, &marks_key);
-        let packed = packed.into_iter().flatten().chain(std::iter::repeat(0));
+        let packed = from_runs(packed.unwrap_or_default());
         let parts = |record: &Record| {
             let offsets = (record.offset..record.end()).filter(|_| is_large(record));
             let keys = offsets.map(|offset| Table::Part.at(&page.conversation, offset));
             keys.collect::<Vec<_>>()
         };
         let mut marks = Vec::new();
-        for (record, mut mark) in page.records.iter().zip(packed.map(Mark::unpack)) {
+        for (record, mut mark) in page.records.iter().zip(packed) {
             mark.acked |= !parts(record).iter().all(|key| unused_parts.contains(key));
             mark.parked = !mark.acked && (mark.parked || uncertain);
             mark.shown |= uncertain;
@@ -58,7 +61,16 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
             unused_parts.remove(&key);
         }
         unused_marks.remove(&marks_key);
-        rows.put(marks_key, &marks.iter().map(Mark::pack).collect::<Vec<_>>());
+        let numbered = (0..=last).rev().zip(marks.iter().rev());
+        for (number, mark) in numbered.filter(|(_, mark)| !mark.acked) {
+            if mark.failures > 0 {
+                unused_marks.remove(&Table::Reason.number(number));
+            }
+            if !mark.parked {
+                unused_marks.remove(&Table::Retry.number(number));
+            }
+        }
+        rows.put(marks_key, &to_runs(marks.iter()));
         rows.put(Table::Index.at(&page.conversation, newest.offset), &last);
         let parked_here = marks.iter().filter(|mark| mark.parked).count() as u64;
         if parked_here > 0 {

@@ -64,7 +64,7 @@ fn namespace(name: &str) -> Filter {
 /// The store reads of each way to return the first message, with this many pages behind it.
 fn reads_of_returns(pages: u64) -> Vec<u64> {
     let mut node = Node::new(B, QueueLimits::default());
-    node.limits.failures_max = 4;
+    (node.limits.failures_max, node.limits.retry_ms) = (4, 0);
     node.arrive(single(A, 0, "rare", "first".into()));
     (1..pages).for_each(|number| node.arrive(single(A, number, "text", "x".into())));
     let store = Metered::under(&mut node);
@@ -110,9 +110,43 @@ fn law_returning_a_message_costs_the_same_in_a_longer_queue() {
     }
 }
 
+/// The store reads of a failure and its retry, with this many pages of the same lane behind it.
+fn reads_of_retries(pages: u64) -> Vec<u64> {
+    let mut node = Node::new(B, QueueLimits::default());
+    (0..pages).for_each(|number| node.arrive(single(A, number, "text", number.to_string())));
+    let (store, all) = (Metered::under(&mut node), Filter::default());
+    let retry = |number: u64| {
+        store.reads.store(0, Relaxed);
+        let leased = node.lease(1, &all, 2);
+        node.settle(&leased[..1], Disposition::Fail);
+        node.settle(&leased[1..], Disposition::Unread);
+        assert!(node.lease(1, &all, 9).is_empty());
+        node.pass(1_000);
+        let again = node.lease(1, &all, 1);
+        assert_eq!(texts(&again), [number.to_string()]);
+        node.settle(&again, Disposition::Ack);
+        store.reads.load(Relaxed)
+    };
+    (0..20).map(retry).collect()
+}
+
+#[test]
+fn law_a_retry_costs_the_same_in_a_longer_queue() {
+    for pages in [300, 3_000] {
+        let reads = reads_of_retries(pages);
+        // The first search reads the rest of the queue, for the messages of other lanes.
+        assert!(
+            reads[1..].iter().all(|it| *it <= 12),
+            "{pages} pages: {reads:?}"
+        );
+    }
+}
+
 #[test]
 fn returned_messages_come_first_and_in_order() {
     let mut node = Node::new(B, QueueLimits::default());
+    node.limits.retry_ms = 0;
+    node.restart();
     (0..6).for_each(|number| node.arrive(single(A, number, "text", number.to_string())));
     let (all, text) = (Filter::default(), namespace("text"));
     let leased = node.lease(1, &all, 5);

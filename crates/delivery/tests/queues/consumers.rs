@@ -34,7 +34,10 @@ fn an_unacknowledged_message_returns_with_its_id_and_a_higher_attempt() {
         match attempt {
             2 => node.pass(30_000),
             3 => node.restart(),
-            _ => _ = node.submit(Request::Close(ConsumerId(1))),
+            _ => {
+                node.submit(Request::Close(ConsumerId(1)));
+                node.pass(4_000);
+            }
         }
         let again = node.lease(1, &all, 9);
         assert_eq!(
@@ -56,6 +59,7 @@ fn only_the_failing_message_is_parked_and_it_can_be_retried() {
     for _ in 0..node.limits.failures_max {
         assert_eq!(node.lease(1, &all, 9).len(), 3);
         node.submit(Request::Close(ConsumerId(1)));
+        node.pass(60_000);
     }
     node.restart();
     assert_eq!(texts(&node.drain()), ["b", "c"]);

@@ -1,0 +1,235 @@
+//! Ends leases: acknowledges messages, returns them for a retry, or parks them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use bytes::Bytes;
+
+use super::ReceiveQueue;
+use super::consume::{Lease, select};
+use super::marks::Mark;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::{ConsumerId, DELAY_MAX_MS, Disposition, LeaseToken, MessageId, Nack, REASON_MAX_BYTES};
+
+/// Retries that become available in one round, at most.
+const ROUND_RETRIES_MAX: usize = 1_024;
+
+/// How the time until the next attempt is chosen.
+#[derive(Clone, Copy)]
+enum Delay {
+    Backoff,
+    /// The lease ended without an answer. One crash says little about a message, so the first
+    /// retry is immediate.
+    BackoffIfRepeated,
+    Fixed(u64),
+}
+
+fn reason_bytes(reason: &str) -> Bytes {
+    let mut ends = (0..=reason.len().min(REASON_MAX_BYTES)).rev();
+    let kept = ends.find_map(|end| reason.get(..end)).unwrap_or_default();
+    Bytes::copy_from_slice(kept.as_bytes())
+}
+
+impl ReceiveQueue {
+    /// Returns the ids that the disposition did not apply to.
+    pub(crate) fn settle_all(
+        &mut self,
+        cx: &mut Context,
+        ids: Vec<MessageId>,
+        how: Disposition,
+        by: Option<ConsumerId>,
+    ) -> Stored<Vec<MessageId>> {
+        let mut missed = Vec::new();
+        for id in ids {
+            let lease = self.consumers.leases.get(&id);
+            let number = match (how, lease) {
+                (Disposition::Ack | Disposition::Retry, None) => self.pages.find(cx, id)?,
+                (Disposition::Ack, Some(lease)) => Some(lease.number),
+                (Disposition::Retry, Some(_)) | (_, None) => None,
+                (_, Some(lease)) => by
+                    .is_none_or(|by| by == lease.consumer)
+                    .then_some(lease.number),
+            };
+            if !number.map_or(Ok(false), |number| self.settle(cx, id, number, how))? {
+                missed.push(id);
+            }
+        }
+        Ok(missed)
+    }
+
+    /// Returns the ids of the tokens that name no current lease.
+    pub(crate) fn nack(
+        &mut self,
+        cx: &mut Context,
+        tokens: Vec<LeaseToken>,
+        nack: &Nack,
+    ) -> Stored<Vec<MessageId>> {
+        let how = match nack.unread {
+            true => Disposition::Unread,
+            false => Disposition::Fail,
+        };
+        let delay = nack.delay_ms.map_or(Delay::Backoff, Delay::Fixed);
+        let mut missed = Vec::new();
+        for token in tokens {
+            match self.consumers.lease_of(token).map(|lease| lease.number) {
+                Some(number) => {
+                    self.apply(cx, (token.id, number), how, delay, nack.reason.as_deref())?;
+                }
+                None => missed.push(token.id),
+            }
+        }
+        Ok(missed)
+    }
+
+    /// Settles a message whoever has leased it, and says whether the disposition applied.
+    pub(super) fn settle(
+        &mut self,
+        cx: &mut Context,
+        id: MessageId,
+        number: u64,
+        how: Disposition,
+    ) -> Stored<bool> {
+        self.apply(cx, (id, number), how, Delay::Backoff, None)
+    }
+
+    fn apply(
+        &mut self,
+        cx: &mut Context,
+        (id, number): (MessageId, u64),
+        how: Disposition,
+        delay: Delay,
+        reason: Option<&str>,
+    ) -> Stored<bool> {
+        let at_most_once = self.consumers.end(id).is_some_and(|it| it.at_most_once);
+        let was_waiting = self.end_wait(cx, number);
+        let Some(page) = self.pages.load(cx, number)? else {
+            return Ok(false);
+        };
+        let mail = page.source.mail.is_some();
+        let Some(mark) = page.mark_mut(number).filter(|mark| !mark.acked) else {
+            return Ok(false);
+        };
+        let (was_parked, had_failed) = (take(&mut mark.parked), mark.failures > 0);
+        match how {
+            Disposition::Ack => (mark.acked, mark.failures) = (true, 0),
+            Disposition::Fail => {
+                mark.failures += 1;
+                mark.parked = mark.failures >= cx.limits.failures_max;
+                if let Some(reason) = reason {
+                    cx.rows
+                        .put(Table::Reason.number(number), &reason_bytes(reason));
+                }
+            }
+            Disposition::Unread => {
+                mark.attempts = mark.attempts.saturating_sub(1);
+                mark.shown &= !at_most_once;
+            }
+            Disposition::Retry if was_parked => (mark.failures, mark.shown) = (0, false),
+            Disposition::Retry if was_waiting => {}
+            Disposition::Retry => return Ok(false),
+        }
+        let Mark {
+            acked,
+            parked,
+            failures,
+            ..
+        } = *mark;
+        if had_failed && failures == 0 {
+            cx.rows.delete(Table::Reason.number(number));
+        }
+        let delay_ms = match delay {
+            Delay::Fixed(delay_ms) => delay_ms,
+            Delay::BackoffIfRepeated if !had_failed => 0,
+            // An at-most-once reader never gets the message again, so it has nothing to wait for.
+            _ if how != Disposition::Fail || at_most_once => 0,
+            _ => cx.limits.backoff_ms(failures),
+        };
+        let waits_in = (delay_ms > 0).then(|| page.lane(number)).flatten();
+        let totals = &mut self.pages.totals;
+        totals.parked = totals.parked + u64::from(parked) - u64::from(was_parked);
+        self.pages.totals_changed |= acked || parked != was_parked;
+        if acked {
+            totals.messages -= 1;
+            totals.mails -= u64::from(mail);
+            cx.counters.acked += 1;
+        } else if parked {
+            tracing::warn!(%id, "a message is parked after repeated failures");
+        } else if let Some(lane) = waits_in {
+            self.retries
+                .insert(cx, number, lane, delay_ms.min(DELAY_MAX_MS));
+        } else {
+            self.offer_again(cx, number)?;
+        }
+        Ok(true)
+    }
+
+    /// Whether the message was waiting for a retry.
+    fn end_wait(&mut self, cx: &mut Context, number: u64) -> bool {
+        let was_waiting = self.retries.remove(cx, number);
+        if was_waiting {
+            self.consumers.cursors.release();
+        }
+        was_waiting
+    }
+
+    fn offer_again(&mut self, cx: &mut Context, number: u64) -> Stored {
+        let restored_to = self.pages.totals.restored_to;
+        if let Some(page) = self.pages.load(cx, number)? {
+            self.consumers.cursors.revisit(number, |filter| {
+                select(page, filter, number..number + 1, restored_to).count() > 0
+            });
+        }
+        Ok(())
+    }
+
+    /// Ends expired leases, and offers the retries that are due.
+    pub(super) fn expire(&mut self, cx: &mut Context) -> Stored {
+        let now_ms = cx.now.steady_ms;
+        let is_due = |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| at_ms <= now_ms);
+        if is_due(self.consumers.expiry_ms) {
+            self.end_leases(cx, "its lease expired", |lease| is_due(lease.until_ms))?;
+            let leases = self.consumers.leases.values();
+            self.consumers.expiry_ms = leases.filter_map(|it| it.until_ms).min();
+        }
+        for _ in 0..ROUND_RETRIES_MAX {
+            let Some((_, number)) = self.retries.next().filter(|it| it.0 <= now_ms) else {
+                break;
+            };
+            self.end_wait(cx, number);
+            self.offer_again(cx, number)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn close(&mut self, cx: &mut Context, consumer: ConsumerId) -> Stored {
+        self.consumers.dismiss(cx, consumer);
+        let reason = "its consumer ended without an answer";
+        self.end_leases(cx, reason, |lease| lease.consumer == consumer)
+    }
+
+    /// Only each consumer's oldest message counts as failed: it may never have reached the others.
+    fn end_leases(
+        &mut self,
+        cx: &mut Context,
+        reason: &str,
+        ended: impl Fn(&Lease) -> bool,
+    ) -> Stored {
+        let leases = self.consumers.leases.iter();
+        let ended: BTreeMap<_, _> = leases
+            .filter(|(_, lease)| ended(lease))
+            .map(|(id, lease)| (lease.number, (*id, lease.consumer)))
+            .collect();
+        let mut blamed = BTreeSet::new();
+        for (number, (id, consumer)) in ended {
+            if blamed.insert(consumer) {
+                let (how, delay) = (Disposition::Fail, Delay::BackoffIfRepeated);
+                self.apply(cx, (id, number), how, delay, Some(reason))?;
+            } else {
+                self.consumers.end(id);
+                self.offer_again(cx, number)?;
+            }
+        }
+        Ok(())
+    }
+}
