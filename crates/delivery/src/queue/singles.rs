@@ -1,7 +1,7 @@
 //! Bounds the single transactions in the receive queue.
 //!
-//! Their sender cannot be told to wait, and one that was admitted does not come again. So the
-//! transport checks an [`Allowance`] before admission, and the queue stores whatever passed it.
+//! Nobody retransmits them, so the transport checks an [`Allowance`] before admission, and the queue
+//! stores whatever passed it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,11 +27,23 @@ const OVERDRAFT_MAX_BYTES: u64 = 512 << 10;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Allowance {
     free_bytes: u64,
+    budget_bytes: u64,
     /// The senders that hold enough to matter.
     held_bytes: BTreeMap<Did, u64>,
 }
 
 impl Allowance {
+    /// Whether a sender holds less than `percent` of what it leaves free. 100 is its share.
+    pub fn is_within(&self, from: Did, percent: u64) -> bool {
+        let held = self.held_bytes.get(&from).copied().unwrap_or_default();
+        self.free_bytes > OVERHEAD_BYTES && held < self.free_bytes / 100 * percent
+    }
+
+    /// Whether an empty queue could never take this much data. A failed store may yet be reopened.
+    pub fn is_too_large(&self, bytes: u64) -> bool {
+        self.budget_bytes > 0 && bytes.saturating_add(OVERHEAD_BYTES) > self.budget_bytes
+    }
+
     /// Whether a transaction with this much data fits after those on their way to the queue, which
     /// are given as their number and the bytes of their data.
     pub fn fits(&self, from: Did, bytes: u64, (pending, pending_bytes): (usize, u64)) -> bool {
@@ -91,6 +103,7 @@ impl ReceiveQueue {
             let senders = senders.filter(|(_, held)| **held >= free_bytes / 16);
             *allowance = Allowance {
                 free_bytes,
+                budget_bytes: cx.limits.queue_bytes,
                 held_bytes: senders.map(|(from, held)| (*from, *held)).collect(),
             };
         }
