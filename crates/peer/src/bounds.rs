@@ -2,7 +2,7 @@
 
 use overlane_core::replay::Bound;
 
-use super::Peer;
+use crate::Peer;
 
 const fn bytes(
     name: &'static str,

@@ -10,7 +10,7 @@ use overlane_core::identity::CLOCK_SLACK_MS;
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
 
-use crate::subsystem::{Inbound, SUBSYSTEMS, Subsystem, namespace_of};
+use crate::services::{Inbound, SUBSYSTEMS, Subsystem, namespace_of};
 use crate::{Now, Peer};
 
 /// The namespace of the notice. Its body is empty, and ignored.

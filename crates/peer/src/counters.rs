@@ -60,7 +60,7 @@ pub struct Counters {
 }
 
 /// Counts one more under `code`. Codes are constants of this program, so the table is bounded.
-pub(super) fn count(table: &mut BTreeMap<&'static str, u64>, code: &'static str) {
+pub(crate) fn count(table: &mut BTreeMap<&'static str, u64>, code: &'static str) {
     let counter = table.entry(code).or_default();
     *counter = counter.saturating_add(1);
 }

@@ -8,11 +8,10 @@ use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use zeroize::Zeroizing;
 
-use super::{
-    Admission, AskId, Heard, Keeper, OfferId, PlaceId, Receipt, ReceivedReceipt, Refusal, SealJob,
-    SealTicket, SendError, VerifyJob, VerifyTicket, inbox, refs,
+use crate::{
+    Admission, AskId, Heard, Keeper, LinkId, OfferId, PlaceId, Receipt, ReceivedReceipt, Refusal,
+    SealJob, SealTicket, SendError, VerifyJob, VerifyTicket, inbox, refs,
 };
-use crate::LinkId;
 
 /// An admitted message.
 pub type Delivery = Admitted<Verified<Payload>>;
@@ -88,7 +87,7 @@ pub enum Effect {
         /// The refusal's code.
         code: &'static str,
     },
-    /// The ring needs a link to this node: make an offer ([`Ask::Offer`](super::Ask::Offer)). What
+    /// The ring needs a link to this node: make an offer ([`Ask::Offer`](crate::Ask::Offer)). What
     /// became of it is told with `handle_link_up` or `handle_connect_failed`.
     Connect {
         /// The node.

@@ -19,45 +19,30 @@
 
 #[doc(hidden)]
 pub mod bounds;
-mod chunks;
 mod clock;
 mod counters;
-mod dispatch;
 #[doc(hidden)]
 pub mod driver;
 mod effect;
-pub mod groups;
+mod fair_share;
 mod inbound;
-pub mod inbox;
-mod keepers;
-mod lanes;
 mod limits;
-mod link_id;
 mod links;
-pub mod membership;
-mod neighbour;
+mod mail;
 mod outbound;
-mod pace;
-pub mod policy;
-mod polls;
 mod queues;
 mod quota;
 mod receipts;
 mod recovery;
-mod references;
-pub mod refs;
-mod refusal;
-mod relaying;
 mod ring;
 mod seal;
-mod send;
-mod senders;
-mod sending;
-mod session;
-mod share;
-mod story;
-mod subsystem;
-mod withdraw;
+mod services;
+mod trace;
+
+/// Mail: messages that other nodes hold for an offline destination.
+pub mod inbox {
+    pub use crate::mail::*;
+}
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -69,33 +54,36 @@ use overlane_core::store::{Scan, StoreError};
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Did, NetworkId, TransactionDigest};
 
-use crate::policy::{Arriving, Policies};
+use overlane_policy::{Arriving, Policies};
 
 pub use clock::CLOCK_CHECK_MS;
 pub use counters::Counters;
-pub use dispatch::{DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES, PlaceId};
 pub use effect::{Delivery, Effect, Event, SendId};
+#[doc(hidden)]
+pub use fair_share::Shares;
+pub use inbound::dispatch::{DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES, PlaceId};
+pub use inbound::refusal::Refusal;
+pub use inbound::reorder::VerifyTicket;
 pub use inbound::{ORPHAN_FRAMES_MAX, VerifyJob, VerifyResult};
-pub use keepers::{Heard, Keeper};
-pub use lanes::VerifyTicket;
 pub use limits::Limits;
-pub use link_id::LinkId;
 pub use links::{BAD_ORIGINS, DELEGATIONS_MAX, SlotUse};
-pub use neighbour::{NeighbourStatus, Role};
+pub use outbound::pace::{PACE, PIPE_BYTES, PIPE_FRAMES};
+pub use outbound::request::{Outgoing, Receipt, SendError};
 pub use outbound::{
     LaneAnswer, PENDING_SENDS_MAX, PENDING_SENDS_MAX_BYTES, SIGNING_MAX, SIGNING_MAX_BYTES,
 };
 pub use overlane_core::replay::Now;
-pub use pace::{PACE, PIPE_BYTES, PIPE_FRAMES};
+pub use overlane_groups as groups;
+pub use overlane_policy::{self as policy, membership};
+pub use overlane_refs as refs;
+pub use overlane_signal::LinkId;
 pub use quota::{QUOTA_NAMESPACE, Quota, Quotas};
 pub use receipts::{
     ADMISSIONS_REMEMBERED_MAX, Admission, RECEIPTS_NAMESPACE, RECEIPTS_OWED_MAX,
     RECEIPTS_WAITED_MAX, ReceivedReceipt,
 };
-#[doc(hidden)]
-pub use references::BlockEvent;
-pub use refusal::Refusal;
-pub use relaying::Relaying;
+pub use ring::neighbour::{NeighbourStatus, Role};
+pub use ring::relay_limit::Relaying;
 pub use ring::{
     Ask, AskId, FORWARDED_MAX, LEAF_LEASE_MS, LEAF_ROUTES_MAX, LINKS_DEFAULT_MAX, LeafStatus,
     OFFERS_MAX, OWN_SENDS_MAX, OfferId, RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS, RING_RESERVE,
@@ -103,29 +91,31 @@ pub use ring::{
 #[doc(hidden)]
 pub use seal::claims_sealed;
 pub use seal::{ASKED_KEYS_MAX, KEYS_MAX, SealJob, SealResult, SealSeed, SealTicket};
-pub use send::{Outgoing, Receipt, SendError};
 #[doc(hidden)]
-pub use share::Shares;
-pub use story::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
+pub use services::blocks::BlockEvent;
+pub use services::groups::{Heard, Keeper};
 #[doc(hidden)]
-pub use subsystem::is_reserved;
+pub use services::is_reserved;
+pub use trace::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
 
-use dispatch::Dispatch;
 use inbound::Arrival;
-use inbox::{MailPart, TakeId};
-use keepers::Keepers;
-use lanes::{InboundLane, InboundLanes};
+use inbound::dispatch::Dispatch;
+use inbound::reorder::{InboundLane, InboundLanes};
 use links::LinkTable;
+use mail::{MailPart, TakeId};
 use outbound::{OutKey, Outbound};
 use queues::QueuePort;
 use quota::QuotaState;
 use receipts::Receipts;
-use references::Carried;
 use ring::RingPart;
+use ring::relay_limit::RelayState;
 use seal::Sealing;
-use session::InSessions;
-use story::Stories;
-use subsystem::{OwnSends, SUBSYSTEMS};
+use seal::session::InSessions;
+use services::groups::Keepers;
+use services::refs::Carried;
+use services::roster::Gossip;
+use services::{OwnSends, SUBSYSTEMS};
+use trace::Stories;
 
 /// One node's protocol.
 #[derive(Debug)]
@@ -164,8 +154,8 @@ pub struct Peer {
     quota: QuotaState,
     stories: Stories,
     policies: Policies,
-    gossip: membership::Gossip,
-    relay: relaying::RelayState,
+    gossip: Gossip,
+    relay: RelayState,
     effects: VecDeque<Effect>,
 }
 
@@ -229,8 +219,8 @@ impl Peer {
             quota: QuotaState::default(),
             stories: Stories::default(),
             policies: Policies::default(),
-            gossip: membership::Gossip::default(),
-            relay: relaying::RelayState::default(),
+            gossip: Gossip::default(),
+            relay: RelayState::default(),
             effects: VecDeque::new(),
         }
     }

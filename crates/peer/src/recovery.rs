@@ -8,9 +8,9 @@ use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did};
 use overlane_delivery::Input;
 
-use crate::references::ReferenceSubsystem;
 use crate::refs::References;
-use crate::subsystem::Subsystem;
+use crate::services::Subsystem;
+use crate::services::refs::ReferenceSubsystem;
 use crate::{Event, Now, Peer, Refusal};
 
 impl Peer {

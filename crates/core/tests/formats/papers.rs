@@ -334,8 +334,8 @@ fn the_page_names_every_context_and_every_code() {
     // The codes on those two pages come from other crates.
     let page = pages_without(&["links", "references"]);
     let mut sources = files(&root().join("crates/core/src"), ".rs");
-    sources.extend(files(&root().join("crates/peer/src/groups"), ".rs"));
-    sources.push(root().join("crates/peer/src/receipts.rs"));
+    sources.extend(files(&root().join("crates/groups/src"), ".rs"));
+    sources.push(root().join("crates/peer/src/receipts/mod.rs"));
     sources.push(root().join("crates/link/src/signal.rs"));
     let sources = sources.iter().map(|it| fs::read_to_string(it).unwrap());
     let source: String = sources.collect();
@@ -371,8 +371,9 @@ fn the_page_names_every_context_and_every_code() {
         it.split_once('/')
             .is_some_and(|(area, _)| areas.contains(area))
     };
-    // The peer adds codes to some of the same areas.
-    let peer = files(&root().join("crates/peer/src"), ".rs").into_iter();
+    // The peer and the crates that it re-exports add codes to some of the same areas.
+    let peer = ["peer", "policy", "refs", "signal"].into_iter();
+    let peer = peer.flat_map(|it| files(&root().join("crates").join(it).join("src"), ".rs"));
     let peer: String = peer.map(|it| fs::read_to_string(it).unwrap()).collect();
     let of_peer = quoted(&peer, is_code);
     for code in named.into_iter().filter(|it| is_code(it) && is_ours(it)) {

@@ -2,7 +2,7 @@
 #![no_main]
 
 #[allow(dead_code, unused_imports)]
-#[path = "../../../peer/src/driver/link"]
+#[path = "../../../signal/src"]
 mod link {
     pub mod listening;
     pub mod path;

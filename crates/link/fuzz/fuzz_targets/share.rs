@@ -2,7 +2,7 @@
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../../peer/src/refs"]
+#[path = "../../../refs/src"]
 mod refs {
     pub mod block;
     pub mod files;

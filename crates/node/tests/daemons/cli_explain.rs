@@ -46,6 +46,10 @@ fn in_sources() -> BTreeSet<String> {
         "storage-native",
         "storage-postgres",
         "delivery",
+        "policy",
+        "groups",
+        "refs",
+        "signal",
         "peer",
         "link",
         "runtime",
@@ -74,7 +78,7 @@ fn in_sources() -> BTreeSet<String> {
     }
     // The codes of retention are constants.
     for file in [
-        "peer/src/groups/refused.rs",
+        "groups/src/refused.rs",
         "relay/src/log/evicted.rs",
         "relay/src/log/refusal.rs",
     ] {

@@ -13,8 +13,8 @@ use overlane_delivery::wire::Position;
 
 use super::arrivals::is_link_local;
 use crate::inbound::place_bytes;
-use crate::lanes::InboundLane;
-use crate::story::{Step, named};
+use crate::inbound::reorder::InboundLane;
+use crate::trace::{Step, named};
 use crate::{Effect, Now, Peer, Refusal, is_reserved};
 
 /// Whether a transaction may be admitted.

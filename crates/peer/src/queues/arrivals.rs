@@ -10,10 +10,10 @@ use overlane_delivery::wire::Position;
 use overlane_delivery::{Arrival, Carrier, Input, MailInfo, Source};
 
 use super::QueueSubsystem;
-use crate::inbox::MailEvent;
-use crate::lanes::InboundLane;
-use crate::story::Step;
-use crate::subsystem::{Subsystem, namespace_of};
+use crate::inbound::reorder::InboundLane;
+use crate::mail::MailEvent;
+use crate::services::{Subsystem, namespace_of};
+use crate::trace::Step;
 use crate::{Admission, Delivery, Event, Now, Peer, is_reserved};
 
 /// An arrival that the queues have not released.

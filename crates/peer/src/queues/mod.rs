@@ -17,10 +17,10 @@ use overlane_delivery::{Action, Allowance, Input, Route};
 use overlane_relay::inbox::OutcomeKind;
 use zeroize::Zeroizing;
 
-use crate::inbox::MailEvent;
-use crate::lanes::InboundLane;
-use crate::story::Step;
-use crate::subsystem::{Inbound, SendResult, Subsystem, namespace_of};
+use crate::inbound::reorder::InboundLane;
+use crate::mail::MailEvent;
+use crate::services::{Inbound, SendResult, Subsystem, namespace_of};
+use crate::trace::Step;
 use crate::{AskId, Event, Now, Peer, SendId};
 pub(crate) use allowance::Fit;
 use arrivals::Ticket;

@@ -10,8 +10,8 @@ use overlane_delivery::{Carrier, Hold, Input, Outcome, Route};
 use zeroize::Zeroizing;
 
 use super::{QueuePort, QueueSubsystem};
-use crate::inbox::{Arrived, InboxError};
-use crate::subsystem::SendResult;
+use crate::mail::{Arrived, InboxError};
+use crate::services::SendResult;
 use crate::{Ask, AskId, Now, Outgoing, Peer, SealSeed, SendError, SendId};
 
 /// Pings for the outbox at once. They share the ring's requests with its own maintenance.

@@ -14,8 +14,8 @@ use overlane_core::{Class, Did, StreamKey};
 
 use super::{QuotaState, limits_of};
 use crate::outbound::OutKey;
-use crate::pace::{PaceLimits, pace_under};
-use crate::subsystem::{Inbound, Subsystem, namespace_of};
+use crate::outbound::pace::{PaceLimits, pace_under};
+use crate::services::{Inbound, Subsystem, namespace_of};
 use crate::{Now, Peer};
 
 /// The namespace of quota notices.

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use overlane_core::{Class, Did};
 
 use super::{Quota, QuotaState, limits_of};
-use crate::lanes::InboundLane;
-use crate::pace::Meter;
+use crate::inbound::reorder::InboundLane;
+use crate::outbound::pace::Meter;
 
 /// Meters kept at once. They outlive links, so that reconnecting does not refill them. At the
 /// limit, the one that is full soonest is evicted.

@@ -9,10 +9,10 @@ use overlane_core::transaction::{Data, HOP_BUDGET_MAX, Message};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did, TxId};
 
-use super::super::counters::count;
-use super::super::share::Shares;
-use super::super::{Delivery, Effect, Now, Outgoing, Peer, Receipt, Refusal, SendError, SendId};
 use super::RequestId;
+use crate::counters::count;
+use crate::fair_share::Shares;
+use crate::{Delivery, Effect, Now, Outgoing, Peer, Receipt, Refusal, SendError, SendId};
 
 /// Control messages of the ring on their way to a lane. A neighbour has its share of them, so that one
 /// that reads nothing keeps no other from its answers. Beyond it they are refused as

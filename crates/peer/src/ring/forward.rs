@@ -11,13 +11,12 @@ use overlane_core::transaction::{
 };
 use overlane_core::{Class, Coded, Did};
 
-use super::super::counters::count;
-use super::super::lanes::InboundLane;
-use super::super::outbound::{Course, FORWARDED, Placing};
-use super::super::story::{Step, named, named_in};
-use super::super::{Now, Peer, Receipt, Refusal};
 use super::reports::Undelivered;
-use crate::LinkId;
+use crate::counters::count;
+use crate::inbound::reorder::InboundLane;
+use crate::outbound::{Course, FORWARDED, Placing};
+use crate::trace::{Step, named, named_in};
+use crate::{LinkId, Now, Peer, Receipt, Refusal};
 
 /// Messages of others that wait for one lane; more are dropped as `route/congested`. Those that had a place at
 /// another lane keep it when they move to this one.

@@ -9,12 +9,14 @@
 //! - **The topology comes first** (`slots`). A link that the ring needs is never evicted for
 //!   another.
 
-mod asks;
 mod challenge;
 mod control;
 mod forward;
 mod leaf;
+pub(crate) mod neighbour;
+pub(crate) mod relay_limit;
 mod reports;
+mod requests;
 mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,35 +24,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::Did;
 use overlane_core::ring::{RequestId, Ring, RingConfig, Route, route};
 
-use super::{Now, Peer};
-use crate::{NeighbourStatus, Role};
+use crate::{NeighbourStatus, Now, Peer, Role};
 
-pub use asks::{Ask, AskId, OFFERS_MAX, OfferId};
 pub use control::OWN_SENDS_MAX;
-pub(super) use control::is_own;
+pub(crate) use control::is_own;
 pub use forward::FORWARDED_MAX;
 pub use leaf::{LEAF_LEASE_MS, LEAF_ROUTES_MAX, LeafStatus};
 pub use reports::{RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS};
+pub use requests::{Ask, AskId, OFFERS_MAX, OfferId};
 pub use slots::{LINKS_DEFAULT_MAX, RING_RESERVE};
 
-use asks::Asks;
 use challenge::Challenges;
 use control::Controls;
 use leaf::{Leaf, Serving};
 use reports::Reports;
+use requests::Asks;
 
 /// Peers whose links failed, remembered with the last code.
 const FAILURES_MAX: usize = 64;
 
 /// All that a peer keeps for the ring.
 #[derive(Debug)]
-pub(super) struct RingPart {
+pub(crate) struct RingPart {
     own: Did,
     /// The next hops: linked peers that are not leaves. On a leaf, only its gateway.
     linked: BTreeSet<Did>,
     linked_high_water: usize,
     /// None until the peer is told to join.
-    pub(super) ring: Option<Ring>,
+    pub(crate) ring: Option<Ring>,
     /// Set if this node is a leaf.
     leaf: Option<Leaf>,
     serving: Serving,
@@ -64,7 +65,7 @@ pub(super) struct RingPart {
 }
 
 impl RingPart {
-    pub(super) fn new(own: Did, steady_ms: u64) -> Self {
+    pub(crate) fn new(own: Did, steady_ms: u64) -> Self {
         Self {
             own,
             linked: BTreeSet::new(),
@@ -90,12 +91,12 @@ impl RingPart {
     }
 
     /// Whether no link carries anything: whoever was in its ring cannot be asked.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         self.linked.is_empty()
     }
 
     /// Where a message for `destination` goes from here.
-    pub(super) fn route(&self, destination: Did, handed_off: bool) -> Route {
+    pub(crate) fn route(&self, destination: Did, handed_off: bool) -> Route {
         if self.is_off_ring_link(destination) {
             return Route::On(destination);
         }
@@ -191,7 +192,7 @@ impl Peer {
 
     // What happened.
 
-    /// A link that was asked for with [`Effect::Connect`](super::Effect::Connect) could not be had.
+    /// A link that was asked for with [`Effect::Connect`](crate::Effect::Connect) could not be had.
     pub fn handle_connect_failed(&mut self, peer: Did, code: &'static str, now: Now) {
         self.ring.note_failure(peer, code);
         if let Some(ring) = &mut self.ring.ring {
@@ -201,7 +202,7 @@ impl Peer {
     }
 
     /// The links to `peer` may have changed.
-    pub(super) fn ring_links_changed(&mut self, peer: Did, now: Now) {
+    pub(crate) fn ring_links_changed(&mut self, peer: Did, now: Now) {
         self.outbound.strays = None;
         if self.is_leaf() {
             return self.leaf_links_changed(peer, now);
@@ -231,20 +232,20 @@ impl Peer {
         }
     }
 
-    pub(super) fn ring_timeout(&mut self, now: Now) {
+    pub(crate) fn ring_timeout(&mut self, now: Now) {
         if let Some(ring) = &mut self.ring.ring {
             ring.handle_timeout(now.steady_ms);
         }
         self.leaf_timeout(now);
     }
 
-    pub(super) fn ring_backlog(&mut self, remote: Did, now: Now) {
+    pub(crate) fn ring_backlog(&mut self, remote: Did, now: Now) {
         if let Some(ring) = &mut self.ring.ring {
             ring.handle_backlog(remote, now.steady_ms);
         }
     }
 
-    pub(super) fn ring_due_ms(&self) -> Option<u64> {
+    pub(crate) fn ring_due_ms(&self) -> Option<u64> {
         let due = [self.ring.ring.as_ref()?.poll_timeout(), self.leaf_due_ms()];
         due.into_iter().flatten().min()
     }

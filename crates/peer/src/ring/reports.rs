@@ -14,9 +14,9 @@ use overlane_core::ring::{RequestId, RingMessage, WhyUnreachable};
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
 
-use super::super::counters::count;
-use super::super::story::Step;
-use super::super::{Event, Now, Peer, Receipt, Refusal, SendId};
+use crate::counters::count;
+use crate::trace::Step;
+use crate::{Event, Now, Peer, Receipt, Refusal, SendId};
 
 /// Transactions sent by way of others that a report may name; the oldest is forgotten.
 pub const RECENT_MAX: usize = 4_096;

@@ -13,10 +13,9 @@ use overlane_core::replay::Bound;
 use overlane_core::ring::bounds::{CONNECTIONS_MAX, SUCCESSORS_KEPT};
 use overlane_core::ring::is_between;
 
-use super::super::{Effect, Now, Peer};
 use super::RingPart;
-use crate::Limits;
 use crate::driver::PEERS_DEFAULT_MAX;
+use crate::{Effect, Limits, Now, Peer};
 
 /// Peers that a node of the default profile is linked to at once.
 pub const LINKS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use overlane_core::seal::{SealContext, SealError, SealingKey, SealingSecret, seal_data};
 use zeroize::Zeroizing;
 
-use super::super::{Delivery, Outgoing};
+use crate::{Delivery, Outgoing};
 
 /// Random bytes that one message is sealed with. They are used once.
 #[derive(Clone)]

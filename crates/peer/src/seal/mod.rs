@@ -5,12 +5,13 @@
 //! destination's DID, or to that account's signed card, whoever supplied it. An unknown key is
 //! requested via the ring (`asking`).
 
-mod asking;
+mod incoming;
 mod job;
-mod keys;
-mod opening;
+mod key_cache;
+mod key_lookup;
+mod outgoing;
 mod reserved;
-mod sealing;
+pub(crate) mod session;
 
 use std::sync::Arc;
 
@@ -19,25 +20,26 @@ use overlane_core::seal::{SealContext, SealError, SealingKey, SealingSecret, ope
 use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Class, Coded, Did};
 
-use super::lanes::InboundLane;
-use super::outbound::OutKey;
-use super::story::{Step, named};
-use super::{Delivery, Effect, Now, Outgoing, Peer, Refusal, SendError, SendId, is_reserved};
-use crate::LinkId;
+use crate::inbound::reorder::InboundLane;
+use crate::outbound::OutKey;
+use crate::trace::{Step, named};
+use crate::{
+    Delivery, Effect, LinkId, Now, Outgoing, Peer, Refusal, SendError, SendId, is_reserved,
+};
 
 pub use job::{SealJob, SealResult, SealSeed, SealTicket};
-pub use keys::KEYS_MAX;
-pub use sealing::ASKED_KEYS_MAX;
+pub use key_cache::KEYS_MAX;
+pub use outgoing::ASKED_KEYS_MAX;
 
-use asking::Asking;
+use incoming::{Arrived, Opening};
 use job::{Done, Work};
-use keys::Keys;
-use opening::{Arrived, Opening};
-use sealing::{Lines, Withdrawn};
+use key_cache::Keys;
+use key_lookup::Asking;
+use outgoing::{Lines, Withdrawn};
 
 /// All that a peer keeps for sealing.
 #[derive(Debug, Default)]
-pub(super) struct Sealing {
+pub(crate) struct Sealing {
     /// What opens messages sealed to this node's account.
     secret: Option<Arc<SealingSecret>>,
     /// Whether the application's messages count only if they are sealed.
@@ -57,11 +59,11 @@ impl Sealing {
     }
 
     /// The key that is sealed to for this account, if it is known.
-    pub(super) fn sealing_key(&mut self, of: Did, now_ms: u64) -> Option<SealingKey> {
+    pub(crate) fn sealing_key(&mut self, of: Did, now_ms: u64) -> Option<SealingKey> {
         self.keys.sealing_key(of, now_ms)
     }
 
-    pub(super) fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.lines.is_empty() && self.opening.is_empty()
     }
 }
@@ -116,7 +118,7 @@ impl Peer {
     // On its way out.
 
     /// A message joins its stream, sealed if that is asked for.
-    pub(super) fn begin_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
+    pub(crate) fn begin_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         let stream = (outgoing.destination, outgoing.class());
         let needs_key = outgoing.seal.is_some() || outgoing.in_session;
         if !needs_key && !self.sealing.lines.holds(stream) {
@@ -207,7 +209,7 @@ impl Peer {
     }
 
     /// Takes back a send that is being sealed, or waits to be. Whether it was here.
-    pub(super) fn withdraw_unsealed(&mut self, id: SendId, now: Now) -> bool {
+    pub(crate) fn withdraw_unsealed(&mut self, id: SendId, now: Now) -> bool {
         match self.sealing.lines.withdraw(id) {
             None => return false,
             Some((_, Withdrawn::Working)) => self.outbound.withdraw_later(id),
@@ -222,7 +224,7 @@ impl Peer {
     // Keys.
 
     /// Notes an account that was met; whether what waited for it went on.
-    pub(super) fn note_account(&mut self, did: Did, account: &AccountKey, now: Now) -> bool {
+    pub(crate) fn note_account(&mut self, did: Did, account: &AccountKey, now: Now) -> bool {
         if !self.sealing.keys.learn(did, account) {
             return false;
         }
@@ -251,7 +253,7 @@ impl Peer {
     }
 
     /// Opens an admitted message that is sealed, and hands over what is not, each in its turn.
-    pub(super) fn open_admitted(
+    pub(crate) fn open_admitted(
         &mut self,
         link: LinkId,
         lane: InboundLane,

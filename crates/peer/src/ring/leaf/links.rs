@@ -8,7 +8,7 @@ use overlane_core::transaction::Payload;
 use overlane_core::{Class, Coded, Did};
 
 use super::{LeafRefusal, Request, reply_of};
-use crate::lanes::InboundLane;
+use crate::inbound::reorder::InboundLane;
 use crate::{Effect, LinkId, Now, Peer};
 
 /// Unanswered Attach requests after which a link is closed.

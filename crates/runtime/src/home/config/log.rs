@@ -88,16 +88,35 @@ const ALIASES: [(&str, &str); 7] = [
     ("overlane_node::sim", "overlane_sim"),
 ];
 
-/// Translates directives that name `overlane_node` paths. More specific ones come last and win.
+/// Public module paths of `overlane-peer` whose code logs under another target.
+const PEER_ALIASES: [(&str, &str); 5] = [
+    ("overlane_peer::groups", "overlane_groups"),
+    ("overlane_peer::inbox", "overlane_peer::mail"),
+    ("overlane_peer::membership", "overlane_policy::membership"),
+    ("overlane_peer::policy", "overlane_policy"),
+    ("overlane_peer::refs", "overlane_refs"),
+];
+
+/// Translates directives that name public paths. More specific ones come last and win.
 fn aliased(targets: &Targets) -> Vec<(String, LevelFilter)> {
-    let mut named: Vec<_> = targets.iter().collect();
+    let named = || targets.iter().map(|(name, level)| (name.to_owned(), level));
+    let mut translated = translate(named().collect(), &ALIASES);
+    let all = translated.iter().cloned().chain(named()).collect();
+    translated.extend(translate(all, &PEER_ALIASES));
+    translated
+}
+
+fn translate(
+    mut named: Vec<(String, LevelFilter)>,
+    aliases: &[(&str, &str)],
+) -> Vec<(String, LevelFilter)> {
     named.sort_by_key(|(name, _)| name.len());
     let mut translated = Vec::new();
     for (name, level) in named {
-        for (path, target) in ALIASES {
+        for &(path, target) in aliases {
             match name.strip_prefix(path) {
                 Some(rest) => translated.push((format!("{target}{rest}"), level)),
-                None if path.starts_with(name) && !target.starts_with(name) => {
+                None if path.starts_with(&name) && !target.starts_with(&name) => {
                     translated.push((target.to_owned(), level));
                 }
                 None => {}
@@ -130,7 +149,12 @@ mod tests {
         assert!(!debugs(all_but_link, "overlane_core::replay"));
         assert!(debugs(
             "overlane_node::peer::ring=debug",
-            "overlane_peer::ring::asks"
+            "overlane_peer::ring::requests"
         ));
+        assert!(debugs(all_but_link, "overlane_groups::rosters"));
+        assert!(debugs("overlane_peer=debug", "overlane_refs::calls"));
+        let inbox = "overlane_node::peer::inbox=debug";
+        assert!(debugs(inbox, "overlane_peer::mail::sender"));
+        assert!(!debugs(inbox, "overlane_groups"));
     }
 }

@@ -1,0 +1,44 @@
+//! Rules and limits shared by every driver of a [`Peer`](crate::Peer): the tokio runtime, the
+//! browser node and the simulator. Not part of the stable API.
+
+use overlane_core::identity::{CLOCK_SLACK_MS, Life};
+
+pub use overlane_signal::{QUICK_PAUSE_MS, Redial, registry, rule};
+
+/// The parts of a link that need no I/O.
+pub mod link {
+    pub use overlane_signal::{
+        credential, error, fallback, handshake, http, listening, path, sdp, transport, url,
+    };
+}
+
+/// Peers that a node of the default profile is linked to at once.
+pub const PEERS_DEFAULT_MAX: usize = 32;
+
+/// Handshakes under way at once, in each direction.
+pub const HANDSHAKES_DEFAULT_MAX: usize = 16;
+
+/// How long a node may take to answer an offer.
+pub const SIGNAL_DEADLINE_MS: u64 = 10_000;
+
+/// Frames handed to the workers and not yet back. Beyond it the driver reads no link events:
+/// the credit of the links then holds the far side.
+pub const VERIFY_OUTSTANDING_MAX: usize = 1_024;
+
+/// The most frames that a worker verifies as one batch.
+const VERIFY_BATCH_MAX: usize = 128;
+
+/// How many of the `waiting` jobs one of `workers` workers takes at once. It leaves the others their share.
+pub fn verify_batch_size(waiting: usize, workers: usize) -> usize {
+    waiting.div_ceil(workers.max(1)).min(VERIFY_BATCH_MAX)
+}
+
+/// Jobs that share a flush at most.
+pub const GATHERED_MAX: usize = 512;
+
+/// Whether a delegation of this life is to be followed by another: half of it is over, or the clock
+/// ran ahead when it was issued and is right now, so that nobody else takes it yet.
+pub fn is_rotation_due(life: Life, wall_ms: u64) -> bool {
+    let ahead = life.issued_ms > wall_ms.saturating_add(CLOCK_SLACK_MS);
+    ahead || wall_ms.saturating_sub(life.issued_ms) >= life.ttl_ms / 2
+}

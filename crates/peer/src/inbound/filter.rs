@@ -1,0 +1,83 @@
+//! Refuses the messages of senders that [`Policy::before_accept`](crate::policy::Policy::before_accept)
+//! does not allow, and tells them.
+//!
+//! Invariant: such a message reaches no application and no queue, and is never confirmed. The check
+//! comes after admission and decryption, because a sealed transaction can also be an acknowledgement
+//! of this node's own message.
+
+use bytes::Bytes;
+use overlane_core::identity::Verified;
+use overlane_core::replay::DELIVERY_NAMESPACE;
+use overlane_core::transaction::{Message, Payload};
+use overlane_core::{Coded, Did};
+use overlane_delivery::wire::{Frame, Position};
+
+use super::reorder::InboundLane;
+use crate::counters::count;
+use crate::policy::PolicyRefusal;
+use crate::services::namespace_of;
+use crate::trace::{Step, named};
+use crate::{Delivery, LinkId, Now, Peer, is_reserved};
+
+impl Peer {
+    pub(crate) fn accepts(&self, sender: Did) -> Result<(), PolicyRefusal> {
+        match sender == self.did {
+            true => Ok(()),
+            false => self.policies.accept(sender),
+        }
+    }
+
+    /// Why an opened message is refused. The node's own protocols pass, except bundles of messages.
+    pub(crate) fn screen(&self, sender: Did, message: &Message<'_>) -> Option<PolicyRefusal> {
+        let refusal = self.accepts(sender).err()?;
+        (!is_reserved(message) || is_bundle(message)).then_some(refusal)
+    }
+
+    /// Whether the sender's outbox tracks the message, so that the receive queue must answer it.
+    pub(crate) fn is_from_outbox(&self, payload: &Verified<Payload>, opened: &Message<'_>) -> bool {
+        let positioned = Position::of(payload.transaction().tx_id()).is_some();
+        self.queue_port.attached && (positioned || is_delivery(opened))
+    }
+
+    /// Refuses a message that arrived on a link, and frees its dispatch slot.
+    pub(crate) fn refuse_live(
+        &mut self,
+        (link, lane, bytes): (LinkId, InboundLane, u64),
+        delivery: &Delivery,
+        refusal: PolicyRefusal,
+        now: Now,
+    ) {
+        let (payload, code) = (delivery.item(), refusal.code());
+        self.note_step(named(payload), Step::Refused { code }, now);
+        self.refuse(link, lane, refusal.into());
+        if !is_delivery(&payload.message()) {
+            self.notify_refused(payload.origin(), payload.digest(), now);
+        }
+        if self.is_from_outbox(payload, &payload.message()) {
+            self.enqueue_refused(delivery, lane, bytes, now);
+        } else {
+            self.free_place(lane, bytes, now);
+        }
+    }
+
+    /// Records the refusal of a mail.
+    pub(crate) fn note_refused_mail(
+        &mut self,
+        payload: &Verified<Payload>,
+        refusal: PolicyRefusal,
+        now: Now,
+    ) {
+        let code = refusal.code();
+        count(&mut self.counters.refused, code);
+        self.note_step(named(payload), Step::Refused { code }, now);
+    }
+}
+
+fn is_delivery(message: &Message<'_>) -> bool {
+    namespace_of(message) == Some(DELIVERY_NAMESPACE)
+}
+
+fn is_bundle(message: &Message<'_>) -> bool {
+    let frame = || Frame::decode(&Bytes::copy_from_slice(message.body()));
+    is_delivery(message) && matches!(frame(), Ok(Frame::Bundle(_)))
+}

@@ -1,0 +1,32 @@
+//! The messages that an idle node keeps exchanging with its neighbours.
+//!
+//! A poll only reads, and a reply counts only while its request is open, so handling either twice is
+//! harmless. On a direct link they need no durable replay record, which would cost two writes each.
+
+use overlane_core::ring::RingMessage;
+use overlane_core::transaction::Message;
+
+use crate::Peer;
+use crate::mail::Said;
+
+/// Polls and their replies are shorter than this, unless they carry mail.
+const POLL_MAX_BYTES: usize = 256;
+
+impl Peer {
+    pub(crate) fn is_poll(&self, message: &Message<'_>) -> bool {
+        match *message {
+            _ if message.body().len() > POLL_MAX_BYTES => false,
+            // Outside a ring, these go to the application.
+            Message::Control(body) if self.ring().is_some() => matches!(
+                RingMessage::from_body(body),
+                Ok(RingMessage::Ask { .. }
+                    | RingMessage::State { .. }
+                    | RingMessage::Find { .. }
+                    | RingMessage::Owner { .. }
+                    | RingMessage::Nearer { .. })
+            ),
+            Message::Storage(body) => matches!(Said::from_body(body), Ok(Said::Log(_))),
+            _ => false,
+        }
+    }
+}

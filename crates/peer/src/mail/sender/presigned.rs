@@ -1,0 +1,105 @@
+//! Delivers or holds a transaction that was signed earlier.
+
+use bytes::Bytes;
+use overlane_core::replay::Now;
+use overlane_core::transaction::Payload;
+
+use super::{InboxError, SENDING_MAX};
+use crate::{Peer, Receipt, SendId};
+
+impl Peer {
+    /// Like [`send_or_hold`](Self::send_or_hold), for the bytes of [`Receipt::signed`].
+    pub fn offer_or_hold(&mut self, id: SendId, signed: Bytes, now: Now) {
+        self.deliver_or_hold(id, signed, true, now);
+        self.settle(now);
+    }
+
+    /// Unless `live`, the transaction goes straight to the holders.
+    pub(crate) fn deliver_or_hold(&mut self, id: SendId, signed: Bytes, live: bool, now: Now) {
+        let receipt = Payload::from_frame(&signed).ok().and_then(|payload| {
+            let (stream, digest) = payload.transaction().claims().ok()?;
+            let sequence = payload.transaction().sequence();
+            Some(Receipt {
+                stream,
+                sequence,
+                digest,
+                signed: signed.clone(),
+            })
+        });
+        let sender = &self.mail.sender;
+        let twice = receipt.as_ref().is_some_and(|it| {
+            sender.sending.contains_key(&it.digest) || sender.remembering.contains_key(&it.digest)
+        });
+        if let Some(refused) = self
+            .cannot_hold()
+            .or(twice.then_some(InboxError::TooManySends))
+        {
+            self.offer_again(id, &signed, None, now);
+            return self.arrived(id, Err(refused));
+        }
+        self.mail.sender.asked.insert(id);
+        let Some(receipt) = receipt.filter(|it| it.stream.destination != self.did) else {
+            return self.offer_again(id, &signed, None, now);
+        };
+        self.mail.sender.holdable.insert(id);
+        if live && self.way(receipt.stream.destination, (None, None)).is_some() {
+            return self.offer_again(id, &signed, None, now);
+        }
+        let digest = receipt.digest;
+        self.sent(id, Ok(receipt));
+        self.mail.begun.retain(|begun| *begun != digest);
+        self.look_for_holders(digest, now);
+    }
+
+    /// Why no further message can be given to holders now.
+    pub(super) fn cannot_hold(&self) -> Option<InboxError> {
+        if !self.mail.open {
+            Some(InboxError::NoStore)
+        } else if self.mail.sender.sending() >= SENDING_MAX {
+            Some(InboxError::TooManySends)
+        } else {
+            self.mail.failure()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::Did;
+    use overlane_core::mail::{MAIL_LIFE_DEFAULT_MS, Mail};
+
+    use super::super::HeldElsewhere;
+    use super::*;
+    use crate::mail::fixture::{NOW, mail, peer, signer};
+
+    #[test]
+    fn a_second_deposit_accepts_the_receipt_of_an_earlier_holder_and_of_no_stranger() {
+        let held = Mail::hold(mail(3, 1), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS).unwrap();
+        let (proof, stream) = (held.hold_proof(), held.payload().stream());
+        let (digest, destination) = (proof.digest(), stream.destination);
+        for (earlier, accepted) in [(proof.signer(), 1), (Did([5; 20]), 0)] {
+            let (mut peer, by) = (peer(), [(earlier, proof.until_ms())].into());
+            peer.note_held(
+                digest,
+                Some(HeldElsewhere {
+                    digest,
+                    destination,
+                    by,
+                    end: None,
+                }),
+            );
+            let receipt = Receipt {
+                stream,
+                sequence: 1,
+                digest,
+                signed: Bytes::new(),
+            };
+            peer.mail.sender.asked.insert(SendId(1));
+            peer.note_mail_sent(SendId(1), &Ok(receipt));
+            peer.give(digest, &[Did([6; 20])], NOW);
+            peer.handle_receipt(proof.clone(), NOW);
+            peer.end_giving(digest, NOW);
+            assert_eq!(peer.mail.counters.held, accepted);
+        }
+    }
+}

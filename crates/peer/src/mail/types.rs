@@ -1,0 +1,233 @@
+//! What the peer says of mail to its driver and to whoever watches.
+
+use std::collections::BTreeMap;
+
+use overlane_core::mail::{HoldProof, MailError};
+use overlane_core::{Coded, Did, Fault, TransactionDigest};
+use overlane_relay::inbox::OutcomeKind;
+
+use super::SENDING_MAX;
+use super::ledger::HeldElsewhere;
+use crate::{Delivery, SendId};
+use overlane_core::replay::{self, CUSTODY_CAPACITY};
+
+/// Names one taking of mail until its result is known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TakeId(pub u64);
+
+/// What mail tells the driver.
+#[derive(Debug)]
+pub enum Effect {
+    /// What became of a message that was to be delivered or held; after its [`Sent`](super::super::Effect::Sent).
+    Arrived(SendId, Result<Arrived, InboxError>),
+    /// What came of a taking.
+    Taken(TakeId, Result<Box<Delivery>, InboxError>),
+}
+
+/// The result of a send that may be delivered or held.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Arrived {
+    /// Its destination has admitted it.
+    Delivered,
+    /// The destination is offline. Each proof names a holder and when its copy expires.
+    Held(Vec<HoldProof>),
+}
+
+/// A mail event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MailEvent {
+    /// New mail is ready to read.
+    Waits {
+        /// The sender.
+        origin: Did,
+        /// Its transaction.
+        digest: TransactionDigest,
+    },
+    /// A mail for this node can no longer be admitted.
+    Lost {
+        /// The sender.
+        origin: Did,
+        /// Its transaction.
+        digest: TransactionDigest,
+        /// The error code.
+        code: &'static str,
+    },
+    /// A holder reported the outcome of a mail that this node sent.
+    Ended {
+        /// The destination.
+        destination: Did,
+        /// Its transaction.
+        digest: TransactionDigest,
+        /// The outcome.
+        kind: OutcomeKind,
+        /// The reporting holder.
+        by: Did,
+    },
+    /// The mail that this node holds for another account has changed.
+    Holds {
+        /// The recipient.
+        owner: Did,
+        /// The number of mails now held.
+        mails: u64,
+    },
+    /// The set of nodes that hold this node's mail has changed.
+    Holders(Vec<Did>),
+}
+
+/// An error depositing or reading mail. After a failed deposit, the message may still arrive.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InboxError {
+    /// The destination does not accept messages from this account.
+    #[error("{destination} does not accept messages from this account")]
+    Refused {
+        /// The destination.
+        destination: Did,
+    },
+    /// The node has no mail store.
+    #[error("mail is disabled: this node has no mail store")]
+    NoStore,
+    /// The mail store failed.
+    #[error("mail store failed, so mail is unavailable: {cause}")]
+    StoreFailed {
+        /// The store's error message.
+        cause: String,
+    },
+    /// The message cannot be held.
+    #[error("{destination} is offline, and the message cannot be held for it: {error}")]
+    NotHoldable {
+        /// The destination.
+        destination: Did,
+        /// The reason.
+        error: MailError,
+    },
+    /// Too many messages are waiting to be delivered or held.
+    #[error("too many messages are waiting to be delivered or held (limit {SENDING_MAX})")]
+    TooManySends,
+    /// No holder was found.
+    #[error("{destination} is offline, and no mail holder was found ({code})")]
+    NoHolder {
+        /// The destination.
+        destination: Did,
+        /// The error code.
+        code: &'static str,
+    },
+    /// No holder confirmed storing the message.
+    #[error("{destination} is offline, and no mail holder confirmed storing the message{}", said(.refused))]
+    NotHeld {
+        /// The destination.
+        destination: Did,
+        /// The holders that refused it, with their error codes. The others did not reply.
+        refused: BTreeMap<Did, String>,
+    },
+    /// There is too much unread mail to receive more.
+    #[error("too much unread mail (limit {CUSTODY_CAPACITY}): read some to receive more")]
+    CustodyFull,
+    /// There is no unread mail.
+    #[error("no unread mail")]
+    Empty,
+    /// No unread mail has this digest.
+    #[error("no unread mail with digest {digest}")]
+    NotWaiting {
+        /// The mail.
+        digest: TransactionDigest,
+    },
+    /// Replay protection refused to release the mail.
+    #[error(transparent)]
+    Replay(#[from] replay::Refusal),
+    /// The node has shut down.
+    #[error("the node has shut down")]
+    Closed,
+}
+
+fn said(refused: &BTreeMap<Did, String>) -> String {
+    let one = |(did, code): (&Did, &String)| format!("; {did} refused with {code}");
+    let all: String = refused.iter().map(one).collect();
+    if all.is_empty() {
+        String::from("; no holder replied")
+    } else {
+        all
+    }
+}
+
+impl Coded for InboxError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Refused { .. } => "delivery/refused",
+            Self::NoStore => "inbox/no_store",
+            Self::StoreFailed { .. } => "inbox/store_failed",
+            Self::CustodyFull => "inbox/custody_full",
+            Self::NotHoldable { error, .. } => error.code(),
+            Self::TooManySends => "inbox/too_many_sends",
+            Self::NoHolder { .. } => "inbox/no_holder",
+            Self::NotHeld { .. } => "inbox/not_held",
+            Self::Empty => "inbox/empty",
+            Self::NotWaiting { .. } => "inbox/not_waiting",
+            Self::Replay(refusal) => refusal.code(),
+            Self::Closed => "node/closed",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::NoStore | Self::StoreFailed { .. } => Fault::StoreFailedClosed,
+            Self::NotHoldable { error, .. } => error.fault(),
+            Self::TooManySends | Self::CustodyFull | Self::Refused { .. } => Fault::RefusedByBound,
+            Self::NoHolder { .. } | Self::NotHeld { .. } => Fault::Unreachable,
+            Self::Empty | Self::NotWaiting { .. } | Self::Closed => Fault::Usage,
+            Self::Replay(refusal) => refusal.fault(),
+        }
+    }
+}
+
+/// An unread mail.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WaitingMail {
+    /// Its transaction.
+    pub digest: TransactionDigest,
+    /// The sender.
+    pub origin: Did,
+    /// Its sequence in its stream.
+    pub sequence: u64,
+    /// The size of its data in bytes.
+    pub bytes: usize,
+    /// The holder that it was fetched from.
+    pub holder: Did,
+    /// When the holder stored it, by the holder's clock.
+    pub held_ms: u64,
+}
+
+/// A snapshot of a node's mail.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MailStatus {
+    /// Whether the node has a mail store.
+    pub has_store: bool,
+    /// The error, if the mail store has failed.
+    pub failure: Option<String>,
+    /// Unread mail, in order of arrival.
+    pub waiting: Vec<WaitingMail>,
+    /// The number of mails in custody (admitted but unread), including those not fetched again
+    /// since a restart.
+    pub custody: usize,
+    /// The number of fetched mails that are waiting for room in custody. Their holders still have
+    /// them.
+    pub fetched: usize,
+    /// If custody is full: when it frees a slot through expiry.
+    pub full_until_ms: Option<u64>,
+    /// When the first mail that is waiting for room expires at its holder.
+    pub waits_until_ms: Option<u64>,
+    /// The nodes that hold this node's mail.
+    pub holders: Vec<Did>,
+    /// The holders whose mail has all been fetched.
+    pub drained: Vec<Did>,
+    /// The number of this node's messages that are waiting to be delivered or held.
+    pub sending: usize,
+    /// Mail from this node that is being held, with no known outcome.
+    pub held: Vec<HeldElsewhere>,
+    /// Mail from this node with a known outcome, kept for [a day](super::ENDED_KEPT_MS).
+    pub ended: Vec<HeldElsewhere>,
+    /// The mail that this node holds for others.
+    pub holdings: super::Holdings,
+    /// Event counts since the node started.
+    pub counters: super::MailCounters,
+}

@@ -1,0 +1,213 @@
+//! Sends: what is asked for, what is known afterwards, why one is refused.
+
+use bytes::Bytes;
+use overlane_core::e2e::SessionError;
+use overlane_core::identity::DelegationError;
+use overlane_core::replay;
+use overlane_core::seal::{SEALED_NAMESPACE, SealError, sealed_bytes};
+use overlane_core::transaction::{Data, PROOF_TTL_DEFAULT_MS, SignError, VerifyError};
+use overlane_core::{Class, Coded, Did, Fault, StreamKey, TransactionDigest, TxId};
+
+use crate::refs::RESERVED_NAMESPACES;
+use crate::seal::session::SESSION_OVERHEAD_BYTES;
+use crate::{ASKED_KEYS_MAX, PENDING_SENDS_MAX, SealSeed};
+
+/// A message to sign and send.
+#[derive(Debug, Clone)]
+pub struct Outgoing {
+    /// Whom it is for.
+    pub destination: Did,
+    /// What it says.
+    pub data: Data,
+    /// Its own name, drawn at random by whoever sends it.
+    pub tx_id: TxId,
+    /// How long its proof counts.
+    pub ttl_ms: u64,
+    /// What an application's message is sealed with to its destination before it is signed; `None` to
+    /// send it as it is.
+    pub seal: Option<SealSeed>,
+    /// Whether it is the body of an E2E message to be sent in a session.
+    pub in_session: bool,
+    /// What it is counted for, where that is not its data's size.
+    pub(crate) counted_bytes: Option<u64>,
+    /// The node by way of which it goes, where that is not the ring's to choose.
+    pub via: Option<Did>,
+    /// The node by way of which answers to it are heard.
+    pub reply_via: Option<Did>,
+}
+
+impl Outgoing {
+    /// A message that is sent as it is, whose proof counts as long as proofs do by default.
+    pub fn new(destination: Did, data: Data, tx_id: TxId) -> Self {
+        let ttl_ms = PROOF_TTL_DEFAULT_MS;
+        Self {
+            destination,
+            data,
+            tx_id,
+            ttl_ms,
+            seal: None,
+            in_session: false,
+            counted_bytes: None,
+            via: None,
+            reply_via: None,
+        }
+    }
+
+    /// The same, to be sealed with this before it is signed.
+    #[must_use]
+    pub fn sealed(mut self, seed: SealSeed) -> Self {
+        self.seal = Some(seed);
+        self
+    }
+
+    /// The same, in a session with its destination.
+    #[must_use]
+    pub fn in_session(mut self) -> Self {
+        self.in_session = true;
+        self
+    }
+
+    pub(crate) fn class(&self) -> Class {
+        self.data.class()
+    }
+
+    /// The size of its signed data, of which one to be sealed has more than now.
+    #[doc(hidden)]
+    pub fn data_bytes(&self) -> u64 {
+        let bytes = self.data.as_bytes().len();
+        let bytes = match self.seal {
+            Some(_) => sealed_bytes(bytes),
+            None if self.in_session => bytes.saturating_add(SESSION_OVERHEAD_BYTES),
+            None => bytes,
+        };
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+        self.counted_bytes.unwrap_or(bytes)
+    }
+}
+
+/// A message that was signed and queued on a link. **This is no proof of delivery.**
+///
+/// With [`send_or_hold`](crate::Peer::send_or_hold), a message is signed even if there is no route,
+/// and is then not on any link.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Receipt {
+    /// The message's stream.
+    pub stream: StreamKey,
+    /// Its sequence in the stream.
+    pub sequence: u64,
+    /// The transaction's digest.
+    pub digest: TransactionDigest,
+    /// The signed frame, which can be resent until its signature expires.
+    pub signed: Bytes,
+}
+
+/// Why a message was not sent.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SendError {
+    /// There is no route to the destination. The message was not transmitted, but may have used a
+    /// sequence number.
+    #[error("no link or route to {destination}: add a peer, or wait for one to connect")]
+    Unreachable {
+        /// The destination.
+        destination: Did,
+    },
+    /// The destination is this node.
+    #[error("the destination {destination} is this node")]
+    ToItself {
+        /// This node.
+        destination: Did,
+    },
+    /// This node's delegation has expired and was not renewed.
+    #[error("{0}; request a new delegation from the account")]
+    NotDelegated(DelegationError),
+    /// No sequence number could be reserved.
+    #[error(transparent)]
+    Replay(#[from] replay::Refusal),
+    /// The message cannot be signed.
+    #[error(transparent)]
+    Sign(#[from] SignError),
+    /// The bytes to resend are not a signed payload frame.
+    #[error("not a signed message: {0}")]
+    NotSigned(VerifyError),
+    /// The namespace is reserved for the node's own protocols.
+    #[error(
+        "\"{SEALED_NAMESPACE}\" and namespaces that start with \"{RESERVED_NAMESPACES}\" are \
+         reserved: choose another"
+    )]
+    ReservedNamespace,
+    /// The destination's encryption key could not be found. Nothing was signed.
+    #[error(
+        "cannot find the encryption key of {destination} ({why}): check the DID, or use the \
+         node's did:key, which contains the key"
+    )]
+    NoKey {
+        /// The destination.
+        destination: Did,
+        /// The error code.
+        why: &'static str,
+    },
+    /// Too many key lookups are in progress.
+    #[error("too many encryption key lookups in progress (limit {ASKED_KEYS_MAX}): retry later")]
+    KeysAsked,
+    /// The message cannot be sealed.
+    #[error(transparent)]
+    Seal(SealError),
+    /// The message could not be sent in a session.
+    #[error(transparent)]
+    Session(SessionError),
+    /// Encryption stopped unexpectedly. Nothing was signed.
+    #[error("encryption stopped unexpectedly and nothing was sent: retry")]
+    SealerStopped,
+    /// Too many sends are in flight, in total or to this destination.
+    #[error(
+        "too many sends in flight (limit {PENDING_SENDS_MAX} in total, fewer per destination): \
+         retry later"
+    )]
+    TooManyPending,
+    /// The send was cancelled before it was queued on a link.
+    #[error("the send was cancelled before transmission")]
+    Cancelled,
+    /// The node has shut down.
+    #[error("the node has shut down")]
+    Closed,
+}
+
+impl Coded for SendError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Unreachable { .. } => "send/unreachable",
+            Self::ToItself { .. } => "send/to_itself",
+            Self::NotDelegated(error) => error.code(),
+            Self::Replay(refusal) => refusal.code(),
+            Self::Sign(error) => error.code(),
+            Self::NotSigned(_) => "send/not_signed",
+            Self::ReservedNamespace => "send/reserved_namespace",
+            Self::NoKey { .. } => "seal/no_key",
+            Self::KeysAsked => "seal/keys_asked",
+            Self::Seal(error) => error.code(),
+            Self::SealerStopped => "seal/stopped",
+            Self::Session(error) => error.code(),
+            Self::TooManyPending => "send/too_many_pending",
+            Self::Cancelled => "send/cancelled",
+            Self::Closed => "node/closed",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Unreachable { .. } | Self::NoKey { .. } => Fault::Unreachable,
+            Self::Seal(error) => error.fault(),
+            Self::Session(error) => error.fault(),
+            Self::ToItself { .. }
+            | Self::NotSigned(_)
+            | Self::ReservedNamespace
+            | Self::Cancelled
+            | Self::Closed => Fault::Usage,
+            Self::NotDelegated(error) => error.fault(),
+            Self::Replay(refusal) => refusal.fault(),
+            Self::Sign(error) => error.fault(),
+            Self::TooManyPending | Self::KeysAsked | Self::SealerStopped => Fault::RefusedByBound,
+        }
+    }
+}

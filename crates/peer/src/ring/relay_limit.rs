@@ -1,0 +1,173 @@
+//! The operator's limit on what this node forwards for others.
+//!
+//! Ring messages are always forwarded: the ring needs them, and they let two nodes set up a direct
+//! link. The origin of a declined message gets the `route/congested` report that every release
+//! understands, and a notice that makes it dial the destination itself.
+
+use std::collections::BTreeSet;
+
+use overlane_core::identity::Verified;
+use overlane_core::replay::{Bucket, QuotaLimits};
+use overlane_core::ring::RingMessage;
+use overlane_core::transaction::{Data, Message, Namespace, Payload};
+use overlane_core::wire::cbor::to_vec;
+use overlane_core::{Coded, Did};
+
+use crate::counters::count;
+use crate::inbound::place_bytes;
+use crate::policy::PolicyRefusal;
+use crate::quota::limits_of;
+use crate::services::{Inbound, Subsystem, namespace_of};
+use crate::{Effect, Now, Peer, Quota};
+
+/// The namespace of notices that a node declined to forward.
+const NAMESPACE: &str = "overlane/relay";
+
+/// A notice is this CBOR head of `[1, destination]`, followed by the 20 bytes of the DID.
+const NOTICE_HEAD: [u8; 3] = [0x82, 0x01, 0x54];
+
+/// In each period of this length, a route gets one notice and a destination one dial.
+const PERIOD_MS: u64 = 10_000;
+
+/// The most notices, and the most dials, in one period.
+const PER_PERIOD_MAX: usize = 64;
+
+/// How much a node forwards for others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Relaying {
+    /// Whether it forwards anything but ring messages.
+    pub enabled: bool,
+    /// The limit for all origins together.
+    pub quota: Quota,
+}
+
+impl Default for Relaying {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            quota: Quota::UNLIMITED,
+        }
+    }
+}
+
+/// The peer's state for relay limits.
+#[derive(Debug, Default)]
+pub(crate) struct RelayState {
+    disabled: bool,
+    limit: Option<(QuotaLimits, Bucket)>,
+    period: u64,
+    /// The origins and destinations that were notified in `period`.
+    notified: BTreeSet<(Did, Did)>,
+    /// Those whose notice has yet to be sent.
+    pending: Vec<(Did, Did)>,
+    /// The destinations that were dialled in `period`.
+    dialled: BTreeSet<Did>,
+}
+
+impl RelayState {
+    fn advance(&mut self, now: Now) {
+        let period = now.steady_ms / PERIOD_MS;
+        if std::mem::replace(&mut self.period, period) != period {
+            self.notified.clear();
+            self.dialled.clear();
+        }
+    }
+}
+
+impl Peer {
+    /// Limits what this node forwards. Without this call it forwards everything.
+    pub fn set_relaying(&mut self, relaying: Relaying, now: Now) {
+        let limits = limits_of(relaying.quota.direct_hint());
+        let limit = (limits, Bucket::full(&limits, now.steady_ms));
+        self.relay.disabled = !relaying.enabled;
+        self.relay.limit = (relaying.quota != Quota::UNLIMITED).then_some(limit);
+    }
+
+    /// Charges a message for another node to the limit. Queues a notice if it is declined.
+    pub(crate) fn may_relay(
+        &mut self,
+        payload: &Verified<Payload>,
+        now: Now,
+    ) -> Result<(), PolicyRefusal> {
+        let relay = &mut self.relay;
+        if !relay.disabled && relay.limit.is_none() || is_exempt(&payload.message()) {
+            return Ok(());
+        }
+        if !relay.disabled
+            && let Some((limits, bucket)) = &mut relay.limit
+            && bucket
+                .take(limits, place_bytes(payload), now.steady_ms)
+                .is_ok()
+        {
+            return Ok(());
+        }
+        relay.advance(now);
+        let destination = payload.stream().destination;
+        let route = (payload.origin(), destination);
+        if relay.notified.len() < PER_PERIOD_MAX && relay.notified.insert(route) {
+            relay.pending.push(route);
+        }
+        Err(PolicyRefusal::RelayDeclined { destination })
+    }
+}
+
+fn is_exempt(message: &Message<'_>) -> bool {
+    match message {
+        Message::Control(body) => RingMessage::is_ring(body),
+        _ => declined_destination(message).is_some(),
+    }
+}
+
+/// The destination in a well-formed notice.
+fn declined_destination(message: &Message<'_>) -> Option<Did> {
+    namespace_of(message).filter(|&it| it == NAMESPACE)?;
+    let did = message.body().strip_prefix(&NOTICE_HEAD)?;
+    did.try_into().ok().map(Did)
+}
+
+/// Attaches relay notices to the peer.
+#[derive(Debug)]
+pub(crate) struct RelaySubsystem;
+
+impl Subsystem for RelaySubsystem {
+    fn claims(&self, _: &Peer, message: &Message<'_>) -> bool {
+        declined_destination(message).is_some()
+    }
+
+    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
+        let payload = inbound.delivery.item();
+        peer.relay.advance(now);
+        // An unsolicited notice must not make this node dial a node that it never wrote to.
+        if let Some(destination) = declined_destination(&payload.message())
+            && peer.outbound.sends_to(destination)
+            && peer.links.to(destination).is_none()
+            && !peer.was_refused_by(destination, now)
+            && peer.relay.dialled.len() < PER_PERIOD_MAX
+            && peer.relay.dialled.insert(destination)
+        {
+            let code = PolicyRefusal::RelayDeclined { destination }.code();
+            count(&mut peer.counters.unreachable, code);
+            let relay = payload.origin();
+            tracing::info!(%relay, %destination, "a relay declined to forward; dialling the destination");
+            peer.effects
+                .push_back(Effect::Connect { peer: destination });
+        }
+        peer.free_place(inbound.lane, 0, now);
+    }
+
+    fn settle(&self, peer: &mut Peer, now: Now) -> bool {
+        let Some((origin, destination)) = peer.relay.pending.pop() else {
+            return false;
+        };
+        let message = Message::Application {
+            namespace: Namespace::new(NAMESPACE).unwrap_or_default(),
+            body: &[NOTICE_HEAD.as_slice(), &destination.0].concat(),
+        };
+        match Data::parse(to_vec(&message)) {
+            Ok(data) => peer.send_own(&Self, origin, data, now),
+            Err(error) => tracing::error!(%error, "cannot encode a relay notice"),
+        }
+        true
+    }
+}

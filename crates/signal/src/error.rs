@@ -1,0 +1,248 @@
+//! Why a link could not be had, and why one ended.
+
+use overlane_core::lane::{CloseReason, SendError};
+use overlane_core::ring::RingError;
+use overlane_core::signal::SignalError;
+use overlane_core::{Coded, Did, Fault};
+use overlane_policy::PolicyRefusal;
+
+use super::http::HttpError;
+use super::transport::{Ended, TransportError};
+use crate::LinkId;
+use crate::registry::{EndReason, HandshakeError};
+
+/// Why a call on links failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LinkError {
+    /// No such link, or one that is down.
+    #[error("link {0} is closed or does not exist")]
+    Unknown(LinkId),
+    /// The lane did not take the frame.
+    #[error("link {link}: {error}")]
+    Lane {
+        /// The link.
+        link: LinkId,
+        /// Why.
+        error: SendError,
+    },
+    /// The connection could not be made.
+    #[error(transparent)]
+    Transport(#[from] TransportError),
+    /// The peer's offer or answer is refused.
+    #[error(transparent)]
+    Signal(#[from] SignalError),
+    /// The peer could not be asked.
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    /// The peer refused this node's offer.
+    #[error("{url} refused the offer: {message} ({code})")]
+    RefusedByPeer {
+        /// Where it was asked.
+        url: String,
+        /// The peer's code.
+        code: String,
+        /// The peer's words.
+        message: String,
+    },
+    /// The link did not open in time.
+    #[error("cannot open a link to {peer}: {reason}")]
+    NotOpened {
+        /// Who answered.
+        peer: Did,
+        /// How far it came.
+        reason: DownReason,
+    },
+    /// The peer is this node itself.
+    #[error("the URL points to this node: use another node's URL")]
+    Itself,
+    /// Another node's signature than the one that was asked, or that brought the offer.
+    #[error("expected a signature by {wanted}, found one by {found}")]
+    OtherSigner {
+        /// Who was to sign.
+        wanted: Did,
+        /// Who did.
+        found: Did,
+    },
+    /// The node could not be asked by way of the ring, or declined.
+    #[error(transparent)]
+    Ring(#[from] RingError),
+    /// Both sides offered at the same time, and the other one's offer stands.
+    #[error("{peer} dialled this node at the same time; its link is used instead")]
+    Crossed {
+        /// The peer.
+        peer: Did,
+    },
+    /// The policy of the program that embeds this node.
+    #[error(transparent)]
+    Policy(#[from] PolicyRefusal),
+    /// No place for another link.
+    #[error("too many links (limit {max}): raise links.max or drop a peer")]
+    LinksFull {
+        /// The bound.
+        max: usize,
+    },
+    /// No place for another handshake.
+    #[error("too many handshakes in progress (limit {max}): retry later")]
+    HandshakesFull {
+        /// The bound.
+        max: usize,
+    },
+    /// The source of the offer has as many places as are left for all others.
+    #[error("too many {places} from this address ({held}): retry later")]
+    ShareFull {
+        /// Places that the source holds.
+        held: usize,
+        /// What they are places for: handshakes, or links.
+        places: &'static str,
+    },
+    /// The node is shutting down.
+    #[error("the node is shutting down")]
+    ShuttingDown,
+}
+
+impl Coded for LinkError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Unknown(_) => "link/unknown",
+            Self::Lane { error, .. } => error.code(),
+            Self::Transport(error) => error.code(),
+            Self::Signal(error) => error.code(),
+            Self::Http(error) => error.code(),
+            Self::RefusedByPeer { .. } => "link/refused_by_peer",
+            Self::NotOpened { .. } => "link/not_opened",
+            Self::Itself => "link/itself",
+            Self::OtherSigner { .. } => "link/other_signer",
+            Self::Ring(error) => error.code(),
+            Self::Crossed { .. } => "link/crossed",
+            Self::Policy(refusal) => refusal.code(),
+            Self::LinksFull { .. } => "link/links_full",
+            Self::HandshakesFull { .. } => "link/handshakes_full",
+            Self::ShareFull { .. } => "link/share_full",
+            Self::ShuttingDown => "link/shutting_down",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Unknown(_) | Self::RefusedByPeer { .. } | Self::ShuttingDown => {
+                Fault::Unreachable
+            }
+            Self::Lane { error, .. } => error.fault(),
+            Self::Transport(error) => error.fault(),
+            Self::Signal(error) => error.fault(),
+            Self::Http(error) => error.fault(),
+            Self::NotOpened { reason, .. } => reason.fault(),
+            Self::OtherSigner { .. } => Fault::PeerMisbehaved,
+            Self::Ring(error) => error.fault(),
+            Self::Policy(refusal) => refusal.fault(),
+            Self::Itself => Fault::Usage,
+            Self::Crossed { .. }
+            | Self::LinksFull { .. }
+            | Self::HandshakesFull { .. }
+            | Self::ShareFull { .. } => Fault::RefusedByBound,
+        }
+    }
+}
+
+/// Why a link generation is down.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DownReason {
+    /// The session ended, and says why.
+    #[error(transparent)]
+    Session(#[from] CloseReason),
+    /// The connection ended under it.
+    #[error(transparent)]
+    Transport(#[from] Ended),
+    /// A frame could not be handed to the connection.
+    #[error(transparent)]
+    Send(#[from] TransportError),
+    /// The peer sent a payload frame that no honest peer sends.
+    #[error("closed by this node after a payload protocol violation ({code})")]
+    Payload {
+        /// The code of the frame's refusal.
+        code: &'static str,
+    },
+    /// Another link to the same peer took its place.
+    #[error("replaced by link {by} to the same peer")]
+    Replaced {
+        /// The other link.
+        by: LinkId,
+    },
+    /// The node is shutting down.
+    #[error("the node is shutting down")]
+    ShuttingDown,
+}
+
+impl DownReason {
+    /// The most specific cause for a session that ended with `reason`. `local` is why this node
+    /// ended it, and `transport` how its transport ended, if either did.
+    #[doc(hidden)]
+    pub fn of(reason: CloseReason, local: Option<Self>, transport: Option<Self>) -> Self {
+        let cause = match reason {
+            CloseReason::Local => local,
+            CloseReason::Transport(_) => transport.or(local),
+            _ => None,
+        };
+        cause.unwrap_or(Self::Session(reason))
+    }
+
+    /// Whether another attempt may do better: the network lost something, or the peer was slow.
+    #[doc(hidden)]
+    pub const fn may_pass(&self) -> bool {
+        matches!(
+            self,
+            Self::Session(CloseReason::HandshakeTimeout { .. })
+                | Self::Transport(Ended::Lost | Ended::Vanished | Ended::Closed)
+                | Self::Send(TransportError::SendDeadline { .. })
+        )
+    }
+}
+
+impl Coded for DownReason {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Session(reason) => reason.code(),
+            Self::Transport(ended) => ended.code(),
+            Self::Send(error) => error.code(),
+            Self::Payload { .. } => "link/payload_violation",
+            Self::Replaced { .. } => "link/replaced",
+            Self::ShuttingDown => "link/shutting_down",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Session(reason) => reason.fault(),
+            Self::Transport(ended) => ended.fault(),
+            Self::Send(error) => error.fault(),
+            Self::Payload { .. } => Fault::PeerMisbehaved,
+            Self::Replaced { .. } => Fault::RefusedByBound,
+            Self::ShuttingDown => Fault::Usage,
+        }
+    }
+}
+
+impl From<HandshakeError> for LinkError {
+    fn from(error: HandshakeError) -> Self {
+        match error {
+            HandshakeError::Unknown(link) => Self::Unknown(link),
+            HandshakeError::Signal(error) => Self::Signal(error),
+            HandshakeError::OtherSigner { wanted, found } => Self::OtherSigner { wanted, found },
+            HandshakeError::Crossed { peer } => Self::Crossed { peer },
+            HandshakeError::LinksFull { max } => Self::LinksFull { max },
+            HandshakeError::HandshakesFull { max } => Self::HandshakesFull { max },
+            HandshakeError::ShareFull { held, places } => Self::ShareFull { held, places },
+            HandshakeError::ShuttingDown => Self::ShuttingDown,
+        }
+    }
+}
+
+impl From<EndReason> for DownReason {
+    fn from(reason: EndReason) -> Self {
+        match reason {
+            EndReason::Payload { code } => Self::Payload { code },
+            EndReason::Replaced { by } => Self::Replaced { by },
+            EndReason::ShuttingDown => Self::ShuttingDown,
+        }
+    }
+}
