@@ -29,8 +29,8 @@ impl Peer {
     /// The bounds that the operator sets, under the names of their keys: how full each is, and has
     /// been.
     pub fn bounds(&self) -> [Bound; 4] {
-        let (max, high_water) = self.chunks.max_and_high_water_bytes();
-        let held = self.chunks.held_bytes();
+        let (max, high_water) = self.inbound.chunks.max_and_high_water_bytes();
+        let held = self.inbound.chunks.held_bytes();
         [
             self.ring.links_bound(),
             bytes(
@@ -40,7 +40,7 @@ impl Peer {
             ),
             bytes(
                 "limits.dispatch_max_bytes",
-                self.dispatch.bytes(),
+                self.inbound.dispatch.bytes(),
                 "senders in that class are paused until messages are read",
             ),
             bytes(

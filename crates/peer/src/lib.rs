@@ -44,11 +44,10 @@ pub mod inbox {
     pub use crate::mail::*;
 }
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use overlane_core::identity::{Signer, Verified, VerifyContext};
-use overlane_core::lane::chunks::{Chunks, ChunksOf};
 use overlane_core::replay::{BatchId, Engine, EngineConfig, Gather, Introducer, Outcome, Ticket};
 use overlane_core::store::{Scan, StoreError};
 use overlane_core::transaction::{Message, Payload};
@@ -98,9 +97,8 @@ pub use services::groups::{Heard, Keeper};
 pub use services::is_reserved;
 pub use trace::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
 
-use inbound::Arrival;
-use inbound::dispatch::Dispatch;
-use inbound::reorder::{InboundLane, InboundLanes};
+use inbound::InboundState;
+use inbound::reorder::InboundLane;
 use links::LinkTable;
 use mail::{MailPart, TakeId};
 use outbound::{OutKey, Outbound};
@@ -108,13 +106,8 @@ use queues::QueuePort;
 use quota::QuotaState;
 use receipts::Receipts;
 use ring::RingPart;
-use ring::relay_limit::RelayState;
 use seal::Sealing;
-use seal::session::InSessions;
-use services::groups::Keepers;
-use services::refs::Carried;
-use services::roster::Gossip;
-use services::{OwnSends, SUBSYSTEMS};
+use services::{SUBSYSTEMS, Services};
 use trace::Stories;
 
 /// One node's protocol.
@@ -128,34 +121,20 @@ pub struct Peer {
     gather: Gather,
     has_store: bool,
     links: LinkTable,
-    arrivals: InboundLanes<Arrival>,
-    chunks: Chunks<LinkId>,
-    /// Messages that chunks gave, with the workers.
-    wholes: BTreeMap<VerifyTicket, ChunksOf>,
-    dispatch: Dispatch,
-    /// What was dispatched and not taken: its lane, and the bytes it holds there.
-    dispatched: BTreeMap<PlaceId, (InboundLane, u64)>,
-    next_place: u64,
+    inbound: InboundState,
     staged: BTreeMap<Ticket, Staged>,
     outbound: Outbound,
     ring: RingPart,
     sealing: Sealing,
-    in_sessions: InSessions,
     counters: Counters,
     failure_told: bool,
-    own_sends: OwnSends,
-    carried: Carried,
-    keepers: Keepers,
+    services: Services,
     mail: MailPart,
     queue_port: QueuePort,
-    /// Sends that are signed and not routed.
-    sign_only: BTreeSet<SendId>,
     receipts: Receipts,
     quota: QuotaState,
     stories: Stories,
     policies: Policies,
-    gossip: Gossip,
-    relay: RelayState,
     effects: VecDeque<Effect>,
 }
 
@@ -196,31 +175,20 @@ impl Peer {
             gather: Gather::default(),
             has_store,
             links: LinkTable::default(),
-            arrivals: InboundLanes::default(),
-            chunks: Chunks::default(),
-            wholes: BTreeMap::new(),
-            dispatch: Dispatch::default(),
-            dispatched: BTreeMap::new(),
-            next_place: 0,
+            inbound: InboundState::default(),
             staged: BTreeMap::new(),
             outbound: Outbound::default(),
             ring: RingPart::new(did, now.steady_ms),
             sealing: Sealing::default(),
-            in_sessions: InSessions::default(),
             counters: Counters::default(),
             failure_told: false,
-            own_sends: OwnSends::default(),
-            carried: Carried::default(),
-            keepers: Keepers::default(),
+            services: Services::default(),
             mail: MailPart::default(),
             queue_port: QueuePort::default(),
-            sign_only: BTreeSet::new(),
             receipts: Receipts::default(),
             quota: QuotaState::default(),
             stories: Stories::default(),
             policies: Policies::default(),
-            gossip: Gossip::default(),
-            relay: RelayState::default(),
             effects: VecDeque::new(),
         }
     }
@@ -265,7 +233,7 @@ impl Peer {
 
     /// Messages that came in part, the bytes they hold, and how many were given up since the start.
     pub fn in_part(&self) -> (usize, u64, u64) {
-        let chunks = &self.chunks;
+        let chunks = &self.inbound.chunks;
         (chunks.sets(), chunks.held_bytes(), chunks.given_up())
     }
 
@@ -276,7 +244,7 @@ impl Peer {
 
     /// Places of the application's queues: held now, and the most held at once, by class.
     pub fn queues(&self) -> [(usize, usize); Class::ALL.len()] {
-        self.dispatch.occupancy()
+        self.inbound.dispatch.occupancy()
     }
 
     /// Whether nothing is on its way to a store.
@@ -422,7 +390,7 @@ impl Peer {
         for lane in self.outbound.due_lanes(now.steady_ms) {
             self.pump_out_lane(lane, now);
         }
-        self.chunks.give_up(now);
+        self.inbound.chunks.give_up(now);
         self.settle(now);
     }
 
@@ -446,7 +414,7 @@ impl Peer {
     pub fn poll_effect(&mut self) -> Option<Effect> {
         let next = self.effects.pop_front();
         let next = next.or_else(|| {
-            let verifying = self.arrivals.verifying();
+            let verifying = self.inbound.arrivals.verifying();
             let batch = self.gather.take_batch(&mut self.engine, verifying);
             batch.map(Effect::Write)
         });
@@ -459,7 +427,7 @@ impl Peer {
             self.outbound.due_ms(),
             self.ring_due_ms(),
             self.sessions_due_ms(),
-            self.chunks.due_ms(),
+            self.inbound.chunks.due_ms(),
             SUBSYSTEMS.iter().filter_map(|it| it.due_ms(self)).min(),
         ];
         due.into_iter().flatten().min()

@@ -8,9 +8,6 @@ use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did};
 use overlane_delivery::Input;
 
-use crate::refs::References;
-use crate::services::Subsystem;
-use crate::services::refs::ReferenceSubsystem;
 use crate::{Event, Now, Peer, Refusal};
 
 impl Peer {
@@ -27,24 +24,6 @@ impl Peer {
         let told = std::mem::replace(&mut self.failure_told, failure.is_some());
         if let Some(error) = failure.filter(|_| !told) {
             self.tell(Event::StoreFailed { error });
-        }
-        self.settle(now);
-    }
-
-    /// The reference store is closed.
-    pub fn handle_references_failed(&mut self, cause: String, now: Now) {
-        if let Some(references) = &mut self.carried.references {
-            references.handle_store_failed(cause);
-        }
-        self.settle(now);
-    }
-
-    /// Replaces references whose store had failed. Handles of the old ones must not be used again.
-    /// `seed` is as for [`carry`](Self::carry).
-    pub fn handle_references_reopened(&mut self, references: References, seed: [u8; 32], now: Now) {
-        self.carry(references, seed);
-        for remote in self.linked_peers() {
-            ReferenceSubsystem.link_up(self, remote, now);
         }
         self.settle(now);
     }

@@ -6,10 +6,11 @@ mod reassembly;
 pub(crate) mod refusal;
 pub(crate) mod reorder;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_core::identity::{Delegation, Verified, VerifyContext};
-use overlane_core::lane::chunks::ChunksOf;
+use overlane_core::lane::chunks::{Chunks, ChunksOf};
 use overlane_core::replay::{self, Forked, Introducer, Outcome};
 use overlane_core::transaction::{Accepted, ForkEvidence, Payload, VerifyError};
 use overlane_core::wire::cbor::from_slice;
@@ -24,11 +25,25 @@ use crate::{
     Admission, Delivery, Effect, Event, LinkId, Now, Peer, PlaceId, Refusal, Released, Staged,
     VerifyTicket, is_reserved,
 };
-use reorder::InboundLane;
+use dispatch::Dispatch;
+use reorder::{InboundLane, InboundLanes};
 
 /// Frames of links that went down before their frames were admitted. Beyond it, the frames of
 /// the link that goes down next are dropped.
 pub const ORPHAN_FRAMES_MAX: usize = 1_024;
+
+/// The state of messages between their link and the application.
+#[derive(Debug, Default)]
+pub(crate) struct InboundState {
+    pub(crate) arrivals: InboundLanes<Arrival>,
+    pub(crate) chunks: Chunks<LinkId>,
+    /// Reassembled messages that a worker is verifying.
+    wholes: BTreeMap<VerifyTicket, ChunksOf>,
+    pub(crate) dispatch: Dispatch,
+    /// The lane and size of each message that the application has yet to consume.
+    pub(crate) dispatched: BTreeMap<PlaceId, (InboundLane, u64)>,
+    pub(crate) next_place: u64,
+}
 
 /// What became of a frame before it was staged.
 pub(crate) type Arrival = Result<Box<Verified<Payload>>, Refusal>;
@@ -113,7 +128,7 @@ impl Peer {
         }
         match read(state, self.did, class, frame) {
             Ok(payload) => {
-                let ticket = self.arrivals.push_working(lane, link);
+                let ticket = self.inbound.arrivals.push_working(lane, link);
                 let job = VerifyJob {
                     subject: Subject::Frame(Box::new(payload)),
                     context: self.verify_context(now),
@@ -122,7 +137,7 @@ impl Peer {
             }
             Err(refusal) => {
                 self.cut_for(link, &refusal);
-                self.arrivals.push_ready(lane, link, Err(refusal));
+                self.inbound.arrivals.push_ready(lane, link, Err(refusal));
                 self.pump_lane(lane, now);
                 self.settle(now);
             }
@@ -144,7 +159,7 @@ impl Peer {
         });
         let refusal = arrival.as_ref().err().cloned();
         let refused = refusal.as_ref().map(Refusal::code);
-        let finished = self.arrivals.finish(ticket, arrival);
+        let finished = self.inbound.arrivals.finish(ticket, arrival);
         self.whole_verified(ticket, refusal.as_ref());
         let Some((lane, link)) = finished else {
             return;
@@ -172,7 +187,7 @@ impl Peer {
         if place == PlaceId::QUEUED {
             return;
         }
-        let Some((lane, bytes)) = self.dispatched.remove(&place) else {
+        let Some((lane, bytes)) = self.inbound.dispatched.remove(&place) else {
             return tracing::error!(?place, "internal error: a slot was released twice");
         };
         self.note_taken(place, now);
@@ -194,7 +209,7 @@ impl Peer {
     }
 
     pub(crate) fn free_place(&mut self, (peer, class): InboundLane, bytes: u64, now: Now) {
-        self.dispatch.free_place(class, peer, bytes);
+        self.inbound.dispatch.free_place(class, peer, bytes);
         self.serve_waiting(class, now);
         if self.queue_port.undecided.remove(&(peer, class)) {
             self.pump_lane((peer, class), now);
@@ -205,7 +220,7 @@ impl Peer {
     /// application's side has a place for their class.
     pub(crate) fn pump_lane(&mut self, lane: InboundLane, now: Now) {
         let (peer, class) = lane;
-        while let Some(arrival) = self.arrivals.head(lane) {
+        while let Some(arrival) = self.inbound.arrivals.head(lane) {
             match arrival {
                 Ok(payload) if payload.stream().destination != self.did => {}
                 Ok(payload) if payload.chunk().is_some() => {
@@ -228,7 +243,7 @@ impl Peer {
                     if self
                         .quota
                         .defers(lane, payload.origin(), bytes, now.steady_ms)
-                        || !self.dispatch.take_place(class, peer, bytes)
+                        || !self.inbound.dispatch.take_place(class, peer, bytes)
                     {
                         return;
                     }
@@ -241,11 +256,11 @@ impl Peer {
 
     /// Places came free: the lanes that wait for one take turns.
     fn serve_waiting(&mut self, class: Class, now: Now) {
-        while let Some((peer, bytes)) = self.dispatch.next_turn(class) {
+        while let Some((peer, bytes)) = self.inbound.dispatch.next_turn(class) {
             let lane = (peer, class);
             match self.waiting_bytes(lane) {
                 Some(_) => self.move_head(lane, now),
-                None => self.dispatch.free_place(class, peer, bytes),
+                None => self.inbound.dispatch.free_place(class, peer, bytes),
             }
             self.pump_lane(lane, now);
         }
@@ -253,7 +268,7 @@ impl Peer {
 
     /// Moves a lane's first frame on; a good one holds its place already. Its credit goes back.
     fn move_head(&mut self, lane: InboundLane, now: Now) {
-        let Some((link, arrival)) = self.arrivals.pop(lane) else {
+        let Some((link, arrival)) = self.inbound.arrivals.pop(lane) else {
             return;
         };
         match arrival {
@@ -377,9 +392,9 @@ impl Peer {
         if self.queue_port.attached {
             return self.enqueue_live(&admitted, lane, bytes, now);
         }
-        let place = PlaceId(self.next_place);
-        self.next_place += 1;
-        self.dispatched.insert(place, (lane, bytes));
+        let place = PlaceId(self.inbound.next_place);
+        self.inbound.next_place += 1;
+        self.inbound.dispatched.insert(place, (lane, bytes));
         self.note_place(place, named(admitted.item()), now);
         self.effects.push_back(Effect::Dispatch {
             place,
@@ -471,10 +486,10 @@ impl Peer {
 
     /// A link went down: what it brought whole may still be admitted, within the bound.
     pub(crate) fn handle_orphans(&mut self, link: LinkId, peer: Did, now: Now) {
-        let orphans = self.arrivals.count(|link| !self.links.is_up(link));
+        let orphans = self.inbound.arrivals.count(|link| !self.links.is_up(link));
         if orphans > ORPHAN_FRAMES_MAX {
-            self.chunks.drop_link(link);
-            for (class, frames) in self.arrivals.forget(peer, link) {
+            self.inbound.chunks.drop_link(link);
+            for (class, frames) in self.inbound.arrivals.forget(peer, link) {
                 let lane = (peer, class);
                 for _ in 0..frames {
                     self.refuse(link, lane, Refusal::Orphaned);
@@ -487,7 +502,7 @@ impl Peer {
 
     /// Forgets a link that is down once its last frame has left, and frees its slot.
     pub(crate) fn retire_link(&mut self, link: LinkId) {
-        if self.links.is_up(link) || self.arrivals.count(|of| of == link) > 0 {
+        if self.links.is_up(link) || self.inbound.arrivals.count(|of| of == link) > 0 {
             return;
         }
         if let Some(retired) = self.links.retire(link) {

@@ -17,20 +17,20 @@ use crate::{Effect, Now, Peer, Refusal, VerifyJob, VerifyResult, VerifyTicket};
 impl Peer {
     /// Takes the chunk at the head of a lane.
     pub(crate) fn take_chunk(&mut self, lane: InboundLane, now: Now) {
-        let Some((link, Ok(payload))) = self.arrivals.pop(lane) else {
+        let Some((link, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
             return;
         };
         let class = lane.1;
         let of = chunks_of(&payload);
         let gathered = match payload.message() {
-            Message::Chunk(chunk) => self.chunks.take(link, of, &chunk, now),
+            Message::Chunk(chunk) => self.inbound.chunks.take(link, of, &chunk, now),
             _ => return,
         };
         self.counters.chunks_received = self.counters.chunks_received.saturating_add(1);
         match gathered {
             Ok(Gathered::Whole(bytes)) => {
-                let ticket = self.arrivals.push_front_working(lane, link);
-                self.wholes.insert(ticket, of);
+                let ticket = self.inbound.arrivals.push_front_working(lane, link);
+                self.inbound.wholes.insert(ticket, of);
                 let job = VerifyJob {
                     subject: Subject::Whole(bytes, of),
                     context: self.verify_context(now),
@@ -47,13 +47,13 @@ impl Peer {
 
     /// A worker is done with a message that chunks gave; what was refused is held no more.
     pub(crate) fn whole_verified(&mut self, ticket: VerifyTicket, refusal: Option<&Refusal>) {
-        let Some(of) = self.wholes.remove(&ticket) else {
+        let Some(of) = self.inbound.wholes.remove(&ticket) else {
             return;
         };
         match refusal {
-            Some(Refusal::Chunk(ChunkRefusal::NotWhole)) => self.chunks.release(&of),
+            Some(Refusal::Chunk(ChunkRefusal::NotWhole)) => self.inbound.chunks.release(&of),
             // What the chunks are together is right; it is this node that could not go on.
-            Some(_) => self.chunks.reopen(&of),
+            Some(_) => self.inbound.chunks.reopen(&of),
             None => {}
         }
     }
@@ -61,7 +61,7 @@ impl Peer {
     /// A message is with the engine: it is held on the application's side from now on.
     pub(crate) fn whole_staged(&mut self, payload: &Verified<Payload>) {
         if payload.transaction().data().is_large() {
-            self.chunks.release(&chunks_of(payload));
+            self.inbound.chunks.release(&chunks_of(payload));
         }
     }
 
@@ -75,14 +75,14 @@ impl Peer {
     /// A message that chunks gave may come again.
     pub(crate) fn whole_not_admitted(&mut self, payload: &Verified<Payload>) {
         if payload.transaction().data().is_large() {
-            self.chunks.reopen(&chunks_of(payload));
+            self.inbound.chunks.reopen(&chunks_of(payload));
         }
     }
 
     /// What the lane's first message takes on the application's side, if it is known, good, and for
     /// this node.
     pub(crate) fn waiting_bytes(&self, lane: InboundLane) -> Option<u64> {
-        let head = self.arrivals.head(lane)?.as_ref().ok()?;
+        let head = self.inbound.arrivals.head(lane)?.as_ref().ok()?;
         let here = head.stream().destination == self.did && head.chunk().is_none();
         here.then(|| place_bytes(head))
     }

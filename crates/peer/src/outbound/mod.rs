@@ -71,6 +71,8 @@ pub enum LaneAnswer {
 /// Everything on its way out.
 #[derive(Debug, Default)]
 pub(crate) struct Outbound {
+    /// Sends that are signed but not routed.
+    sign_only: BTreeSet<SendId>,
     streams: BTreeMap<OutKey, OutStream>,
     lanes: BTreeMap<LaneKey, VecDeque<Placing>>,
     /// Lanes whose first frame is with the driver.

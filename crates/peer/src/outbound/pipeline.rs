@@ -33,7 +33,7 @@ impl Peer {
 
     /// Seals and signs a message without sending it. The result comes as [`Effect::Sent`].
     pub fn sign_only(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
-        self.sign_only.insert(id);
+        self.outbound.sign_only.insert(id);
         self.take_on_without_route(id, outgoing, now);
     }
 
@@ -155,7 +155,7 @@ impl Peer {
         let Some(remote) = self.links.link(link).map(|it| it.peer) else {
             return;
         };
-        self.chunks.handle_backlog(link, now);
+        self.inbound.chunks.handle_backlog(link, now);
         self.ring_backlog(remote, now);
         self.mail_backlog(remote, now);
     }
@@ -194,7 +194,8 @@ impl Peer {
         let way = self.way(destination, (outgoing.via, outgoing.reply_via));
         let way = way.filter(|(_, relay)| self.may_route(id, destination, relay.next_hop));
         if let Outcome::Reserved(reservation) = &outcome
-            && (self.sign_only.contains(&id) || way.is_none() && self.mail.is_to_be_held(id))
+            && (self.outbound.sign_only.contains(&id)
+                || way.is_none() && self.mail.is_to_be_held(id))
         {
             let direct = RelayFields::direct(destination);
             let signed = self.sign(outgoing, reservation, direct, now);
@@ -247,7 +248,7 @@ impl Peer {
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
         if self.way(peer, (None, None)).is_none() {
             // What can be held is signed all the same when its turn comes.
-            let stays = |id| self.mail.is_to_be_held(id) || self.sign_only.contains(&id);
+            let stays = |id| self.mail.is_to_be_held(id) || self.outbound.sign_only.contains(&id);
             let drained = self.outbound.drain_waiting(peer, stays);
             for (id, bytes) in drained {
                 self.abandon(id, bytes, None, peer);
@@ -561,7 +562,7 @@ impl Peer {
     }
 
     pub(crate) fn sent(&mut self, id: SendId, result: Result<Receipt, SendError>) {
-        self.sign_only.remove(&id);
+        self.outbound.sign_only.remove(&id);
         if Self::is_sessions(id) || self.ring_sent(id, &result) {
             return;
         }

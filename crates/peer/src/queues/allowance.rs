@@ -45,9 +45,9 @@ impl Peer {
     pub(crate) fn head_fits(&self, lane: InboundLane, payload: &Verified<Payload>) -> Fit {
         let (peer, class) = lane;
         // A lane that waits for a dispatch slot has passed this check, and must keep its head.
-        match self.dispatch.is_waiting(class, peer) {
+        match self.inbound.dispatch.is_waiting(class, peer) {
             true => Fit::Yes,
-            false => self.fits(payload, self.dispatch.holds(class, peer)),
+            false => self.fits(payload, self.inbound.dispatch.holds(class, peer)),
         }
     }
 
@@ -66,7 +66,7 @@ impl Peer {
             return Fit::Yes;
         };
         let fits = |pending| allowance.fits(payload.origin(), place_bytes(payload), pending);
-        let ((slots, bytes), mails) = (self.dispatch.held(), self.pending_mails());
+        let ((slots, bytes), mails) = (self.inbound.dispatch.held(), self.pending_mails());
         let pending = (slots + mails, bytes + (mails * MAIL_DATA_MAX_BYTES) as u64);
         if fits(pending) || !self.is_single(payload) {
             return Fit::Yes;
@@ -101,7 +101,7 @@ impl Peer {
 
     /// Refuses the first message of a lane, and returns its credit. It may be sent again.
     pub(crate) fn refuse_full(&mut self, lane: InboundLane, now: Now) {
-        let Some((link, Ok(payload))) = self.arrivals.pop(lane) else {
+        let Some((link, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
             return;
         };
         let (refusal, class) = (Refusal::QueueFull, lane.1);

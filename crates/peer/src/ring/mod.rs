@@ -37,6 +37,7 @@ pub use slots::{LINKS_DEFAULT_MAX, RING_RESERVE};
 use challenge::Challenges;
 use control::Controls;
 use leaf::{Leaf, Serving};
+use relay_limit::RelayLimit;
 use reports::Reports;
 use requests::Asks;
 
@@ -59,6 +60,7 @@ pub(crate) struct RingPart {
     challenges: Challenges,
     asks: Asks,
     reports: Reports,
+    relay_limit: RelayLimit,
     links_max: usize,
     pinned: BTreeSet<Did>,
     failures: BTreeMap<Did, &'static str>,
@@ -77,6 +79,7 @@ impl RingPart {
             challenges: Challenges::default(),
             asks: Asks::default(),
             reports: Reports::new(steady_ms),
+            relay_limit: RelayLimit::default(),
             links_max: LINKS_DEFAULT_MAX,
             pinned: BTreeSet::new(),
             failures: BTreeMap::new(),

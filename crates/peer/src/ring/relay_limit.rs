@@ -53,7 +53,7 @@ impl Default for Relaying {
 
 /// The peer's state for relay limits.
 #[derive(Debug, Default)]
-pub(crate) struct RelayState {
+pub(super) struct RelayLimit {
     disabled: bool,
     limit: Option<(QuotaLimits, Bucket)>,
     period: u64,
@@ -65,7 +65,7 @@ pub(crate) struct RelayState {
     dialled: BTreeSet<Did>,
 }
 
-impl RelayState {
+impl RelayLimit {
     fn advance(&mut self, now: Now) {
         let period = now.steady_ms / PERIOD_MS;
         if std::mem::replace(&mut self.period, period) != period {
@@ -80,8 +80,8 @@ impl Peer {
     pub fn set_relaying(&mut self, relaying: Relaying, now: Now) {
         let limits = limits_of(relaying.quota.direct_hint());
         let limit = (limits, Bucket::full(&limits, now.steady_ms));
-        self.relay.disabled = !relaying.enabled;
-        self.relay.limit = (relaying.quota != Quota::UNLIMITED).then_some(limit);
+        self.ring.relay_limit.disabled = !relaying.enabled;
+        self.ring.relay_limit.limit = (relaying.quota != Quota::UNLIMITED).then_some(limit);
     }
 
     /// Charges a message for another node to the limit. Queues a notice if it is declined.
@@ -90,7 +90,7 @@ impl Peer {
         payload: &Verified<Payload>,
         now: Now,
     ) -> Result<(), PolicyRefusal> {
-        let relay = &mut self.relay;
+        let relay = &mut self.ring.relay_limit;
         if !relay.disabled && relay.limit.is_none() || is_exempt(&payload.message()) {
             return Ok(());
         }
@@ -137,14 +137,14 @@ impl Subsystem for RelaySubsystem {
 
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
         let payload = inbound.delivery.item();
-        peer.relay.advance(now);
+        peer.ring.relay_limit.advance(now);
         // An unsolicited notice must not make this node dial a node that it never wrote to.
         if let Some(destination) = declined_destination(&payload.message())
             && peer.outbound.sends_to(destination)
             && peer.links.to(destination).is_none()
             && !peer.was_refused_by(destination, now)
-            && peer.relay.dialled.len() < PER_PERIOD_MAX
-            && peer.relay.dialled.insert(destination)
+            && peer.ring.relay_limit.dialled.len() < PER_PERIOD_MAX
+            && peer.ring.relay_limit.dialled.insert(destination)
         {
             let code = PolicyRefusal::RelayDeclined { destination }.code();
             count(&mut peer.counters.unreachable, code);
@@ -157,7 +157,7 @@ impl Subsystem for RelaySubsystem {
     }
 
     fn settle(&self, peer: &mut Peer, now: Now) -> bool {
-        let Some((origin, destination)) = peer.relay.pending.pop() else {
+        let Some((origin, destination)) = peer.ring.relay_limit.pending.pop() else {
             return false;
         };
         let message = Message::Application {

@@ -56,8 +56,10 @@ impl Peer {
     pub fn set_limits(&mut self, limits: &Limits) {
         self.ring.links_max = limits.links_max.min(CONNECTIONS_MAX);
         self.outbound.set_max_bytes(limits.sends_max_bytes);
-        self.dispatch.set_max_bytes(limits.dispatch_max_bytes);
-        self.chunks.set_max_bytes(limits.chunks_max_bytes);
+        self.inbound
+            .dispatch
+            .set_max_bytes(limits.dispatch_max_bytes);
+        self.inbound.chunks.set_max_bytes(limits.chunks_max_bytes);
     }
 
     /// Links to this peer are the user's own wish: they are not given up for others.

@@ -36,6 +36,7 @@ use job::{Done, Work};
 use key_cache::Keys;
 use key_lookup::Asking;
 use outgoing::{Lines, Withdrawn};
+use session::SessionState;
 
 /// All that a peer keeps for sealing.
 #[derive(Debug, Default)]
@@ -48,6 +49,7 @@ pub(crate) struct Sealing {
     lines: Lines,
     opening: Opening,
     asking: Asking,
+    sessions: SessionState,
     tickets: u64,
 }
 

@@ -30,8 +30,8 @@ pub(crate) const SESSION_SENDS: u64 = 1 << 61;
 
 /// What a peer keeps for its sessions.
 #[derive(Debug, Default)]
-pub(crate) struct InSessions {
-    sessions: Option<Sessions>,
+pub(super) struct SessionState {
+    machine: Option<Sessions>,
     /// Bodies that wait for a session, by the token they have there.
     waiting: BTreeMap<u64, (OutKey, Outgoing)>,
     /// Nobody else knows it, so nobody foresees the names drawn from it.
@@ -43,18 +43,18 @@ impl Peer {
     /// Has these sessions from now on. `seed` is drawn at random: the names of transactions come from
     /// it.
     pub fn hold_sessions(&mut self, sessions: Sessions, seed: [u8; 32]) {
-        self.in_sessions.sessions = Some(sessions);
-        self.in_sessions.seed = seed;
+        self.sealing.sessions.machine = Some(sessions);
+        self.sealing.sessions.seed = seed;
     }
 
     /// The sessions, if it has any.
     pub fn sessions(&self) -> Option<&Sessions> {
-        self.in_sessions.sessions.as_ref()
+        self.sealing.sessions.machine.as_ref()
     }
 
     /// Ends the sessions with a node: their keys are wiped on both sides.
     pub fn end_session(&mut self, with: Did, now: Now) {
-        if let Some(sessions) = &mut self.in_sessions.sessions {
+        if let Some(sessions) = &mut self.sealing.sessions.machine {
             sessions.end(with);
         }
         self.settle(now);
@@ -71,7 +71,7 @@ impl Peer {
         let stream = (outgoing.destination, outgoing.class());
         let bytes = outgoing.data_bytes();
         let body = Zeroizing::new(outgoing.data.message().body().to_vec());
-        let sent = match &mut self.in_sessions.sessions {
+        let sent = match &mut self.sealing.sessions.machine {
             Some(sessions) => sessions.send(stream.0, key, id.0, body, now.steady_ms),
             None => Err(SessionError::Ended),
         };
@@ -84,12 +84,15 @@ impl Peer {
         if let Ok(empty) = Data::parse(to_vec(&Message::E2e(&[]))) {
             outgoing.data = empty;
         }
-        self.in_sessions.waiting.insert(id.0, (stream, outgoing));
+        self.sealing
+            .sessions
+            .waiting
+            .insert(id.0, (stream, outgoing));
     }
 
     /// Takes back a body that waits for a session. Whether it was here.
     pub(crate) fn withdraw_from_session(&mut self, id: SendId) -> bool {
-        let sessions = self.in_sessions.sessions.as_mut();
+        let sessions = self.sealing.sessions.machine.as_mut();
         if !sessions.is_some_and(|sessions| sessions.take_back(id.0)) {
             return false;
         }
@@ -108,7 +111,7 @@ impl Peer {
     ) -> Option<Box<Delivery>> {
         let payload = message.item();
         let (from, said) = (payload.origin(), payload.message());
-        let Some(sessions) = &mut self.in_sessions.sessions else {
+        let Some(sessions) = &mut self.sealing.sessions.machine else {
             return Some(message);
         };
         let Message::E2e(body) = said else {
@@ -117,7 +120,7 @@ impl Peer {
         if !Sessions::is_session(body) {
             return Some(message);
         }
-        let key = self.sealing.sealing_key(from, now.wall_ms);
+        let key = self.sealing.keys.sealing_key(from, now.wall_ms);
         let taken = match key {
             Some(key) => sessions
                 .handle_body(from, &key, body, now.steady_ms)
@@ -138,9 +141,9 @@ impl Peer {
                         continue;
                     }
                     place = None;
-                    let free = PlaceId(self.next_place);
-                    self.next_place += 1;
-                    self.dispatched.insert(free, held);
+                    let free = PlaceId(self.inbound.next_place);
+                    self.inbound.next_place += 1;
+                    self.inbound.dispatched.insert(free, held);
                     self.effects.push_back(Effect::InSession {
                         place: free,
                         from,
@@ -167,13 +170,13 @@ impl Peer {
     }
 
     pub(crate) fn sessions_timeout(&mut self, now: Now) {
-        if let Some(sessions) = &mut self.in_sessions.sessions {
+        if let Some(sessions) = &mut self.sealing.sessions.machine {
             sessions.handle_timeout(now.steady_ms);
         }
     }
 
     pub(crate) fn sessions_due_ms(&self) -> Option<u64> {
-        self.in_sessions.sessions.as_ref()?.poll_timeout()
+        self.sealing.sessions.machine.as_ref()?.poll_timeout()
     }
 
     /// Whether a send is a session's own: nobody waits for its result.
@@ -182,7 +185,7 @@ impl Peer {
     }
 
     fn next_of_session(&mut self) -> Option<SessionAction> {
-        self.in_sessions.sessions.as_mut()?.poll_action()
+        self.sealing.sessions.machine.as_mut()?.poll_action()
     }
 
     fn do_for_session(&mut self, action: SessionAction, now: Now) {
@@ -204,7 +207,7 @@ impl Peer {
             return tracing::error!("a session message exceeds its size limit");
         };
         if let Some(token) = token {
-            let Some((stream, mut outgoing)) = self.in_sessions.waiting.remove(&token) else {
+            let Some((stream, mut outgoing)) = self.sealing.sessions.waiting.remove(&token) else {
                 return;
             };
             outgoing.data = data;
@@ -212,7 +215,7 @@ impl Peer {
                 .wait(stream, SendId(token), outgoing, now.steady_ms);
             return self.reserve(stream, now);
         }
-        let part = &mut self.in_sessions;
+        let part = &mut self.sealing.sessions;
         let id = SendId(SESSION_SENDS | part.drawn);
         let name = blake3::keyed_hash(&part.seed, &part.drawn.to_be_bytes());
         part.drawn = part.drawn.wrapping_add(1) % SESSION_SENDS;
@@ -230,7 +233,7 @@ impl Peer {
     }
 
     fn not_in_session(&mut self, token: u64, error: SendError) {
-        if let Some(((to, _), outgoing)) = self.in_sessions.waiting.remove(&token) {
+        if let Some(((to, _), outgoing)) = self.sealing.sessions.waiting.remove(&token) {
             let id = SendId(token);
             self.outbound.end(id, to, outgoing.data_bytes(), None);
             self.sent(id, Err(error));

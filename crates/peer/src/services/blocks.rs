@@ -1,12 +1,16 @@
 //! Sends and receives [`Block`]s.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::transaction::Message;
+use overlane_policy::membership::Gate;
 
-use super::{Inbound, SendResult, Subsystem, namespace_of};
+use super::context::{Context, Service};
+use super::{Inbound, SendResult, Services, namespace_of};
 use crate::refs::{BLOCKS_NAMESPACE, Block};
-use crate::{Now, Outgoing, Peer, SendId};
+use crate::{Effect, Now, Peer, SendId};
 
 /// What [`Peer::poll_block`] reports.
 #[derive(Debug)]
@@ -24,9 +28,7 @@ impl Peer {
     pub fn send_block(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
         self.links.to(to)?;
         let data = block.to_data()?;
-        let (id, tx_id) = self.next_own_send();
-        self.carried.direct_only.insert(id);
-        self.submit_own(&BlockSubsystem, id, Outgoing::new(to, data, tx_id), now);
+        let id = Context::<BlockService>::new(self, now).send_direct(to, data);
         self.settle(now);
         Some(id)
     }
@@ -35,32 +37,47 @@ impl Peer {
     /// drains them after every input or never asks.
     #[doc(hidden)]
     pub fn poll_block(&mut self) -> Option<BlockEvent> {
-        self.carried.blocks.get_or_insert_default().pop_front()
+        self.services
+            .blocks
+            .events
+            .get_or_insert_default()
+            .pop_front()
     }
 }
 
-/// Attaches blocks to the peer.
-#[derive(Debug)]
-pub(crate) struct BlockSubsystem;
+/// The peer's state for blocks.
+#[derive(Debug, Default)]
+pub(super) struct BlockService {
+    /// `None` until the driver first polls for events.
+    events: Option<VecDeque<BlockEvent>>,
+}
 
-impl Subsystem for BlockSubsystem {
-    fn claims(&self, _: &Peer, message: &Message<'_>) -> bool {
+impl Service for BlockService {
+    fn of(services: &Services) -> &Self {
+        &services.blocks
+    }
+
+    fn of_mut(services: &mut Services) -> &mut Self {
+        &mut services.blocks
+    }
+
+    fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
         namespace_of(message) == Some(BLOCKS_NAMESPACE)
     }
 
-    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
-        if let Some(events) = &mut peer.carried.blocks {
+    fn receive(cx: &mut Context<'_, Self>, inbound: Inbound) {
+        if let Some(events) = &mut cx.state().events {
             let payload = inbound.delivery.item();
             let body = payload.message().body().to_vec();
             events.push_back(BlockEvent::Received(payload.origin(), body.into()));
         }
-        peer.free_place(inbound.lane, 0, now);
+        cx.release(inbound.lane);
     }
 
-    fn own_send_done(&self, peer: &mut Peer, id: SendId, _: Did, _: &SendResult) {
-        peer.carried.direct_only.remove(&id);
-        if let Some(events) = &mut peer.carried.blocks {
+    fn send_done(&mut self, id: SendId, _: Did, _: &SendResult) -> Option<Effect> {
+        if let Some(events) = &mut self.events {
             events.push_back(BlockEvent::Sent(id));
         }
+        None
     }
 }

@@ -11,13 +11,15 @@
 //! which it does once what came of it is durable. A node that sends faster than this one's disk
 //! writes is held back as by a slow application.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::replay::Now;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::{Coded, Did};
+use overlane_policy::membership::Gate;
 
-use super::{Inbound, SendResult, Subsystem, namespace_of};
+use super::context::{Context, Service};
+use super::{Inbound, SendResult, Services, namespace_of};
 use crate::inbound::reorder::InboundLane;
 use crate::{Delivery, Effect, Peer, SendId};
 
@@ -68,76 +70,92 @@ pub enum Heard {
     },
 }
 
-/// The keepers that are there, each with the lanes whose messages hold a place, in their order.
+/// The peer's state for groups.
 #[derive(Debug, Default)]
-pub(crate) struct Keepers {
-    attached: BTreeMap<Keeper, VecDeque<InboundLane>>,
+pub(super) struct GroupService {
+    /// The lanes whose messages hold a dispatch slot, oldest first. `None` without a worker.
+    slots: Option<VecDeque<InboundLane>>,
 }
 
 impl Peer {
-    /// Carries the messages of a keeper from now on. `seed` is drawn at random: the names of
-    /// transactions come from it.
+    /// Starts carrying the messages of a storage worker. `seed` must be random: transaction ids are
+    /// derived from it.
     pub fn attach_keeper(&mut self, keeper: Keeper, seed: [u8; 32]) {
-        self.keepers.attached.entry(keeper).or_default();
+        self.worker_slots(keeper).get_or_insert_default();
         self.name_own_messages(seed);
     }
 
-    /// A keeper runs no more: what is for it is dropped, and its places are free.
+    /// A storage worker has stopped: frees its dispatch slots, and drops its messages from now on.
     pub fn detach_keeper(&mut self, keeper: Keeper, now: Now) {
-        for lane in self.keepers.attached.remove(&keeper).unwrap_or_default() {
+        for lane in self.worker_slots(keeper).take().unwrap_or_default() {
             self.free_place(lane, 0, now);
         }
         self.settle(now);
     }
 
-    /// A keeper took the oldest of the messages it was given.
+    /// A storage worker has durably processed its oldest message.
     pub fn handle_keeper_took(&mut self, keeper: Keeper, now: Now) {
-        let places = self.keepers.attached.get_mut(&keeper);
-        if let Some(lane) = places.and_then(VecDeque::pop_front) {
+        let slots = self.worker_slots(keeper).as_mut();
+        if let Some(lane) = slots.and_then(VecDeque::pop_front) {
             self.free_place(lane, 0, now);
         }
         self.settle(now);
     }
 
-    /// Sends what a keeper says; what becomes of it comes back as [`Heard::Said`].
+    /// Sends a storage worker's message. The result comes back as [`Heard::Said`].
     pub fn say_for(&mut self, keeper: Keeper, to: Did, data: Data, now: Now) {
-        let owner = match keeper {
-            Keeper::Groups => &Keeper::Groups,
-        };
-        self.send_own(owner, to, data, now);
+        match keeper {
+            Keeper::Groups => Context::<GroupService>::new(self, now).send(to, data),
+        }
         self.settle(now);
     }
 
-    fn notify_keeper(&mut self, keeper: Keeper, heard: Heard) {
-        if self.keepers.attached.contains_key(&keeper) {
-            self.effects.push_back(Effect::Keeper(keeper, heard));
+    fn worker_slots(&mut self, keeper: Keeper) -> &mut Option<VecDeque<InboundLane>> {
+        match keeper {
+            Keeper::Groups => &mut self.services.groups.slots,
         }
     }
 }
 
-impl Subsystem for Keeper {
-    fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool {
-        peer.keepers.attached.contains_key(self) && namespace_of(message) == Some(self.namespace())
+/// Passes an input to the worker, if one is attached.
+fn notify(cx: &mut Context<'_, GroupService>, input: Heard) {
+    if cx.state().slots.is_some() {
+        cx.emit(Effect::Keeper(Keeper::Groups, input));
+    }
+}
+
+impl Service for GroupService {
+    fn of(services: &Services) -> &Self {
+        &services.groups
     }
 
-    fn receive(&self, peer: &mut Peer, inbound: Inbound, _: Now) {
-        if let Some(places) = peer.keepers.attached.get_mut(self) {
-            places.push_back(inbound.lane);
+    fn of_mut(services: &mut Services) -> &mut Self {
+        &mut services.groups
+    }
+
+    fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
+        self.slots.is_some() && namespace_of(message) == Some(Keeper::Groups.namespace())
+    }
+
+    fn receive(cx: &mut Context<'_, Self>, inbound: Inbound) {
+        if let Some(slots) = &mut cx.state().slots {
+            slots.push_back(inbound.lane);
         }
         let (delivery, by) = (Box::new(inbound.delivery), inbound.lane.0);
-        peer.notify_keeper(*self, Heard::Message { delivery, by });
+        notify(cx, Heard::Message { delivery, by });
     }
 
-    fn link_up(&self, peer: &mut Peer, remote: Did, _: Now) {
-        peer.notify_keeper(*self, Heard::Linked(remote));
+    fn link_up(cx: &mut Context<'_, Self>, remote: Did) {
+        notify(cx, Heard::Linked(remote));
     }
 
-    fn link_down(&self, peer: &mut Peer, remote: Did, _: Now) {
-        peer.notify_keeper(*self, Heard::Unlinked(remote));
+    fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
+        notify(cx, Heard::Unlinked(remote));
     }
 
-    fn own_send_done(&self, peer: &mut Peer, _: SendId, to: Did, result: &SendResult) {
+    fn send_done(&mut self, _: SendId, to: Did, result: &SendResult) -> Option<Effect> {
         let result = result.as_ref().map(drop).map_err(Coded::code);
-        peer.notify_keeper(*self, Heard::Said { to, result });
+        let effect = Effect::Keeper(Keeper::Groups, Heard::Said { to, result });
+        self.slots.is_some().then_some(effect)
     }
 }

@@ -1,18 +1,21 @@
-//! The interface between a [`Peer`] and the protocols that run on top of admission.
+//! The protocols that run on top of admission, and how the [`Peer`] dispatches to them.
 //!
-//! To add a subsystem, keep its state in a field of `Peer`, implement [`Subsystem`] on a unit
-//! struct and list it in [`SUBSYSTEMS`].
+//! A [`Service`](context::Service) uses the transport, and sees only a
+//! [`Context`](context::Context). To add one, put its state in [`Services`] and list it in
+//! [`SUBSYSTEMS`]. The transport's own protocols (mail, receipts, quotas and the like) share state
+//! with the message path, so they implement [`Subsystem`] directly.
 //!
 //! A message in a reserved namespace never reaches the application. It goes to the subsystem that
 //! claims it, or is counted and dropped. It holds its dispatch slot until the subsystem frees it,
 //! so a slow store applies backpressure to the sender.
 
 pub(crate) mod blocks;
+mod context;
 pub(crate) mod groups;
-pub(crate) mod refs;
-pub(crate) mod roster;
+mod refs;
+mod roster;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use overlane_core::transaction::{Data, Message};
@@ -26,24 +29,36 @@ use crate::quota::QuotaSubsystem;
 use crate::receipts::ReceiptSubsystem;
 use crate::refs::RESERVED_NAMESPACES;
 use crate::ring::relay_limit::RelaySubsystem;
-use crate::{Delivery, Effect, Keeper, LinkId, Now, Outgoing, Peer, Receipt, SendError, SendId};
-use blocks::BlockSubsystem;
-use refs::ReferenceSubsystem;
-use roster::RosterSubsystem;
+use crate::{Delivery, Effect, LinkId, Now, Outgoing, Peer, Receipt, SendError, SendId};
+use blocks::BlockService;
+use context::attach;
+use groups::GroupService;
+use refs::ReferenceService;
+use roster::RosterService;
 
 /// Every subsystem, in the order that its hooks run.
 pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
-    &ReferenceSubsystem,
-    &BlockSubsystem,
-    &Keeper::Groups,
+    attach::<ReferenceService>(),
+    attach::<BlockService>(),
+    attach::<GroupService>(),
     &MailSubsystem,
     &ReceiptSubsystem,
     &QueueSubsystem,
     &QuotaSubsystem,
-    &RosterSubsystem,
+    attach::<RosterService>(),
     &RelaySubsystem,
     &ClockSubsystem,
 ];
+
+/// The state of all services.
+#[derive(Debug, Default)]
+pub(crate) struct Services {
+    own_sends: OwnSends,
+    references: ReferenceService,
+    blocks: BlockService,
+    groups: GroupService,
+    roster: RosterService,
+}
 
 /// The result of a send: the message is in a lane, or it was not sent.
 pub(crate) type SendResult = Result<Receipt, SendError>;
@@ -123,11 +138,13 @@ pub(crate) trait Subsystem: Debug + Sync {
 
 /// The subsystems' sends in flight, and the source of their ids.
 #[derive(Debug, Default)]
-pub(crate) struct OwnSends {
+struct OwnSends {
     /// Secret, so that transaction ids are unpredictable.
     seed: [u8; 32],
     drawn: u64,
     in_flight: BTreeMap<SendId, (&'static dyn Subsystem, Did)>,
+    /// Unsealed sends that must not pass through a relay.
+    direct_only: BTreeSet<SendId>,
 }
 
 /// Key derivation context of [`OwnSends::seed`].
@@ -139,13 +156,13 @@ const OWN_SENDS: u64 = 1 << 62;
 impl Peer {
     /// Mixes a random `seed` into the transaction ids of the node's own messages.
     pub fn name_own_messages(&mut self, seed: [u8; 32]) {
-        let seeds = [self.own_sends.seed, seed].concat();
-        self.own_sends.seed = blake3::derive_key(SEED_CONTEXT, &seeds);
+        let seeds = [self.services.own_sends.seed, seed].concat();
+        self.services.own_sends.seed = blake3::derive_key(SEED_CONTEXT, &seeds);
     }
 
     /// Allocates the ids for [`submit_own`](Self::submit_own).
     pub(crate) fn next_own_send(&mut self) -> (SendId, TxId) {
-        let sends = &mut self.own_sends;
+        let sends = &mut self.services.own_sends;
         let id = SendId(OWN_SENDS | sends.drawn);
         let hash = blake3::keyed_hash(&sends.seed, &sends.drawn.to_be_bytes());
         sends.drawn = sends.drawn.wrapping_add(1) % OWN_SENDS;
@@ -188,12 +205,18 @@ impl Peer {
 
     /// Routes the result of send `id` to `owner`.
     pub(crate) fn claim_send(&mut self, owner: &'static dyn Subsystem, id: SendId, to: Did) {
-        self.own_sends.in_flight.insert(id, (owner, to));
+        self.services.own_sends.in_flight.insert(id, (owner, to));
+    }
+
+    /// Whether a send may be handed to `next_hop`.
+    pub(crate) fn may_route(&self, id: SendId, destination: Did, next_hop: Did) -> bool {
+        next_hop == destination || !self.services.own_sends.direct_only.contains(&id)
     }
 
     /// Reports a send's result to the subsystem that owns it, or else to the application.
     pub(crate) fn route_result(&mut self, id: SendId, result: SendResult) {
-        if let Some((owner, to)) = self.own_sends.in_flight.remove(&id) {
+        if let Some((owner, to)) = self.services.own_sends.in_flight.remove(&id) {
+            self.services.own_sends.direct_only.remove(&id);
             return owner.own_send_done(self, id, to, &result);
         }
         for subsystem in SUBSYSTEMS {
@@ -220,7 +243,7 @@ impl Peer {
         }
         self.counters.own_received = self.counters.own_received.saturating_add(1);
         let (neighbour, class) = inbound.lane;
-        self.dispatch.free_bytes(class, neighbour, bytes);
+        self.inbound.dispatch.free_bytes(class, neighbour, bytes);
         match owner {
             Some(owner) => owner.receive(self, inbound, now),
             None => {

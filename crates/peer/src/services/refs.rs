@@ -9,36 +9,34 @@
 //! the direct link, which encrypts it. If that link ends first, the message is dropped and the
 //! tables retransmit it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::Did;
 use overlane_core::replay::Now;
 use overlane_core::ring::RequestId;
 use overlane_core::transaction::{Data, Message};
+use overlane_policy::membership::Gate;
 use overlane_relay::refs::table::Local;
 use zeroize::Zeroizing;
 
-use super::{Inbound, SendResult, Subsystem, namespace_of};
+use super::context::{Context, Service};
+use super::{Inbound, SendResult, Services, namespace_of};
 use crate::inbound::reorder::InboundLane;
 use crate::refs::{
     self, Ask, AskId, CommitId, REFERENCES_NAMESPACE, ReferenceError, References,
     SEALED_REFERENCES_NAMESPACE,
 };
-use crate::{Effect, Outgoing, Peer, SendId};
+use crate::{Effect, Peer, SendId};
 
 /// The peer's state for references.
 #[derive(Debug, Default)]
-pub(crate) struct Carried {
-    pub(crate) references: Option<References>,
+pub(super) struct ReferenceService {
+    machine: Option<References>,
     /// Lanes whose messages hold a place until what came of them is durable, in their order.
-    places: VecDeque<InboundLane>,
-    /// Unsealed sends in flight.
-    direct_only: BTreeSet<SendId>,
+    slots: VecDeque<InboundLane>,
     /// Pings in flight; the ring bounds their number.
     pings: BTreeMap<RequestId, Did>,
     seeds: SealSeeds,
-    /// `None` until the driver first asks for them.
-    blocks: Option<VecDeque<BlockEvent>>,
 }
 
 /// Derives the one-time seed of each sealed message.
@@ -64,26 +62,26 @@ impl Peer {
     /// Carries these references from now on. `seed` must be random and secret: transaction ids
     /// and sealing keys are derived from it.
     pub fn carry(&mut self, references: References, seed: [u8; 32]) {
-        self.carried.references = Some(references);
-        self.carried.seeds = SealSeeds(Zeroizing::new(seed));
+        self.services.references.machine = Some(references);
+        self.services.references.seeds = SealSeeds(Zeroizing::new(seed));
         self.name_own_messages(seed);
         self.share_policy_with_references();
     }
 
     pub(crate) fn share_policy_with_references(&mut self) {
-        if let Some(references) = &mut self.carried.references {
+        if let Some(references) = &mut self.services.references.machine {
             references.set_policies(self.policies.clone());
         }
     }
 
     /// The references, if there is a store of them.
     pub fn references(&self) -> Option<&References> {
-        self.carried.references.as_ref()
+        self.services.references.machine.as_ref()
     }
 
     /// Asks for something about references. The answer comes as [`Effect::References`].
     pub fn ask_references(&mut self, id: AskId, ask: Ask, now: Now) {
-        match &mut self.carried.references {
+        match &mut self.services.references.machine {
             Some(references) => references.ask(id, ask, now),
             None => {
                 let refused = refs::Effect::Answer(id, Err(ReferenceError::NoStore));
@@ -95,7 +93,7 @@ impl Peer {
 
     /// Lets go of handles of a reference.
     pub fn let_go_of(&mut self, local: Local, handles: u32, now: Now) {
-        if let Some(references) = &mut self.carried.references {
+        if let Some(references) = &mut self.services.references.machine {
             references.let_go_of(local, handles, now);
         }
         self.settle(now);
@@ -103,15 +101,28 @@ impl Peer {
 
     /// A commit of references became durable, or it is not known whether it did.
     pub fn handle_committed(&mut self, id: CommitId, result: Result<(), String>, now: Now) {
-        if let Some(references) = &mut self.carried.references {
+        if let Some(references) = &mut self.services.references.machine {
             references.handle_committed(id, result);
         }
         self.settle(now);
     }
 
-    /// Whether a send may be handed to `next_hop`.
-    pub(crate) fn may_route(&self, id: SendId, destination: Did, next_hop: Did) -> bool {
-        next_hop == destination || !self.carried.direct_only.contains(&id)
+    /// The reference store is closed.
+    pub fn handle_references_failed(&mut self, cause: String, now: Now) {
+        if let Some(references) = &mut self.services.references.machine {
+            references.handle_store_failed(cause);
+        }
+        self.settle(now);
+    }
+
+    /// Replaces references whose store had failed. Handles of the old ones must not be used again.
+    /// `seed` is as for [`carry`](Self::carry).
+    pub fn handle_references_reopened(&mut self, references: References, seed: [u8; 32], now: Now) {
+        self.carry(references, seed);
+        for remote in self.linked_peers() {
+            ReferenceService::link_up(&mut Context::new(self, now), remote);
+        }
+        self.settle(now);
     }
 
     /// Takes the result of a ring request if it was a ping of the references.
@@ -121,79 +132,77 @@ impl Peer {
         answered: bool,
         now: Now,
     ) -> bool {
-        let Some(remote) = self.carried.pings.remove(&request) else {
+        let Some(remote) = self.services.references.pings.remove(&request) else {
             return false;
         };
-        if answered && let Some(references) = &mut self.carried.references {
+        if answered && let Some(references) = &mut self.services.references.machine {
             references.handle_reachable(remote, now);
         }
         true
     }
+}
 
-    /// Sends the pings that the references want; returns whether there were any.
-    fn send_reference_pings(&mut self, now: Now) -> bool {
-        let enabled = self.can_use_relays();
-        let (true, Some(references), Some(ring)) =
-            (enabled, &mut self.carried.references, &mut self.ring.ring)
-        else {
-            return false;
-        };
-        references.enable_relaying(now);
-        let mut any = false;
-        while let Some(remote) = references.poll_ping() {
-            // A ping that the ring refuses is retried like a lost one.
-            if let Ok(request) = ring.ping(remote, now.steady_ms) {
-                self.carried.pings.insert(request, remote);
-                any = true;
-            }
+/// Sends the pings that the references request; returns whether there were any.
+fn send_pings(cx: &mut Context<'_, ReferenceService>) -> bool {
+    let now = cx.now();
+    let (true, Some(references)) = (cx.can_use_relays(), &mut cx.state().machine) else {
+        return false;
+    };
+    references.enable_relaying(now);
+    let mut any = false;
+    while let Some(remote) = cx.state().machine.as_mut().and_then(References::poll_ping) {
+        // A ping that the ring refuses is retried like a lost one.
+        if let Some(request) = cx.ping(remote) {
+            cx.state().pings.insert(request, remote);
+            any = true;
         }
-        any
     }
+    any
+}
 
-    fn send_reference_message(&mut self, to: Did, data: Data, now: Now) {
-        if self.links.to(to).is_some() || !self.can_use_relays() {
-            let (id, tx_id) = self.next_own_send();
-            self.carried.direct_only.insert(id);
-            return self.submit_own(&ReferenceSubsystem, id, Outgoing::new(to, data, tx_id), now);
-        }
-        let seed = self.carried.seeds.draw();
-        if let Some(sealed) = self.seal_reserved(to, SEALED_REFERENCES_NAMESPACE, &data, seed, now)
-        {
-            self.send_own(&ReferenceSubsystem, to, sealed, now);
-        } else if let Some(references) = &mut self.carried.references {
-            references.handle_said(to);
-        }
+fn send_message(cx: &mut Context<'_, ReferenceService>, to: Did, data: Data) {
+    if cx.is_linked(to) || !cx.can_use_relays() {
+        cx.send_direct(to, data);
+        return;
+    }
+    let seed = cx.state().seeds.draw();
+    if let Some(sealed) = cx.seal(to, SEALED_REFERENCES_NAMESPACE, &data, seed) {
+        cx.send(to, sealed);
+    } else if let Some(references) = &mut cx.state().machine {
+        references.handle_said(to);
     }
 }
 
-/// Attaches references to the peer.
-#[derive(Debug)]
-pub(crate) struct ReferenceSubsystem;
+impl Service for ReferenceService {
+    fn of(services: &Services) -> &Self {
+        &services.references
+    }
 
-impl Subsystem for ReferenceSubsystem {
-    fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool {
-        peer.references().is_some()
+    fn of_mut(services: &mut Services) -> &mut Self {
+        &mut services.references
+    }
+
+    fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
+        self.machine.is_some()
             && matches!(
                 namespace_of(message),
                 Some(REFERENCES_NAMESPACE | SEALED_REFERENCES_NAMESPACE)
             )
     }
 
-    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
-        let payload = inbound.delivery.item();
+    fn receive(cx: &mut Context<'_, Self>, inbound: Inbound) {
+        let (payload, now) = (inbound.delivery.item(), cx.now());
         let (from, message) = (payload.origin(), payload.message());
         let sealed = namespace_of(&message) == Some(SEALED_REFERENCES_NAMESPACE);
-        let opened = sealed
-            .then(|| peer.open_reserved(from, message.body()))
-            .flatten();
+        let opened = sealed.then(|| cx.open(from, message.body())).flatten();
         let message = opened.as_ref().map_or(message, Data::message);
         if namespace_of(&message) != Some(REFERENCES_NAMESPACE) {
             // It did not open, or held something else.
-            peer.counters.unclaimed = peer.counters.unclaimed.saturating_add(1);
-            return peer.free_place(inbound.lane, 0, now);
+            cx.count_unclaimed();
+            return cx.release(inbound.lane);
         }
-        peer.carried.places.push_back(inbound.lane);
-        if let Some(references) = &mut peer.carried.references {
+        cx.state().slots.push_back(inbound.lane);
+        if let Some(references) = &mut cx.state().machine {
             references.handle_message(from, payload.sequence(), message.body(), now);
             if sealed {
                 references.handle_reachable(from, now);
@@ -201,60 +210,62 @@ impl Subsystem for ReferenceSubsystem {
         }
     }
 
-    fn link_up(&self, peer: &mut Peer, remote: Did, now: Now) {
-        if let Some(references) = &mut peer.carried.references {
+    fn link_up(cx: &mut Context<'_, Self>, remote: Did) {
+        let now = cx.now();
+        if let Some(references) = &mut cx.state().machine {
             references.handle_linked(remote, now);
         }
     }
 
-    fn link_down(&self, peer: &mut Peer, remote: Did, now: Now) {
-        if let Some(references) = &mut peer.carried.references {
+    fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
+        let now = cx.now();
+        if let Some(references) = &mut cx.state().machine {
             references.handle_unlinked(remote, now);
         }
     }
 
-    fn due_ms(&self, peer: &Peer) -> Option<u64> {
-        peer.references()?.poll_timeout()
+    fn due_ms(&self) -> Option<u64> {
+        self.machine.as_ref()?.poll_timeout()
     }
 
-    fn timeout(&self, peer: &mut Peer, now: Now) {
-        if let Some(references) = &mut peer.carried.references {
+    fn timeout(cx: &mut Context<'_, Self>) {
+        let now = cx.now();
+        if let Some(references) = &mut cx.state().machine {
             references.handle_timeout(now);
         }
     }
 
-    fn settle(&self, peer: &mut Peer, now: Now) -> bool {
-        let mut any = peer.send_reference_pings(now);
-        while let Some(references) = &mut peer.carried.references
+    fn settle(cx: &mut Context<'_, Self>) -> bool {
+        let mut any = send_pings(cx);
+        while let Some(references) = &mut cx.state().machine
             && let Some(effect) = references.poll_effect()
         {
             any = true;
             match effect {
-                refs::Effect::Say { peer: to, data } => peer.send_reference_message(to, data, now),
+                refs::Effect::Say { peer: to, data } => send_message(cx, to, data),
                 refs::Effect::Taken => {
-                    if let Some(lane) = peer.carried.places.pop_front() {
-                        peer.free_place(lane, 0, now);
+                    if let Some(lane) = cx.state().slots.pop_front() {
+                        cx.release(lane);
                     }
                 }
-                effect => peer.effects.push_back(Effect::References(effect)),
+                effect => cx.emit(Effect::References(effect)),
             }
         }
         any
     }
 
-    fn poll_commit(&self, peer: &mut Peer) -> Option<Effect> {
-        let references = peer.carried.references.as_mut()?;
-        references.poll_commit().map(Effect::Commit)
+    fn poll_commit(&mut self) -> Option<Effect> {
+        self.machine.as_mut()?.poll_commit().map(Effect::Commit)
     }
 
-    fn own_send_done(&self, peer: &mut Peer, id: SendId, to: Did, _: &SendResult) {
-        peer.carried.direct_only.remove(&id);
-        if let Some(references) = &mut peer.carried.references {
+    fn send_done(&mut self, _: SendId, to: Did, _: &SendResult) -> Option<Effect> {
+        if let Some(references) = &mut self.machine {
             references.handle_said(to);
         }
+        None
     }
 
-    fn is_durable(&self, peer: &Peer) -> bool {
-        peer.references().is_none_or(References::is_settled)
+    fn is_durable(&self) -> bool {
+        self.machine.as_ref().is_none_or(References::is_settled)
     }
 }

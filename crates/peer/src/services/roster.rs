@@ -9,8 +9,10 @@ use overlane_core::Did;
 use overlane_core::overlay::{ROSTER_MARKER, RosterMessage, SignedRoster};
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_policy::membership::Gate;
 
-use super::{Inbound, Stage, Subsystem};
+use super::context::{Context, Service};
+use super::{Inbound, Services, Stage};
 use crate::{Effect, Now, Peer};
 
 /// How often a node sends its roster's digest on each link.
@@ -18,7 +20,7 @@ const DIGEST_PERIOD_MS: u64 = 30_000;
 
 /// The peer's state for roster gossip. Each collection has at most one entry per link.
 #[derive(Debug, Default)]
-pub(crate) struct Gossip {
+pub(super) struct RosterService {
     /// The digest of the roster that was last sent to all neighbours.
     announced: Option<[u8; 32]>,
     /// Neighbours that are due the roster.
@@ -33,7 +35,7 @@ pub(crate) struct Gossip {
 impl Peer {
     /// A neighbour and its roster, for [`Membership::handle_roster`](crate::membership::Membership::handle_roster).
     pub fn poll_roster(&mut self) -> Option<(Did, SignedRoster)> {
-        self.gossip.received.pop_first()
+        self.services.roster.received.pop_first()
     }
 
     /// The [`Gate`](crate::membership::Gate) has a new membership: closes the links of non-members, and sends a
@@ -43,7 +45,7 @@ impl Peer {
             return;
         };
         let digest = Some(membership.roster().digest());
-        let is_news = std::mem::replace(&mut self.gossip.announced, digest) != digest;
+        let is_news = std::mem::replace(&mut self.services.roster.announced, digest) != digest;
         for (link, remote) in Vec::from_iter(self.links.iter()) {
             if let Err(denied) = membership.check(remote) {
                 tracing::info!(%denied, "closing a link");
@@ -51,104 +53,105 @@ impl Peer {
                 self.links.gone(link);
                 self.ring_links_changed(remote, now);
             } else if is_news {
-                self.gossip.outdated.insert(remote);
+                self.services.roster.outdated.insert(remote);
             }
         }
         self.settle(now);
     }
+}
 
-    fn send_gossip(&mut self, to: Did, message: &RosterMessage, now: Now) {
-        if self.links.to(to).is_none() || self.policies.gate().check(to).is_err() {
-            return;
-        }
-        let body = [ROSTER_MARKER.as_slice(), &to_vec(message)].concat();
-        match Data::parse(to_vec(&Message::Control(&body))) {
-            Ok(data) => self.send_own(&RosterSubsystem, to, data, now),
-            Err(error) => tracing::error!(%error, "cannot encode the roster"),
-        }
+fn send(cx: &mut Context<'_, RosterService>, to: Did, message: &RosterMessage) {
+    if !cx.is_linked(to) || cx.gate().check(to).is_err() {
+        return;
     }
-
-    fn handle_gossip(&mut self, from: Did, message: RosterMessage) {
-        let Some(membership) = self.policies.gate().current() else {
-            return;
-        };
-        let (gossip, own) = (&mut self.gossip, membership.roster());
-        match message {
-            RosterMessage::Digest(digest)
-                if digest != own.digest() && gossip.answered.insert(from) =>
-            {
-                gossip.outdated.insert(from);
-            }
-            RosterMessage::Roster(roster) if roster.subject() != own => {
-                gossip.received.insert(from, *roster);
-            }
-            _ => {}
-        }
+    let body = [ROSTER_MARKER.as_slice(), &to_vec(message)].concat();
+    match Data::parse(to_vec(&Message::Control(&body))) {
+        Ok(data) => cx.send(to, data),
+        Err(error) => tracing::error!(%error, "cannot encode the roster"),
     }
 }
 
-/// Attaches roster gossip to the peer. It does nothing in an open network.
-#[derive(Debug)]
-pub(crate) struct RosterSubsystem;
+fn handle_message(cx: &mut Context<'_, RosterService>, from: Did, message: RosterMessage) {
+    let Some(membership) = cx.gate().current() else {
+        return;
+    };
+    let (state, own) = (cx.state(), membership.roster());
+    match message {
+        RosterMessage::Digest(digest) if digest != own.digest() && state.answered.insert(from) => {
+            state.outdated.insert(from);
+        }
+        RosterMessage::Roster(roster) if roster.subject() != own => {
+            state.received.insert(from, *roster);
+        }
+        _ => {}
+    }
+}
 
-impl Subsystem for RosterSubsystem {
-    fn stage(&self) -> Stage {
-        Stage::Admitted
+/// It does nothing in an open network.
+impl Service for RosterService {
+    const STAGE: Stage = Stage::Admitted;
+
+    fn of(services: &Services) -> &Self {
+        &services.roster
     }
 
-    fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool {
+    fn of_mut(services: &mut Services) -> &mut Self {
+        &mut services.roster
+    }
+
+    fn claims(&self, gate: &Gate, message: &Message<'_>) -> bool {
         matches!(message, Message::Control(body) if body.starts_with(&ROSTER_MARKER))
-            && peer.policies.gate().current().is_some()
+            && gate.current().is_some()
     }
 
-    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
+    fn receive(cx: &mut Context<'_, Self>, inbound: Inbound) {
         let payload = inbound.delivery.item();
         let (from, body) = (payload.origin(), payload.message().body());
         match body.strip_prefix(&ROSTER_MARKER).map(from_slice) {
-            Some(Ok(message)) if from == inbound.lane.0 => peer.handle_gossip(from, message),
-            _ => peer.counters.unclaimed = peer.counters.unclaimed.saturating_add(1),
+            Some(Ok(message)) if from == inbound.lane.0 => handle_message(cx, from, message),
+            _ => cx.count_unclaimed(),
         }
-        peer.free_place(inbound.lane, 0, now);
+        cx.release(inbound.lane);
     }
 
-    fn link_up(&self, peer: &mut Peer, remote: Did, now: Now) {
-        if peer.policies.gate().current().is_some() {
-            peer.gossip.outdated.insert(remote);
-            let due_ms = now.steady_ms.saturating_add(DIGEST_PERIOD_MS);
-            peer.gossip.next_digest_ms.get_or_insert(due_ms);
+    fn link_up(cx: &mut Context<'_, Self>, remote: Did) {
+        if cx.gate().current().is_some() {
+            cx.state().outdated.insert(remote);
+            let due_ms = cx.now().steady_ms.saturating_add(DIGEST_PERIOD_MS);
+            cx.state().next_digest_ms.get_or_insert(due_ms);
         }
     }
 
-    fn link_down(&self, peer: &mut Peer, remote: Did, _: Now) {
-        peer.gossip.answered.remove(&remote);
+    fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
+        cx.state().answered.remove(&remote);
     }
 
-    fn due_ms(&self, peer: &Peer) -> Option<u64> {
-        peer.gossip.next_digest_ms
+    fn due_ms(&self) -> Option<u64> {
+        self.next_digest_ms
     }
 
-    fn timeout(&self, peer: &mut Peer, now: Now) {
-        let next_ms = &mut peer.gossip.next_digest_ms;
-        if next_ms.is_none_or(|it| it > now.steady_ms) {
+    fn timeout(cx: &mut Context<'_, Self>) {
+        let (now, state) = (cx.now(), cx.state());
+        if state.next_digest_ms.is_none_or(|it| it > now.steady_ms) {
             return;
         }
-        *next_ms = Some(now.steady_ms.saturating_add(DIGEST_PERIOD_MS));
-        peer.gossip.answered.clear();
-        if let Some(membership) = peer.policies.gate().current() {
+        state.next_digest_ms = Some(now.steady_ms.saturating_add(DIGEST_PERIOD_MS));
+        state.answered.clear();
+        if let Some(membership) = cx.gate().current() {
             let message = RosterMessage::Digest(membership.roster().digest());
-            for remote in BTreeSet::from_iter(peer.links.iter().map(|(_, remote)| remote)) {
-                peer.send_gossip(remote, &message, now);
+            for remote in cx.linked_peers() {
+                send(cx, remote, &message);
             }
         }
     }
 
-    fn settle(&self, peer: &mut Peer, now: Now) -> bool {
-        let Some(to) = peer.gossip.outdated.pop_first() else {
+    fn settle(cx: &mut Context<'_, Self>) -> bool {
+        let Some(to) = cx.state().outdated.pop_first() else {
             return false;
         };
-        let membership = peer.policies.gate().current();
+        let membership = cx.gate().current();
         if let Some(roster) = membership.and_then(|it| it.signed_roster().cloned()) {
-            peer.send_gossip(to, &RosterMessage::Roster(Box::new(roster)), now);
+            send(cx, to, &RosterMessage::Roster(Box::new(roster)));
         }
         true
     }

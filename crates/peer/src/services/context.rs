@@ -1,0 +1,212 @@
+//! The [`Service`] trait, and the narrow view of the peer that a service gets.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::marker::PhantomData;
+
+use overlane_core::Did;
+use overlane_core::ring::RequestId;
+use overlane_core::transaction::{Data, Message};
+use overlane_policy::membership::Gate;
+use zeroize::Zeroizing;
+
+use super::{Inbound, SendResult, Services, Stage, Subsystem};
+use crate::inbound::reorder::InboundLane;
+use crate::{Effect, Now, Outgoing, Peer, SendId};
+
+/// A protocol that uses the transport without being part of it. The implementing type is its state.
+///
+/// The hooks mean the same as those of [`Subsystem`], but reach the peer only through a [`Context`].
+pub(crate) trait Service: Debug + Sized + 'static {
+    const STAGE: Stage = Stage::Opened;
+
+    /// Selects this service's state.
+    fn of(services: &Services) -> &Self;
+
+    fn of_mut(services: &mut Services) -> &mut Self;
+
+    fn claims(&self, gate: &Gate, message: &Message<'_>) -> bool;
+
+    /// It must call [`Context::release`] once for each message, now or later.
+    fn receive(cx: &mut Context<'_, Self>, inbound: Inbound);
+
+    fn link_up(_cx: &mut Context<'_, Self>, _remote: Did) {}
+
+    fn link_down(_cx: &mut Context<'_, Self>, _remote: Did) {}
+
+    fn due_ms(&self) -> Option<u64> {
+        None
+    }
+
+    fn timeout(_cx: &mut Context<'_, Self>) {}
+
+    fn settle(_cx: &mut Context<'_, Self>) -> bool {
+        false
+    }
+
+    fn poll_commit(&mut self) -> Option<Effect> {
+        None
+    }
+
+    /// One of its sends finished, possibly inside the call that began it. Returns an effect for the
+    /// driver, if there is one.
+    fn send_done(&mut self, _id: SendId, _to: Did, _result: &SendResult) -> Option<Effect> {
+        None
+    }
+
+    fn is_durable(&self) -> bool {
+        true
+    }
+}
+
+/// Everything that service `S` can do to the peer while it handles one input.
+///
+/// The state is reached through the context, not borrowed beside it, because a send can finish at
+/// once and call [`Service::send_done`].
+pub(crate) struct Context<'a, S> {
+    peer: &'a mut Peer,
+    now: Now,
+    service: PhantomData<S>,
+}
+
+impl<'a, S: Service> Context<'a, S> {
+    pub(crate) fn new(peer: &'a mut Peer, now: Now) -> Self {
+        Self {
+            peer,
+            now,
+            service: PhantomData,
+        }
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.now
+    }
+
+    pub(crate) fn state(&mut self) -> &mut S {
+        S::of_mut(&mut self.peer.services)
+    }
+
+    /// The membership of the private overlay, if there is one.
+    pub(crate) fn gate(&self) -> &Gate {
+        self.peer.policies.gate()
+    }
+
+    pub(crate) fn is_linked(&self, remote: Did) -> bool {
+        self.peer.links.to(remote).is_some()
+    }
+
+    pub(crate) fn linked_peers(&self) -> BTreeSet<Did> {
+        self.peer.linked_peers()
+    }
+
+    /// Frees the dispatch slot of a received message.
+    pub(crate) fn release(&mut self, lane: InboundLane) {
+        self.peer.free_place(lane, 0, self.now);
+    }
+
+    /// Counts a message that the service drops as malformed or unsolicited.
+    pub(crate) fn count_unclaimed(&mut self) {
+        let counters = &mut self.peer.counters;
+        counters.unclaimed = counters.unclaimed.saturating_add(1);
+    }
+
+    pub(crate) fn emit(&mut self, effect: Effect) {
+        self.peer.effects.push_back(effect);
+    }
+
+    /// Sends `data` as it is, over any route.
+    pub(crate) fn send(&mut self, to: Did, data: Data) {
+        self.peer.send_own(attach::<S>(), to, data, self.now);
+    }
+
+    /// Sends `data` over the direct link only, so that no relay can read it.
+    pub(crate) fn send_direct(&mut self, to: Did, data: Data) -> SendId {
+        let (id, tx_id) = self.peer.next_own_send();
+        self.peer.services.own_sends.direct_only.insert(id);
+        let outgoing = Outgoing::new(to, data, tx_id);
+        self.peer.submit_own(attach::<S>(), id, outgoing, self.now);
+        id
+    }
+
+    /// Whether this node is in a ring and can open sealed messages.
+    pub(crate) fn can_use_relays(&self) -> bool {
+        self.peer.can_use_relays()
+    }
+
+    /// See [`Peer::seal_reserved`].
+    pub(crate) fn seal(
+        &mut self,
+        to: Did,
+        namespace: &str,
+        data: &Data,
+        seed: Zeroizing<[u8; 32]>,
+    ) -> Option<Data> {
+        self.peer.seal_reserved(to, namespace, data, seed, self.now)
+    }
+
+    /// Opens a body that `origin` made with [`seal`](Self::seal).
+    pub(crate) fn open(&self, origin: Did, body: &[u8]) -> Option<Data> {
+        self.peer.open_reserved(origin, body)
+    }
+
+    /// Pings a node over the ring. Returns `None` if there is no ring, or it refuses the request.
+    pub(crate) fn ping(&mut self, remote: Did) -> Option<RequestId> {
+        let ring = self.peer.ring.ring.as_mut()?;
+        ring.ping(remote, self.now.steady_ms).ok()
+    }
+}
+
+/// The entry of service `S` in [`SUBSYSTEMS`](super::SUBSYSTEMS).
+pub(super) const fn attach<S: Service>() -> &'static dyn Subsystem {
+    &Attached::<S>(PhantomData)
+}
+
+#[derive(Debug)]
+struct Attached<S>(PhantomData<fn() -> S>);
+
+impl<S: Service> Subsystem for Attached<S> {
+    fn stage(&self) -> Stage {
+        S::STAGE
+    }
+
+    fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool {
+        S::of(&peer.services).claims(peer.policies.gate(), message)
+    }
+
+    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
+        S::receive(&mut Context::new(peer, now), inbound);
+    }
+
+    fn link_up(&self, peer: &mut Peer, remote: Did, now: Now) {
+        S::link_up(&mut Context::new(peer, now), remote);
+    }
+
+    fn link_down(&self, peer: &mut Peer, remote: Did, now: Now) {
+        S::link_down(&mut Context::new(peer, now), remote);
+    }
+
+    fn due_ms(&self, peer: &Peer) -> Option<u64> {
+        S::of(&peer.services).due_ms()
+    }
+
+    fn timeout(&self, peer: &mut Peer, now: Now) {
+        S::timeout(&mut Context::new(peer, now));
+    }
+
+    fn settle(&self, peer: &mut Peer, now: Now) -> bool {
+        S::settle(&mut Context::new(peer, now))
+    }
+
+    fn poll_commit(&self, peer: &mut Peer) -> Option<Effect> {
+        S::of_mut(&mut peer.services).poll_commit()
+    }
+
+    fn own_send_done(&self, peer: &mut Peer, id: SendId, to: Did, result: &SendResult) {
+        let effect = S::of_mut(&mut peer.services).send_done(id, to, result);
+        peer.effects.extend(effect);
+    }
+
+    fn is_durable(&self, peer: &Peer) -> bool {
+        S::of(&peer.services).is_durable()
+    }
+}
