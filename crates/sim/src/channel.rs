@@ -4,6 +4,7 @@
 use overlane_core::Class;
 use overlane_core::lane::{CloseReason, SessionEvent};
 use overlane_core::wire::frame::{BATCH_MARKER, CONTROL_MARKER, PAYLOAD_MARKER};
+use overlane_host::NewLink;
 
 use super::check::Seen;
 use super::link::End;
@@ -30,7 +31,7 @@ impl World<'_> {
             };
             let steady_ms = self.now_at(node).steady_ms;
             self.transmit(at, steady_ms);
-            if let Some(running) = self.running(node).filter(|it| it.reads_nothing()) {
+            if let Some(running) = self.running(node).filter(|it| !it.host.wants_frames()) {
                 running.is_full = true;
                 break;
             }
@@ -295,15 +296,14 @@ impl World<'_> {
                 // A link that gave way before it was told of is told now, with what it brought.
                 self.tell_up(at, node, true);
                 if let Some(running) = self.running(node) {
-                    let frames = frames.into_iter();
-                    running.came.extend(frames.map(|it| (id, class, it)));
+                    running.host.receive(id, class, frames);
                     self.read_frames(node);
                     self.dirty_nodes.insert(node);
                 }
             }
             SessionEvent::Room { class } => {
                 if let Some(running) = self.running(node) {
-                    running.peer.handle_lane_room(id, class, now);
+                    running.host.handle_lane_room(id, class, now);
                     self.dirty_nodes.insert(node);
                 }
             }
@@ -345,14 +345,16 @@ impl World<'_> {
                 format!("node {node} is linked to {peer}")
             });
         if let Some(running) = self.running(node) {
-            if dialled {
-                // Somebody wished for it: it is not given up for others.
-                running.peer.pin(peer);
-            }
-            running.peer.handle_link_up(id, peer, witness_ms, now);
-            if leaving {
-                running.peer.handle_link_leaving(id);
-            }
+            let new = NewLink {
+                link: id,
+                remote: peer,
+                account: None,
+                witness_ms,
+                quota: None,
+                is_pinned: dialled,
+                is_leaving: leaving,
+            };
+            running.host.link_up(&new, now);
             self.dirty_nodes.insert(node);
         }
     }
@@ -393,8 +395,8 @@ impl World<'_> {
             running.registry.remove(end.id);
             running.links.remove(&end.id);
             if let (true, Some(far)) = (end.told, far_did) {
-                running.peer.unpin(far);
-                running.peer.handle_link_down(end.id, &words, now);
+                running.host.unpin(far);
+                running.host.link_down(end.id, far, &words, now);
                 self.dirty_nodes.insert(node);
             }
         }
@@ -525,8 +527,8 @@ mod tests {
         for read in 0..=BEYOND {
             let running = world.running(0).unwrap();
             assert_eq!(running.jobs.len(), VERIFY_OUTSTANDING_MAX);
-            assert_eq!(running.came.len(), BEYOND - read);
-            assert!(running.reads_nothing());
+            assert_eq!(running.host.queued_frames(), BEYOND - read);
+            assert!(!running.host.wants_frames());
             let ticket = *running.jobs.keys().next().unwrap();
             // An end that wants something meanwhile takes nothing of its session.
             world.dirty_ends.insert(end);
@@ -536,7 +538,7 @@ mod tests {
         let running = world.running(0).unwrap();
         assert_eq!(running.jobs.len(), VERIFY_OUTSTANDING_MAX - 1);
         assert!(
-            !running.reads_nothing() && !running.is_full,
+            running.host.wants_frames() && !running.is_full,
             "its ends are asked again"
         );
     }

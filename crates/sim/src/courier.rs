@@ -10,7 +10,7 @@ use overlane_peer::LinkId;
 use overlane_peer::driver::registry::Direction;
 use overlane_peer::driver::registry::HandshakeError;
 use overlane_peer::driver::rule::Mark;
-use overlane_peer::{Ask, AskId, Effect, OfferId};
+use overlane_peer::{Ask, AskId, OfferId};
 
 use super::dial::{ANSWER_SDP, Brought, lifetime};
 use super::node::{NETWORK, seed_of};
@@ -40,39 +40,7 @@ pub(super) struct Carried {
     pub(super) bytes: Vec<u8>,
 }
 
-/// How long a node takes to describe its end of a connection.
-const DESCRIBED_WITHIN_MS: u64 = 50;
-
 impl World<'_> {
-    /// Does what the ring wants done; gives back what is something else.
-    pub(super) fn did_for_ring(&mut self, node: usize, effect: Effect) -> Option<Effect> {
-        let life = self.life(node);
-        match effect {
-            Effect::Connect { peer } => {
-                let wait_ms = self.between(1, DESCRIBED_WITHIN_MS);
-                self.after(wait_ms, Event::Connect(life, peer));
-            }
-            Effect::Offered {
-                offer,
-                from,
-                by,
-                bytes,
-            } => {
-                let wait_ms = self.between(1, DESCRIBED_WITHIN_MS);
-                let carried = Carried {
-                    offer,
-                    from,
-                    by,
-                    bytes,
-                };
-                self.after(wait_ms, Event::Carried(life, Box::new(carried)));
-            }
-            Effect::Asked { id, result } => self.asked(node, id, result),
-            other => return Some(other),
-        }
-        None
-    }
-
     /// The ring needs a link: an offer goes to its node as a control message.
     pub(super) fn connect(&mut self, life: Life, peer: Did) {
         let (nonce, now) = (*seed_of(&mut self.chance), self.now_at(life.node));
@@ -110,7 +78,7 @@ impl World<'_> {
         };
         running.dials.insert(ask, dial);
         let bytes = offer.to_bytes();
-        running.peer.ask(ask, Ask::Offer(peer, bytes), now);
+        running.host.ask(ask, Ask::Offer(peer, bytes), now);
         self.dirty_nodes.insert(life.node);
     }
 
@@ -148,13 +116,13 @@ impl World<'_> {
         };
         let now = self.now_at(life.node);
         if let Some(running) = self.living(life) {
-            running.peer.handle_offer_answered(id, answer, now);
+            running.host.handle_offer_answered(id, answer, now);
             self.dirty_nodes.insert(life.node);
         }
     }
 
     /// What came of an offer.
-    fn asked(&mut self, node: usize, id: AskId, result: Result<RingAnswer, RingError>) {
+    pub(super) fn asked(&mut self, node: usize, id: AskId, result: Result<RingAnswer, RingError>) {
         let Some(dial) = self.running(node).and_then(|it| it.dials.remove(&id)) else {
             let words = format!("node {node} answered a question twice");
             return self.broke("one result a question", words);
@@ -222,7 +190,7 @@ impl World<'_> {
     pub(super) fn connect_failed(&mut self, node: usize, peer: Did, code: &'static str) {
         let now = self.now_at(node);
         if let Some(running) = self.running(node) {
-            running.peer.handle_connect_failed(peer, code, now);
+            running.host.handle_connect_failed(peer, code, now);
             self.dirty_nodes.insert(node);
         }
     }

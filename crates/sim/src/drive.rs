@@ -3,17 +3,20 @@
 
 use std::sync::Arc;
 
+use overlane_core::replay::Batch;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::{Payload, RelayFields};
 use overlane_core::{Class, Coded};
+use overlane_host::{Job, JobResult, LinkCommand, Notice, Output, Report, StoreInput};
 use overlane_peer::LinkId;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::{
-    DISPATCH_QUEUE_MAX, Delivery, Effect, Event as Told, LaneAnswer, Now, Peer, PlaceId, Receipt,
-    Refusal, SendError, SendId, VerifyTicket,
+    DISPATCH_QUEUE_MAX, Delivery, Event as Told, LaneAnswer, Now, PlaceId, Receipt, Refusal,
+    SendError, SendId, VerifyTicket,
 };
 
 use super::check::{Seen, Signed};
+use super::courier::Carried;
 use super::names::Broken;
 use super::node::Asked;
 use super::world::{Event, Life, World};
@@ -21,12 +24,15 @@ use super::world::{Event, Life, World};
 /// How long a link counts as backlogged after its line's last progress, as in a daemon.
 const BACKLOGGED_FOR_MS: u64 = 7_000;
 
+/// The longest time that a node takes to create an offer or an answer.
+const DESCRIBED_WITHIN_MS: u64 = 50;
+
 impl World<'_> {
     /// Does what a peer wants done.
     pub(super) fn drain(&mut self, node: usize) {
         self.read_frames(node);
         let full = self.running(node).filter(|it| it.is_full);
-        if let Some(running) = full.filter(|it| !it.reads_nothing()) {
+        if let Some(running) = full.filter(|it| it.host.wants_frames()) {
             running.is_full = false;
             let ends: Vec<_> = running.links.values().copied().collect();
             self.dirty_ends.extend(ends);
@@ -35,71 +41,49 @@ impl World<'_> {
         self.schedule_node(node);
     }
 
-    /// Reads what came, while fewer checks are out than may be, and does what the peer wants done after each.
+    /// Carries out the host's outputs, and reads frames while it has room for them.
     pub(super) fn read_frames(&mut self, node: usize) {
         loop {
-            while let Some(effect) = self.running(node).and_then(|it| it.peer.poll_effect()) {
-                self.do_effect(node, effect);
+            while let Some(output) = self.running(node).and_then(|it| it.host.poll_output()) {
+                match output {
+                    Output::Link(command) => self.command_link(node, command),
+                    Output::Job(job) => self.run_job(node, job),
+                    Output::Store(StoreInput::Replay(batch)) => self.write_batch(node, batch),
+                    Output::Store(StoreInput::References(it)) => self.commit_references(node, it),
+                    Output::Store(StoreInput::Mail(work)) => self.keep(node, work),
+                    Output::Store(StoreInput::Groups(heard)) => self.hear(node, heard),
+                    Output::Store(StoreInput::Queues(input)) => self.feed_queues(node, input),
+                    Output::Notice(notice) => self.notify(node, notice),
+                    _ => self.unexpected(node),
+                }
             }
-            self.feed_queues(node);
             let now = self.now_at(node);
-            let reads = self.running(node).filter(|it| !it.is_checking_most());
-            let Some(running) = reads else { return };
-            let Some((link, class, frame)) = running.came.pop_front() else {
+            if !self.running(node).is_some_and(|it| it.host.read_frame(now)) {
                 return;
-            };
-            running.peer.handle_frame(link, class, &frame, now);
+            }
         }
     }
 
-    fn do_effect(&mut self, node: usize, effect: Effect) {
+    /// Gives a node the report of one of its stores.
+    pub(super) fn report_store(&mut self, node: usize, report: Report) {
+        let now = self.now_at(node);
+        if let Some(running) = self.running(node) {
+            running.host.handle_report(report, now);
+        }
+    }
+
+    fn command_link(&mut self, node: usize, command: LinkCommand) {
         let life = self.life(node);
-        let Some(effect) = self.did_for_ring(node, effect) else {
-            return;
-        };
-        match effect {
-            Effect::Send { link, class, frame } => self.place(node, link, class, frame),
-            Effect::Verify { ticket, job } => {
-                let wait_ms = self.idle_ms(node) + self.chance.below(3);
-                if let Some(running) = self.running(node) {
-                    running.jobs.insert(ticket, job);
-                }
-                self.after(wait_ms, Event::Verified(life, ticket));
-            }
-            Effect::Seal { ticket, job } => {
-                let now = self.now_at(node);
-                if let Some(running) = self.running(node) {
-                    running.peer.handle_sealed(ticket, job.run(), now);
-                }
-            }
-            Effect::Write(batch) => {
-                let id = batch.id;
-                let slow = self.permille(20);
-                let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 200 } else { 4 });
-                let early = self.is_broken(Broken::EarlyRelease);
-                let now = self.now_at(node);
-                self.maybe_cut_power(life, wait_ms);
-                if let Some(running) = self.running(node) {
-                    running.writing.push_back(batch);
-                    if early {
-                        running.peer.handle_batch_done(id, Ok(()), now);
-                    }
-                }
-                self.after(wait_ms, Event::Written(life));
-            }
-            Effect::Dispatch {
-                place,
-                class,
-                delivery,
-            } => self.dispatch(node, place, class, &delivery),
-            Effect::Taken { link, class } => {
+        match command {
+            LinkCommand::Send(link, class, frame) => self.place(node, link, class, frame),
+            LinkCommand::Credit(link, class) => {
                 let lost = self.is_broken(Broken::LostCredit) && self.permille(500);
                 if !lost && !self.withhold(node, link, class) {
                     self.taken(node, link, class);
                 }
             }
-            Effect::Close { link } => self.end_link(node, link),
-            Effect::Cut { link, code } => {
+            LinkCommand::Close(link) => self.end_link(node, link),
+            LinkCommand::Cut(link, code) => {
                 *self.counts.cut.entry(code).or_default() += 1;
                 if let Some(running) = self.running(node) {
                     running.registry.cut(link, EndReason::Payload { code });
@@ -107,23 +91,71 @@ impl World<'_> {
                 self.heed_registry(node);
                 self.blamed(node, link, code);
             }
-            // What a ring asks for is done.
-            Effect::Connect { .. }
-            | Effect::Offered { .. }
-            | Effect::Asked { .. }
-            | Effect::InSession { .. }
-            | Effect::Receipt { .. } => {
-                let words = format!("node {node} does what it was not asked for");
-                self.broke("nothing that was not asked for", words);
+            LinkCommand::Connect(peer) => {
+                let wait_ms = self.between(1, DESCRIBED_WITHIN_MS);
+                self.after(wait_ms, Event::Connect(life, peer));
             }
-            Effect::Commit(commit) => self.commit_references(node, commit),
-            Effect::References(effect) => self.references_did(node, effect),
-            Effect::Keeper(_, heard) => self.hear(node, heard),
-            Effect::Keep(work) => self.keep(node, work),
-            Effect::Mail(effect) => self.mail_did(node, effect),
-            Effect::Sent { id, result } => self.sent(node, id, result),
-            Effect::Event(event) => self.told(node, event),
+            LinkCommand::Answer {
+                offer,
+                from,
+                by,
+                bytes,
+            } => {
+                let wait_ms = self.between(1, DESCRIBED_WITHIN_MS);
+                let carried = Carried {
+                    offer,
+                    from,
+                    by,
+                    bytes,
+                };
+                self.after(wait_ms, Event::Carried(life, Box::new(carried)));
+            }
         }
+    }
+
+    /// Decides where a cryptographic job runs: verifications take simulated time, and others none.
+    fn run_job(&mut self, node: usize, job: Job) {
+        let now = self.now_at(node);
+        match (job, self.running(node)) {
+            (Job::Verify(ticket, job), Some(running)) => {
+                running.jobs.insert(ticket, job);
+                let wait_ms = self.idle_ms(node) + self.chance.below(3);
+                self.after(wait_ms, Event::Verified(self.life(node), ticket));
+            }
+            (job, Some(running)) => running.host.handle_job(job.run(), now),
+            (_, None) => {}
+        }
+    }
+
+    fn write_batch(&mut self, node: usize, batch: Batch) {
+        let (life, slow) = (self.life(node), self.permille(20));
+        let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 200 } else { 4 });
+        self.maybe_cut_power(life, wait_ms);
+        if self.is_broken(Broken::EarlyRelease) {
+            self.report_store(node, Report::Replay(batch.id, Ok(())));
+        }
+        if let Some(running) = self.running(node) {
+            running.writing.push_back(batch);
+        }
+        self.after(wait_ms, Event::Written(life));
+    }
+
+    fn notify(&mut self, node: usize, notice: Notice) {
+        match notice {
+            Notice::Message(place, class, delivery) => self.dispatch(node, place, class, &delivery),
+            Notice::Answer(id, result) => self.asked(node, id, result),
+            Notice::Sent(id, result) => self.sent(node, id, result),
+            Notice::References(effect) => self.references_did(node, effect),
+            Notice::Mail(effect) => self.mail_did(node, effect),
+            Notice::Event(event) => self.told(node, event),
+            Notice::Block(_) | Notice::Roster(..) => {}
+            Notice::SessionMessage(..) | Notice::Receipt(..) => self.unexpected(node),
+        }
+    }
+
+    fn unexpected(&mut self, node: usize) {
+        let words = format!("node {node} does what it was not asked for");
+        self.broke("nothing that was not asked for", words);
     }
 
     /// A frame of a lane was taken: its credit goes back.
@@ -155,7 +187,7 @@ impl World<'_> {
             // To its own code it is gone as it should be.
             if let Some(running) = self.running(node) {
                 running
-                    .peer
+                    .host
                     .handle_lane(link, class, LaneAnswer::Placed, now);
             }
             return;
@@ -190,7 +222,7 @@ impl World<'_> {
             self.dirty_ends.insert(at);
         }
         if let Some(running) = self.running(node) {
-            running.peer.handle_lane(link, class, answer, now);
+            running.host.handle_lane(link, class, answer, now);
         }
     }
 
@@ -223,7 +255,7 @@ impl World<'_> {
                 waiting.len()
             });
             if early {
-                running.peer.handle_dispatch_taken(place, now);
+                running.host.handle_dispatch_taken(place, now);
             }
             if held > DISPATCH_QUEUE_MAX {
                 let words = format!("node {node}: {held} {class} messages wait to be taken");
@@ -340,7 +372,7 @@ impl World<'_> {
                     && !self.is_of_tiny_table(node, &refusal)
                 {
                     let state = self.nodes.get(node);
-                    let ring = state.and_then(|it| it.running.as_ref()?.peer.ring());
+                    let ring = state.and_then(|it| it.running.as_ref()?.host.ring());
                     let gave_up = ring.map_or(0, |ring| {
                         ring.counters().unanswered + ring.counters().late_answers
                     });
@@ -411,7 +443,9 @@ impl World<'_> {
             ticket = other;
         }
         let result = job.run_with(|payload, context| payload.verify_cached(context, &cache));
-        running.peer.handle_verified(ticket, result, now);
+        running
+            .host
+            .handle_job(JobResult::Verified(ticket, result), now);
         self.dirty_nodes.insert(life.node);
     }
 
@@ -436,7 +470,9 @@ impl World<'_> {
             result = Ok(());
         }
         if !early {
-            running.peer.handle_batch_done(batch.id, result, now);
+            running
+                .host
+                .handle_report(Report::Replay(batch.id, result), now);
         }
         self.dirty_nodes.insert(life.node);
         if failed {
@@ -459,7 +495,7 @@ impl World<'_> {
         if let Some(place) = waiting.and_then(std::collections::VecDeque::pop_front)
             && !early
         {
-            running.peer.handle_dispatch_taken(place, now);
+            running.host.handle_dispatch_taken(place, now);
             self.dirty_nodes.insert(life.node);
         }
     }
@@ -476,11 +512,11 @@ impl World<'_> {
         };
         running.wake_ms = None;
         if running
-            .peer
+            .host
             .poll_timeout()
             .is_some_and(|at_ms| at_ms <= now.steady_ms)
         {
-            running.peer.handle_timeout(now);
+            running.host.handle_timeout(now);
         }
         self.dirty_nodes.insert(life.node);
     }
@@ -490,7 +526,7 @@ impl World<'_> {
         let now = self.now_at(node);
         if self
             .running(node)
-            .is_some_and(|it| it.peer.has_clock_stepped(now))
+            .is_some_and(|it| it.host.has_clock_stepped(now))
         {
             if let Some(state) = self.nodes.get_mut(node) {
                 state.rotate(self.now_ms, &mut self.chance);
@@ -499,7 +535,7 @@ impl World<'_> {
             self.dirty_nodes.insert(node);
         }
         if let Some(running) = self.running(node) {
-            running.peer.handle_clock(now);
+            running.host.handle_clock(now);
         }
         now
     }
@@ -513,7 +549,7 @@ impl World<'_> {
             let far = running.far.get(&link);
             let ago_ms = far.and_then(|&far| self.net.since_progress_ms(node, far, self.now_ms));
             if ago_ms.is_some_and(|it| it < BACKLOGGED_FOR_MS) {
-                running.peer.handle_link_backlog(link, now);
+                running.host.handle_link_backlog(link, now);
             }
         }
     }
@@ -525,7 +561,7 @@ impl World<'_> {
             return;
         };
         let due_ms = running
-            .peer
+            .host
             .poll_timeout()
             .map(|due| clock.when(due, now_ms));
         if let Some(due_ms) = due_ms.filter(|due| running.wake_ms.is_none_or(|at| *due < at)) {
@@ -569,9 +605,4 @@ fn says(payload: Payload) -> Option<(Signed, RelayFields)> {
         digest,
     };
     Some((signed, relay))
-}
-
-/// A peer that is settled has nothing on its way.
-pub(super) fn is_settled(peer: &Peer, jobs: usize) -> bool {
-    jobs == 0 && peer.is_settled()
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
-use overlane_core::transaction::{Data, Message};
+use overlane_core::transaction::Data;
+use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, Said};
 use overlane_peer::{Heard, Keeper, Now};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, Turn};
@@ -95,21 +96,14 @@ impl GroupRoom {
                 Input::Heard(Heard::Message { delivery, .. }) => {
                     let payload = delivery.item();
                     let (from, message) = (payload.origin(), payload.message());
-                    let body = match message {
-                        Message::Application { body, .. } if !self.deaf => body,
-                        _ => &[][..],
-                    };
+                    let body = if self.deaf { &[][..] } else { message.body() };
                     if let Some(forged) = &mut self.forged {
                         forged.look(body, self.groups.logs().rules());
                     }
                     self.groups.handle_message(from, body, now);
                 }
                 Input::Misheard(from, body) => self.groups.handle_message(from, &body, now),
-                Input::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
-                Input::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
-                Input::Heard(Heard::Said { to, result }) => {
-                    self.groups.handle_said(to, result, now);
-                }
+                Input::Heard(heard) => feed_groups(&mut self.groups, heard, now),
                 Input::Ask(id, ask) => self.groups.ask(id, *ask, now),
             }
             if self.groups.is_full() {
@@ -264,7 +258,7 @@ impl World<'_> {
         if forgets {
             groups.logs().rules().forget_evictions();
         }
-        running.peer.attach_keeper(Keeper::Groups, names);
+        running.host.attach_keeper(Keeper::Groups, names);
         running.groups = Some(GroupRoom {
             groups,
             inputs: VecDeque::new(),
@@ -346,7 +340,7 @@ impl World<'_> {
             node.group_disk.wrote(false);
         }
         for effect in effects {
-            self.keeper_did(life, effect, now);
+            self.keeper_did(life, effect);
         }
         if more {
             self.keeper_soon(node);
@@ -388,15 +382,11 @@ impl World<'_> {
         }
     }
 
-    fn keeper_did(&mut self, life: Life, effect: Effect, now: Now) {
+    fn keeper_did(&mut self, life: Life, effect: Effect) {
         let node = life.node;
         match effect {
-            Effect::Say { to, data } => self.keeper_says(node, to, data, now),
-            Effect::Taken => {
-                if let Some(running) = self.running(node) {
-                    running.peer.handle_keeper_took(Keeper::Groups, now);
-                }
-            }
+            Effect::Say { to, data } => self.keeper_says(node, to, data),
+            Effect::Taken => self.report_store(node, Report::Groups(effect)),
             Effect::Answer(id, result) => {
                 let room = self.running(node).and_then(|it| it.groups.as_mut());
                 match room.and_then(|room| room.doing.remove(&id)) {
@@ -418,7 +408,7 @@ impl World<'_> {
         }
     }
 
-    fn keeper_says(&mut self, node: usize, to: Did, data: Data, now: Now) {
+    fn keeper_says(&mut self, node: usize, to: Did, data: Data) {
         self.note_group_traffic(node, &data);
         let data = self.misspoken(node, data);
         let watched = self.config.hostile.has(Act::Hosts) && !self.hostile.contains(&node);
@@ -429,7 +419,7 @@ impl World<'_> {
         let noted = room.zip(data.as_ref());
         let noted = noted.map(|(room, data)| room.note_said(to, data));
         match data {
-            Some(data) => running.peer.say_for(Keeper::Groups, to, data, now),
+            Some(data) => self.report_store(node, Report::Groups(Effect::Say { to, data })),
             // To its own code it is gone as it should be.
             None => {
                 let result = Ok(());

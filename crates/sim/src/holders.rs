@@ -4,6 +4,7 @@ use overlane_core::TransactionDigest;
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::mail::{MAIL_LIFE_DEFAULT_MS, Mail};
 use overlane_core::transaction::Payload;
+use overlane_host::Report;
 use overlane_peer::inbox::{Job, Said, Told};
 use overlane_relay::inbox::Frame;
 use overlane_relay::log::{Frame as LogFrame, LogId, Refused, Turn};
@@ -71,9 +72,7 @@ impl World<'_> {
         }
         let hidden = told.iter().filter(|it| matches!(it, Told::SayLog(..)));
         self.counts.mail.dropped += hidden.count() as u64;
-        if let Some(running) = self.running(node) {
-            running.peer.handle_kept(told, now);
-        }
+        self.report_store(node, Report::Mail(told));
         let dropped: Vec<_> = (0..seized.len())
             .map(|_| drops && self.permille(700))
             .collect();

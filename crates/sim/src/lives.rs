@@ -1,6 +1,5 @@
 //! Nodes that start and stop: in order, killed, without power, and again.
 
-use super::drive::is_settled;
 use super::names::{Broken, Fault};
 use super::node::Running;
 use super::report::Phase;
@@ -76,7 +75,7 @@ impl World<'_> {
         let unrestorable = node
             .running
             .as_ref()
-            .map_or(0, |it| it.peer.engine().unrestorable().len());
+            .map_or(0, |it| it.host.engine().unrestorable().len());
         self.counts.starts += 1;
         let bytes = number.to_be_bytes();
         self.trace.note(now_ms, &[b"start", &bytes], || {
@@ -124,7 +123,7 @@ impl World<'_> {
             return;
         };
         running.leaving = true;
-        running.peer.leave_ring(now);
+        running.host.leave_ring(now);
         self.dirty_nodes.insert(number);
         self.ring_lost_a_node();
         self.note_fault("leave", || format!("node {number} stops"));
@@ -147,8 +146,7 @@ impl World<'_> {
         let Some(running) = self.living(life) else {
             return;
         };
-        let settled = is_settled(&running.peer, running.jobs.len());
-        if !running.links.is_empty() || !settled {
+        if !running.links.is_empty() || !running.host.is_idle() {
             return self.after(100, Event::Stop(life));
         }
         self.counts.stops += 1;

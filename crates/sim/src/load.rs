@@ -137,7 +137,7 @@ impl World<'_> {
             bytes.copy_from_slice(&drawn.to_be_bytes());
         }
         running
-            .peer
+            .host
             .send(id, Outgoing::new(to, data, TxId(tx_id)), now);
         self.dirty_nodes.insert(from);
     }
@@ -241,7 +241,7 @@ impl World<'_> {
             congested: 0,
         };
         running.asked.insert(id, asked);
-        running.peer.offer_again(id, signed, None, now);
+        running.host.offer_again(id, signed, None, now);
         self.dirty_nodes.insert(carrier);
     }
 

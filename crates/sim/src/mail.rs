@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use overlane_core::replay::Refusal;
 use overlane_core::{Class, Coded, Did, TransactionDigest, TxId};
+use overlane_host::Report;
 use overlane_peer::driver::GATHERED_MAX;
 use overlane_peer::inbox::{
     Arrived, Effect, InboxError, Job, Keeper, MailEvent, TakeId, Told, Work,
@@ -55,9 +56,9 @@ impl World<'_> {
         let secret = node.sealing();
         if let Some(running) = &mut node.running {
             if let Some(secret) = secret {
-                running.peer.open_with(Arc::new(secret));
+                running.host.open_with(Arc::new(secret));
             }
-            running.peer.open_inbox(seed, now);
+            running.host.open_inbox(seed, now);
             running.mail = Some(Mailroom::new(keeper));
         }
         let (did, life) = (node.did, self.life(number));
@@ -150,8 +151,8 @@ impl World<'_> {
         let tx_id = TxId(name.first_chunk().copied().unwrap_or_default());
         let outgoing = Outgoing::new(destination, data, tx_id).sealed(SealSeed::new(seed));
         // Its user has the contact of whom it writes to.
-        running.peer.learn(&key, now);
-        running.peer.send_or_hold(id, outgoing, now);
+        running.host.learn(&key, now);
+        running.host.send_or_hold(id, outgoing, now);
         self.counts.mail.sent += 1;
         self.dirty_nodes.insert(from);
     }
@@ -256,7 +257,7 @@ impl World<'_> {
 
     /// The peer hears what came of its keeper's work.
     fn hear_keeper(&mut self, life: Life, told: Vec<Told>) {
-        let (node, now) = (life.node, self.now_at(life.node));
+        let node = life.node;
         let mut failed = false;
         for told in &told {
             match told {
@@ -271,9 +272,7 @@ impl World<'_> {
                 _ => {}
             }
         }
-        if let Some(running) = self.running(node) {
-            running.peer.handle_kept(told, now);
-        }
+        self.report_store(node, Report::Mail(told));
         self.dirty_nodes.insert(node);
         if failed {
             self.counts.stores_failed += 1;
@@ -465,7 +464,7 @@ impl World<'_> {
         room.next_take += 1;
         let id = TakeId(room.next_take);
         room.takes.insert(id, digest);
-        running.peer.take_mail(id, Some(digest), now);
+        running.host.take_mail(id, Some(digest), now);
         if let Some(mails) = &mut self.checks.mail {
             mails.asked(digest);
         }

@@ -15,11 +15,12 @@ use overlane_core::seal::SealingSecret;
 use overlane_core::signal::OfferGuard;
 use overlane_core::store::Scan;
 use overlane_core::{Class, Did, NetworkId};
+use overlane_host::Host;
 use overlane_peer::LinkId;
+use overlane_peer::driver::Redial;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::driver::registry::{Handle, Registry};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
-use overlane_peer::driver::{Redial, VERIFY_OUTSTANDING_MAX};
 use overlane_peer::{AskId, Peer, PlaceId, SendId, VerifyJob, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
 use zeroize::Zeroizing;
@@ -87,7 +88,7 @@ pub(super) struct Wanted {
 /// A node's process.
 #[derive(Debug)]
 pub(super) struct Running {
-    pub(super) peer: Peer,
+    pub(super) host: Host,
     pub(super) signer: Arc<Signer>,
     pub(super) registry: Registry<SimHandle>,
     pub(super) guard: OfferGuard,
@@ -96,8 +97,6 @@ pub(super) struct Running {
     /// Who is or was at the other end of each of its links of this life.
     pub(super) far: BTreeMap<LinkId, usize>,
     pub(super) jobs: BTreeMap<VerifyTicket, VerifyJob>,
-    /// Frames that came and wait to be read until fewer checks are out: those of one event of a session.
-    pub(super) came: VecDeque<(LinkId, Class, Bytes)>,
     /// Ends of its links have events that it did not take, as too many checks are out.
     pub(super) is_full: bool,
     /// Batches on their way to the store: one, unless a mutant releases early.
@@ -126,18 +125,6 @@ pub(super) struct Running {
     pub(super) withheld: Vec<(LinkId, Class)>,
     /// Ends of links whose session the registry ended.
     pub(super) ended: Ended,
-}
-
-impl Running {
-    /// Whether as many checks are out as may be.
-    pub(super) fn is_checking_most(&self) -> bool {
-        self.jobs.len() >= VERIFY_OUTSTANDING_MAX
-    }
-
-    /// Whether it takes no event of a session: too many checks are out, or what came waits for them.
-    pub(super) fn reads_nothing(&self) -> bool {
-        self.is_checking_most() || !self.came.is_empty()
-    }
 }
 
 /// What a send was asked for.
@@ -241,14 +228,13 @@ impl SimNode {
             *wanted = Wanted::default();
         }
         self.running = Some(Running {
-            peer,
+            host: Host::new(peer),
             signer,
             registry: Registry::new(PEERS_DEFAULT_MAX, HANDSHAKES_DEFAULT_MAX),
             guard: OfferGuard::new(),
             links: BTreeMap::new(),
             far: BTreeMap::new(),
             jobs: BTreeMap::new(),
-            came: VecDeque::new(),
             is_full: false,
             writing: VecDeque::new(),
             waiting: Default::default(),
@@ -290,7 +276,7 @@ impl SimNode {
         let running = self.running.as_mut()?;
         running.signer = signer;
         running
-            .peer
+            .host
             .rotate(Arc::clone(&running.signer))
             .then_some(())
     }
@@ -305,7 +291,7 @@ impl SimNode {
     /// The nodes that it is linked to now.
     pub(super) fn linked(&self) -> BTreeSet<Did> {
         let running = self.running.iter();
-        let links = running.flat_map(|running| running.peer.links());
+        let links = running.flat_map(|running| running.host.links());
         links.map(|(_, peer)| peer).collect()
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::{Coded, Did};
+use overlane_host::Report;
 use overlane_peer::refs::{
     self, Ask, AskId, Call, CallId, Commit, Effect, RefState, References, Reply, Token,
     ticket_digest,
@@ -126,9 +127,9 @@ impl World<'_> {
             return;
         };
         if let Some(secret) = secret {
-            running.peer.open_with(secret.into());
+            running.host.open_with(secret.into());
         }
-        running.peer.carry(references, seed);
+        running.host.carry(references, seed);
         running.refs = Some(RefsRoom {
             store,
             writing: None,
@@ -262,7 +263,7 @@ impl World<'_> {
         if let Some(room) = &mut running.refs {
             room.held.retain(|held| held.local != local);
         }
-        running.peer.let_go_of(local, 1, now);
+        running.host.let_go_of(local, 1, now);
         self.dirty_nodes.insert(node);
     }
 
@@ -315,7 +316,7 @@ impl World<'_> {
         room.next_ask += 1;
         let id = AskId(room.next_ask);
         room.asked.insert(id, asked);
-        running.peer.ask_references(id, ask, now);
+        running.host.ask_references(id, ask, now);
         self.dirty_nodes.insert(node);
     }
 
@@ -338,7 +339,6 @@ impl World<'_> {
     /// The commit is durable, or not.
     pub(super) fn committed(&mut self, life: Life) {
         let node = life.node;
-        let now = self.now_at(node);
         let forgetful = self.is_broken(Broken::ForgetfulReferences);
         let Some(running) = self.living(life) else {
             return;
@@ -352,7 +352,7 @@ impl World<'_> {
         let result = room.store.commit(commit.changes);
         let failed = result.is_err();
         let result = result.map_err(|error| error.to_string());
-        running.peer.handle_committed(commit.id, result, now);
+        self.report_store(node, Report::References(commit.id, result));
         self.dirty_nodes.insert(node);
         if let Some(state) = self.nodes.get_mut(node) {
             state.refs_disk.wrote(forgetful);
@@ -542,7 +542,7 @@ impl World<'_> {
                     // One handle of it is enough.
                     let now = self.now_at(node);
                     if let Some(running) = self.running(node) {
-                        running.peer.let_go_of(local, 1, now);
+                        running.host.let_go_of(local, 1, now);
                     }
                 }
             }

@@ -217,7 +217,7 @@ impl World<'_> {
     /// The minute that is over.
     pub(super) fn minute(&self) -> Minute {
         let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
-        let links = running.clone().map(|it| it.peer.links().count()).sum();
+        let links = running.clone().map(|it| it.host.links().count()).sum();
         Minute {
             seed: self.config.seed,
             minute: self.now_ms / 60_000,

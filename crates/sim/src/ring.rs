@@ -51,7 +51,7 @@ impl World<'_> {
             .or_else(RingMutant::scoped);
         if let Some(running) = self.running(number) {
             running
-                .peer
+                .host
                 .join_ring_with(seed, now, |ring| ring.with_mutant(mutant));
         }
         self.ring_watch.changes.remove(&number);
@@ -95,7 +95,7 @@ impl World<'_> {
     /// A node may have other neighbours now: looks at all of them, where it has.
     pub(super) fn look_at_neighbours(&mut self, number: usize) {
         let node = self.nodes.get(number).and_then(|it| it.running.as_ref());
-        let Some(ring) = node.and_then(|it| it.peer.ring()) else {
+        let Some(ring) = node.and_then(|it| it.host.ring()) else {
             return;
         };
         let changes = ring.counters().changes;
@@ -192,7 +192,7 @@ impl World<'_> {
 
 fn member(node: &SimNode) -> Option<Member> {
     let running = node.running.as_ref().filter(|it| !it.leaving)?;
-    let members = running.peer.ring()?.members();
+    let members = running.host.ring()?.members();
     Some(Member {
         did: node.did,
         successors: members.successors().to_vec(),

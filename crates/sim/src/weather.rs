@@ -3,7 +3,6 @@
 use overlane_core::Class;
 
 use super::check::GroupWatch;
-use super::drive::is_settled;
 use super::names::{Fault, Topology};
 use super::node::{EndId, Running};
 use super::report::Phase;
@@ -280,7 +279,7 @@ impl World<'_> {
             let logs = node.mail.heal() | node.group_disk.heal() | node.refs_disk.heal();
             let fired = node.store.heal() | logs;
             if let Some(running) = &mut node.running {
-                running.peer.limit_streams(usize::MAX);
+                running.host.limit_streams(usize::MAX);
             }
             node.stalled_until_ms = 0;
             node.idle_until_ms = 0;
@@ -380,7 +379,7 @@ impl World<'_> {
     fn note_settled(&mut self) {
         let now_ms = self.now_ms;
         for node in &mut self.nodes {
-            let settled = |it: &Running| is_settled(&it.peer, it.jobs.len());
+            let settled = |it: &Running| it.host.is_idle();
             if node.running.as_ref().is_some_and(settled) {
                 node.settled_ms = now_ms;
             }
@@ -400,7 +399,7 @@ impl World<'_> {
             };
             let since_ms = self.now_ms.saturating_sub(node.settled_ms);
             if since_ms > settled_within_ms {
-                let (jobs, sends) = (running.jobs.len(), running.peer.pending_sends());
+                let (jobs, sends) = (running.jobs.len(), running.host.pending_sends());
                 return Err(format!(
                     "node {}: {sends} sends and {jobs} frames stand still",
                     node.number

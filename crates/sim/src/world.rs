@@ -436,13 +436,13 @@ impl<'t> World<'t> {
             let waiting = [0, 1, 2, 3]
                 .map(|class: usize| running.waiting.get(class).map_or(0, |it| it.len()));
             let (jobs, links) = (running.jobs.len(), running.links.len());
-            if let Err(words) = of_node(&running.peer, jobs, waiting, links) {
+            if let Err(words) = of_node(&running.host, jobs, waiting, links) {
                 found.push(format!("node {}: {words}", node.number));
             }
             if let Some(Err(words)) = running.groups.as_ref().map(GroupRoom::check_bounds) {
                 found.push(format!("node {}: {words}", node.number));
             }
-            if running.peer.engine().forks().next().is_some() {
+            if running.host.engine().forks().next().is_some() {
                 let number = node.number;
                 self.checks
                     .see(self.now_ms, &Seen::Evidence { node: number });

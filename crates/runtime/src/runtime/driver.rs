@@ -3,20 +3,21 @@
 mod clock_steps;
 mod outages;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Did};
+use overlane_host::{
+    self as host, Host, Job, JobResult, LinkCommand, NewLink, Notice, Report, StoreInput,
+};
 use overlane_link::{LinkError, LinkEvent, LinkHandle, LinkId, LinkUp, Links};
-use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
 use overlane_peer::inbox::{Arrived, InboxError};
-use overlane_peer::{Admission, ReceivedReceipt};
 use overlane_peer::{
-    Ask, AskId, CLOCK_CHECK_MS, Effect, Event, Keeper, LaneAnswer, OfferId, Outgoing, Peer,
-    Receipt, Refusal, SealResult, SendError, SendId,
+    Admission, Ask, AskId, CLOCK_CHECK_MS, Event, LaneAnswer, OfferId, Outgoing, Peer, Receipt,
+    ReceivedReceipt, SendError, SendId, groups,
 };
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -24,14 +25,14 @@ use tokio::time::{Duration, Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::clock::Clock;
 use super::courier::Courier;
-use super::groups::{GroupInput, GroupOutput};
+use super::groups::GroupInput;
 use super::identity::Identity;
 use super::mailroom::{MailHands, MailRequest};
 use super::neighbours::{Neighbour, Neighbours};
 use super::references::{Hands, Request};
 use super::stores::Stores;
 use super::supervisor::LinksUp;
-use super::verify::{Worked, Workers};
+use super::verify::Workers;
 use super::worker::Output;
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
@@ -140,7 +141,7 @@ pub(crate) struct Inbox {
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) posted: mpsc::UnboundedReceiver<Posted>,
     pub(crate) links: mpsc::Receiver<LinkEvent>,
-    pub(crate) worked: mpsc::UnboundedReceiver<Worked>,
+    pub(crate) worked: mpsc::UnboundedReceiver<JobResult>,
     pub(crate) stored: mpsc::UnboundedReceiver<Output>,
     pub(crate) taken: mpsc::UnboundedReceiver<Taken>,
     pub(crate) dropped: mpsc::UnboundedReceiver<Dropped>,
@@ -148,7 +149,7 @@ pub(crate) struct Inbox {
 
 /// The driver's hands.
 pub(crate) struct Driver {
-    pub(crate) peer: Peer,
+    pub(crate) host: Host,
     pub(crate) clock: Clock,
     pub(crate) identity: Arc<Identity>,
     pub(crate) links: Links,
@@ -176,9 +177,6 @@ pub(crate) struct Driver {
     pub(crate) replies: BTreeMap<SendId, Awaited>,
     /// Who watches how far a large message came.
     pub(crate) progress: BTreeMap<SendId, watch::Sender<Progress>>,
-    pub(crate) outstanding: usize,
-    /// Frames that came and wait to be read until fewer checks are out: those of one link event.
-    pub(crate) came: VecDeque<(LinkId, Class, Bytes)>,
     /// Frames of a lane that were taken and whose link was not told yet.
     pub(crate) taken: Vec<(LinkId, Class, usize)>,
 }
@@ -258,11 +256,10 @@ impl Driver {
         let mut closing: Option<Closing> = None;
         let mut asked = true;
         loop {
-            self.do_effects();
-            self.read_frames(VERIFY_OUTSTANDING_MAX);
-            self.teller.look(&self.peer);
+            self.drain();
+            self.teller.look(&self.host);
             if let Some(closing) = &mut closing {
-                closing.go_on(self.peer.has_left(), &self.links);
+                closing.go_on(self.host.has_left(), &self.links);
             }
             if closing.as_ref().is_some_and(|it| self.may_end(it)) {
                 break;
@@ -271,10 +268,10 @@ impl Driver {
             tokio::select! {
                 Some(output) = inbox.stored.recv() => self.handle_stored(output),
                 Some(worked) = inbox.worked.recv() => {
-                    self.handle_worked(worked);
+                    self.host.handle_job(worked, self.clock.now());
                     // What is there already shares the next batch.
                     while let Ok(worked) = inbox.worked.try_recv() {
-                        self.handle_worked(worked);
+                        self.host.handle_job(worked, self.clock.now());
                     }
                 }
                 Some(dropped) = inbox.dropped.recv() => self.handle_dropped(dropped),
@@ -282,10 +279,7 @@ impl Driver {
                 Some(posted) = inbox.posted.recv(), if closing.is_none() => {
                     self.handle_posted(posted);
                 }
-                Some(event) = inbox.links.recv(), if self.outstanding < VERIFY_OUTSTANDING_MAX => {
-                    // All that came before was read.
-                    self.handle_link(event);
-                }
+                Some(event) = inbox.links.recv(), if self.host.wants_frames() => self.handle_link(event),
                 command = inbox.commands.recv(), if asked => {
                     asked = command.is_some();
                     match &mut closing {
@@ -294,10 +288,11 @@ impl Driver {
                     }
                 }
                 () = links_down(&mut closing) => {
-                    self.read_frames(usize::MAX);
+                    self.host.links_closed();
+                    self.drain();
                     while let Ok(event) = inbox.links.try_recv() {
                         self.handle_link(event);
-                        self.read_frames(usize::MAX);
+                        self.drain();
                     }
                 }
                 _ = rotation.tick() => {
@@ -310,9 +305,9 @@ impl Driver {
                 () = sleep_until(deadline) => {
                     let now = self.read_clock();
                     for (&link, _) in self.handles.iter().filter(|it| it.1.is_backlogged()) {
-                        self.peer.handle_link_backlog(link, now);
+                        self.host.handle_link_backlog(link, now);
                     }
-                    self.peer.handle_timeout(now);
+                    self.host.handle_timeout(now);
                 }
             }
         }
@@ -341,20 +336,23 @@ impl Driver {
             None => Closing::begin(None),
         };
         self.questions.clear();
-        self.peer.leave_ring(self.clock.now());
+        self.host.leave_ring(self.clock.now());
         Some(closing)
     }
 
     fn handle_stored(&mut self, output: Output) {
         let now = self.read_clock();
         match output {
-            Output::Records(batch, result) => {
-                self.store_watch.done(result.is_ok());
-                self.peer.handle_batch_done(batch, result, now);
+            Output::Report(report) => {
+                match &report {
+                    Report::Replay(_, result) => self.store_watch.done(result.is_ok()),
+                    Report::Groups(groups::Effect::Failed { cause }) => {
+                        self.teller.groups_failed = Some(cause.clone());
+                    }
+                    _ => {}
+                }
+                self.host.handle_report(report, now);
             }
-            Output::References(commit, result) => self.peer.handle_committed(commit, result, now),
-            Output::Mail(told) => self.peer.handle_kept(told, now),
-            Output::Groups(output) => self.handle_groups(output),
             Output::Outage(outage) => self.handle_outage(outage),
             Output::Reopened(opened) => self.handle_reopened(opened),
             Output::Queues(output) => {
@@ -362,11 +360,9 @@ impl Driver {
                 if let Some(error) = output.failure {
                     self.queues_failed(error.to_string());
                 }
-                if let Some(allowance) = output.allowance {
-                    self.peer.handle_queue_allowance(allowance, now);
-                }
-                for action in output.actions {
-                    self.peer.handle_queue_action(action, now);
+                let allowance = output.allowance.map(Report::Allowance).into_iter();
+                for report in allowance.chain(output.actions.into_iter().map(Report::Queues)) {
+                    self.host.handle_report(report, now);
                 }
             }
         }
@@ -375,40 +371,18 @@ impl Driver {
     fn handle_dropped(&mut self, dropped: Dropped) {
         if self.refs.is_current(dropped.generation) {
             self.refs.dropped(dropped.local);
-            self.peer
+            self.host
                 .let_go_of(dropped.local, dropped.handles, self.clock.now());
         }
     }
 
-    fn handle_groups(&mut self, output: GroupOutput) {
-        let (keeper, now) = (Keeper::Groups, self.clock.now());
-        match output {
-            GroupOutput::Say { to, data } => self.peer.say_for(keeper, to, data, now),
-            GroupOutput::Failed { cause } => self.teller.groups_failed = Some(cause),
-            GroupOutput::Took => self.peer.handle_keeper_took(keeper, now),
-            GroupOutput::Ended => self.peer.detach_keeper(keeper, now),
-        }
-    }
-
-    fn handle_worked(&mut self, worked: Worked) {
-        let now = self.clock.now();
-        match worked {
-            Worked::Verified(ticket, result) => {
-                self.outstanding = self.outstanding.saturating_sub(1);
-                self.peer.handle_verified(ticket, result, now);
+    /// Carries out the host's outputs, and reads frames while it has room for them.
+    fn drain(&mut self) {
+        loop {
+            self.do_outputs();
+            if !self.host.read_frame(self.clock.now()) {
+                return;
             }
-            Worked::Sealed(ticket, result) => self.peer.handle_sealed(ticket, result, now),
-        }
-    }
-
-    /// Reads what came, while fewer checks than that are out.
-    fn read_frames(&mut self, outstanding_max: usize) {
-        while self.outstanding < outstanding_max
-            && let Some((link, class, frame)) = self.came.pop_front()
-        {
-            let now = self.clock.now();
-            self.peer.handle_frame(link, class, &frame, now);
-            self.do_effects();
         }
     }
 
@@ -425,41 +399,30 @@ impl Driver {
                 leaving,
                 dialed_url,
             } => {
-                if let Some(account) = account {
-                    self.peer.learn(&account, now);
-                }
-                let asked_for = |url: &str| !self.neighbours.is_sought(url);
-                if dialed_url.as_deref().is_some_and(asked_for) {
-                    // Somebody wished for it: it is not given up for others.
-                    self.peer.pin(peer);
-                }
                 if let Some(handle) = self.links.handle(link) {
                     self.handles.insert(link, handle);
                 }
-                let witness_ms = witness.map(|witness| witness.at_ms(Instant::now()));
-                self.peer.handle_link_up(link, peer, witness_ms, now);
-                self.peer.handle_quota_hint(peer, quota);
-                if leaving {
-                    self.peer.handle_link_leaving(link);
-                }
+                let new = NewLink {
+                    link,
+                    remote: peer,
+                    account: account.as_deref(),
+                    witness_ms: witness.map(|witness| witness.at_ms(Instant::now())),
+                    quota: Some(quota),
+                    is_pinned: dialed_url.is_some_and(|url| !self.neighbours.is_sought(&url)),
+                    is_leaving: leaving,
+                };
+                self.host.link_up(&new, now);
                 self.note_neighbours();
             }
             LinkEvent::Frames {
                 link,
                 class,
                 frames,
-            } => {
-                let frames = frames.into_iter();
-                self.came.extend(frames.map(|frame| (link, class, frame)));
-            }
-            LinkEvent::Room { link, class } => self.peer.handle_lane_room(link, class, now),
+            } => self.host.receive(link, class, frames),
+            LinkEvent::Room { link, class } => self.host.handle_lane_room(link, class, now),
             LinkEvent::Down { link, peer, reason } => {
                 self.handles.remove(&link);
-                self.peer.handle_link_down(link, &reason.to_string(), now);
-                // Of two dialled links one gives way, and the other is still wished for.
-                if !self.peer.links().any(|(_, linked)| linked == peer) {
-                    self.peer.unpin(peer);
-                }
+                self.host.link_down(link, peer, &reason.to_string(), now);
             }
         }
     }
@@ -471,18 +434,18 @@ impl Driver {
                 let id = AskId(self.next_ask);
                 self.next_ask += 1;
                 self.questions.insert(id, reply);
-                self.peer.ask(id, ask, now);
+                self.host.ask(id, ask, now);
             }
             Command::Dial(peer, reply) => self.courier.dial(peer, Some(reply)),
             Command::OfferAnswered(offer, answer) => {
-                self.peer.handle_offer_answered(offer, answer, now);
+                self.host.handle_offer_answered(offer, answer, now);
             }
             Command::ConnectFailed(peer, code) => {
-                self.peer.handle_connect_failed(peer, code, now);
+                self.host.handle_connect_failed(peer, code, now);
             }
-            Command::EndSession(with) => self.peer.end_session(with, now),
-            Command::MembershipChanged => self.peer.handle_membership_changed(now),
-            Command::Learn(account) => self.peer.learn(&account, now),
+            Command::EndSession(with) => self.host.end_session(with, now),
+            Command::MembershipChanged => self.host.handle_membership_changed(now),
+            Command::Learn(account) => self.host.learn(&account, now),
             Command::References(request) => {
                 let Request {
                     ask,
@@ -498,28 +461,28 @@ impl Driver {
                     return drop(reply.send(Err(ReferenceError::StoreFailed { cause })));
                 }
                 let id = self.refs.note(service, reply);
-                self.peer.ask_references(id, ask, now);
+                self.host.ask_references(id, ask, now);
                 drop(holds);
             }
-            Command::Blocks(request) => self.refs.send_blocks(&mut self.peer, request, now),
+            Command::Blocks(request) => self.refs.send_blocks(&mut self.host, request, now),
             Command::Mail(MailRequest::Take(digest, reply)) => {
                 let id = self.mail.note_take(reply);
-                self.peer.take_mail(id, digest, now);
+                self.host.take_mail(id, digest, now);
             }
-            Command::Mail(MailRequest::Fetch) => self.peer.fetch(now),
+            Command::Mail(MailRequest::Fetch) => self.host.fetch(now),
             Command::Mail(MailRequest::Leave(holder, payload)) => {
-                self.peer.leave_mail(holder, payload, now);
+                self.host.leave_mail(holder, payload, now);
             }
             Command::Receipt(of, reply) => {
-                if self.peer.ask_receipt(of, now) {
+                if self.host.ask_receipt(of, now) {
                     self.receipts.insert(of, reply);
                 }
             }
             Command::NoReceipt(of) => {
                 self.receipts.remove(&of);
-                self.peer.give_up_receipt(&of);
+                self.host.give_up_receipt(&of);
             }
-            Command::Look(look) => look(&self.peer),
+            Command::Look(look) => look(&self.host),
             Command::Rotate(reply) => {
                 let renewed = self.identity.rotate();
                 let _ = reply.send(renewed.and_then(|signer| self.sign_with(signer)));
@@ -541,41 +504,41 @@ impl Driver {
                 if let Some(progress) = progress {
                     self.progress.insert(id, progress);
                 }
-                self.peer.send(id, outgoing, now);
+                self.host.send(id, outgoing, now);
             }
             Posted::SendOrHold(id, outgoing, awaited, arrived) => {
                 self.replies.insert(id, awaited);
                 self.mail.note_arrival(id, arrived);
-                self.peer.send_or_hold(id, outgoing, now);
+                self.host.send_or_hold(id, outgoing, now);
             }
             Posted::Offer(id, signed, via, awaited) => {
                 self.replies.insert(id, awaited);
-                self.peer.offer_again(id, &signed, via, now);
+                self.host.offer_again(id, &signed, via, now);
             }
             Posted::Sign(id, outgoing, awaited) => {
                 self.replies.insert(id, awaited);
-                self.peer.sign_only(id, outgoing, now);
+                self.host.sign_only(id, outgoing, now);
             }
             Posted::OfferOrHold(id, signed, awaited, arrived) => {
                 self.replies.insert(id, awaited);
                 self.mail.note_arrival(id, arrived);
-                self.peer.offer_or_hold(id, signed, now);
+                self.host.offer_or_hold(id, signed, now);
             }
-            Posted::Cancel(id) => self.peer.cancel(id, now),
+            Posted::Cancel(id) => self.host.cancel(id, now),
         }
     }
 
     fn handle_taken(&mut self, taken: &Taken) {
         let (place, now) = (taken.place, self.clock.now());
         match taken.ended {
-            Ended::Taken => self.peer.handle_dispatch_taken(place, now),
-            Ended::Late => self.peer.handle_handler_late(place, now),
-            Ended::Broke => self.peer.handle_handler_broke(place, now),
+            Ended::Taken => self.host.handle_dispatch_taken(place, now),
+            Ended::Late => self.host.handle_handler_late(place, now),
+            Ended::Broke => self.host.handle_handler_broke(place, now),
         }
     }
 
     fn sign_with(&mut self, signer: Arc<Signer>) -> Result<(), NodeError> {
-        if !self.peer.rotate(signer) {
+        if !self.host.rotate(signer) {
             let cause = "it belongs to another account".to_owned();
             return Err(NodeError::Delegation { cause });
         }
@@ -597,7 +560,7 @@ impl Driver {
         if listening.is_empty() {
             return;
         }
-        let ring = self.peer.ring();
+        let ring = self.host.ring();
         let needed = ring.map(|ring| ring.needs()).unwrap_or_default();
         let needed = needed.iter().filter_map(|did| listening.get(did));
         // Who is named twice counts where it comes first.
@@ -606,7 +569,7 @@ impl Driver {
     }
 
     fn deadline(&self, closing: Option<&Closing>) -> Instant {
-        let deadline = self.clock.at(self.peer.poll_timeout().unwrap_or(u64::MAX));
+        let deadline = self.clock.at(self.host.poll_timeout().unwrap_or(u64::MAX));
         let due = closing.and_then(Closing::due);
         due.map_or(deadline, |due| deadline.min(due))
     }
@@ -617,40 +580,32 @@ impl Driver {
         if !closing.links_down {
             return false;
         }
-        let durable = self.outstanding == 0 && self.peer.is_durable();
-        let given_up = durable && closing.waited() && !self.is_settled();
+        let durable = self.host.verifying() == 0 && self.host.is_durable();
+        let given_up = durable && closing.waited() && !self.host.is_idle();
         if given_up {
-            let sends = self.peer.pending_sends();
+            let sends = self.host.pending_sends();
             tracing::info!(sends, "dropping queued messages that have no route");
         }
-        given_up || self.is_settled()
+        given_up || self.host.is_idle()
     }
 
-    /// Whether nothing is left to do but to close the store.
-    fn is_settled(&self) -> bool {
-        self.outstanding == 0 && self.peer.is_settled()
-    }
-
-    fn do_effects(&mut self) {
-        while let Some(effect) = self.peer.poll_effect() {
-            self.do_effect(effect);
-        }
-        while let Some(event) = self.peer.poll_block() {
-            self.refs.handle_block(event);
-        }
-        while let Some((from, roster)) = self.peer.poll_roster() {
-            self.registrar.receive(from, roster);
-        }
-        while let Some(input) = self.peer.poll_queue_input() {
-            self.stores.send_queues(input);
+    fn do_outputs(&mut self) {
+        while let Some(output) = self.host.poll_output() {
+            match output {
+                host::Output::Link(command) => self.command_link(command),
+                host::Output::Job(job) => self.run_job(job),
+                host::Output::Store(input) => self.store(input),
+                host::Output::Notice(notice) => self.notify(notice),
+                other => tracing::error!(?other, "internal error: an output was not handled"),
+            }
         }
         for (link, class, frames) in self.taken.drain(..) {
             if let Some(handle) = self.handles.get(&link) {
                 handle.taken(class, frames);
             }
         }
-        self.roles.update(&self.peer, self.clock, &self.up);
-        self.store_watch.gathered(self.peer.engine().gathered());
+        self.roles.update(&self.host, self.clock, &self.up);
+        self.store_watch.gathered(self.host.engine().gathered());
     }
 
     /// A frame was taken: its link is told once what else is to be done is done, of all together.
@@ -662,66 +617,62 @@ impl Driver {
         }
     }
 
-    fn do_effect(&mut self, effect: Effect) {
-        match effect {
-            Effect::Send { link, class, frame } => {
+    fn command_link(&mut self, command: LinkCommand) {
+        match command {
+            LinkCommand::Send(link, class, frame) => {
                 let handle = self.handles.get(&link);
                 let answer = match handle.map(|handle| handle.send(class, frame)) {
                     Some(Ok(())) => LaneAnswer::Placed,
                     Some(Err(LinkError::Lane { error, .. })) if error.is_full() => LaneAnswer::Full,
                     Some(Err(_)) | None => LaneAnswer::Gone,
                 };
-                self.peer.handle_lane(link, class, answer, self.clock.now());
+                self.host.handle_lane(link, class, answer, self.clock.now());
             }
-            Effect::Verify { ticket, job } => match self.workers.verify(ticket, job) {
-                Ok(()) => self.outstanding += 1,
-                Err(ticket) => {
-                    let stopped = Err(Refusal::VerifierStopped);
-                    self.peer.handle_verified(ticket, stopped, self.clock.now());
-                }
-            },
-            Effect::Seal { ticket, job } => {
-                if let Err(ticket) = self.workers.seal(ticket, job) {
-                    let stopped = SealResult::stopped();
-                    self.peer.handle_sealed(ticket, stopped, self.clock.now());
-                }
-            }
-            Effect::Write(batch) => {
-                let engine = self.peer.engine();
-                let answers = engine.pending().saturating_sub(engine.gathered());
-                self.store_watch.handed_over(answers);
-                self.stores.send_records(batch);
-            }
-            Effect::Dispatch {
-                place,
-                class,
-                delivery,
-            } => self.messages.push(place, class, *delivery),
-            Effect::InSession { place, from, body } => {
-                self.messages.push_in_session(place, from, body);
-            }
-            Effect::Taken { link, class } => self.note_taken(link, class),
-            Effect::Close { link } => {
+            LinkCommand::Credit(link, class) => self.note_taken(link, class),
+            LinkCommand::Close(link) => {
                 let links = self.links.clone();
                 tokio::spawn(async move { links.close(link).await });
             }
-            Effect::Cut { link, code } => {
+            LinkCommand::Cut(link, code) => {
                 tracing::warn!(%link, code, "closing a link after a payload protocol violation");
                 self.links.cut(link, code);
             }
-            Effect::Connect { peer } => self.courier.dial(peer, None),
-            Effect::Offered {
+            LinkCommand::Connect(peer) => self.courier.dial(peer, None),
+            LinkCommand::Answer {
                 offer,
                 from,
                 by,
                 bytes,
             } => self.courier.answer(offer, from, by, bytes),
-            Effect::Asked { id, result } => {
-                if let Some(reply) = self.questions.remove(&id) {
-                    let _ = reply.send(result);
-                }
+        }
+    }
+
+    /// Decides where a cryptographic job runs.
+    fn run_job(&mut self, job: Job) {
+        if let Some(refused) = self.workers.submit(job) {
+            self.host.handle_job(refused.stopped(), self.clock.now());
+        }
+    }
+
+    fn store(&mut self, input: StoreInput) {
+        if let StoreInput::Replay(_) = input {
+            let engine = self.host.engine();
+            let answers = engine.pending().saturating_sub(engine.gathered());
+            self.store_watch.handed_over(answers);
+        }
+        self.stores.submit(input);
+    }
+
+    fn notify(&mut self, notice: Notice) {
+        match notice {
+            Notice::Message(place, class, delivery) => self.messages.push(place, class, *delivery),
+            Notice::SessionMessage(place, from, body) => {
+                self.messages.push_in_session(place, from, body);
             }
-            Effect::Sent { id, result } => {
+            Notice::Answer(id, result) => {
+                let _ = self.questions.remove(&id).map(|reply| reply.send(result));
+            }
+            Notice::Sent(id, result) => {
                 self.progress.remove(&id);
                 if result.is_err() {
                     self.mail.not_sent(id);
@@ -732,19 +683,14 @@ impl Driver {
                     drop(place);
                 }
             }
-            Effect::Receipt { of, receipt } => {
-                if let Some(reply) = self.receipts.remove(&of) {
-                    let _ = reply.send(receipt);
-                }
+            Notice::Receipt(of, receipt) => {
+                let _ = self.receipts.remove(&of).map(|reply| reply.send(receipt));
             }
-            Effect::Commit(commit) => self.stores.send_references(commit),
-            Effect::References(effect) => self.refs.do_effect(effect),
-            Effect::Keeper(Keeper::Groups, heard) => {
-                self.stores.send_groups(GroupInput::Heard(heard))
-            }
-            Effect::Keep(work) => self.stores.send_mail(work),
-            Effect::Mail(effect) => self.mail.do_effect(effect),
-            Effect::Event(event) => self.tell(event),
+            Notice::References(effect) => self.refs.do_effect(effect),
+            Notice::Mail(effect) => self.mail.do_effect(effect),
+            Notice::Block(event) => self.refs.handle_block(event),
+            Notice::Roster(from, roster) => self.registrar.receive(from, *roster),
+            Notice::Event(event) => self.tell(event),
         }
     }
 
@@ -763,7 +709,7 @@ impl Driver {
                     });
                 }
             }
-            Event::LinkUp { link, peer } if self.peer.is_leaf() => {
+            Event::LinkUp { link, peer } if self.host.is_leaf() => {
                 self.roles.attaching.insert(link, peer);
             }
             Event::LinkUp { link, peer } => self.up.send_modify(|up| {

@@ -1,13 +1,12 @@
 //! Groups on their store worker.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
-use overlane_core::transaction::{Data, Message};
+use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Ask, AskId, Effect, GONE_MS, GroupEvent, Groups, GroupsError, Own,
     RefusedPost, Reply,
@@ -36,19 +35,6 @@ pub(crate) enum GroupInput {
         GroupId,
         oneshot::Sender<Result<Vec<RefusedPost>, GroupsError>>,
     ),
-}
-
-/// An output of the groups worker.
-#[derive(Debug)]
-pub(crate) enum GroupOutput {
-    /// Send this message.
-    Say { to: Did, data: Data },
-    /// The oldest inbound message is processed; free its dispatch slot.
-    Took,
-    /// The store failed, and all further requests are refused.
-    Failed { cause: String },
-    /// The worker has ended.
-    Ended,
 }
 
 /// A request about groups, and who waits for its answer.
@@ -102,7 +88,6 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
             asked: BTreeMap::new(),
             next_ask: 0,
             events,
-            outputs: VecDeque::new(),
         }))
     })
 }
@@ -164,7 +149,9 @@ impl GroupDoor {
 pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
     let cause = failure.cause();
     refusing(move |input| match input {
-        GroupInput::Heard(Heard::Message { .. }) => Some(Output::Groups(GroupOutput::Took)),
+        GroupInput::Heard(Heard::Message { .. }) => {
+            Some(Output::Report(Report::Groups(Effect::Taken)))
+        }
         GroupInput::Ask(GroupAsk { reply, .. }) => {
             let cause = cause.clone();
             let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
@@ -184,7 +171,6 @@ struct GroupMachine<S: LogStore> {
     asked: BTreeMap<AskId, oneshot::Sender<Result<Reply, GroupsError>>>,
     next_ask: u64,
     events: broadcast::Sender<GroupEvent>,
-    outputs: VecDeque<GroupOutput>,
 }
 
 impl<S: LogStore> Machine for GroupMachine<S> {
@@ -192,19 +178,8 @@ impl<S: LogStore> Machine for GroupMachine<S> {
 
     fn handle(&mut self, input: GroupInput, now: Now) {
         match input {
-            GroupInput::Heard(Heard::Message { delivery, .. }) => {
-                let payload = delivery.item();
-                let Message::Application { body, .. } = payload.message() else {
-                    return self.outputs.push_back(GroupOutput::Took);
-                };
-                self.groups.handle_message(payload.origin(), body, now);
-            }
-            GroupInput::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
-            GroupInput::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
-            GroupInput::Heard(Heard::Said { to, result }) => {
-                self.groups.handle_said(to, result, now)
-            }
-            GroupInput::Signer(signer) => self.groups.sign_with(Arc::clone(&signer)),
+            GroupInput::Heard(heard) => feed_groups(&mut self.groups, heard, now),
+            GroupInput::Signer(signer) => self.groups.sign_with(signer),
             GroupInput::Ask(GroupAsk { ask, reply }) => {
                 let id = AskId(self.next_ask);
                 self.next_ask += 1;
@@ -234,7 +209,20 @@ impl<S: LogStore> Machine for GroupMachine<S> {
     }
 
     fn poll_output(&mut self) -> Option<Output> {
-        self.next_output().map(Output::Groups)
+        loop {
+            match self.groups.poll_effect()? {
+                Effect::Answer(id, answer) => {
+                    let _ = self.asked.remove(&id).map(|reply| reply.send(answer));
+                }
+                Effect::Event(event) => drop(self.events.send(event)),
+                effect => {
+                    if let Effect::Failed { cause } = &effect {
+                        tracing::error!(cause, "the group store failed");
+                    }
+                    return Some(Output::Report(Report::Groups(effect)));
+                }
+            }
+        }
     }
 
     fn failure(&self) -> Option<Failure> {
@@ -253,34 +241,6 @@ impl<S: LogStore> Machine for GroupMachine<S> {
     }
 
     fn panic_output(&self) -> Option<Output> {
-        Some(Output::Groups(GroupOutput::Ended))
-    }
-}
-
-impl<S: LogStore> GroupMachine<S> {
-    fn next_output(&mut self) -> Option<GroupOutput> {
-        if let Some(output) = self.outputs.pop_front() {
-            return Some(output);
-        }
-        loop {
-            match self.groups.poll_effect()? {
-                Effect::Say { to, data } => return Some(GroupOutput::Say { to, data }),
-                Effect::Taken => return Some(GroupOutput::Took),
-                Effect::Answer(id, answer) => {
-                    if let Some(reply) = self.asked.remove(&id) {
-                        // Whoever asked may have gone.
-                        let _ = reply.send(answer);
-                    }
-                }
-                Effect::Event(event) => {
-                    // Nobody may be watching.
-                    let _ = self.events.send(event);
-                }
-                Effect::Failed { cause } => {
-                    tracing::error!(cause, "the group store failed");
-                    return Some(GroupOutput::Failed { cause });
-                }
-            }
-        }
+        Some(Output::Report(Report::GroupsEnded))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use overlane_core::{Did, NetworkId, TransactionDigest};
+use overlane_host::Report;
 use overlane_peer::driver::GATHERED_MAX;
 use overlane_peer::inbox::{Arrived, Effect, InboxError, Keeper, TakeId, Told, Work};
 use overlane_peer::policy::Policies;
@@ -101,7 +102,10 @@ impl InboxStore {
 
 /// Refuses deposits while the store is closed.
 pub(super) fn stand_in() -> BoxMachine<Work> {
-    refusing(|work: Work| work.refusal().map(|told| Output::Mail(vec![told])))
+    refusing(|work: Work| {
+        work.refusal()
+            .map(|told| Output::Report(Report::Mail(vec![told])))
+    })
 }
 
 fn failure_in(told: &[Told]) -> Option<Failure> {
@@ -138,7 +142,7 @@ impl Machine for MailMachine {
         if std::mem::take(&mut self.pending) > 0 {
             let told = self.keeper.flush(self.now_ms);
             self.failure = self.failure.take().or_else(|| failure_in(&told));
-            self.output = Some(Output::Mail(told));
+            self.output = Some(Output::Report(Report::Mail(told)));
         }
     }
 
@@ -161,7 +165,7 @@ impl Machine for MailMachine {
 
 /// The output for a mail worker that has ended.
 pub(super) fn failure() -> Output {
-    Output::Mail(vec![Told::Failed(stopped())])
+    Output::Report(Report::Mail(vec![Told::Failed(stopped())]))
 }
 
 fn stopped() -> String {
@@ -270,7 +274,7 @@ mod tests {
             holds_place,
         };
         let mut next = async || match outputs.recv().await {
-            Some(Output::Mail(told)) => told,
+            Some(Output::Report(Report::Mail(told))) => told,
             other => panic!("unexpected {other:?}"),
         };
         assert!(worker.send(work(false)));

@@ -26,13 +26,14 @@ mod suspends;
 mod verify;
 mod worker;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use overlane_core::e2e::Sessions;
+use overlane_host::Host;
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
 use tokio::net::TcpListener;
@@ -212,7 +213,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let groups = stores.groups.clone();
     let (teller, watches) = Teller::new(&peer);
     let mut driver = Driver {
-        peer,
+        host: Host::new(peer),
         teller,
         clock,
         identity: Arc::clone(&identity),
@@ -235,14 +236,12 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         keeping,
         replies: BTreeMap::new(),
         progress: BTreeMap::new(),
-        outstanding: 0,
         handles: BTreeMap::new(),
-        came: VecDeque::new(),
         taken: Vec::new(),
         store_watch: StoreWatch::default(),
     };
     outages.into_iter().for_each(|it| driver.handle_outage(it));
-    driver.teller.look(&driver.peer);
+    driver.teller.look(&driver.host);
     let store_times = driver.store_watch.times();
     let inbox = Inbox {
         commands: commands_in,

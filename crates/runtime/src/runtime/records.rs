@@ -8,6 +8,7 @@ mod tests;
 
 use overlane_core::replay::{Batch, Now};
 use overlane_core::store::{RecordStore, Scan, StoreError};
+use overlane_host::Report;
 
 use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
@@ -26,7 +27,7 @@ pub(super) fn open(store: Box<dyn RecordStore>) -> Result<(BoxMachine<Batch>, Sc
 /// Fails every batch while the store is closed.
 pub(super) fn stand_in(failure: &Failure) -> BoxMachine<Batch> {
     let error = failure.error();
-    refusing(move |batch: Batch| Some(Output::Records(batch.id, Err(error.clone()))))
+    refusing(move |batch: Batch| Some(Output::Report(Report::Replay(batch.id, Err(error.clone())))))
 }
 
 struct Records {
@@ -88,7 +89,7 @@ impl Machine for Records {
 
     fn handle(&mut self, batch: Batch, _: Now) {
         let result = self.call(|store| store.write(&batch.changes));
-        self.result = Some(Output::Records(batch.id, result));
+        self.result = Some(Output::Report(Report::Replay(batch.id, result)));
     }
 
     /// The replay engine has grouped the writes already.

@@ -1,5 +1,6 @@
 //! The reference store on its worker. After a failure or a panic, every commit fails.
 
+use overlane_host::Report;
 use overlane_peer::Now;
 use overlane_peer::refs::Commit;
 use overlane_relay::refs::store::{Row, Store};
@@ -51,7 +52,12 @@ pub(super) fn open(
 /// Fails every commit while the store is closed.
 pub(super) fn stand_in(failure: &Failure) -> BoxMachine<Commit> {
     let cause = failure.cause();
-    refusing(move |commit: Commit| Some(Output::References(commit.id, Err(cause.clone()))))
+    refusing(move |commit: Commit| {
+        Some(Output::Report(Report::References(
+            commit.id,
+            Err(cause.clone()),
+        )))
+    })
 }
 
 struct ReferenceMachine {
@@ -68,7 +74,7 @@ impl Machine for ReferenceMachine {
         let store = self.store.as_mut();
         let result = store.and_then(|store| catch_panic(|| store.commit(changes)));
         let result = result.unwrap_or_else(|| Err(stopped()));
-        self.result = Some(Output::References(id, result));
+        self.result = Some(Output::Report(Report::References(id, result)));
     }
 
     /// The peer has grouped the changes already.
@@ -77,7 +83,7 @@ impl Machine for ReferenceMachine {
     }
 
     fn flush(&mut self, _: Now) {
-        if let Some(Output::References(_, Err(cause))) = &self.result {
+        if let Some(Output::Report(Report::References(_, Err(cause)))) = &self.result {
             self.failure = Some(Failure::text(cause));
             catch_panic(|| drop(self.store.take()));
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use overlane_core::replay::Batch;
+use overlane_host::{Report, StoreInput};
 use overlane_peer::groups::{GroupEvent, Own};
 use overlane_peer::inbox::Work;
 use overlane_peer::refs::{Commit, References, limits};
@@ -11,7 +12,7 @@ use tokio::sync::broadcast;
 use zeroize::Zeroizing;
 
 use super::clock::Clock;
-use super::groups::{self, GroupInput, GroupOutput, OpenGroups};
+use super::groups::{self, GroupInput, OpenGroups};
 use super::identity::Identity;
 use super::mailroom::{self, InboxStore, Whose};
 use super::queues::{QueueInput, QueueSetup};
@@ -141,7 +142,7 @@ impl Stores {
                 .await?;
             self.mail = Some(worker);
             if let Some(Opened::Mail(held)) = opened {
-                opening.workers.emit(Output::Mail(held));
+                opening.workers.emit(Output::Report(Report::Mail(held)));
             }
             peer.open_inbox(identity.nonce(), clock.now());
         }
@@ -184,32 +185,33 @@ impl Stores {
         Ok((peer, opening.outages))
     }
 
-    pub(super) fn send_records(&self, batch: Batch) {
-        let id = batch.id;
-        let failure = || Output::Records(id, Err(records::stopped()));
-        self.send(self.records.as_ref(), batch, failure);
-    }
-
-    pub(super) fn send_references(&self, commit: Commit) {
-        let id = commit.id;
-        let failure = || Output::References(id, Err(reference_store::stopped()));
-        self.send(self.references.as_ref(), commit, failure);
-    }
-
-    pub(super) fn send_mail(&self, work: Work) {
-        self.send(self.mail.as_ref(), work, mailroom::failure);
+    pub(super) fn submit(&self, input: StoreInput) {
+        match input {
+            StoreInput::Replay(batch) => {
+                let id = batch.id;
+                let failure = || Output::Report(Report::Replay(id, Err(records::stopped())));
+                self.send(self.records.as_ref(), batch, failure);
+            }
+            StoreInput::References(commit) => {
+                let id = commit.id;
+                let failure =
+                    || Output::Report(Report::References(id, Err(reference_store::stopped())));
+                self.send(self.references.as_ref(), commit, failure);
+            }
+            StoreInput::Mail(work) => self.send(self.mail.as_ref(), work, mailroom::failure),
+            StoreInput::Groups(heard) => self.send_groups(GroupInput::Heard(heard)),
+            // If the worker has ended, arrivals are never confirmed or released, which holds their senders back.
+            StoreInput::Queues(input) => {
+                if let Some(worker) = &self.queues {
+                    worker.send(QueueInput::Peer(input));
+                }
+            }
+        }
     }
 
     pub(super) fn send_groups(&self, input: GroupInput) {
-        let failure = || Output::Groups(GroupOutput::Ended);
+        let failure = || Output::Report(Report::GroupsEnded);
         self.send(self.groups.as_ref(), input, failure);
-    }
-
-    /// If the worker has ended, arrivals are never confirmed or released, which holds their senders back.
-    pub(super) fn send_queues(&self, input: overlane_delivery::Input) {
-        if let Some(worker) = &self.queues {
-            worker.send(QueueInput::Peer(input));
-        }
     }
 
     /// Commits all queued inputs and closes every store.

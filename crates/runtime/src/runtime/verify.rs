@@ -6,35 +6,18 @@
 //! leaves of the rate that the same cores reach verifying only. Results come back in any order; the peer
 //! puts each lane's back in the order its frames arrived.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::{iter, thread};
 
+use overlane_host::{Job, JobResult};
 use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
-use overlane_peer::{
-    DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, SealJob, SealResult, SealTicket, VerifyJob,
-    VerifyResult, VerifyTicket,
-};
+use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, Refusal, VerifyJob};
 use tokio::sync::mpsc::UnboundedSender;
+
+use super::worker::catch_panic;
 
 /// What the pool's queue holds at most: every frame that is to be verified, every send under way that is
 /// to be sealed, every admitted message of the one class that is sealed, to be opened.
 const JOBS_MAX: usize = VERIFY_OUTSTANDING_MAX + PENDING_SENDS_MAX + DISPATCH_QUEUE_MAX;
-
-/// Work for the pool.
-pub(crate) enum Job {
-    /// Signatures to check.
-    Verify(VerifyTicket, VerifyJob),
-    /// A message to seal or to open.
-    Seal(SealTicket, SealJob),
-}
-
-/// What a worker found.
-pub(crate) enum Worked {
-    /// Of signatures.
-    Verified(VerifyTicket, VerifyResult),
-    /// Of a message.
-    Sealed(SealTicket, SealResult),
-}
 
 /// The pool. Dropping it ends the workers once the queue is empty.
 pub(crate) struct Workers {
@@ -46,7 +29,7 @@ impl Workers {
     ///
     /// # Errors
     /// When the platform starts no thread.
-    pub(crate) fn start(results: &UnboundedSender<Worked>) -> std::io::Result<Self> {
+    pub(crate) fn start(results: &UnboundedSender<JobResult>) -> std::io::Result<Self> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         // The driver and the peer keep what is outstanding under the bounds, so this queue never fills.
         let (jobs, queue) = async_channel::bounded(JOBS_MAX);
@@ -66,51 +49,34 @@ impl Workers {
         (Self { jobs }, queue)
     }
 
-    /// Hands a frame to the pool.
-    ///
-    /// # Errors
-    /// The ticket, when the pool has stopped or its queue is full.
-    pub(crate) fn verify(&self, ticket: VerifyTicket, job: VerifyJob) -> Result<(), VerifyTicket> {
-        let given = self.jobs.try_send(Job::Verify(ticket, job));
-        given.map_err(|_| ticket)
-    }
-
-    /// Hands a message to the pool, to be sealed or opened.
-    ///
-    /// # Errors
-    /// The ticket, as of [`verify`](Self::verify).
-    pub(crate) fn seal(&self, ticket: SealTicket, job: SealJob) -> Result<(), SealTicket> {
-        let given = self.jobs.try_send(Job::Seal(ticket, job));
-        given.map_err(|_| ticket)
+    /// Queues a job. Returns it if the pool has stopped or its queue is full.
+    pub(crate) fn submit(&self, job: Job) -> Option<Job> {
+        self.jobs.try_send(job).err().map(|it| it.into_inner())
     }
 }
 
-fn run(queue: &async_channel::Receiver<Job>, results: &UnboundedSender<Worked>, workers: usize) {
+fn run(queue: &async_channel::Receiver<Job>, results: &UnboundedSender<JobResult>, workers: usize) {
     while let Ok(first) = queue.recv_blocking() {
         let count = verify_batch_size(1 + queue.len(), workers);
         let jobs = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
         let (mut tickets, mut frames, mut done) = (Vec::new(), Vec::new(), Vec::new());
         // One hostile frame that found a way to panic must not stop the pool.
         for job in jobs.take(count) {
-            match job {
-                Job::Verify(ticket, job) => {
-                    tickets.push(ticket);
-                    frames.push(job);
-                }
-                Job::Seal(ticket, job) => {
-                    let result = catch_unwind(AssertUnwindSafe(|| job.run()));
-                    let result = result.unwrap_or_else(|_| SealResult::stopped());
-                    done.push(Worked::Sealed(ticket, result));
-                }
+            if let Job::Verify(ticket, job) = job {
+                tickets.push(ticket);
+                frames.push(job);
+            } else {
+                let stopped = job.stopped();
+                done.push(catch_panic(|| job.run()).unwrap_or(stopped));
             }
         }
-        let verified = catch_unwind(AssertUnwindSafe(|| VerifyJob::run_batch(frames)));
+        let verified = catch_panic(|| VerifyJob::run_batch(frames));
         let mut verified = verified.unwrap_or_default().into_iter();
         done.extend(tickets.into_iter().map(|ticket| {
-            let stopped = Err(overlane_peer::Refusal::VerifierStopped);
-            Worked::Verified(ticket, verified.next().unwrap_or(stopped))
+            let stopped = Err(Refusal::VerifierStopped);
+            JobResult::Verified(ticket, verified.next().unwrap_or(stopped))
         }));
-        if done.into_iter().any(|worked| results.send(worked).is_err()) {
+        if done.into_iter().any(|result| results.send(result).is_err()) {
             return;
         }
     }
@@ -146,9 +112,9 @@ mod tests {
             peer.handle_frame(LinkId(1), Class::Control, &frame, NOW);
             while let Some(effect) = peer.poll_effect() {
                 if let Effect::Verify { ticket, job } = effect {
-                    match workers.verify(ticket, job) {
-                        Ok(()) => taken.push(ticket),
-                        Err(ticket) => refused.push(ticket),
+                    match workers.submit(Job::Verify(ticket, job)) {
+                        None => taken.push(ticket),
+                        Some(_) => refused.push(ticket),
                     }
                 }
             }
@@ -161,7 +127,7 @@ mod tests {
         drop(results);
         let mut done = Vec::new();
         while let Some(worked) = found.blocking_recv() {
-            let Worked::Verified(ticket, result) = worked else {
+            let JobResult::Verified(ticket, result) = worked else {
                 panic!("nothing was to be sealed");
             };
             assert!(result.is_ok(), "{result:?}");

@@ -15,16 +15,12 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use overlane_core::replay::BatchId;
-use overlane_core::store::StoreError;
+use overlane_host::Report;
 use overlane_peer::Now;
-use overlane_peer::inbox::Told;
-use overlane_peer::refs::CommitId;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
 use super::clock::Clock;
-use super::groups::GroupOutput;
 use super::queues::QueueOutput;
 use super::recovery::{Failure, Opened, Outage};
 use crate::error::NodeError;
@@ -32,12 +28,7 @@ use crate::error::NodeError;
 /// A worker's report to the driver.
 #[derive(Debug)]
 pub(crate) enum Output {
-    /// A batch of replay records is durable, or failed.
-    Records(BatchId, Result<(), StoreError>),
-    /// A commit of references is durable, or failed.
-    References(CommitId, Result<(), String>),
-    Mail(Vec<Told>),
-    Groups(GroupOutput),
+    Report(Report),
     Queues(QueueOutput),
     /// A store of the home was closed after a failure.
     Outage(Outage),

@@ -5,6 +5,7 @@ use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::{Did, StreamKey, TransactionDigest};
 use overlane_delivery::wire::Frame;
 use overlane_delivery::{Action, Arrival, Carrier, Input, MessageId, Outcome, Route};
+use overlane_host::Report;
 
 use super::worker::Work;
 use crate::check::queues::{Observed, serials_in};
@@ -30,20 +31,18 @@ impl World<'_> {
         self.by_did.get(&did).copied().unwrap_or_default()
     }
 
-    /// Gives the queues everything that their peer reports.
-    pub(crate) fn feed_queues(&mut self, node: usize) {
-        while let Some(mut input) = self.running(node).and_then(|it| it.peer.poll_queue_input()) {
-            if self.tamper(node, &mut input).is_none() {
-                continue;
-            }
-            match &input {
-                Input::Arrival(arrival) => self.watch_arrival(node, arrival),
-                Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
-                Input::Key(_) => {}
-                other => self.note_delivery(node, &format!("{other:?}")),
-            }
-            self.give_work(node, Work::Input(input));
+    /// Gives the queues an input from their peer.
+    pub(crate) fn feed_queues(&mut self, node: usize, mut input: Input) {
+        if self.tamper(node, &mut input).is_none() {
+            return;
         }
+        match &input {
+            Input::Arrival(arrival) => self.watch_arrival(node, arrival),
+            Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
+            Input::Key(_) => {}
+            other => self.note_delivery(node, &format!("{other:?}")),
+        }
+        self.give_work(node, Work::Input(input));
     }
 
     /// Applies the broken variants of the transport. `None` if the input is lost.
@@ -150,7 +149,7 @@ impl World<'_> {
 
     /// Gives an action of the queues to their peer.
     pub(super) fn perform(&mut self, node: usize, action: Action) {
-        let (now, now_ms) = (self.now_at(node), self.now_ms);
+        let now_ms = self.now_ms;
         let Some(worker) = self.worker(node) else {
             return;
         };
@@ -197,10 +196,8 @@ impl World<'_> {
                 self.delivery.transmitted_ms = now_ms;
             }
         }
-        if let Some(running) = self.running(node) {
-            running.peer.handle_queue_action(action, now);
-            self.dirty_nodes.insert(node);
-        }
+        self.report_store(node, Report::Queues(action));
+        self.dirty_nodes.insert(node);
     }
 
     /// A transaction reached the application, which matters here if its node has no queues.

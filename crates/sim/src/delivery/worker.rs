@@ -8,6 +8,7 @@ use overlane_delivery::{
     DeliveryError, Input, MessageId, Output, QueueLimits, QueueStats, Queues, Request, RequestId,
     Response,
 };
+use overlane_host::Report;
 
 use super::Step;
 use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, Serial};
@@ -82,7 +83,7 @@ impl World<'_> {
             return None;
         }
         let (did, secret) = self.nodes.get(node).map(|it| (it.did, it.sealing()))?;
-        self.running(node)?.peer.open_with(Arc::new(secret?));
+        self.running(node)?.host.open_with(Arc::new(secret?));
         if !self.delivery.has_queues(node) {
             return None;
         }
@@ -113,8 +114,8 @@ impl World<'_> {
         queues.use_allowance();
         let (seed, now_ms) = (*seed_of(&mut self.chance), self.now_ms);
         let running = self.running(node)?;
-        running.peer.attach_queues(stored, seed, now);
-        keys.iter().for_each(|key| running.peer.learn(key, now));
+        running.host.attach_queues(stored, seed, now);
+        keys.iter().for_each(|key| running.host.learn(key, now));
         running.queues = Some(Worker {
             queues,
             work: VecDeque::new(),
@@ -259,13 +260,9 @@ impl World<'_> {
             worker.working_since_ms.get_or_insert(now_ms);
             self.sync_queues(node);
         }
-        let now = self.read_clock(node);
-        if let Some(running) = self.running(node)
-            && let Some(worker) = &running.queues
-        {
-            running
-                .peer
-                .handle_queue_allowance(worker.queues.allowance(), now);
+        self.read_clock(node);
+        if let Some(allowance) = self.worker(node).map(|it| it.queues.allowance()) {
+            self.report_store(node, Report::Allowance(allowance));
             self.dirty_nodes.insert(node);
         }
         while let Some(output) = self.worker(node).and_then(|it| it.queues.poll_output()) {

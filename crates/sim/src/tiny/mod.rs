@@ -146,12 +146,12 @@ impl World<'_> {
         let NodeLimits { quota, streams, .. } = self.limits_of(node);
         let streams = streams.filter(|_| self.phase == Phase::Faults);
         if let Some((streams, running)) = streams.zip(self.running(node)) {
-            running.peer.limit_streams(streams);
+            running.host.limit_streams(streams);
         }
         if let Some((quota, running)) = quota.zip(self.running(node)) {
             let mut quotas = Quotas::default();
             (quotas.direct, quotas.relayed) = (quota, quota);
-            running.peer.set_quotas(quotas);
+            running.host.set_quotas(quotas);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The boundary between the links and the [`Peer`]: inputs for it, and its effects on links.
+//! The boundary between the links and the [`Host`]: its inputs from links, and its commands to them.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,10 @@ use futures_channel::oneshot;
 use overlane_core::lane::{CloseReason, QuotaHint};
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Coded, Did};
+use overlane_host::{Host, LinkCommand, NewLink};
 use overlane_peer::driver::link::error::{DownReason, LinkError};
 use overlane_peer::driver::link::handshake::overlay_answer;
-use overlane_peer::{Ask, AskId, Effect, LaneAnswer, LinkId, Now, OfferId, Peer};
+use overlane_peer::{Ask, AskId, LaneAnswer, LinkId, Now, OfferId};
 
 use super::Links;
 use super::connection::Link;
@@ -50,10 +51,7 @@ pub(super) struct Asks {
 impl Links {
     /// Gives the peer one input, of at most one batch of frames. Returns `false` if there is none.
     /// While the driver does not call this, credit holds the other ends back.
-    pub(crate) fn feed(&self, peer: &mut Peer, now: Now) -> bool {
-        while let Some((from, roster)) = peer.poll_roster() {
-            self.adopt_roster(from, roster);
-        }
+    pub(crate) fn feed(&self, host: &mut Host, now: Now) -> bool {
         let Some(input) = self.0.inputs.borrow_mut().pop_front() else {
             return false;
         };
@@ -64,32 +62,29 @@ impl Links {
                 is_leaving,
             } => {
                 let remote = link.remote();
-                peer.learn(&remote.account, now);
-                if remote.is_pinned {
-                    peer.pin(remote.did);
-                }
                 let advanced = |(issued_ms, at_ms): (u64, u64)| {
                     issued_ms.saturating_add(steady_ms().saturating_sub(at_ms))
                 };
-                peer.handle_link_up(link.id(), remote.did, remote.witness_ms.map(advanced), now);
-                peer.handle_quota_hint(remote.did, quota);
-                if is_leaving {
-                    peer.handle_link_leaving(link.id());
-                }
+                let new = NewLink {
+                    link: link.id(),
+                    remote: remote.did,
+                    account: Some(&remote.account),
+                    witness_ms: remote.witness_ms.map(advanced),
+                    quota: Some(quota),
+                    is_pinned: remote.is_pinned,
+                    is_leaving,
+                };
+                host.link_up(&new, now);
             }
             Input::Frames(link, class, frames) => {
-                for frame in frames {
-                    peer.handle_frame(link, class, &frame, now);
-                }
+                host.receive(link, class, frames);
+                while host.read_frame(now) {}
             }
-            Input::Room(link, class) => peer.handle_lane_room(link, class, now),
+            Input::Room(link, class) => host.handle_lane_room(link, class, now),
             Input::Down(link, reason) => {
                 let did = link.remote().did;
-                peer.handle_link_down(link.id(), &reason.to_string(), now);
-                if !peer.links().any(|(_, linked)| linked == did) {
-                    peer.unpin(did);
-                }
-                if let Some(retry_ms) = peer.leaf_retry_ms(did) {
+                host.link_down(link.id(), did, &reason.to_string(), now);
+                if let Some(retry_ms) = host.leaf_retry_ms(did) {
                     self.hold_off(did, retry_ms.saturating_sub(now.steady_ms));
                 }
             }
@@ -98,11 +93,11 @@ impl Links {
                 let id = AskId(ASK_ID_FIRST + asks.count);
                 asks.count += 1;
                 asks.replies.insert(id, reply);
-                peer.ask(id, Ask::Offer(to, offer), now);
+                host.ask(id, Ask::Offer(to, offer), now);
             }
-            Input::Answered(offer, answer) => peer.handle_offer_answered(offer, answer, now),
-            Input::ConnectFailed(did, code) => peer.handle_connect_failed(did, code, now),
-            Input::MembershipChanged => peer.handle_membership_changed(now),
+            Input::Answered(offer, answer) => host.handle_offer_answered(offer, answer, now),
+            Input::ConnectFailed(did, code) => host.handle_connect_failed(did, code, now),
+            Input::MembershipChanged => host.handle_membership_changed(now),
             Input::Barrier(fed) => {
                 let _ = fed.send(());
             }
@@ -110,33 +105,31 @@ impl Links {
         true
     }
 
-    /// Carries out an effect that concerns links, and returns any other.
-    pub(crate) fn handle_effect(
-        &self,
-        peer: &mut Peer,
-        effect: Effect,
-        now: Now,
-    ) -> Option<Effect> {
-        match effect {
-            Effect::Send { link, class, frame } => {
+    pub(crate) fn command(&self, host: &mut Host, command: LinkCommand, now: Now) {
+        match command {
+            LinkCommand::Send(link, class, frame) => {
                 let answer = self.link(link).map(|it| it.send(class, frame));
-                peer.handle_lane(link, class, answer.unwrap_or(LaneAnswer::Gone), now);
+                host.handle_lane(link, class, answer.unwrap_or(LaneAnswer::Gone), now);
             }
-            Effect::Taken { link, class } => self.link(link)?.taken(class),
-            Effect::Close { link } => {
+            LinkCommand::Credit(link, class) => {
+                if let Some(link) = self.link(link) {
+                    link.taken(class);
+                }
+            }
+            LinkCommand::Close(link) => {
                 let mut registry = self.0.registry.borrow_mut();
                 registry.leave(link, CloseReason::Local.into());
             }
-            Effect::Cut { link, code } => {
+            LinkCommand::Cut(link, code) => {
                 let mut registry = self.0.registry.borrow_mut();
                 registry.cut(link, DownReason::Payload { code });
             }
-            Effect::Connect { peer } => self.spawn(async move |links| {
+            LinkCommand::Connect(peer) => self.spawn(async move |links| {
                 if let Err(error) = links.dial_overlay(peer).await {
                     links.push(Input::ConnectFailed(peer, error.code()));
                 }
             }),
-            Effect::Offered {
+            LinkCommand::Answer {
                 offer,
                 from,
                 by,
@@ -145,13 +138,13 @@ impl Links {
                 let answer = links.answer(from, by, &bytes).await;
                 links.push(Input::Answered(offer, answer.map_err(|it| it.code())));
             }),
-            Effect::Asked { id, result } => match self.0.asks.borrow_mut().replies.remove(&id) {
-                Some(reply) => drop(reply.send(result)),
-                None => return Some(Effect::Asked { id, result }),
-            },
-            other => return Some(other),
         }
-        None
+    }
+
+    /// Takes the result of an offer through the overlay. Other ids are ignored.
+    pub(crate) fn handle_answer(&self, id: AskId, result: Result<RingAnswer, RingError>) {
+        let reply = self.0.asks.borrow_mut().replies.remove(&id);
+        let _ = reply.map(|reply| reply.send(result));
     }
 
     pub(super) fn push(&self, input: Input) {

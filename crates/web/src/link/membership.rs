@@ -76,7 +76,7 @@ impl Links {
         Ok(())
     }
 
-    pub(super) fn adopt_roster(&self, from: Did, roster: SignedRoster) {
+    pub(crate) fn adopt_roster(&self, from: Did, roster: SignedRoster) {
         if let Err(error) = self.update(|it| it.handle_roster(roster, &self.0.host.signer())) {
             tracing::warn!(%from, %error, "ignoring a roster");
         }

@@ -3,7 +3,7 @@
 //! The protocol is that of the native links: sessions come from [`overlane_core::lane`], and the
 //! handshake, the registry and the errors from [`overlane_peer::driver`]. This module supplies the
 //! browser's transports and timers. Each link is a task; the driver exchanges inputs and effects with
-//! them through [`Links::feed`] and [`Links::handle_effect`].
+//! them through [`Links::feed`] and [`Links::command`].
 
 mod connection;
 mod dial;

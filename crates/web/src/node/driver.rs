@@ -10,11 +10,11 @@ use futures_channel::mpsc::UnboundedSender;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_core::replay::Batch;
-use overlane_delivery::{self as delivery, Changes, RequestId};
+use overlane_delivery::{Changes, RequestId};
+use overlane_host::{self as host, Host, Job, JobResult, Notice, StoreInput};
 use overlane_peer::groups::{self, GroupsError};
 use overlane_peer::{
-    Admission, AskId, CLOCK_CHECK_MS, Effect, Keeper, Now, Peer, ReceivedReceipt, SealJob,
-    SealTicket, VerifyJob, VerifyTicket,
+    Admission, AskId, CLOCK_CHECK_MS, Now, Peer, ReceivedReceipt, VerifyJob, VerifyTicket,
 };
 use overlane_storage_web::now;
 
@@ -42,13 +42,13 @@ const VERIFY_STEP: usize = 8;
 type Watcher = Box<dyn FnMut(&Driver) -> bool>;
 
 pub(super) struct Driver {
-    pub(super) peer: Peer,
+    pub(super) host: Host,
     pub(super) stores: Stores,
     signer: Arc<Signer>,
     batches: UnboundedSender<Batch>,
     changes: UnboundedSender<Changes>,
     verifying: VecDeque<(VerifyTicket, VerifyJob)>,
-    sealing: VecDeque<(SealTicket, SealJob)>,
+    sealing: VecDeque<Job>,
     pub(super) requests: BTreeMap<RequestId, Requester>,
     pub(super) receipts: Vec<(Admission, Reply<ReceivedReceipt>)>,
     pub(super) saves: BTreeMap<u64, Reply<()>>,
@@ -71,7 +71,7 @@ impl Node {
         let mut slot = shared.driver.borrow_mut();
         let Some(driver) = slot.as_mut() else { return };
         driver.sign_with(shared.current_signer());
-        let has_stepped = driver.peer.handle_clock(now());
+        let has_stepped = driver.host.handle_clock(now());
         let has_more = driver.run(self);
         driver.run_watchers();
         let due_ms = if has_more { 0 } else { driver.due_ms() };
@@ -95,7 +95,7 @@ impl Driver {
         (batches, changes): (UnboundedSender<Batch>, UnboundedSender<Changes>),
     ) -> Self {
         Self {
-            peer,
+            host: Host::new(peer),
             stores,
             signer,
             batches,
@@ -118,7 +118,7 @@ impl Driver {
 
     /// Whether nothing is on its way to a database.
     pub(super) fn is_durable(&self) -> bool {
-        self.stores.is_idle() && self.peer.is_durable() && self.sealing.is_empty()
+        self.stores.is_idle() && self.host.is_durable() && self.sealing.is_empty()
     }
 
     pub(super) fn watch<T: 'static>(
@@ -144,14 +144,14 @@ impl Driver {
     }
 
     fn sign_with(&mut self, signer: Arc<Signer>) {
-        if !Arc::ptr_eq(&signer, &self.signer) && self.peer.rotate(Arc::clone(&signer)) {
+        if !Arc::ptr_eq(&signer, &self.signer) && self.host.rotate(Arc::clone(&signer)) {
             self.stores.sign_with(Arc::clone(&signer));
             self.signer = signer;
         }
     }
 
     fn due_ms(&self) -> u64 {
-        let due = [self.peer.poll_timeout(), self.stores.poll_timeout()];
+        let due = [self.host.poll_timeout(), self.stores.poll_timeout()];
         let check_ms = now().steady_ms.saturating_add(CLOCK_CHECK_MS);
         due.into_iter().flatten().fold(check_ms, u64::min)
     }
@@ -165,17 +165,17 @@ impl Driver {
         }
         let started = now();
         if self
-            .peer
+            .host
             .poll_timeout()
             .is_some_and(|it| it <= started.steady_ms)
         {
-            self.peer.handle_timeout(started);
+            self.host.handle_timeout(started);
         }
         // A write starts as early as possible, so that the disk works while this thread does.
         self.round(started);
         loop {
             let now = now();
-            self.do_effects(node, now);
+            self.do_outputs(node, now);
             if self.failure.is_some() || !deadline.has_time() || self.answers >= ANSWERS_MAX {
                 return true;
             }
@@ -189,16 +189,17 @@ impl Driver {
     fn step(&mut self, links: &Links, now: Now) -> bool {
         if let Some(output) = self.stores.poll_output() {
             self.handle_output(output, now);
-        } else if let Some((ticket, job)) = self.sealing.pop_front() {
-            self.peer.handle_sealed(ticket, job.run(), now);
-        } else if self.verifying.len() >= VERIFY_STEP || !links.feed(&mut self.peer, now) {
+        } else if let Some(job) = self.sealing.pop_front() {
+            self.host.handle_job(job.run(), now);
+        } else if self.verifying.len() >= VERIFY_STEP || !links.feed(&mut self.host, now) {
             let count = self.verifying.len().min(VERIFY_STEP);
             if count == 0 {
                 return false;
             }
             let (tickets, jobs): (Vec<_>, Vec<_>) = self.verifying.drain(..count).unzip();
             for (ticket, result) in tickets.into_iter().zip(VerifyJob::run_batch(jobs)) {
-                self.peer.handle_verified(ticket, result, now);
+                self.host
+                    .handle_job(JobResult::Verified(ticket, result), now);
             }
         }
         true
@@ -223,58 +224,57 @@ impl Driver {
 
     fn handle_output(&mut self, output: Output, now: Now) {
         match output {
-            Output::Queues(delivery::Output::Action(action)) => {
-                self.peer.handle_queue_action(action, now);
-            }
-            Output::Queues(delivery::Output::Response(id, response)) => {
+            Output::Report(report) => self.host.handle_report(report, now),
+            Output::Response(id, response) => {
                 self.answers += 1;
                 self.respond(id, response);
             }
-            Output::Allowance(allowance) => self.peer.handle_queue_allowance(allowance, now),
-            Output::Mail(told) => self.peer.handle_kept(told, now),
             Output::Groups(effect) => self.do_group_effect(effect, now),
-            Output::References(id) => self.peer.handle_committed(id, Ok(()), now),
             Output::Saved(id) => {
                 let _ = self.saves.remove(&id).map(|reply| reply.send(()));
             }
         }
     }
 
-    fn do_effects(&mut self, node: &Node, now: Now) {
-        while let Some(effect) = self.peer.poll_effect() {
-            if let Some(effect) = node.links.handle_effect(&mut self.peer, effect, now) {
-                self.do_effect(node, effect, now);
+    fn do_outputs(&mut self, node: &Node, now: Now) {
+        while let Some(output) = self.host.poll_output() {
+            match output {
+                host::Output::Link(command) => node.links.command(&mut self.host, command, now),
+                // Every job runs on this thread, in a later step.
+                host::Output::Job(Job::Verify(ticket, job)) => {
+                    self.verifying.push_back((ticket, job));
+                }
+                host::Output::Job(job) => self.sealing.push_back(job),
+                host::Output::Store(StoreInput::Replay(batch)) => {
+                    drop(self.batches.unbounded_send(batch));
+                }
+                host::Output::Store(input) => self.stores.push(Input::Host(input)),
+                host::Output::Notice(notice) => self.notify(node, notice, now),
+                _ => {}
             }
-        }
-        while let Some(input) = self.peer.poll_queue_input() {
-            self.stores.push(Input::Queues(input));
         }
     }
 
-    fn do_effect(&mut self, node: &Node, effect: Effect, now: Now) {
-        match effect {
-            Effect::Verify { ticket, job } => self.verifying.push_back((ticket, job)),
-            Effect::Seal { ticket, job } => self.sealing.push_back((ticket, job)),
-            Effect::Write(batch) => drop(self.batches.unbounded_send(batch)),
-            Effect::Commit(commit) => self.stores.push(Input::References(commit)),
-            Effect::Keep(work) => self.stores.push(Input::Mail(work)),
-            Effect::Keeper(Keeper::Groups, heard) => self.stores.push(Input::Heard(heard)),
-            Effect::References(effect) => self.do_reference_effect(node, effect, now),
+    fn notify(&mut self, node: &Node, notice: Notice, now: Now) {
+        match notice {
             // Messages go to the receive queue, and a tab accepts no Noise sessions.
-            Effect::Dispatch { place, .. } | Effect::InSession { place, .. } => {
-                self.peer.handle_dispatch_taken(place, now);
+            Notice::Message(place, ..) | Notice::SessionMessage(place, ..) => {
+                self.host.handle_dispatch_taken(place, now);
             }
-            Effect::Asked { id, result } => {
-                let _ = self.pings.remove(&id).map(|it| it.send(result.is_ok()));
-            }
-            Effect::Receipt { of, receipt } => {
+            Notice::Answer(id, result) => match self.pings.remove(&id) {
+                Some(reply) => _ = reply.send(result.is_ok()),
+                None => node.links.handle_answer(id, result),
+            },
+            Notice::Receipt(of, receipt) => {
                 for (_, reply) in self.receipts.extract_if(.., |it| it.0 == of) {
                     let _ = reply.send(receipt.clone());
                 }
             }
-            Effect::Event(event) => self.observe(event),
-            // The links took theirs, and the rest answer calls that a tab does not make.
-            _ => {}
+            Notice::References(effect) => self.do_reference_effect(node, effect, now),
+            Notice::Roster(from, roster) => node.links.adopt_roster(from, *roster),
+            Notice::Event(event) => self.observe(event),
+            // These answer calls that a tab does not make.
+            Notice::Sent(..) | Notice::Mail(_) | Notice::Block(_) => {}
         }
     }
 

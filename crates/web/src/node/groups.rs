@@ -2,10 +2,11 @@
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
+use overlane_host::Report;
+use overlane_peer::Now;
 use overlane_peer::groups::{
     Ask, AskId, Effect, GroupEvent, GroupTicket, GroupsError, Page, Reply,
 };
-use overlane_peer::{Keeper, Now};
 
 use super::{Driver, Event, Node};
 use crate::error::{Error, Result};
@@ -14,8 +15,9 @@ use crate::stores::{GROUPS_MAX, Input, POSTS_PER_STEP};
 impl Driver {
     pub(super) fn do_group_effect(&mut self, effect: Effect, now: Now) {
         match effect {
-            Effect::Say { to, data } => self.peer.say_for(Keeper::Groups, to, data, now),
-            Effect::Taken => self.peer.handle_keeper_took(Keeper::Groups, now),
+            Effect::Say { .. } | Effect::Taken => {
+                self.host.handle_report(Report::Groups(effect), now)
+            }
             Effect::Answer(id, answer) => {
                 let _ = self.group_asks.remove(&id).map(|it| it.send(answer));
             }

@@ -184,7 +184,7 @@ impl Node {
     /// Shows the peer and the number of unacknowledged messages, unless the node has stopped.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Peer, u64) -> T) -> Option<T> {
         let driver = self.shared.driver.try_borrow().ok()?;
-        driver.as_ref().map(|it| look(&it.peer, it.stores.unread()))
+        driver.as_ref().map(|it| look(&it.host, it.stores.unread()))
     }
 
     async fn answer<T>(&self, answer: oneshot::Receiver<T>) -> Result<T> {
@@ -209,8 +209,8 @@ impl Node {
             self.shared.post(|driver| driver.stores.push(Input::Close));
             let is_durable = |it: &Driver| it.is_durable().then_some(());
             timeout(CLOSE_STEP_MS, self.until(is_durable)).await;
-            self.shared.post(|driver| driver.peer.leave_ring(now()));
-            let has_left = self.until(|it| it.peer.has_left().then_some(()));
+            self.shared.post(|driver| driver.host.leave_ring(now()));
+            let has_left = self.until(|it| it.host.has_left().then_some(()));
             timeout(CLOSE_STEP_MS, has_left).await;
             self.links.shutdown().await;
             // Nothing arrives any more, so only the disk can delay this.

@@ -44,15 +44,15 @@ pub(super) fn saved_urls(image: &Image) -> Vec<String> {
 
 impl Driver {
     fn is_linked(&self, peer: Did) -> bool {
-        self.peer.links().any(|(_, linked)| linked == peer)
+        self.host.links().any(|(_, linked)| linked == peer)
     }
 
     /// Whether `dialled` accepted this node as a leaf, with the code of a refusal. `None` until it has decided.
     fn acceptance(&self, dialled: Did) -> Option<Result<(), &'static str>> {
-        if self.peer.is_attaching(dialled) {
+        if self.host.is_attaching(dialled) {
             return None;
         }
-        let status = self.peer.leaf_status()?;
+        let status = self.host.leaf_status()?;
         match status.refused.iter().find(|it| it.0 == dialled) {
             Some((_, code)) => Some(Err(code)),
             None => self.is_linked(dialled).then_some(Ok(())),
@@ -104,7 +104,7 @@ impl Node {
 
     /// Notes a public key, so that the first message can be sealed while its node is offline.
     pub(crate) fn learn(&self, key: AccountKey) {
-        self.shared.post(move |it| it.peer.learn(&key, now()));
+        self.shared.post(move |it| it.host.learn(&key, now()));
     }
 
     pub(super) fn redial_saved(&self, urls: Vec<String>) {
@@ -139,7 +139,7 @@ impl Node {
         let id = AskId(self.shared.next_id());
         self.ask(move |driver, reply| {
             driver.pings.insert(id, reply);
-            driver.peer.ask(id, Ask::Ping(peer), now());
+            driver.host.ask(id, Ask::Ping(peer), now());
         })
         .await
     }

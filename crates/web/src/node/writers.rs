@@ -5,6 +5,7 @@ use futures_util::StreamExt;
 use futures_util::future::join;
 use overlane_core::replay::Batch;
 use overlane_delivery::Changes;
+use overlane_host::Report;
 use overlane_storage_web::{WebStore, WebTable, now};
 
 use super::Node;
@@ -34,7 +35,7 @@ async fn write_records(node: &Node, store: &mut WebStore, mut batches: Unbounded
     while let Some(Batch { id, changes, .. }) = next {
         let result = store.write(&changes).await;
         node.shared
-            .post(move |driver| driver.peer.handle_batch_done(id, result, now()));
+            .post(move |driver| driver.host.handle_report(Report::Replay(id, result), now()));
         next = match timeout(SEAL_AFTER_MS, batches.next()).await {
             Some(next) => next,
             None => {

@@ -16,16 +16,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::store::StoreError;
-use overlane_core::transaction::Message;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Did, Fault, TransactionDigest};
 use overlane_delivery::{
-    self as delivery, Changes, MessageId, QueueLimits, Queues, Request, RequestId,
+    self as delivery, Changes, DeliveryError, MessageId, QueueLimits, Queues, Request, RequestId,
+    Response,
 };
+use overlane_host::{Report, StoreInput, feed_groups};
 use overlane_peer::groups::{self, Groups, Own, Said};
-use overlane_peer::inbox::{Keeper, Told, Work};
+use overlane_peer::inbox::Keeper;
 use overlane_peer::policy::Policies;
-use overlane_peer::refs::{Commit, CommitId};
+use overlane_peer::refs::Commit;
 use overlane_peer::{Heard, Now};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::log::{LogImage, Retention};
@@ -55,14 +56,11 @@ pub(crate) const POSTS_PER_STEP: usize = 16;
 
 /// An input of the next round.
 pub(crate) enum Input {
-    Queues(delivery::Input),
+    Host(StoreInput),
     Request(RequestId, Request),
-    Mail(Work),
-    Heard(Heard),
     /// Some of the frames of a groups message from this node, and whether they are its last.
     Frames(Did, Vec<u8>, bool),
     Groups(groups::AskId, groups::Ask),
-    References(Commit),
     /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
     Setting(u64, String, Option<Vec<u8>>),
     /// From now on the queues defer no commit.
@@ -72,11 +70,9 @@ pub(crate) enum Input {
 /// An output whose changes are durable.
 #[derive(Debug)]
 pub(crate) enum Output {
-    Queues(delivery::Output),
-    Allowance(delivery::Allowance),
-    Mail(Vec<Told>),
+    Report(Report),
+    Response(RequestId, Result<Response, DeliveryError>),
     Groups(groups::Effect),
-    References(CommitId),
     Saved(u64),
 }
 
@@ -179,7 +175,7 @@ impl Stores {
         self.mail.handle_clock(now);
         self.groups.handle_timeout(now);
         while let Some(input) = self.inputs.pop_front() {
-            has_mail |= matches!(input, Input::Mail(_));
+            has_mail |= matches!(input, Input::Host(StoreInput::Mail(_)));
             self.handle(input, now);
             if self.queues.is_full() || self.groups.is_full() || !has_time() {
                 break;
@@ -187,7 +183,7 @@ impl Stores {
         }
         if has_mail {
             let told = self.mail.flush(now.wall_ms);
-            self.outputs.push_back(Output::Mail(told));
+            self.report(Report::Mail(told));
             let rows = self.mail.inboxes().logs().store().take_unsaved();
             self.journal.record(Table::Mail, rows);
         }
@@ -195,10 +191,13 @@ impl Stores {
         if self.is_closing {
             self.queues.close();
         }
-        let allowance = self.queues.allowance();
-        self.outputs.push_back(Output::Allowance(allowance));
-        let outputs = std::iter::from_fn(|| self.queues.poll_output());
-        self.outputs.extend(outputs.map(Output::Queues));
+        self.report(Report::Allowance(self.queues.allowance()));
+        while let Some(output) = self.queues.poll_output() {
+            self.outputs.push_back(match output {
+                delivery::Output::Action(action) => Output::Report(Report::Queues(action)),
+                delivery::Output::Response(id, response) => Output::Response(id, response),
+            });
+        }
         self.groups.flush(now);
         while let Some(effect) = self.groups.poll_effect() {
             match effect {
@@ -216,27 +215,12 @@ impl Stores {
 
     fn handle(&mut self, input: Input, now: Now) {
         match input {
-            Input::Queues(input) => self.queues.handle(input, now),
+            Input::Host(input) => self.handle_host(input, now),
             Input::Request(id, request) => self.queues.request(id, request, now),
-            Input::Mail(work) => self.mail.handle(work),
-            Input::Heard(Heard::Message { delivery, .. }) => {
-                let payload = delivery.item();
-                match payload.message() {
-                    Message::Application { body, .. } => {
-                        self.handle_group_message(payload.origin(), body, now);
-                    }
-                    _ => self
-                        .outputs
-                        .push_back(Output::Groups(groups::Effect::Taken)),
-                }
-            }
             Input::Frames(from, body, is_last) => {
                 self.unfinished += usize::from(!is_last);
                 self.groups.handle_message(from, &body, now);
             }
-            Input::Heard(Heard::Linked(peer)) => self.groups.handle_linked(peer, now),
-            Input::Heard(Heard::Unlinked(peer)) => self.groups.handle_unlinked(peer, now),
-            Input::Heard(Heard::Said { to, result }) => self.groups.handle_said(to, result, now),
             Input::Groups(id, groups::Ask::Join { .. })
                 if self.groups.numbers().groups >= GROUPS_MAX =>
             {
@@ -244,17 +228,35 @@ impl Stores {
                 self.outputs.push_back(Output::Groups(full));
             }
             Input::Groups(id, ask) => self.groups.ask(id, ask, now),
-            Input::References(Commit { id, changes }) => {
-                let rows = changes.into_iter().map(|it| (it.key, it.value));
-                self.journal.record(Table::References, rows);
-                self.outputs.push_back(Output::References(id));
-            }
             Input::Close => self.is_closing = true,
             Input::Setting(id, name, value) => {
                 self.journal.record(Table::Settings, [(name, value)]);
                 self.outputs.push_back(Output::Saved(id));
             }
         }
+    }
+
+    fn handle_host(&mut self, input: StoreInput, now: Now) {
+        match input {
+            StoreInput::Queues(input) => self.queues.handle(input, now),
+            StoreInput::Mail(work) => self.mail.handle(work),
+            StoreInput::Groups(Heard::Message { delivery, .. }) => {
+                let payload = delivery.item();
+                self.handle_group_message(payload.origin(), payload.message().body(), now);
+            }
+            StoreInput::Groups(heard) => feed_groups(&mut self.groups, heard, now),
+            StoreInput::References(Commit { id, changes }) => {
+                let rows = changes.into_iter().map(|it| (it.key, it.value));
+                self.journal.record(Table::References, rows);
+                self.report(Report::References(id, Ok(())));
+            }
+            // The driver writes replay records to a database of their own.
+            StoreInput::Replay(_) => {}
+        }
+    }
+
+    fn report(&mut self, report: Report) {
+        self.outputs.push_back(Output::Report(report));
     }
 
     /// One message can carry hundreds of posts, so it is split into inputs that fit a round.

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use overlane_core::NetworkId;
-use overlane_delivery::{NewMessage, Response};
+use overlane_delivery::NewMessage;
 
 use super::*;
 use crate::identity::Identity;
@@ -61,7 +61,7 @@ fn send(key: &str) -> Input {
 
 fn is_duplicate(outputs: Vec<Output>) -> bool {
     let status = outputs.into_iter().find_map(|output| match output {
-        Output::Queues(delivery::Output::Response(_, Ok(Response::Statuses(mut it)))) => it.pop(),
+        Output::Response(_, Ok(Response::Statuses(mut it))) => it.pop(),
         _ => None,
     });
     status.unwrap().duplicate

@@ -11,15 +11,15 @@ impl Driver {
         let (cause, now) = (outage.failure.cause(), self.clock.now());
         match outage.store {
             StoreName::Replay => self
-                .peer
+                .host
                 .handle_store_scanned(Err(outage.failure.error()), now),
-            StoreName::References => self.peer.handle_references_failed(cause, now),
-            StoreName::Mail => self.peer.handle_mail_failed(cause, now),
+            StoreName::References => self.host.handle_references_failed(cause, now),
+            StoreName::Mail => self.host.handle_mail_failed(cause, now),
             StoreName::Queues => self.queues_failed(cause),
             StoreName::Groups => {
                 // Frees the dispatch slots of the messages that the failed machine held.
-                self.peer.detach_keeper(Keeper::Groups, now);
-                self.peer
+                self.host.detach_keeper(Keeper::Groups, now);
+                self.host
                     .attach_keeper(Keeper::Groups, self.identity.nonce());
                 self.teller.groups_failed = Some(cause);
             }
@@ -27,27 +27,27 @@ impl Driver {
     }
 
     pub(super) fn queues_failed(&mut self, cause: String) {
-        self.peer.handle_queues_failed(cause.clone());
+        self.host.handle_queues_failed(cause.clone());
         self.teller.queues_failed = Some(cause);
     }
 
     pub(super) fn handle_reopened(&mut self, opened: Opened) {
         let now = self.clock.now();
         match opened {
-            Opened::Records(scan) => self.peer.handle_store_scanned(Ok(scan), now),
+            Opened::Records(scan) => self.host.handle_store_scanned(Ok(scan), now),
             Opened::References(references) => {
                 let (attach, seed) = (self.refs.reopen(&references), self.identity.nonce());
-                self.peer.handle_references_reopened(*references, seed, now);
+                self.host.handle_references_reopened(*references, seed, now);
                 for (id, ask) in attach {
-                    self.peer.ask_references(id, ask, now);
+                    self.host.ask_references(id, ask, now);
                 }
             }
-            Opened::Mail(held) => self.peer.handle_mail_reopened(held, now),
+            Opened::Mail(held) => self.host.handle_mail_reopened(held, now),
             Opened::Groups => self.teller.groups_failed = None,
             Opened::Queues(stored, keys) => {
-                keys.iter().for_each(|key| self.peer.learn(key, now));
+                keys.iter().for_each(|key| self.host.learn(key, now));
                 self.teller.queues_failed = None;
-                self.peer.handle_queues_reopened(stored, now);
+                self.host.handle_queues_reopened(stored, now);
             }
         }
     }

@@ -2,10 +2,10 @@
 
 use overlane_core::lane::QuotaHint;
 use overlane_link::LinkConfig;
-use overlane_peer::VerifyResult;
+use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
+use overlane_peer::{Refusal, VerifyResult};
 
 use super::super::fixture::{NETWORK, account, frame, life};
-use super::super::verify::Job;
 use super::super::worker::StoreWorkers;
 use super::*;
 use crate::refs::Shared;
@@ -32,7 +32,7 @@ struct Driven {
     links: mpsc::Sender<LinkEvent>,
     commands: mpsc::Sender<Command>,
     jobs: async_channel::Receiver<Job>,
-    worked: mpsc::UnboundedSender<Worked>,
+    worked: mpsc::UnboundedSender<JobResult>,
 }
 
 impl Driven {
@@ -54,7 +54,7 @@ impl Driven {
         let peer = Peer::new(identity.signer(), None, clock.now());
         let driver = Driver {
             teller: Teller::new(&peer).0,
-            peer,
+            host: Host::new(peer),
             clock,
             identity: Arc::clone(identity),
             courier: Courier::new(links.clone(), commands_out.downgrade(), Default::default()),
@@ -76,9 +76,7 @@ impl Driven {
             up: watch::channel(LinksUp::new()).0,
             replies: BTreeMap::new(),
             progress: BTreeMap::new(),
-            outstanding: 0,
             handles: BTreeMap::new(),
-            came: VecDeque::new(),
             taken: Vec::new(),
             store_watch: StoreWatch::default(),
         };
@@ -130,7 +128,7 @@ impl Driven {
         let Ok(Job::Verify(ticket, _)) = self.jobs.recv().await else {
             panic!("a job waits")
         };
-        let verified = Worked::Verified(ticket, result());
+        let verified = JobResult::Verified(ticket, result());
         assert!(self.worked.send(verified).is_ok());
     }
 }

@@ -222,7 +222,7 @@ impl Port<Batch> for CheckedPort {
     }
 
     fn emit(&self, output: Output) {
-        let Output::Records(id, result) = output else {
+        let Output::Report(Report::Replay(id, result)) = output else {
             panic!("unexpected {output:?}")
         };
         match self.fault {

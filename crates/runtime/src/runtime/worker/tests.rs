@@ -1,3 +1,5 @@
+use overlane_peer::inbox::Told;
+
 use super::*;
 
 const BATCH_MAX: usize = 3;
@@ -30,7 +32,7 @@ impl Machine for Counting {
 
     fn poll_output(&mut self) -> Option<Output> {
         let count = std::mem::take(&mut self.flushed);
-        (count > 0).then(|| Output::Mail(vec![Told::Done(count)]))
+        (count > 0).then(|| Output::Report(Report::Mail(vec![Told::Done(count)])))
     }
 
     fn poll_timeout(&self) -> Option<u64> {
@@ -43,7 +45,7 @@ impl Machine for Counting {
     }
 
     fn panic_output(&self) -> Option<Output> {
-        Some(Output::Groups(GroupOutput::Ended))
+        Some(Output::Report(Report::GroupsEnded))
     }
 }
 
@@ -59,7 +61,7 @@ async fn start(due_ms: Option<u64>) -> (StoreWorkers, Worker<Job>, UnboundedRece
 }
 
 fn is_flush_of(output: Option<Output>, count: usize) -> bool {
-    matches!(output, Some(Output::Mail(told)) if matches!(told[..], [Told::Done(n)] if n == count))
+    matches!(output, Some(Output::Report(Report::Mail(told))) if matches!(told[..], [Told::Done(n)] if n == count))
 }
 
 #[tokio::test]
@@ -93,7 +95,7 @@ async fn a_panic_is_reported_and_leaves_no_caller_waiting() {
     let (reply, answer) = oneshot::channel();
     worker.send(Box::new(|| reply.send(()).unwrap()));
     let last = outputs.recv().await;
-    assert!(matches!(last, Some(Output::Groups(GroupOutput::Ended))));
+    assert!(matches!(last, Some(Output::Report(Report::GroupsEnded))));
     assert!(answer.await.is_err());
     assert!(!worker.send(Box::new(|| ())));
     workers.close().await;

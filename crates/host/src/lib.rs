@@ -1,0 +1,157 @@
+//! The sans-I/O core under every driver: the tokio runtime, the browser node, the simulator and the tests.
+//!
+//! A [`Host`] owns a [`Peer`] and routes between it and the services: delivery, mail, groups and
+//! references. A service blocks on its store, so the driver decides which thread runs it.
+//!
+//! # Calling order
+//!
+//! 1. Open the stores, configure a [`Peer`], attach its services and pass it to [`Host::new`].
+//! 2. Give the host one input:
+//!    - from a link: [`link_up`](Host::link_up), [`receive`](Host::receive), [`link_down`](Host::link_down),
+//!      or [`Peer::handle_lane_room`]. Take none unless [`wants_frames`](Host::wants_frames);
+//!    - a finished job or store write: [`handle_job`](Host::handle_job), [`handle_report`](Host::handle_report);
+//!    - the time: [`Peer::handle_timeout`] at [`Peer::poll_timeout`], and [`Peer::handle_clock`] every second;
+//!    - a request of the application, such as [`Peer::send`].
+//! 3. Carry out every [`poll_output`](Host::poll_output), in order. Inputs may be given meanwhile.
+//! 4. Repeat step 3 while [`read_frame`](Host::read_frame) returns `true`, then go to step 2.
+//! 5. To stop, call [`Peer::leave_ring`], close the links, and continue until [`is_idle`](Host::is_idle).
+
+mod crypto;
+mod output;
+mod services;
+
+use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
+
+use bytes::Bytes;
+use overlane_core::identity::AccountKey;
+use overlane_core::lane::QuotaHint;
+use overlane_core::{Class, Did};
+use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
+use overlane_peer::{LinkId, Now, Peer};
+
+pub use crypto::{Job, JobResult};
+pub use output::{LinkCommand, Notice, Output};
+pub use services::{Report, StoreInput, feed_groups};
+
+/// A peer with its routing. It dereferences to the [`Peer`] for requests and status.
+#[derive(Debug)]
+pub struct Host {
+    peer: Peer,
+    /// Frames that wait until fewer verifications are outstanding.
+    frames: VecDeque<(LinkId, Class, Bytes)>,
+    verifying: usize,
+    verifying_max: usize,
+}
+
+/// A link that has completed its handshake.
+#[derive(Debug)]
+pub struct NewLink<'a> {
+    /// The link.
+    pub link: LinkId,
+    /// The authenticated node at its other end.
+    pub remote: Did,
+    /// That node's public key.
+    pub account: Option<&'a AccountKey>,
+    /// Its current time, if it signed one of our nonces.
+    pub witness_ms: Option<u64>,
+    /// The quota that it announced.
+    pub quota: Option<QuotaHint>,
+    /// The user asked for this link, so the ring never evicts it.
+    pub is_pinned: bool,
+    /// Another link has replaced it, so it only delivers frames that have already arrived.
+    pub is_leaving: bool,
+}
+
+impl Host {
+    /// Takes a configured peer that has no links yet.
+    pub fn new(peer: Peer) -> Self {
+        Self {
+            peer,
+            frames: VecDeque::new(),
+            verifying: 0,
+            verifying_max: VERIFY_OUTSTANDING_MAX,
+        }
+    }
+
+    /// A link has opened.
+    pub fn link_up(&mut self, new: &NewLink<'_>, now: Now) {
+        let peer = &mut self.peer;
+        if let Some(account) = new.account {
+            peer.learn(account, now);
+        }
+        if new.is_pinned {
+            peer.pin(new.remote);
+        }
+        peer.handle_link_up(new.link, new.remote, new.witness_ms, now);
+        if let Some(quota) = new.quota {
+            peer.handle_quota_hint(new.remote, quota);
+        }
+        if new.is_leaving {
+            peer.handle_link_leaving(new.link);
+        }
+    }
+
+    /// A link has closed. Its node stays pinned if another link has replaced it.
+    pub fn link_down(&mut self, link: LinkId, remote: Did, reason: &str, now: Now) {
+        self.peer.handle_link_down(link, reason, now);
+        if !self.peer.links().any(|(_, linked)| linked == remote) {
+            self.peer.unpin(remote);
+        }
+    }
+
+    /// Queues the frames of one lane for [`read_frame`](Self::read_frame).
+    pub fn receive(&mut self, link: LinkId, class: Class, frames: Vec<Bytes>) {
+        let frames = frames.into_iter().map(|frame| (link, class, frame));
+        self.frames.extend(frames);
+    }
+
+    /// Reads one queued frame, unless there is none or too many verifications are outstanding.
+    pub fn read_frame(&mut self, now: Now) -> bool {
+        let has_room = self.verifying < self.verifying_max;
+        let Some((link, class, frame)) = has_room.then(|| self.frames.pop_front()).flatten() else {
+            return false;
+        };
+        self.peer.handle_frame(link, class, &frame, now);
+        true
+    }
+
+    /// Whether the driver may take input from its links. Otherwise their credit holds the senders back.
+    pub fn wants_frames(&self) -> bool {
+        self.frames.is_empty() && self.verifying < self.verifying_max
+    }
+
+    /// Every link has closed, so the remaining frames are read without a limit.
+    pub fn links_closed(&mut self) {
+        self.verifying_max = usize::MAX;
+    }
+
+    /// The number of frames that wait for [`read_frame`](Self::read_frame).
+    pub fn queued_frames(&self) -> usize {
+        self.frames.len()
+    }
+
+    /// The number of outstanding verifications.
+    pub fn verifying(&self) -> usize {
+        self.verifying
+    }
+
+    /// Whether nothing is on its way to a verifier, a store, a lane or a caller.
+    pub fn is_idle(&self) -> bool {
+        self.verifying == 0 && self.peer.is_settled()
+    }
+}
+
+impl Deref for Host {
+    type Target = Peer;
+
+    fn deref(&self) -> &Peer {
+        &self.peer
+    }
+}
+
+impl DerefMut for Host {
+    fn deref_mut(&mut self) -> &mut Peer {
+        &mut self.peer
+    }
+}

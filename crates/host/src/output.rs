@@ -1,0 +1,136 @@
+//! The host's outputs, sorted by who carries them out.
+
+use overlane_core::overlay::SignedRoster;
+use overlane_core::ring::{RingAnswer, RingError};
+use overlane_core::{Class, Did};
+use overlane_peer::{
+    Admission, AskId, BlockEvent, Delivery, Effect, Event, Keeper, LinkId, OfferId, PlaceId,
+    Receipt, ReceivedReceipt, SendError, SendId, inbox, refs,
+};
+use zeroize::Zeroizing;
+
+use crate::{Host, Job, StoreInput};
+
+/// A task for the driver.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// For the transport.
+    Link(LinkCommand),
+    /// Answer with [`Host::handle_job`].
+    Job(Job),
+    /// Answer with [`Host::handle_report`].
+    Store(StoreInput),
+    /// For the application.
+    Notice(Notice),
+}
+
+/// A task for the transport.
+#[derive(Debug)]
+pub enum LinkCommand {
+    /// Queue a frame on a lane, and answer with `handle_lane`.
+    Send(LinkId, Class, Vec<u8>),
+    /// Return the credit of one received frame.
+    Credit(LinkId, Class),
+    /// Close a link gracefully.
+    Close(LinkId),
+    /// Abort a link after the protocol violation with this code.
+    Cut(LinkId, &'static str),
+    /// Dial a node through the ring. Report a failure with `handle_connect_failed`.
+    Connect(Did),
+    /// Answer an offer with `handle_offer_answered`.
+    Answer {
+        /// The offer's id.
+        offer: OfferId,
+        /// The node that must have signed it.
+        from: Did,
+        /// The linked node that forwarded it.
+        by: Did,
+        /// The unverified offer.
+        bytes: Vec<u8>,
+    },
+}
+
+/// A message, result or event for the application.
+#[derive(Debug)]
+pub enum Notice {
+    /// A message that bypasses the receive queue. Free its slot with `handle_dispatch_taken`.
+    Message(PlaceId, Class, Box<Delivery>),
+    /// The same for the sender and body of a message in an encrypted session.
+    SessionMessage(PlaceId, Did, Zeroizing<Vec<u8>>),
+    /// The result of a request through the ring.
+    Answer(AskId, Result<RingAnswer, RingError>),
+    /// The result of a send.
+    Sent(SendId, Result<Receipt, SendError>),
+    /// A requested admission receipt.
+    Receipt(Admission, ReceivedReceipt),
+    /// A call, result or state change of a reference.
+    References(refs::Effect),
+    /// The result of sending or taking mail.
+    Mail(inbox::Effect),
+    /// A block of a shared file was sent or received.
+    Block(BlockEvent),
+    /// A neighbour's unverified roster.
+    Roster(Did, Box<SignedRoster>),
+    /// An event that needs no action.
+    Event(Event),
+}
+
+impl Host {
+    /// The next task for the driver.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        let peer = &mut self.peer;
+        if let Some(effect) = peer.poll_effect() {
+            self.verifying += usize::from(matches!(effect, Effect::Verify { .. }));
+            Some(route(effect))
+        } else if let Some(event) = peer.poll_block() {
+            Some(Output::Notice(Notice::Block(event)))
+        } else if let Some((from, roster)) = peer.poll_roster() {
+            Some(Output::Notice(Notice::Roster(from, Box::new(roster))))
+        } else {
+            Some(Output::Store(StoreInput::Queues(peer.poll_queue_input()?)))
+        }
+    }
+}
+
+fn route(effect: Effect) -> Output {
+    let (to_link, to_store, to_app) = (Output::Link, Output::Store, Output::Notice);
+    match effect {
+        Effect::Send { link, class, frame } => to_link(LinkCommand::Send(link, class, frame)),
+        Effect::Taken { link, class } => to_link(LinkCommand::Credit(link, class)),
+        Effect::Close { link } => to_link(LinkCommand::Close(link)),
+        Effect::Cut { link, code } => to_link(LinkCommand::Cut(link, code)),
+        Effect::Connect { peer } => to_link(LinkCommand::Connect(peer)),
+        Effect::Offered {
+            offer,
+            from,
+            by,
+            bytes,
+        } => to_link(LinkCommand::Answer {
+            offer,
+            from,
+            by,
+            bytes,
+        }),
+        Effect::Verify { ticket, job } => Output::Job(Job::Verify(ticket, job)),
+        Effect::Seal { ticket, job } => Output::Job(Job::Seal(ticket, job)),
+        Effect::Write(batch) => to_store(StoreInput::Replay(batch)),
+        Effect::Commit(commit) => to_store(StoreInput::References(commit)),
+        Effect::Keep(work) => to_store(StoreInput::Mail(work)),
+        Effect::Keeper(Keeper::Groups, input) => to_store(StoreInput::Groups(input)),
+        Effect::Dispatch {
+            place,
+            class,
+            delivery,
+        } => to_app(Notice::Message(place, class, delivery)),
+        Effect::InSession { place, from, body } => {
+            to_app(Notice::SessionMessage(place, from, body))
+        }
+        Effect::Asked { id, result } => to_app(Notice::Answer(id, result)),
+        Effect::Sent { id, result } => to_app(Notice::Sent(id, result)),
+        Effect::Receipt { of, receipt } => to_app(Notice::Receipt(of, receipt)),
+        Effect::References(effect) => to_app(Notice::References(effect)),
+        Effect::Mail(effect) => to_app(Notice::Mail(effect)),
+        Effect::Event(event) => to_app(Notice::Event(event)),
+    }
+}
