@@ -326,7 +326,8 @@ impl Outbound {
         for class in Class::ALL {
             if let Some(stream) = self.streams.get_mut(&(destination, class)) {
                 let waiting = std::mem::take(&mut stream.waiting).into_iter();
-                let (stay, go): (Vec<_>, Vec<_>) = waiting.partition(|it| stays(it.0));
+                let (stay, go): (Vec<_>, Vec<_>) =
+                    waiting.partition(|it| stays(it.0) || self.sign_only.contains(&it.0));
                 stream.waiting = stay.into();
                 if stream.waiting.is_empty() {
                     self.paced_streams.remove(&(destination, class));

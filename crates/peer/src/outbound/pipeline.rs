@@ -248,7 +248,7 @@ impl Peer {
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
         if self.way(peer, (None, None)).is_none() {
             // What can be held is signed all the same when its turn comes.
-            let stays = |id| self.mail.is_to_be_held(id) || self.outbound.sign_only.contains(&id);
+            let stays = |id| self.mail.is_to_be_held(id);
             let drained = self.outbound.drain_waiting(peer, stays);
             for (id, bytes) in drained {
                 self.abandon(id, bytes, None, peer);
