@@ -228,7 +228,8 @@ impl Peer {
                     continue;
                 }
                 Ok(payload) => {
-                    match self.head_fits(lane, payload) {
+                    let (origin, bytes) = (payload.origin(), place_bytes(payload));
+                    match self.head_fits(lane, now) {
                         Fit::Yes => {}
                         Fit::Undecided => {
                             self.queue_port.undecided.insert(lane);
@@ -239,10 +240,7 @@ impl Peer {
                             continue;
                         }
                     }
-                    let bytes = place_bytes(payload);
-                    if self
-                        .quota
-                        .defers(lane, payload.origin(), bytes, now.steady_ms)
+                    if self.quota.defers(lane, origin, bytes, now.steady_ms)
                         || !self.inbound.dispatch.take_place(class, peer, bytes)
                     {
                         return;

@@ -234,6 +234,11 @@ impl Outbound {
         self.freed.pop_first()
     }
 
+    /// Lets the streams to a destination continue after a pause.
+    pub(crate) fn resume(&mut self, destination: Did) {
+        self.freed.extend(Class::ALL.map(|it| (destination, it)));
+    }
+
     /// Whether a stream other than control leads to `destination`.
     pub(crate) fn sends_to(&self, destination: Did) -> bool {
         let mut classes = Class::ALL.into_iter().filter(|&it| it != Class::Control);
@@ -269,7 +274,15 @@ impl Outbound {
         if stream.signing >= SIGNING_MAX || stream.signing_bytes >= SIGNING_MAX_BYTES {
             return None;
         }
-        let (_, outgoing) = stream.waiting.front()?;
+        let is_paused = steady_ms < limits.paused_until_ms;
+        let may_pass = |it: &(SendId, Outgoing)| !is_paused || is_own(it.0) || it.1.via.is_some();
+        let Some((at, (_, outgoing))) = stream.waiting.iter().enumerate().find(|it| may_pass(it.1))
+        else {
+            if !stream.waiting.is_empty() {
+                self.paced_streams.insert(key, limits.paused_until_ms);
+            }
+            return None;
+        };
         let bytes = outgoing.data_bytes();
         if outgoing.via.is_some() {
             limits.direct = None;
@@ -284,7 +297,7 @@ impl Outbound {
             Ok(()) => {
                 stream.signing += 1;
                 stream.signing_bytes = stream.signing_bytes.saturating_add(bytes);
-                stream.waiting.pop_front()
+                stream.waiting.remove(at)
             }
             Err(again_ms) => {
                 self.paced_streams.insert(key, again_ms);

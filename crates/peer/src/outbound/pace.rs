@@ -82,6 +82,8 @@ pub(crate) struct PaceLimits {
     /// Set while the stream takes a direct link that has a quota of its own.
     pub(crate) direct: Option<QuotaLimits>,
     pub(crate) relayed: QuotaLimits,
+    /// Until then, the application's transactions do not take the direct link.
+    pub(crate) paused_until_ms: u64,
 }
 
 impl Default for PaceLimits {
@@ -89,6 +91,7 @@ impl Default for PaceLimits {
         Self {
             direct: None,
             relayed: PACE,
+            paused_until_ms: 0,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Keeps single transactions within the receive queue's allowance, before they are admitted.
 //!
-//! Invariant: no lane waits for a consumer. A single transaction that does not fit is refused, and
-//! mail that does not fit stays with its holders, so whatever shares their link goes on.
+//! A linked sender is paused, and loses nothing; only if it ignores that does its lane wait. A relayed
+//! transaction that does not fit is refused and reported to its origin, and mail stays with its
+//! holders, so whatever shares their link goes on.
 
 use overlane_core::identity::Verified;
 use overlane_core::mail::MAIL_DATA_MAX_BYTES;
@@ -21,7 +22,7 @@ use crate::{Effect, Now, Peer, Refusal, is_reserved};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fit {
     Yes,
-    /// That is known once the transactions ahead of it are stored.
+    /// It waits until the transactions ahead of it are stored, or until there is room.
     Undecided,
     No,
 }
@@ -33,6 +34,7 @@ impl Peer {
         if self.queue_port.allowance.as_ref() == Some(&allowance) {
             return;
         }
+        self.resume_senders(&allowance);
         self.queue_port.allowance = Some(allowance);
         for lane in std::mem::take(&mut self.queue_port.undecided) {
             self.pump_lane(lane, now);
@@ -41,13 +43,28 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Whether the first message of a lane may be admitted.
-    pub(crate) fn head_fits(&self, lane: InboundLane, payload: &Verified<Payload>) -> Fit {
-        let (peer, class) = lane;
+    /// Whether the first message of a lane, which is for this node, may be admitted.
+    pub(crate) fn head_fits(&mut self, lane: InboundLane, now: Now) -> Fit {
+        let ((peer, class), allowance) = (lane, &self.queue_port.allowance);
+        let (Some(Ok(payload)), Some(allowance)) = (self.arrivals.head(lane), allowance) else {
+            return Fit::Yes;
+        };
         // A lane that waits for a dispatch slot has passed this check, and must keep its head.
-        match self.inbound.dispatch.is_waiting(class, peer) {
-            true => Fit::Yes,
-            false => self.fits(payload, self.inbound.dispatch.holds(class, peer)),
+        if self.dispatch.is_waiting(class, peer) {
+            return Fit::Yes;
+        }
+        let fit = self.fits(payload, self.dispatch.holds(class, peer));
+        let bytes = place_bytes(payload);
+        if payload.origin() != peer || allowance.is_too_large(bytes) {
+            return fit;
+        }
+        if fit == Fit::No || !allowance.is_within(peer, 100) && self.is_single(payload) {
+            self.pause_sender(peer, now);
+        }
+        match fit {
+            Fit::No if self.quota.pauses.take_grace(bytes) => Fit::Yes,
+            Fit::No => Fit::Undecided,
+            fit => fit,
         }
     }
 

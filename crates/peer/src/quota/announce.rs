@@ -44,7 +44,7 @@ pub(super) struct Announcements {
     /// Origins notified in `period`.
     notified: BTreeSet<Did>,
     /// Origins whose notice has yet to be sent.
-    pending: BTreeSet<Did>,
+    pub(super) pending: BTreeSet<Did>,
 }
 
 impl Announcements {
@@ -106,6 +106,8 @@ impl Peer {
         let announced = &self.quota.announcements;
         let direct = announced.direct.get(&destination).copied();
         limits.direct = direct.filter(|_| self.links.to(destination).is_some());
+        let paused = self.quota.pauses.destinations.get(&destination).copied();
+        limits.paused_until_ms = paused.filter(|_| class != Class::E2e).unwrap_or_default();
         if let Some(&(quota, until_ms)) = announced.relayed.get(&destination)
             && now.steady_ms < until_ms
         {
@@ -129,7 +131,7 @@ impl Subsystem for QuotaSubsystem {
         let from = payload.origin();
         match from_slice::<QuotaNotice>(payload.message().body()) {
             Ok(notice) => {
-                peer.handle_quota_hint(from, notice.direct);
+                peer.handle_direct_quota(from, notice.direct, now);
                 // Unsolicited notices must not fill the table.
                 if peer.outbound.sends_to(from) {
                     peer.quota.announcements.remember(
@@ -153,28 +155,35 @@ impl Subsystem for QuotaSubsystem {
 
     fn link_down(&self, peer: &mut Peer, remote: Did, _: Now) {
         peer.quota.announcements.direct.remove(&remote);
+        peer.quota.pauses.senders.remove(&remote);
+        peer.quota.pauses.destinations.remove(&remote);
     }
 
     fn due_ms(&self, peer: &Peer) -> Option<u64> {
-        peer.quota.throttle.due_ms()
+        let due = [peer.quota.throttle.due_ms(), peer.quota.pauses.renew_at_ms];
+        due.into_iter().flatten().min()
     }
 
     fn timeout(&self, peer: &mut Peer, now: Now) {
+        peer.renew_pauses(now);
         for lane in peer.quota.throttle.take_due(now.steady_ms) {
             peer.pump_lane(lane, now);
         }
     }
 
     fn settle(&self, peer: &mut Peer, now: Now) -> bool {
-        let (Some(to), Some(own)) = (
-            peer.quota.announcements.pending.pop_first(),
-            &peer.quota.own,
-        ) else {
+        let Some(to) = peer.quota.announcements.pending.pop_first() else {
             return false;
         };
+        let unset = QuotaNotice::new(QuotaHint::default(), QuotaHint::default());
+        let own = peer.quota.own.as_ref();
+        let mut notice = own.map_or(unset, |own| own.notice_for(to));
+        if peer.quota.pauses.senders.contains(&to) {
+            notice.direct = super::pause::PAUSED;
+        }
         let message = Message::Application {
             namespace: Namespace::new(QUOTA_NAMESPACE).unwrap_or_default(),
-            body: &to_vec(&own.notice_for(to)),
+            body: &to_vec(&notice),
         };
         match Data::parse(to_vec(&message)) {
             Ok(data) => peer.send_own(&Self, to, data, now),

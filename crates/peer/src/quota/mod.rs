@@ -5,6 +5,7 @@
 //! limits are announced to senders (`announce`), which pace themselves before they sign.
 
 mod announce;
+mod pause;
 mod throttle;
 
 use std::collections::BTreeMap;
@@ -107,6 +108,7 @@ impl Quotas {
 pub(crate) struct QuotaState {
     own: Option<Quotas>,
     throttle: Throttle,
+    pub(crate) pauses: pause::Pauses,
     announcements: Announcements,
 }
 

@@ -7,9 +7,9 @@ use overlane_node::{Message, Namespace, Node, NodeBuilder, Sealing};
 
 use crate::support::Place;
 
-const BUDGET_BYTES: u64 = 200_000;
+const BUDGET_BYTES: u64 = 1_000_000;
 
-/// More than the queue, the dispatch slots and the lane's credit take together.
+/// More than the whole queue takes.
 const SINGLES: usize = 400;
 
 async fn assert_delivers(from: &Node, to: &Node) {
@@ -20,7 +20,7 @@ async fn assert_delivers(from: &Node, to: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn law_a_full_sender_of_single_transactions_blocks_nothing_on_its_link() {
+async fn law_a_full_sender_of_single_transactions_waits_and_blocks_nothing() {
     let places = [Place::new(), Place::new(), Place::new()];
     let mut limits = QueueLimits::default();
     limits.queue_bytes = BUDGET_BYTES;
@@ -35,24 +35,34 @@ async fn law_a_full_sender_of_single_transactions_blocks_nothing_on_its_link() {
         assert_delivers(node, &full).await;
     }
 
-    let namespace = Namespace::new("logs").expect("a namespace");
-    for number in 0..SINGLES {
-        let body = &[7; 4_000];
-        let message = Message::Application { namespace, body };
-        let sealing = [Sealing::Plain, Sealing::Sealed][number % 2];
-        let sent = noisy.transaction(full.did(), message).sealing(sealing);
-        let sending = sent.start().await.expect("started");
-        sending.await.expect("sent");
+    let (sender, to) = (noisy.clone(), full.did());
+    let flood = tokio::spawn(async move {
+        let namespace = Namespace::new("logs").expect("a namespace");
+        for number in 0..SINGLES {
+            let body = &[number as u8; 4_000];
+            let message = Message::Application { namespace, body };
+            let sealing = [Sealing::Plain, Sealing::Sealed][number % 2];
+            sender.send_as(to, message, sealing).await.expect("sent");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    });
+    let stats = async || full.queue_stats().await.expect("statistics");
+    while stats().await.blocked_senders != [noisy.did()] {
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // Its acknowledgement is behind all of them.
+    // Its acknowledgement passes the transactions that wait.
     assert_delivers(&full, &noisy).await;
     assert_delivers(&other, &full).await;
-    let stats = full.queue_stats().await.expect("statistics");
-    assert_eq!(stats.blocked_senders, [noisy.did()]);
-    assert!(stats.queue.high_water_bytes <= BUDGET_BYTES / 4 * 3 + 5_000);
-    let status = full.status().await.expect("a status");
-    let refused = status.counters.refused["delivery/receiver_full"];
-    assert_eq!(stats.queue.messages + refused, SINGLES as u64 + 3);
+    assert!(!flood.is_finished());
+    assert!(stats().await.queue.high_water_bytes <= BUDGET_BYTES);
+
+    let mut receiver = full.receiver().namespace("logs");
+    for number in 0..SINGLES {
+        let message = receiver.recv().await.expect("a message");
+        assert_eq!(message.body[0], number as u8);
+        message.ack().await.expect("acknowledged");
+    }
+    flood.await.expect("all sent");
     for node in [full, noisy, other] {
         node.shutdown().await;
     }
