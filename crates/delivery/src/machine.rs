@@ -379,6 +379,13 @@ impl Queues {
                 }
                 Ok(())
             }
+            Input::LinkAck(ticket, from, ack) => {
+                self.retransmittable.push(ticket);
+                match self.failure {
+                    None => self.outbox.take_ack(&mut self.cx, from, ack, false),
+                    Some(_) => Ok(()),
+                }
+            }
             _ if self.failure.is_some() => Ok(()),
             Input::Key(key) if self.outbox.knows(key.did()) || self.queue.knows(key.did()) => {
                 accounts::remember(&mut self.cx, &key)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use overlane_core::identity::AccountKey;
 use overlane_core::{Did, TxId};
 
-use crate::wire::Position;
+use crate::wire::{Ack, Position};
 use crate::{Carrier, Hold, Source};
 
 /// An admitted and opened transaction: a message, or a frame in the delivery namespace.
@@ -33,6 +33,9 @@ pub enum Input {
     /// Messages arrived from a sender that this node does not accept. None is stored, and the
     /// sender's outbox is told.
     Refused(Box<Arrival>),
+    /// This node sent an acknowledgement on its own link, without a transaction. The number is a
+    /// ticket for [`Action::Release`].
+    LinkAck(u64, Did, Ack),
     /// A link to this node came up.
     Linked(Did),
     /// The last link to this node went down.

@@ -295,13 +295,23 @@ impl Outbox {
     }
 
     pub(crate) fn handle_ack(&mut self, cx: &mut Context, source: &Source, ack: Ack) -> Stored {
-        let Some(conversation) = self.touch(conversation_id(cx.own, source.from, ack.epoch)) else {
+        self.take_ack(cx, source.from, ack, source.mail.is_some())
+    }
+
+    pub(crate) fn take_ack(
+        &mut self,
+        cx: &mut Context,
+        from: Did,
+        ack: Ack,
+        by_mail: bool,
+    ) -> Stored {
+        let Some(conversation) = self.touch(conversation_id(cx.own, from, ack.epoch)) else {
             cx.counters.invalid_frames += 1;
             return Ok(());
         };
-        conversation.handle_ack(cx, ack, source.mail.is_some())?;
-        if source.mail.is_none() && ack.flow == Flow::Open {
-            self.note_answer(cx, source.from);
+        conversation.handle_ack(cx, ack, by_mail)?;
+        if !by_mail && ack.flow == Flow::Open {
+            self.note_answer(cx, from);
         }
         Ok(())
     }
