@@ -1,4 +1,4 @@
-//! The bounds of a node beside those of replay protection.
+//! Usage of the node's configurable limits. The replay engine reports its own.
 
 use overlane_core::replay::Bound;
 
@@ -19,15 +19,14 @@ const fn bytes(
     }
 }
 
-/// What the lanes of all links hold beyond their reserves.
+/// The usage of all links' send queues, beyond each lane's reserve.
 pub const fn queued(levels: [u64; 3]) -> Bound {
     let at = "lanes accept no more frames until they drain";
     bytes("limits.queued_max_bytes", levels, at)
 }
 
 impl Peer {
-    /// The bounds that the operator sets, under the names of their keys: how full each is, and has
-    /// been.
+    /// The current and peak usage of each configurable limit, named by its config key.
     pub fn bounds(&self) -> [Bound; 4] {
         let (max, high_water) = self.inbound.chunks.max_and_high_water_bytes();
         let held = self.inbound.chunks.held_bytes();

@@ -37,7 +37,7 @@ impl ClockWatch {
         }
     }
 
-    /// What the wall clock would read without a step.
+    /// The wall clock's expected reading if it has not stepped.
     fn expected_ms(&self, now: Now) -> u64 {
         let elapsed_ms = now.steady_ms.saturating_sub(self.last.steady_ms);
         self.last.wall_ms.saturating_add(elapsed_ms)

@@ -1,51 +1,51 @@
-//! What a node counts.
+//! A node's event counters.
 
 use std::collections::BTreeMap;
 
-/// Counts since the node started. Each only rises. What the replay engine counts, verdicts and
-/// batches, is counted there.
+/// Monotonic counters since the node started. The replay engine counts its own verdicts and
+/// batches.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Payload frames that arrived on links.
     pub frames_received: u64,
-    /// Chunks of messages among them.
+    /// Frames that carried a chunk of a large message.
     pub chunks_received: u64,
-    /// Admitted messages that the application took.
+    /// Admitted messages that the application consumed.
     pub dispatched: u64,
-    /// Admitted messages in a namespace that the node keeps for itself, and has no use for.
+    /// Admitted messages in a reserved namespace that no protocol of the node could use.
     pub unclaimed: u64,
-    /// Admitted control messages of the ring, which no application takes.
+    /// Admitted ring control messages. They never reach the application.
     pub ring_received: u64,
-    /// Admitted messages of the node's own, of mail, groups, references and receipts, which no
-    /// application takes.
+    /// Admitted messages of the node's own protocols, such as mail, groups, references and
+    /// receipts.
     pub own_received: u64,
-    /// Questions for a receipt that were forgotten, because as many waited as may.
+    /// Receipt requests that were evicted because too many were waiting.
     pub receipts_forgotten: u64,
-    /// Handlers that were ended because they took longer than they may.
+    /// Handlers that were stopped at their deadline.
     pub handlers_late: u64,
     /// Handlers that panicked.
     pub handlers_broken: u64,
     /// Messages signed and put in a lane.
     pub sent: u64,
-    /// Messages that were sealed to their destination.
+    /// Outgoing messages that were sealed.
     pub sealed: u64,
-    /// Admitted messages that were sealed, and opened.
+    /// Admitted sealed messages that were opened.
     pub opened: u64,
-    /// Destinations that were asked for the keys they are sealed to.
+    /// Lookups of a destination's sealing key.
     pub keys_asked: u64,
-    /// Control messages of the ring signed and put in a lane.
+    /// Ring control messages signed and put in a lane.
     pub ring_sent: u64,
-    /// Signed messages put in a lane again.
+    /// Signed messages that were retransmitted.
     pub offered_again: u64,
-    /// Messages of others that were passed on, by class.
+    /// Messages forwarded for other nodes, by class.
     pub forwarded: BTreeMap<&'static str, u64>,
-    /// Messages of this node's that a node on the way said do not arrive, by code.
+    /// This node's messages that a relay reported as undeliverable, by code.
     pub unreachable: BTreeMap<&'static str, u64>,
-    /// Offers of links by way of the ring that were declined before they were looked at, by code.
+    /// Link offers via the ring that were declined before verification, by code.
     pub offers_declined: BTreeMap<&'static str, u64>,
-    /// Messages dropped on their way without a report, because reports are paced.
+    /// Messages dropped in transit without a report, because reports are rate-limited.
     pub unreported: u64,
-    /// Transactions of which it is not remembered any more what became of them.
+    /// Message traces that were evicted.
     pub stories_forgotten: u64,
     /// Links closed to make room for others.
     pub links_evicted: u64,
@@ -59,7 +59,7 @@ pub struct Counters {
     pub sends_refused: BTreeMap<&'static str, u64>,
 }
 
-/// Counts one more under `code`. Codes are constants of this program, so the table is bounded.
+/// Increments the counter of `code`. Codes are constants of this program, so the table is bounded.
 pub(crate) fn count(table: &mut BTreeMap<&'static str, u64>, code: &'static str) {
     let counter = table.entry(code).or_default();
     *counter = counter.saturating_add(1);

@@ -12,17 +12,17 @@ pub mod link {
     };
 }
 
-/// Peers that a node of the default profile is linked to at once.
+/// The default maximum number of linked peers.
 pub const PEERS_DEFAULT_MAX: usize = 32;
 
-/// Handshakes under way at once, in each direction.
+/// The default maximum number of concurrent handshakes in each direction.
 pub const HANDSHAKES_DEFAULT_MAX: usize = 16;
 
 /// How long a node may take to answer an offer.
 pub const SIGNAL_DEADLINE_MS: u64 = 10_000;
 
-/// Frames handed to the workers and not yet back. Beyond it the driver reads no link events:
-/// the credit of the links then holds the far side.
+/// The maximum number of frames awaiting verification. At the limit the driver stops reading link
+/// events, so flow control pauses the senders.
 pub const VERIFY_OUTSTANDING_MAX: usize = 1_024;
 
 /// The most frames that a worker verifies as one batch.
@@ -33,11 +33,11 @@ pub fn verify_batch_size(waiting: usize, workers: usize) -> usize {
     waiting.div_ceil(workers.max(1)).min(VERIFY_BATCH_MAX)
 }
 
-/// Jobs that share a flush at most.
+/// The maximum number of store jobs that share a flush.
 pub const GATHERED_MAX: usize = 512;
 
-/// Whether a delegation of this life is to be followed by another: half of it is over, or the clock
-/// ran ahead when it was issued and is right now, so that nobody else takes it yet.
+/// Whether a delegation should be replaced: half of its lifetime is over, or it is dated in the
+/// future because the clock has since been corrected, so other nodes refuse it.
 pub fn is_rotation_due(life: Life, wall_ms: u64) -> bool {
     let ahead = life.issued_ms > wall_ms.saturating_add(CLOCK_SLACK_MS);
     ahead || wall_ms.saturating_sub(life.issued_ms) >= life.ttl_ms / 2

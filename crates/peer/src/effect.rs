@@ -1,4 +1,4 @@
-//! What a peer wants done, and what it tells whoever watches.
+//! A peer's outputs: effects for its driver, and events for observers.
 
 use overlane_core::identity::Verified;
 use overlane_core::replay::{Admitted, Batch, Verdict};
@@ -16,15 +16,15 @@ use crate::{
 /// An admitted message.
 pub type Delivery = Admitted<Verified<Payload>>;
 
-/// Names one send until its result is known.
+/// Identifies a send until its result is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SendId(pub u64);
 
-/// Something to do. Each is done in the order given.
+/// An action for the driver. Effects must be carried out in order.
 #[derive(Debug)]
 pub enum Effect {
-    /// Put the frame in the link's lane, and say with `handle_lane` what became of it. One frame
-    /// of a lane is out at a time.
+    /// Queue the frame in the link's lane, and report the result with `handle_lane`. Each lane has
+    /// at most one frame outstanding.
     Send {
         /// The link.
         link: LinkId,
@@ -33,80 +33,81 @@ pub enum Effect {
         /// The payload frame.
         frame: Vec<u8>,
     },
-    /// Check the signatures, in any order, and answer with `handle_verified`.
+    /// Verify the signatures, and answer with `handle_verified`. Jobs may finish in any order.
     Verify {
-        /// What the answer is for.
+        /// Identifies the job in the answer.
         ticket: VerifyTicket,
-        /// The work; it runs anywhere.
+        /// The job, which may run on any thread.
         job: VerifyJob,
     },
-    /// Seal or open a message, in any order, and answer with `handle_sealed`.
+    /// Seal or open a message, and answer with `handle_sealed`. Jobs may finish in any order.
     Seal {
-        /// What the answer is for.
+        /// Identifies the job in the answer.
         ticket: SealTicket,
-        /// The work; it runs anywhere.
+        /// The job, which may run on any thread.
         job: SealJob,
     },
-    /// Make the batch durable, and answer with `handle_batch_done`. One is out at a time.
+    /// Make the batch durable, and answer with `handle_batch_done`. At most one is outstanding.
     Write(Batch),
-    /// Hand the message to the application; its place is held until `handle_dispatch_taken`.
+    /// Deliver the message to the application. It holds a dispatch slot until
+    /// `handle_dispatch_taken`.
     Dispatch {
-        /// Its place.
+        /// Its dispatch slot.
         place: PlaceId,
         /// The message's class.
         class: Class,
         /// The message.
         delivery: Box<Delivery>,
     },
-    /// Hand a body that came in a session to the application; its place is held until
+    /// Deliver a session message to the application. It holds a dispatch slot until
     /// `handle_dispatch_taken`.
     InSession {
-        /// Its place.
+        /// Its dispatch slot.
         place: PlaceId,
-        /// Who sent it.
+        /// The sender.
         from: Did,
-        /// What it says.
+        /// The decrypted body.
         body: Zeroizing<Vec<u8>>,
     },
-    /// A frame of this lane was taken: its credit goes back.
+    /// A frame of this lane was consumed: return its flow control credit.
     Taken {
         /// The link.
         link: LinkId,
         /// The lane.
         class: Class,
     },
-    /// Close the link: there is no place for its connection.
+    /// Close the link, for example because no connection slot is free.
     Close {
         /// The link.
         link: LinkId,
     },
-    /// Cut the link at once: its peer sent what only a peer that breaks the protocol sends.
+    /// Abort the link: its peer violated the protocol.
     Cut {
         /// The link.
         link: LinkId,
         /// The refusal's code.
         code: &'static str,
     },
-    /// The ring needs a link to this node: make an offer ([`Ask::Offer`](crate::Ask::Offer)). What
-    /// became of it is told with `handle_link_up` or `handle_connect_failed`.
+    /// The ring needs a link to this node: make an offer ([`Ask::Offer`](crate::Ask::Offer)).
+    /// Report the result with `handle_link_up` or `handle_connect_failed`.
     Connect {
         /// The node.
         peer: Did,
     },
-    /// A node offers a link by way of the ring; answer with `handle_offer_answered`.
+    /// A node offers a link via the ring. Answer with `handle_offer_answered`.
     Offered {
-        /// Names the offer until it is answered.
+        /// Identifies the offer until it is answered.
         offer: OfferId,
-        /// Who signed the message that brought it; the offer's own signer is to be the same.
+        /// The origin of the message that carried the offer. It must also be the offer's signer.
         from: Did,
-        /// The linked peer that brought it, whose share it is charged to.
+        /// The linked peer that delivered the offer, and whose share it is charged to.
         by: Did,
         /// The signed offer, not verified.
         bytes: Vec<u8>,
     },
-    /// What came of a question to another node.
+    /// The result of a request to another node.
     Asked {
-        /// The question.
+        /// The request.
         id: AskId,
         /// The answer.
         result: Result<RingAnswer, RingError>,
@@ -115,28 +116,28 @@ pub enum Effect {
     Sent {
         /// The send.
         id: SendId,
-        /// What is known locally.
+        /// The local result, which is no proof of delivery.
         result: Result<Receipt, SendError>,
     },
-    /// A receipt that was asked for.
+    /// A requested admission receipt arrived.
     Receipt {
-        /// What it is of.
+        /// The admission that it confirms.
         of: Admission,
         /// The receipt, verified.
         receipt: ReceivedReceipt,
     },
-    /// Make the changes of the references durable, and answer with `handle_committed`. One is out at
-    /// a time.
+    /// Commit the changes to references, and answer with `handle_committed`. At most one commit is
+    /// outstanding.
     Commit(refs::Commit),
-    /// What references tell the application.
+    /// A reply or event about references, for the application.
     References(refs::Effect),
-    /// What a keeper beside the peer hears.
+    /// An input for a storage worker.
     Keeper(Keeper, Heard),
-    /// Give this to the keeper of mail, and say with `handle_kept` what came of it.
+    /// Pass this job to the mail store's worker, and report its output with `handle_kept`.
     Keep(inbox::Work),
-    /// What mail tells the application.
+    /// A result of a mail operation, for the application.
     Mail(inbox::Effect),
-    /// Something worth watching.
+    /// An event for observers.
     Event(Event),
 }
 

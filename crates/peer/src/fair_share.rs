@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use overlane_core::Did;
 
-/// A bound of places and bytes, and who holds how much of it.
+/// A limit on slots and bytes, and each holder's share of it.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Shares {
@@ -27,7 +27,7 @@ struct Held {
 }
 
 impl Shares {
-    /// A bound of so many places, and of so many bytes in them.
+    /// Creates a limit of `places` slots and `bytes` bytes in total.
     pub fn new(places: usize, bytes: u64) -> Self {
         Self {
             most: Held { places, bytes },
@@ -37,8 +37,8 @@ impl Shares {
         }
     }
 
-    /// Takes a place for so many bytes, if `of` may. Where nobody holds any, any number of bytes is
-    /// taken.
+    /// Takes one slot and `bytes` bytes if that is within the share of `of`. While no slot is held,
+    /// any size is accepted.
     pub fn take(&mut self, of: Did, bytes: u64) -> bool {
         let own = self.held.get(&of).copied().unwrap_or_default();
         let free = self.most.places.saturating_sub(self.all.places);
@@ -58,37 +58,37 @@ impl Shares {
         may
     }
 
-    /// Gives a place of so many bytes back.
+    /// Returns one slot and `bytes` bytes.
     pub fn give_back(&mut self, of: Did, bytes: u64) {
         self.change(of, 1, bytes);
     }
 
-    /// Gives so many bytes back whose place is held on.
+    /// Returns `bytes` bytes but keeps their slot.
     pub fn give_back_bytes(&mut self, of: Did, bytes: u64) {
         self.change(of, 0, bytes);
     }
 
-    /// Whether `of` holds a place.
+    /// Whether `of` holds a slot.
     pub fn holds(&self, of: Did) -> bool {
         self.held.get(&of).is_some_and(|held| held.places > 0)
     }
 
-    /// Places held now.
+    /// The number of slots held.
     pub fn places(&self) -> usize {
         self.all.places
     }
 
-    /// The most places ever held at once.
+    /// The peak number of slots held.
     pub fn high_water(&self) -> usize {
         self.high_water.places
     }
 
-    /// Bytes: the most there may be, held now, and the most ever held at once.
+    /// The byte limit, the bytes held, and their peak.
     pub fn bytes(&self) -> [u64; 3] {
         [self.most.bytes, self.all.bytes, self.high_water.bytes]
     }
 
-    /// Holds so many bytes at most from now on.
+    /// Sets the byte limit.
     pub fn set_max_bytes(&mut self, max_bytes: u64) {
         self.most.bytes = max_bytes;
     }
@@ -118,7 +118,7 @@ mod tests {
         Did(did)
     }
 
-    /// How many places each of `greedy` gets, one after another, if it takes all it may.
+    /// How many slots each of `greedy` holders gets if, in turn, each takes all that it can.
     fn taken(shares: &mut Shares, greedy: usize) -> Vec<usize> {
         let mut take = |of| (0..2_000).filter(|_| shares.take(did(of), 1)).count();
         (0..greedy).map(&mut take).collect()
@@ -134,7 +134,7 @@ mod tests {
         for _ in 0..512 {
             shares.give_back(did(0), 1);
         }
-        // What it never took, it cannot give back.
+        // A holder cannot return more than it took.
         shares.give_back(did(0), 1);
         assert_eq!(shares.places(), 449);
         assert!(shares.take(did(0), 1));

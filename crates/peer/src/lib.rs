@@ -1,21 +1,22 @@
-//! One node's protocol as a state machine: events in, effects out.
+//! One node's transport as a sans-I/O state machine.
 //!
-//! A [`Peer`] reads no clock, draws nothing at random and does no I/O. `handle_*` says what
-//! happened and when; [`send`](Peer::send) and its like are its user's; [`poll_effect`] gives what
-//! it wants done, drained until none; [`poll_timeout`] says when it wants to be called again. The
-//! runtime drives it on tokio, a test drives many of them on virtual time.
+//! A [`Peer`] reads no clock, uses no randomness and does no I/O. Its driver reports inputs and the
+//! time through `handle_*`, issues commands such as [`send`](Peer::send), drains
+//! [`poll_effect`](Peer::poll_effect), and sets a timer from [`poll_timeout`](Peer::poll_timeout).
+//! The runtime drives one peer on tokio; tests drive many on virtual time.
 //!
-//! A frame takes one way, and each step's output is a type the next one requires: frame bounds →
-//! decode → both signatures (`Verified`) → final destination → a place on the application's side →
-//! the engine's one serialised boundary → durable (`Admitted`) → dispatch.
+//! The modules follow a message's path:
 //!
-//! The invariants and their modules are **lane order** (`lanes`), **room** (`dispatch`), **pace**
-//! (`pace`), and **sealed or refused** and **opened in its turn** (`seal`). This module adds **no
-//! store, no service**: without an authoritative store, every send and admission is refused with
-//! `ReplayStorageUnavailable`, because state in memory would not survive a restart.
+//! ```text
+//! in:   links → inbound (verify, reorder, admit) → seal (open) → services, queues, application
+//! out:  seal → outbound (pace, reserve, sign) → ring (next hop) → links, or mail if offline
+//! ```
 //!
-//! [`poll_effect`]: Peer::poll_effect
-//! [`poll_timeout`]: Peer::poll_timeout
+//! Each inbound step returns a type that the next one requires: verification yields `Verified`, and
+//! durable admission yields `Admitted`. Each module's header states its invariants.
+//!
+//! Without a replay store, every send and admission is refused with `ReplayStorageUnavailable`,
+//! because state in memory would not survive a restart.
 
 #[doc(hidden)]
 pub mod bounds;
@@ -110,7 +111,7 @@ use seal::Sealing;
 use services::{SUBSYSTEMS, Services};
 use trace::Stories;
 
-/// One node's protocol.
+/// One node's transport: links, admission, routing, sealing and mail.
 #[derive(Debug)]
 pub struct Peer {
     network: NetworkId,
@@ -138,24 +139,25 @@ pub struct Peer {
     effects: VecDeque<Effect>,
 }
 
-/// What the engine answers.
+/// The replay engine's outcome for a staged operation.
 type Released = Outcome<Verified<Payload>>;
 
-/// What a call into the engine was for.
+/// The purpose of an operation that is staged in the engine.
 #[derive(Debug)]
 enum Staged {
-    /// A frame of this link and peer; it holds a place of its class, and so many bytes there.
+    /// Admitting a frame from this link and lane. It holds a dispatch slot and this many bytes.
     Admission(LinkId, InboundLane, u64),
-    /// A message that waits for its sequence.
+    /// Reserving a sequence for a message.
     Reservation(OutKey, SendId, Box<Outgoing>),
-    /// A mail that holders gave.
+    /// Admitting a fetched mail.
     Mail(TransactionDigest),
-    /// A mail that the application takes, or else the receive queue.
+    /// Ending a mail's custody, for the application or, without an id, for the receive queue.
     Take(Option<TakeId>, TransactionDigest),
 }
 
 impl Peer {
-    /// A peer that signs with `signer`, over what its store holds; `None` when it has no store.
+    /// Creates a peer that signs with `signer`. `scan` is the content of its replay store, or
+    /// `None` if it has no store.
     pub fn new(signer: Arc<Signer>, scan: Option<Scan>, now: Now) -> Self {
         let network = signer.network();
         let did = signer.did();
@@ -193,9 +195,9 @@ impl Peer {
         }
     }
 
-    // What it is.
+    // State.
 
-    /// This node's place.
+    /// This node's DID, which is also its position on the ring.
     pub fn did(&self) -> Did {
         self.did
     }
@@ -210,7 +212,7 @@ impl Peer {
         self.links.iter()
     }
 
-    /// The connection slot of each admitted link, and how many streams the slot is charged.
+    /// The connection slot of each admitted link, and the number of streams charged to it.
     pub fn slots(&self) -> impl Iterator<Item = (LinkId, SlotUse)> {
         self.links.slots().map(|(link, slot)| {
             let of = SlotUse {
@@ -226,12 +228,13 @@ impl Peer {
         &self.engine
     }
 
-    /// Whether this node has an authoritative store, failed or not.
+    /// Whether this node has a replay store, even a failed one.
     pub fn has_store(&self) -> bool {
         self.has_store
     }
 
-    /// Messages that came in part, the bytes they hold, and how many were given up since the start.
+    /// The number of partly reassembled messages, their bytes, and how many were abandoned since
+    /// the start.
     pub fn in_part(&self) -> (usize, u64, u64) {
         let chunks = &self.inbound.chunks;
         (chunks.sets(), chunks.held_bytes(), chunks.given_up())
@@ -242,19 +245,19 @@ impl Peer {
         self.outbound.pending()
     }
 
-    /// Places of the application's queues: held now, and the most held at once, by class.
+    /// The current and peak number of dispatch slots held, by class.
     pub fn queues(&self) -> [(usize, usize); Class::ALL.len()] {
         self.inbound.dispatch.occupancy()
     }
 
-    /// Whether nothing is on its way to a store.
+    /// Whether no write to a store is outstanding.
     pub fn is_durable(&self) -> bool {
         let staged = self.engine.pending() == 0 && self.staged.is_empty();
         staged && SUBSYSTEMS.iter().all(|it| it.is_durable(self))
     }
 
-    /// Whether nothing is on its way to the store, to a lane or to a caller. Frames that are with
-    /// a worker, or wait for a place on the application's side, are not admitted yet.
+    /// Whether no write, send or effect is outstanding. Frames that await verification or a
+    /// dispatch slot do not count, because they are not admitted yet.
     pub fn is_settled(&self) -> bool {
         let staged = self.engine.pending() == 0 && self.staged.is_empty();
         let sent = self.outbound.pending() == 0 && self.effects.is_empty();
@@ -262,25 +265,26 @@ impl Peer {
         staged && sent && self.sealing.is_settled() && parts
     }
 
-    // What its user wants, before its first link.
+    // Configuration, before the first link.
 
-    /// Admits this namespace's link-local messages in windows that no record is written for; see
-    /// `NodeBuilder::delegate_replay`. `false` where as
-    /// many namespaces as allowed ([`DELEGATING_NAMESPACES`](overlane_core::replay::DELEGATING_NAMESPACES)) are registered.
+    /// Admits this namespace's link-local messages without writing replay records; see
+    /// `NodeBuilder::delegate_replay`. Returns `false` if
+    /// [`DELEGATING_NAMESPACES`](overlane_core::replay::DELEGATING_NAMESPACES) are registered
+    /// already.
     #[must_use]
     pub fn delegate_replay(&mut self, namespace: &str) -> bool {
         self.engine.delegate_replay(namespace)
     }
 
-    /// Asks these hooks before a message is admitted, and before mail of others is held.
+    /// Sets the hooks that run before a message is admitted, and before mail is held for others.
     #[doc(hidden)]
     pub fn ask_policy(&mut self, policies: Policies) {
         self.policies = policies;
         self.share_policy_with_references();
     }
 
-    /// Whether the policy lets a verified payload that `from` brought be admitted. What the node says to itself is not
-    /// asked about, nor are parts of a message.
+    /// Asks the policy whether a verified payload from the neighbour `from` may be admitted. The
+    /// hooks do not see the node's own protocols, forwarded messages or chunks.
     fn policy_allows(&self, payload: &Verified<Payload>, from: Did) -> Result<(), Refusal> {
         let stream = payload.stream();
         self.policies.member(stream.origin)?;
@@ -309,7 +313,7 @@ impl Peer {
         Ok(self.policies.admit(&arriving)?)
     }
 
-    // What happened.
+    // Inputs.
 
     /// A link to `peer` was admitted. `witness_ms` is the peer's current time, if it signed one of
     /// our nonces for the link. It confirms this node's wall clock, which retiring a stream
@@ -335,15 +339,14 @@ impl Peer {
         self.settle(now);
     }
 
-    /// A link that is up gives way to another: it takes no frames any more, and may still bring
-    /// some.
+    /// A link is superseded by another. It accepts no more frames, but may still deliver some.
     pub fn handle_link_leaving(&mut self, link: LinkId) {
         self.links.gone(link);
         self.outbound.strays = None;
     }
 
-    /// A link is gone. What it brought whole is still admitted, within
-    /// [`ORPHAN_FRAMES_MAX`]; what waits for its lanes is refused.
+    /// A link went down. Its complete frames are still admitted, within [`ORPHAN_FRAMES_MAX`].
+    /// Sends that wait for its lanes are rerouted or fail.
     pub fn handle_link_down(&mut self, link: LinkId, reason: &str, now: Now) {
         let Some(peer) = self.links.down(link) else {
             return;
@@ -361,7 +364,7 @@ impl Peer {
         self.settle(now);
     }
 
-    /// A batch became durable, or did not.
+    /// The write of a batch finished.
     pub fn handle_batch_done(&mut self, batch: BatchId, result: Result<(), StoreError>, now: Now) {
         if let Err(error) = &result {
             tracing::error!(%error, "cannot commit a batch of replay records");
@@ -377,7 +380,7 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Time passed. Called at [`poll_timeout`](Self::poll_timeout) or later.
+    /// Handles timers. Call it at [`poll_timeout`](Self::poll_timeout) or later.
     pub fn handle_timeout(&mut self, now: Now) {
         for stream in self.outbound.due(now.steady_ms) {
             self.reserve(stream, now);
@@ -394,10 +397,10 @@ impl Peer {
         self.settle(now);
     }
 
-    // What its user wants.
+    // Commands.
 
-    /// Signs with `signer` from now on: the same account's, under another delegation. No stream
-    /// notices. `false`, and nothing changes, when it signs for another account or network.
+    /// Switches to another delegation of the same account, which affects no stream. Returns `false`
+    /// and changes nothing if `signer` is for another account or network.
     #[must_use]
     pub fn rotate(&mut self, signer: Arc<Signer>) -> bool {
         let same = signer.did() == self.did && signer.network() == self.network;
@@ -407,10 +410,10 @@ impl Peer {
         same
     }
 
-    // What it wants done.
+    // Outputs.
 
-    /// The next thing to do. A batch is taken when there is nothing else, so that everything
-    /// that was told before shares it, and what is being verified may (law *bounded wait*).
+    /// The next effect. A batch comes last, so that all earlier inputs share it. It may also wait,
+    /// for a bounded time, for frames that are being verified.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         let next = self.effects.pop_front();
         let next = next.or_else(|| {
@@ -421,7 +424,7 @@ impl Peer {
         next.or_else(|| SUBSYSTEMS.iter().find_map(|it| it.poll_commit(self)))
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is next due, by the steady clock.
+    /// When [`handle_timeout`](Self::handle_timeout) is next due, on the monotonic clock.
     pub fn poll_timeout(&self) -> Option<u64> {
         let due = [
             self.outbound.due_ms(),
@@ -433,7 +436,7 @@ impl Peer {
         due.into_iter().flatten().min()
     }
 
-    /// Moves on whatever can.
+    /// Does all pending work.
     fn settle(&mut self, now: Now) {
         loop {
             self.settle_engine(now);
@@ -443,8 +446,8 @@ impl Peer {
         }
     }
 
-    /// Takes what the engine released, in the order it was staged, and moves on what waited for
-    /// that.
+    /// Handles the engine's outcomes in the order they were staged, and resumes the work that
+    /// waited for them.
     fn settle_engine(&mut self, now: Now) {
         loop {
             while let Some((ticket, outcome)) = self.engine.poll_outcome() {

@@ -1,4 +1,4 @@
-//! The bounds of a node that its operator sets.
+//! The limits that an operator can configure.
 
 use overlane_core::lane::bounds::NODE_QUEUED_MAX_BYTES;
 use overlane_core::lane::chunks::CHUNKS_MAX_BYTES;

@@ -13,14 +13,14 @@ use overlane_core::{Class, Did};
 
 use crate::fair_share::Shares;
 
-/// Messages of one class that are staged, or admitted and not yet taken by the application. A lane
-/// holds its share of them.
+/// The maximum number of messages per class that are staged, or admitted and not yet consumed. Each
+/// lane gets a fair share.
 pub const DISPATCH_QUEUE_MAX: usize = 256;
 
-/// Bytes of them; a message that finds none held is taken whatever it is.
+/// The byte limit of those messages. An empty queue accepts a message of any size.
 pub const DISPATCH_QUEUE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Names the place of one message on the application's side until it is free again.
+/// Identifies a message's dispatch slot until the slot is freed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PlaceId(pub u64);
 
@@ -29,7 +29,7 @@ impl PlaceId {
     pub const QUEUED: Self = Self(u64::MAX);
 }
 
-/// The places of all classes, and the lanes that wait for one.
+/// The dispatch slots of all classes, and the lanes that wait for one.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatch {
     classes: [Places; Class::ALL.len()],
@@ -51,14 +51,14 @@ impl Default for Places {
 }
 
 impl Dispatch {
-    /// Holds so many bytes of each class at most.
+    /// Sets the byte limit of each class.
     pub(crate) fn set_max_bytes(&mut self, max_bytes: u64) {
         for places in &mut self.classes {
             places.shares.set_max_bytes(max_bytes);
         }
     }
 
-    /// Bytes of the class that is fullest, or was: the most there may be, held now, the most ever.
+    /// The byte limit, the bytes held and their peak, each as the maximum over all classes.
     pub(crate) fn bytes(&self) -> [u64; 3] {
         let classes = self.classes.iter().map(|places| places.shares.bytes());
         classes.fold([0; 3], |[max, held, most], [a, b, c]| {
@@ -66,8 +66,7 @@ impl Dispatch {
         })
     }
 
-    /// Takes a place for a lane's next message of so many bytes, or notes that the lane waits for its
-    /// turn.
+    /// Takes a slot for a lane's next message, or else queues the lane for its turn.
     pub(crate) fn take_place(&mut self, class: Class, peer: Did, bytes: u64) -> bool {
         let places = self.of(class);
         let waits = places.waiting.iter().any(|(waits, _)| *waits == peer);
@@ -80,8 +79,7 @@ impl Dispatch {
         false
     }
 
-    /// The lane whose turn it is, with a place taken for it; `None` when no lane waits or none of
-    /// them may take a place.
+    /// Takes a slot for the first waiting lane that is within its share, and returns that lane.
     pub(crate) fn next_turn(&mut self, class: Class) -> Option<(Did, u64)> {
         let places = self.of(class);
         let shares = &mut places.shares;
@@ -92,12 +90,12 @@ impl Dispatch {
         places.waiting.remove(turn)
     }
 
-    /// Gives the place of a message of so many bytes back.
+    /// Frees a message's slot and its bytes.
     pub(crate) fn free_place(&mut self, class: Class, peer: Did, bytes: u64) {
         self.of(class).shares.give_back(peer, bytes);
     }
 
-    /// Gives the bytes of a message back that holds its place on.
+    /// Frees a message's bytes, but not its slot.
     pub(crate) fn free_bytes(&mut self, class: Class, peer: Did, bytes: u64) {
         self.of(class).shares.give_back_bytes(peer, bytes);
     }
@@ -108,12 +106,12 @@ impl Dispatch {
         waiting.any(|(waits, _)| *waits == peer)
     }
 
-    /// Whether the lane holds a place.
+    /// Whether the lane holds a slot.
     pub(crate) fn holds(&self, class: Class, peer: Did) -> bool {
         self.get(class).shares.holds(peer)
     }
 
-    /// The places and bytes that are held in the classes of the receive queue.
+    /// The slots and bytes held in the classes that feed the receive queue.
     pub(crate) fn held(&self) -> (usize, u64) {
         let classes = [Class::Storage, Class::Application].map(|class| &self.get(class).shares);
         classes.iter().fold((0, 0), |(places, bytes), shares| {
@@ -122,7 +120,7 @@ impl Dispatch {
         })
     }
 
-    /// Places held now, and the most ever held, over all classes in order.
+    /// The current and peak number of slots held, by class.
     pub(crate) fn occupancy(&self) -> [(usize, usize); Class::ALL.len()] {
         [0, 1, 2, 3].map(|index| {
             self.classes.get(index).map_or((0, 0), |places: &Places| {
@@ -164,7 +162,7 @@ mod tests {
         for _ in 0..half {
             assert!(dispatch.take_place(Class::Application, first, 10));
         }
-        // A lane that is over its share waits, and keeps no other out.
+        // A lane over its share waits without blocking the others.
         assert!(!dispatch.take_place(Class::Application, first, 10));
         for _ in 0..half / 2 {
             assert!(dispatch.take_place(Class::Application, second, 10));
@@ -173,7 +171,7 @@ mod tests {
         assert!(dispatch.take_place(Class::Control, first, 10));
         assert_eq!(dispatch.next_turn(Class::Application), None);
 
-        // Places come free: whose turn it is goes by who waited first, within its share.
+        // Freed slots go to the lane that has waited longest, within its share.
         for _ in 0..half / 2 {
             dispatch.free_place(Class::Application, first, 10);
         }
@@ -196,7 +194,7 @@ mod tests {
         assert!(dispatch.take_place(Class::E2e, second, half));
         dispatch.free_place(Class::Storage, first, half);
         assert_eq!(dispatch.next_turn(Class::Storage), Some((first, 1)));
-        // Alone, any message is taken.
+        // An empty queue accepts any size.
         dispatch.free_place(Class::Storage, second, half);
         dispatch.free_place(Class::Storage, first, 1);
         assert_eq!(dispatch.next_turn(Class::Storage), Some((second, 1)));

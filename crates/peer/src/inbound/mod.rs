@@ -1,4 +1,4 @@
-//! Frames on their way in: decoded, verified, staged, dispatched.
+//! The inbound path: frames are decoded, verified, staged for admission and dispatched.
 
 pub(crate) mod dispatch;
 mod filter;
@@ -28,8 +28,8 @@ use crate::{
 use dispatch::Dispatch;
 use reorder::{InboundLane, InboundLanes};
 
-/// Frames of links that went down before their frames were admitted. Beyond it, the frames of
-/// the link that goes down next are dropped.
+/// The maximum number of unadmitted frames kept from closed links. Beyond it, the frames of the
+/// next link that closes are dropped.
 pub const ORPHAN_FRAMES_MAX: usize = 1_024;
 
 /// The state of messages between their link and the application.
@@ -45,33 +45,33 @@ pub(crate) struct InboundState {
     pub(crate) next_place: u64,
 }
 
-/// What became of a frame before it was staged.
+/// A frame's verified payload or its refusal, before it is staged.
 pub(crate) type Arrival = Result<Box<Verified<Payload>>, Refusal>;
 
-/// What a verification worker found.
+/// The result of a [`VerifyJob`].
 pub type VerifyResult = Result<Box<Verified<Payload>>, Refusal>;
 
-/// A frame's two signatures and their delegations, to be checked on any thread.
+/// Verification of a frame's two signatures and their delegations. It may run on any thread.
 #[derive(Debug)]
 pub struct VerifyJob {
     pub(crate) subject: Subject,
     pub(crate) context: VerifyContext,
 }
 
-/// What is to be checked.
+/// The input of a verification.
 #[derive(Debug)]
 pub(crate) enum Subject {
-    /// What a frame held.
+    /// The payload of a single frame.
     Frame(Box<Payload>),
-    /// What the chunks of this message gave together, and the stream they are of.
+    /// A reassembled message, and the identity that its chunks claimed.
     Whole(Vec<u8>, ChunksOf),
 }
 
 impl VerifyJob {
-    /// Checks them. What passes is the only thing that the peer admits.
+    /// Verifies the payload. The peer admits only payloads that pass.
     ///
     /// # Errors
-    /// [`Refusal`]: what does not hold.
+    /// The [`Refusal`] names the check that failed.
     pub fn run(self) -> VerifyResult {
         self.run_with(Payload::verify)
     }
@@ -115,7 +115,7 @@ impl VerifyJob {
 }
 
 impl Peer {
-    /// A payload frame came on a link's lane.
+    /// A payload frame arrived on a link's lane.
     pub fn handle_frame(&mut self, link: LinkId, class: Class, frame: &[u8], now: Now) {
         let Some(state) = self.links.link(link).filter(|_| self.links.is_up(link)) else {
             return;
@@ -144,7 +144,7 @@ impl Peer {
         }
     }
 
-    /// A worker is done with a frame.
+    /// A worker finished verifying a frame.
     pub fn handle_verified(&mut self, ticket: VerifyTicket, result: VerifyResult, now: Now) {
         self.gather.handle_verified();
         let known = result.as_ref().ok().map(|payload| {
@@ -182,7 +182,7 @@ impl Peer {
         self.settle(now);
     }
 
-    /// The application took a message that was dispatched: its place is free.
+    /// The application consumed a dispatched message, which frees its slot.
     pub fn handle_dispatch_taken(&mut self, place: PlaceId, now: Now) {
         if place == PlaceId::QUEUED {
             return;
@@ -196,13 +196,13 @@ impl Peer {
         self.settle(now);
     }
 
-    /// A handler of a message that was dispatched was ended at its deadline.
+    /// The handler of a dispatched message was stopped at its deadline.
     pub fn handle_handler_late(&mut self, place: PlaceId, now: Now) {
         self.counters.handlers_late = self.counters.handlers_late.saturating_add(1);
         self.handle_dispatch_taken(place, now);
     }
 
-    /// A handler of a message that was dispatched panicked.
+    /// The handler of a dispatched message panicked.
     pub fn handle_handler_broke(&mut self, place: PlaceId, now: Now) {
         self.counters.handlers_broken = self.counters.handlers_broken.saturating_add(1);
         self.handle_dispatch_taken(place, now);
@@ -216,8 +216,8 @@ impl Peer {
         }
     }
 
-    /// Moves the lane's known frames on: refused ones out, good ones to the engine while the
-    /// application's side has a place for their class.
+    /// Processes the verified frames at the head of a lane. Refused ones are dropped, and valid
+    /// ones go to the engine while their class has a free dispatch slot.
     pub(crate) fn pump_lane(&mut self, lane: InboundLane, now: Now) {
         let (peer, class) = lane;
         while let Some(arrival) = self.inbound.arrivals.head(lane) {
@@ -252,7 +252,7 @@ impl Peer {
         }
     }
 
-    /// Places came free: the lanes that wait for one take turns.
+    /// Gives freed dispatch slots to the waiting lanes, in turn.
     fn serve_waiting(&mut self, class: Class, now: Now) {
         while let Some((peer, bytes)) = self.inbound.dispatch.next_turn(class) {
             let lane = (peer, class);
@@ -264,7 +264,8 @@ impl Peer {
         }
     }
 
-    /// Moves a lane's first frame on; a good one holds its place already. Its credit goes back.
+    /// Forwards, stages or refuses a lane's first frame, and returns its credit. A frame to be
+    /// staged already holds its dispatch slot.
     fn move_head(&mut self, lane: InboundLane, now: Now) {
         let Some((link, arrival)) = self.inbound.arrivals.pop(lane) else {
             return;
@@ -283,7 +284,8 @@ impl Peer {
     }
 
     fn stage(&mut self, link: LinkId, lane: InboundLane, payload: Verified<Payload>, now: Now) {
-        // A link stays in the table, and holds its slot, as long as a frame of it is here.
+        // A link stays in the table, and holds its connection slot, while any of its frames is
+        // here.
         let slot = self.links.link(link).map(|link| link.slot);
         let introducer = slot.map_or(Introducer::Own, Introducer::Slot);
         self.whole_staged(&payload);
@@ -300,7 +302,7 @@ impl Peer {
             .insert(ticket, Staged::Admission(link, lane, bytes));
     }
 
-    /// The engine released an admission, or refused it.
+    /// Handles the engine's outcome for an admission.
     pub(crate) fn released(
         &mut self,
         link: LinkId,
@@ -357,12 +359,12 @@ impl Peer {
             }
             // A live copy of a mail that is in custody already.
             Outcome::InCustody(_) => self.free_place(lane, bytes, now),
-            // Nothing else answers an admission from a link.
+            // An admission from a link has no other outcome.
             other => tracing::error!(?other, "internal error: unexpected result for an admission"),
         }
     }
 
-    /// Hands an admitted message, opened where it was sealed, to whom it is for.
+    /// Delivers an admitted, opened message to a subsystem, the receive queue or the application.
     pub(crate) fn hand_over(
         &mut self,
         link: LinkId,
@@ -426,8 +428,8 @@ impl Peer {
         });
     }
 
-    /// Signs what shows that an origin signed twice, and stages it for the fork log, which keeps a
-    /// stream's first.
+    /// Signs evidence that an origin used one sequence twice, and stages it for the fork log. The
+    /// log keeps only the first fork of each stream.
     fn keep_evidence(&mut self, forked: &Forked, offered: &Verified<Payload>, now: Now) {
         let kept = |stream| self.engine.forks().any(|fork| fork.stream == stream);
         if kept(forked.stream) {
@@ -450,8 +452,8 @@ impl Peer {
         }
     }
 
-    /// Ends the link of a frame that only its own peer can have made so: a refusal would give the
-    /// credit back for the next one, and the verification workers would serve it for ever.
+    /// Aborts the link if only its peer can have caused this refusal. Merely refusing would return
+    /// the credit, and the peer could keep the verification workers busy forever.
     fn cut_for(&mut self, link: LinkId, refusal: &Refusal) {
         if refusal.cuts_link() && self.links.cut(link) {
             let code = refusal.code();
@@ -460,7 +462,8 @@ impl Peer {
         }
     }
 
-    /// Ends a link that passes on bad transactions faster than [`BAD_ORIGINS`](crate::BAD_ORIGINS).
+    /// Aborts a link that forwards invalid transactions faster than
+    /// [`BAD_ORIGINS`](crate::BAD_ORIGINS).
     fn cut_for_bad_origins(&mut self, link: LinkId, refusal: &Refusal, now: Now) {
         if !refusal.is_bad_origin() || self.links.bad_origin(link, now.steady_ms) {
             return;
@@ -482,7 +485,7 @@ impl Peer {
         });
     }
 
-    /// A link went down: what it brought whole may still be admitted, within the bound.
+    /// A link went down. Its complete frames may still be admitted, within [`ORPHAN_FRAMES_MAX`].
     pub(crate) fn handle_orphans(&mut self, link: LinkId, peer: Did, now: Now) {
         let orphans = self.inbound.arrivals.count(|link| !self.links.is_up(link));
         if orphans > ORPHAN_FRAMES_MAX {
@@ -509,13 +512,13 @@ impl Peer {
     }
 }
 
-/// What a message holds of its class's bytes on the application's side.
+/// The bytes that a message is charged in its class's dispatch queue.
 pub(crate) fn place_bytes(payload: &Verified<Payload>) -> u64 {
     u64::try_from(payload.data_bytes()).unwrap_or(u64::MAX)
 }
 
-/// Frame bounds, then decoding, then what needs no signature to be wrong. Delegations that the link showed before are put in as verified; all
-/// else about them is asked again.
+/// Checks a frame's size, decodes it, and runs the checks that need no signature. Delegations that
+/// this link has verified before skip their signature check, but no other check.
 fn read(link: &Link, own: Did, lane: Class, frame: &[u8]) -> Result<Payload, Refusal> {
     let mut payload = Payload::from_frame_knowing(frame, |digest| link.known(digest))?;
     let signed = payload.transaction().data().class();

@@ -35,7 +35,7 @@ impl Peer {
                     subject: Subject::Whole(bytes, of),
                     context: self.verify_context(now),
                 };
-                // The message gives the credit back, in the chunk's place.
+                // The credit of this chunk is returned when the whole message leaves the lane.
                 return self.effects.push_back(Effect::Verify { ticket, job });
             }
             Ok(Gathered::Waits | Gathered::Again) => {}
@@ -45,42 +45,43 @@ impl Peer {
         self.retire_link(link);
     }
 
-    /// A worker is done with a message that chunks gave; what was refused is held no more.
+    /// A worker finished verifying a reassembled message. A refused message releases its memory.
     pub(crate) fn whole_verified(&mut self, ticket: VerifyTicket, refusal: Option<&Refusal>) {
         let Some(of) = self.inbound.wholes.remove(&ticket) else {
             return;
         };
         match refusal {
             Some(Refusal::Chunk(ChunkRefusal::NotWhole)) => self.inbound.chunks.release(&of),
-            // What the chunks are together is right; it is this node that could not go on.
+            // The message was reassembled correctly and refused for a local reason, so it may come
+            // again.
             Some(_) => self.inbound.chunks.reopen(&of),
             None => {}
         }
     }
 
-    /// A message is with the engine: it is held on the application's side from now on.
+    /// A message was staged. From now on its bytes are charged to the dispatch queue.
     pub(crate) fn whole_staged(&mut self, payload: &Verified<Payload>) {
         if payload.transaction().data().is_large() {
             self.inbound.chunks.release(&chunks_of(payload));
         }
     }
 
-    /// The engine refused a message: one that chunks gave may come again, unless it is refused for ever.
+    /// The engine refused a message. If it was chunked, it may come again unless the refusal is
+    /// final.
     pub(crate) fn whole_refused(&mut self, refusal: &replay::Refusal, payload: &Verified<Payload>) {
         if !refusal.is_final() {
             self.whole_not_admitted(payload);
         }
     }
 
-    /// A message that chunks gave may come again.
+    /// Allows a chunked message to be received again.
     pub(crate) fn whole_not_admitted(&mut self, payload: &Verified<Payload>) {
         if payload.transaction().data().is_large() {
             self.inbound.chunks.reopen(&chunks_of(payload));
         }
     }
 
-    /// What the lane's first message takes on the application's side, if it is known, good, and for
-    /// this node.
+    /// The dispatch size of the lane's first message, if it is verified, valid and for this node.
     pub(crate) fn waiting_bytes(&self, lane: InboundLane) -> Option<u64> {
         let head = self.inbound.arrivals.head(lane)?.as_ref().ok()?;
         let here = head.stream().destination == self.did && head.chunk().is_none();
@@ -88,7 +89,8 @@ impl Peer {
     }
 }
 
-/// Checks what chunks gave together: a payload, by the origin they are of, of their stream.
+/// Verifies that reassembled bytes are a payload with the origin and stream that its chunks
+/// claimed.
 pub(crate) fn verify(
     bytes: Vec<u8>,
     of: &ChunksOf,
@@ -96,7 +98,7 @@ pub(crate) fn verify(
 ) -> VerifyResult {
     let payload = Payload::from_whole(&bytes);
     drop(bytes);
-    // Whoever carried the chunks could not see what they are together: this is the origin's doing.
+    // Relays cannot check a reassembled message, so any error is the origin's fault.
     let not_whole = || Refusal::Chunk(ChunkRefusal::NotWhole);
     let mut payload = payload.map_err(|_| not_whole())?;
     payload.resolve(|_| None).map_err(|_| not_whole())?;

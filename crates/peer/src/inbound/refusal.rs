@@ -1,4 +1,4 @@
-//! Why a frame went no further.
+//! The reasons for refusing an incoming frame.
 
 use overlane_core::e2e::SessionRefusal;
 use overlane_core::lane::chunks::ChunkRefusal;
@@ -115,8 +115,8 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Whether the origin's proof fails under a hop proof that holds. Time alone does not count: a
-    /// proof may end on its way.
+    /// Whether the origin's proof is invalid although the hop proof is valid. Expiry does not
+    /// count, because a proof may expire in transit.
     pub(crate) fn is_bad_origin(&self) -> bool {
         match self {
             Self::Verify(VerifyError::BadSignature { role, .. }) => *role == Role::Origin,
@@ -127,9 +127,8 @@ impl Refusal {
         }
     }
 
-    /// Whether only the link's own peer can have caused it, and no honest one does: the frame's form
-    /// and lane, and the hop proof over it. What an origin further back may have caused is not, nor
-    /// what time alone does to an honest frame.
+    /// Whether only a dishonest peer on this very link can have caused it. That holds for the
+    /// frame's encoding, lane and hop proof, but not for a remote origin's faults or for expiry.
     pub(crate) fn cuts_link(&self) -> bool {
         match self {
             Self::WrongLane { .. }

@@ -11,14 +11,14 @@ use overlane_core::{Class, Did};
 
 use crate::LinkId;
 
-/// Names one frame that is with a verification worker.
+/// Identifies a frame that a worker is verifying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VerifyTicket(pub u64);
 
-/// One class of what one peer brings.
+/// The traffic of one class from one peer.
 pub(crate) type InboundLane = (Did, Class);
 
-/// The inbound lanes of every peer; `T` is what a frame became.
+/// The inbound lanes of every peer. `T` is a frame's verification result.
 #[derive(Debug)]
 pub(crate) struct InboundLanes<T> {
     lanes: BTreeMap<InboundLane, VecDeque<Slot<T>>>,
@@ -49,14 +49,14 @@ impl<T> Default for InboundLanes<T> {
 }
 
 impl<T> InboundLanes<T> {
-    /// A frame of `link` whose outcome is known at once.
+    /// Appends a frame whose result is already known.
     pub(crate) fn push_ready(&mut self, lane: InboundLane, link: LinkId, outcome: T) {
         let state = State::Ready(outcome);
         let slots = self.lanes.entry(lane).or_default();
         slots.push_back(Slot { link, state });
     }
 
-    /// A frame of `link` that goes to a worker.
+    /// Appends a frame that goes to a worker.
     pub(crate) fn push_working(&mut self, lane: InboundLane, link: LinkId) -> VerifyTicket {
         let ticket = VerifyTicket(self.next_ticket);
         self.next_ticket += 1;
@@ -67,7 +67,8 @@ impl<T> InboundLanes<T> {
         ticket
     }
 
-    /// What a lane's first frames made together goes to a worker, in their place.
+    /// Puts a reassembled message, which goes to a worker, at the head of the lane in place of its
+    /// chunks.
     pub(crate) fn push_front_working(&mut self, lane: InboundLane, link: LinkId) -> VerifyTicket {
         let ticket = VerifyTicket(self.next_ticket);
         self.next_ticket += 1;
@@ -78,8 +79,8 @@ impl<T> InboundLanes<T> {
         ticket
     }
 
-    /// A worker finished: the lane and the link it was for. `None` when its frame was forgotten
-    /// meanwhile.
+    /// Records a worker's result, and returns the frame's lane and link. Returns `None` if the
+    /// frame was dropped meanwhile.
     pub(crate) fn finish(
         &mut self,
         ticket: VerifyTicket,
@@ -94,7 +95,7 @@ impl<T> InboundLanes<T> {
         Some((lane, slot.link))
     }
 
-    /// What the lane's first frame became, once that is known.
+    /// The result of the lane's first frame, once it is known.
     pub(crate) fn head(&self, lane: InboundLane) -> Option<&T> {
         match &self.lanes.get(&lane)?.front()?.state {
             State::Ready(outcome) => Some(outcome),
@@ -102,7 +103,7 @@ impl<T> InboundLanes<T> {
         }
     }
 
-    /// Takes the lane's first frame out, once it is known what it became, and names its link.
+    /// Removes the lane's first frame if its result is known, and returns it with its link.
     pub(crate) fn pop(&mut self, lane: InboundLane) -> Option<(LinkId, T)> {
         let slots = self.lanes.get_mut(&lane)?;
         let Slot { link, state } = slots.pop_front()?;
@@ -119,8 +120,7 @@ impl<T> InboundLanes<T> {
         Some((link, outcome))
     }
 
-    /// Drops the frames of a link to `peer` that are still here, and says how many they were, by
-    /// class.
+    /// Drops the remaining frames of a link to `peer`, and returns their number by class.
     pub(crate) fn forget(&mut self, peer: Did, link: LinkId) -> Vec<(Class, usize)> {
         let mut dropped = Vec::new();
         for class in Class::ALL {
@@ -147,7 +147,7 @@ impl<T> InboundLanes<T> {
         self.working.len()
     }
 
-    /// How many frames are here, with workers or behind them, of links that `counts`.
+    /// The number of queued frames whose link satisfies `counts`.
     pub(crate) fn count(&self, counts: impl Fn(LinkId) -> bool) -> usize {
         let slots = self.lanes.values().flatten();
         slots.filter(|slot| counts(slot.link)).count()
@@ -164,7 +164,7 @@ mod tests {
     const LANE: InboundLane = (Did([1; 20]), Class::Storage);
 
     proptest! {
-        /// Frames of two lanes finish in an order drawn at random.
+        /// Frames of two lanes finish in random order.
         #[test]
         fn law_lane_order_holds_however_workers_finish(
             order in Just((0..24usize).collect::<Vec<_>>()).prop_shuffle()

@@ -1,4 +1,4 @@
-//! The admitted links, and the delegations each has shown.
+//! The table of admitted links, with the delegations verified on each.
 
 mod idle;
 
@@ -15,9 +15,9 @@ use crate::LinkId;
 /// costs only two signature checks.
 pub const DELEGATIONS_MAX: usize = 128;
 
-/// How many transactions whose origin's proof fails a link may pass on under good hop proofs, at
-/// once and a second. An honest carrier checks before it carries, so each of these cost the peer a
-/// signature and this node two checks; a link beyond it is cut.
+/// The rate and burst at which a link may forward transactions with an invalid origin proof under a
+/// valid hop proof. An honest relay verifies before it forwards. Each one costs the peer one
+/// signature and this node two checks, so a link over the limit is aborted.
 pub const BAD_ORIGINS: QuotaLimits = QuotaLimits {
     messages_per_s: 1,
     burst_messages: 64,
@@ -32,29 +32,28 @@ pub(crate) struct LinkTable {
     ups: u64,
 }
 
-/// The connection slot of a link. Source: protocol section 4.
+/// The connection slot of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotUse {
     /// The slot.
     pub slot: Slot,
-    /// Streams that are charged to it: those this link brought, and those that links before it left
-    /// and that are not spent yet.
+    /// The streams charged to it: those that this link introduced, and the unexpired ones of
+    /// earlier links.
     pub streams: usize,
 }
 
 /// One admitted link.
 #[derive(Debug)]
 pub(crate) struct Link {
-    /// Who is at its other end.
+    /// The peer at its other end.
     pub(crate) peer: Did,
-    /// Whether it is up. One that is down stays until the frames it brought have left, and holds
-    /// its slot for them.
+    /// A link that is down stays in the table, and holds its slot, until its frames have left.
     up: bool,
-    /// Whether it was cut: it brings nothing any more, and carries nothing.
+    /// Whether it was aborted. It then carries nothing in either direction.
     cut: bool,
-    /// Whether it refused a frame because it is ending: it may still bring some.
+    /// Whether it is closing. It accepts no frames, but may still deliver some.
     gone: bool,
-    /// When it came up, among all.
+    /// Its position in the order in which links came up.
     order_up: u64,
     /// The connection slot that new streams on it are charged to.
     pub(crate) slot: Slot,
@@ -80,20 +79,21 @@ impl LinkTable {
         self.links.insert(link, state);
     }
 
-    /// The link is down: who was at its other end, unless that was told before.
+    /// Marks the link as down, and returns its peer unless it was down already.
     pub(crate) fn down(&mut self, link: LinkId) -> Option<Did> {
         let link = self.links.get_mut(&link).filter(|link| link.up)?;
         link.up = false;
         Some(link.peer)
     }
 
-    /// The link is being cut; `false` if it was already, or is down.
+    /// Marks the link as aborted. Returns `false` if it was aborted or down already.
     pub(crate) fn cut(&mut self, link: LinkId) -> bool {
         let up = self.links.get_mut(&link).filter(|link| link.up);
         up.is_some_and(|link| !std::mem::replace(&mut link.cut, true))
     }
 
-    /// The link passed on a transaction whose origin's proof fails: whether it may have.
+    /// Charges a transaction with an invalid origin proof. Returns whether the link is within its
+    /// limit.
     pub(crate) fn bad_origin(&mut self, link: LinkId, steady_ms: u64) -> bool {
         self.links
             .get_mut(&link)
@@ -115,9 +115,8 @@ impl LinkTable {
         self.links.get(&link)
     }
 
-    /// The link that messages to `peer` take: the one that came up last. A link comes up only if it
-    /// stands against every other to its peer, so all others give way to that one, whichever number
-    /// it has.
+    /// The link for messages to `peer`: the one that came up last. A link comes up only if it wins
+    /// against every other link to its peer, so it supersedes them whatever its id.
     pub(crate) fn to(&self, peer: Did) -> Option<LinkId> {
         let links = self.links.iter();
         let to_peer = links.filter(|(_, link)| link.carries() && link.peer == peer);
@@ -131,7 +130,7 @@ impl LinkTable {
         others.map(|(of, _)| of).collect()
     }
 
-    /// The link takes no frames any more.
+    /// Marks the link as accepting no more frames.
     pub(crate) fn gone(&mut self, link: LinkId) {
         if let Some(link) = self.links.get_mut(&link) {
             link.gone = true;

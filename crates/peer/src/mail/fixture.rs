@@ -1,4 +1,4 @@
-//! A peer that keeps mail, for tests of one part of it.
+//! Fixtures for the unit tests of mail.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ pub(super) fn peer() -> Peer {
     peer
 }
 
-/// What one account signs for another, in this namespace.
+/// A payload that one account signs for another in this namespace.
 pub(super) fn signed(from: u8, destination: Did, namespace: &str, body: &[u8]) -> Payload {
     let life = Life {
         issued_ms: NOW.wall_ms,
@@ -69,7 +69,7 @@ pub(super) fn signed(from: u8, destination: Did, namespace: &str, body: &[u8]) -
     Payload::carry(transaction, relay, &signer, life).unwrap()
 }
 
-/// The body of sealed mail of one account to another.
+/// The body of a sealed mail from one account to another.
 pub(super) fn sealed(from: u8, to: u8, body: &[u8]) -> Vec<u8> {
     let (origin, destination) = (account(from).did(), account(to).did());
     let context = SealContext {
@@ -82,7 +82,7 @@ pub(super) fn sealed(from: u8, to: u8, body: &[u8]) -> Vec<u8> {
     seal(&key, &context, chat, body, Zeroizing::new([9; 32])).unwrap()
 }
 
-/// Sealed mail of one account to another.
+/// A sealed mail from one account to another.
 pub(super) fn mail(from: u8, to: u8) -> Verified<Payload> {
     let body = sealed(from, to, b"hello");
     let payload = signed(from, account(to).did(), SEALED_NAMESPACE, &body);

@@ -1,11 +1,12 @@
-//! Those that mail of this node's own was handed on to.
+//! Finds the new holders of this node's mail after a handoff.
 //!
-//! A holder that leaves a chain hands on what it holds, and has no word on its end. Whoever holds it then says what became
-//! of it at once, and again to a sender that links to it. A sender that was away then, and is linked to none of them, seeks
-//! them out: while the end is not known it asks the ring who holds the destination's mail by now, and says there that it is
-//! here. Law **sought less and less**: so much for each destination after a pause that doubles, and for so many at a time.
+//! A holder that leaves a chain hands its mail off and never learns the outcome. The new holder
+//! reports the outcome at once, and again when the sender links to it. A sender that was offline
+//! then, and is linked to no holder, must search. While the outcome is unknown, it asks the ring
+//! for the destination's current holders and announces itself to them.
 //!
-//! What those say counts as any such word does: where the ring names them by now.
+//! Invariant: the searches for one destination back off exponentially, and only a bounded number
+//! run at once. A reported outcome counts only if the ring names the reporter as a current holder.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,42 +19,42 @@ use super::wire::Said;
 use super::{ROUND_TICKS, TICK_MS};
 use crate::Peer;
 
-/// Words on the end of mail that wait until it is known whether the ring names who says them.
+/// The maximum number of reported outcomes that wait for the ring to confirm their reporter.
 pub const HEIRS_WAITING_MAX: usize = 256;
 
-/// Destinations whose holders are sought at a time, at most: while the ring has not answered of as many, no other is.
+/// The maximum number of destinations whose holders are searched for at once.
 pub const HEIRS_SOUGHT_MAX: usize = 64;
 
-/// The longest pause before those of one destination are sought again, in milliseconds: an hour.
+/// The longest backoff between searches for one destination, in milliseconds: an hour.
 pub const HEIRS_PAUSE_MAX_MS: u64 = 3_600_000;
 
-/// The first pause: a round.
+/// The first backoff: one maintenance round.
 const PAUSE_MS: u64 = TICK_MS * ROUND_TICKS;
 
 const RETRY: Backoff = Backoff::new(PAUSE_MS, HEIRS_PAUSE_MAX_MS);
 
-/// What is known of them.
+/// The state of searches for new holders.
 #[derive(Debug, Default)]
 pub(super) struct Heirs {
-    /// Those that were not asked, and say what became of a mail that others hold: it counts where the ring names
-    /// them by now, as those who hold hand on.
+    /// Outcomes from nodes that were not given the mail. Each counts if the ring names its
+    /// reporter.
     said: Vec<(Did, Outcome)>,
-    /// Whose holders are sought.
+    /// The searches, by destination.
     sought: BTreeMap<Did, Sought>,
 }
 
-/// How far those who hold one destination's mail are sought.
+/// The search for one destination's holders.
 #[derive(Debug)]
 struct Sought {
-    /// When they are sought next, by the steady clock.
+    /// When the next lookup is due, on the monotonic clock.
     due_ms: u64,
     retries: u32,
-    /// The ring was asked, and has not answered.
+    /// Whether a lookup is in flight.
     asked: bool,
 }
 
 impl Heirs {
-    /// The destinations whose holders are to be sought now, of those that mail is open for.
+    /// Selects the destinations to look up now, among those with `open` mail.
     fn due(&mut self, open: &BTreeSet<Did>, now_ms: u64) -> Vec<Did> {
         self.sought
             .retain(|destination, sought| sought.asked || open.contains(destination));
@@ -78,7 +79,8 @@ impl Heirs {
         due.into_iter().map(begin).collect()
     }
 
-    /// The ring has answered who holds a destination's mail, or that it does not know; whether that was asked here.
+    /// Records the end of a lookup, and whether it found holders. Returns whether a search started
+    /// it.
     fn answered(&mut self, destination: &Did, known: bool) -> bool {
         let sought = self.sought.get_mut(destination);
         let Some(sought) = sought.filter(|it| it.asked) else {
@@ -93,7 +95,7 @@ impl Heirs {
 }
 
 impl Peer {
-    /// Asks the ring who holds mail of this node's own whose end is not known.
+    /// Looks up the holders of this node's mail whose outcome is unknown.
     pub(super) fn seek_heirs(&mut self, now: Now) {
         let open = self.mail.sender.open_destinations();
         for destination in self.mail.heirs.due(&open, now.steady_ms) {
@@ -103,14 +105,14 @@ impl Peer {
         }
     }
 
-    /// The ring named these, or nobody: those that are not known to hold are asked what became of the mail.
+    /// Handles a lookup's result: asks the holders that are new for the mail's outcome.
     pub(super) fn heirs_known(
         &mut self,
         destination: Did,
         chain: Result<&[Did], &'static str>,
         now: Now,
     ) {
-        // A node that is alone names itself.
+        // An isolated node finds only itself.
         let others = chain.is_ok_and(|chain| chain.iter().any(|it| *it != self.did));
         let sought = self.mail.heirs.answered(&destination, others);
         if let Ok(chain) = chain
@@ -131,7 +133,7 @@ impl Peer {
         }
     }
 
-    /// One that was not asked says what became of a mail: the ring is asked whether it is named by now.
+    /// An unknown node reported an outcome. Asks the ring whether that node is a holder now.
     pub(super) fn handle_heir(&mut self, by: Did, outcome: Outcome, now: Now) {
         let destination = outcome.destination;
         let said = &mut self.mail.heirs.said;
@@ -142,7 +144,7 @@ impl Peer {
         }
     }
 
-    /// Says to one that may hold mail of this node's own that it is here: it tells what became of it.
+    /// Announces this node to a possible holder of its mail, which replies with the outcomes.
     pub(super) fn say_here(&mut self, holder: Did, now: Now) {
         if holder == self.did {
             self.keep(Job::Met(holder), false, now);
@@ -166,9 +168,9 @@ mod tests {
     fn law_heirs_are_sought_for_some_at_a_time_and_less_and_less() {
         let mut heirs = Heirs::default();
         let open: BTreeSet<Did> = (0..100).map(did).collect();
-        // All have their turn before one has its second.
+        // Every destination has its turn before any has a second.
         let first = heirs.due(&open, 0);
-        // While the ring has not answered, no more are sought, whatever became of the mail.
+        // No further search starts while lookups are unanswered, even if their mail has ended.
         assert!(heirs.due(&open, PAUSE_MS).is_empty());
         assert!(heirs.due(&BTreeSet::new(), PAUSE_MS).is_empty());
         assert!(heirs.answered(&first[0], true));
@@ -180,7 +182,7 @@ mod tests {
         assert_eq!((first.len(), second.len()), (HEIRS_SOUGHT_MAX, 64));
         let both: BTreeSet<Did> = first.iter().chain(&second).copied().collect();
         assert_eq!(both, open);
-        // One whose mail has ended is sought no more, and nothing is kept of it.
+        // A destination whose mail has ended is forgotten.
         assert!(second.iter().all(|it| heirs.answered(it, true)));
         let one = BTreeSet::from([did(7)]);
         assert!(heirs.due(&one, PAUSE_MS).len() <= 1);
@@ -199,7 +201,7 @@ mod tests {
         assert!(at.len() < 40, "in a day: {}", at.len());
         let pauses = at.windows(2).map(|it| (it[1] - it[0]) * PAUSE_MS);
         assert_eq!(pauses.max(), Some(HEIRS_PAUSE_MAX_MS));
-        // Where the ring does not answer, it is asked in each round.
+        // An unanswered lookup is retried in each round.
         let mut heirs = Heirs::default();
         for round in 0..9 {
             assert_eq!(heirs.due(&one, round * PAUSE_MS), [did(7)]);

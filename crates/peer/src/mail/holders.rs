@@ -1,5 +1,5 @@
-//! Who holds whose inbox, by the ring: looked up for what is held here, for mail that others bring, and for
-//! mail of this node's own.
+//! Looks up the chain of an inbox, which is the list of ring nodes that hold it. Lookups serve the
+//! mail held here, deposits from other nodes, and this node's own mail.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,29 +15,29 @@ use super::store::Job;
 use crate::Peer;
 use crate::inbound::reorder::InboundLane;
 
-/// Lookups at a time.
+/// The maximum number of concurrent lookups.
 pub const LOOKUPS_AT_ONCE: usize = 8;
 
-/// Accounts that wait to be looked up.
+/// The maximum number of accounts that wait for a lookup.
 pub const LOOKUPS_WAITING_MAX: usize = 8_192;
 
-/// Mail of others that waits until its chain is known; more is refused with `inbox/busy`.
+/// The maximum number of deposits that wait for their chain. More are refused with `inbox/busy`.
 pub const DEPOSITS_WAITING_MAX: usize = 128;
 
-/// Chains that are remembered.
+/// The maximum number of cached chains.
 pub const CHAINS_KNOWN_MAX: usize = 1_024;
 
-/// Nodes that say they hold an account's mail, remembered until its chain is known.
+/// The maximum number of announcing holders remembered per account until its chain is known.
 pub const ANNOUNCED_MAX: usize = 8;
 
-/// Accounts that wait to be looked up because other nodes say that they hold their mail; more are not
-/// looked up, and said again by those who do hold some.
+/// The maximum number of accounts that wait for a lookup because of an announcement. Further
+/// announcements are ignored; real holders repeat them.
 pub const ANNOUNCED_OWNERS_MAX: usize = 1_024;
 
-/// How long a chain is taken for right while nothing changes, in milliseconds.
+/// How long a cached chain is valid while the ring does not change, in milliseconds.
 pub const CHAIN_FRESH_MS: u64 = 30_000;
 
-// Whoever wants a lookup has a place for it: nobody's mail waits for one that is not made.
+// Every source of lookups fits in the queue, so no mail waits for a lookup that is never made.
 const _: () = assert!(
     INBOXES_MAX
         + ANNOUNCED_OWNERS_MAX
@@ -48,34 +48,34 @@ const _: () = assert!(
         <= LOOKUPS_WAITING_MAX
 );
 
-/// What is known of chains, and what is asked.
+/// Cached chains and pending lookups.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
     known: BTreeMap<Did, (Vec<Did>, u64)>,
     lookups: BTreeMap<RequestId, Did>,
     waiting: VecDeque<Did>,
-    /// Those that a user's own mail waits for: they go before all others.
+    /// Lookups for the user's own sends, which have priority.
     first: VecDeque<Did>,
     wanted: BTreeSet<Did>,
     deposits: BTreeMap<Did, Vec<Deposit>>,
     deposited: usize,
-    /// Who said that it holds mail for an account that waits to be looked up.
+    /// The nodes that announced mail for an account that waits for a lookup.
     announced: BTreeMap<Did, BTreeSet<Did>>,
 }
 
-/// Mail that another node brought.
+/// A mail that another node asks this one to hold.
 #[derive(Debug)]
 pub(super) struct Deposit {
     pub(super) payload: Vec<u8>,
     pub(super) by: Bringer,
-    /// The lane whose place it holds.
+    /// The lane whose dispatch slot it holds.
     pub(super) lane: InboundLane,
 }
 
-/// Why mail of others is not looked at.
+/// Why a deposit is declined before verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Declined {
-    /// As much waits for its chain as may.
+    /// Too many deposits are waiting for their chain.
     Busy,
     /// This node is not in its chain.
     NotAHolder,
@@ -100,7 +100,7 @@ impl Chains {
         (at_ms.saturating_add(CHAIN_FRESH_MS) > steady_ms).then_some(chain)
     }
 
-    /// Whether it is looked up.
+    /// Queues a lookup. Returns `false` if the queue is full.
     fn want(&mut self, owner: Did) -> bool {
         if self.wanted.contains(&owner) {
             return true;
@@ -113,7 +113,7 @@ impl Chains {
         room
     }
 
-    /// The same, before all that nobody's own mail waits for.
+    /// Like `want`, with the priority of the user's own sends.
     fn want_first(&mut self, owner: Did) -> bool {
         let wanted = self.want(owner);
         if let Some(place) = self.waiting.iter().position(|it| *it == owner) {
@@ -123,7 +123,7 @@ impl Chains {
         wanted
     }
 
-    /// What is looked up next.
+    /// Takes the next account to look up.
     fn next(&mut self) -> Option<Did> {
         let owner = self
             .first
@@ -143,7 +143,7 @@ impl Chains {
 }
 
 impl Peer {
-    /// Mail came for an account: it is kept if this node is in its chain.
+    /// Handles a deposit, which is stored if this node is in the chain of `owner`.
     pub(super) fn take_deposit(&mut self, owner: Did, deposit: Deposit, now: Now) {
         if self.is_leaf() {
             return self.refuse_deposit(&deposit, Declined::NotAHolder.code(), now);
@@ -160,7 +160,7 @@ impl Peer {
         chains.deposits.entry(owner).or_default().push(deposit);
     }
 
-    /// Another node thinks that this one should hold an account's inbox.
+    /// Another node announced that this one should hold an account's inbox.
     pub(super) fn handle_announced(&mut self, owner: Did, by: Did, now: Now) {
         let chains = &mut self.mail.chains;
         let room = chains.announced.len() < ANNOUNCED_OWNERS_MAX;
@@ -173,7 +173,8 @@ impl Peer {
         }
     }
 
-    /// The ring changed, or it is time: what is held here is looked up again.
+    /// Looks up the chains of all inboxes held here again, periodically or because the ring
+    /// `changed`.
     pub(super) fn look_up_held(&mut self, changed: bool) {
         if changed {
             self.mail.chains.known.clear();
@@ -185,8 +186,8 @@ impl Peer {
         }
     }
 
-    /// Who would hold mail of this node's own for `destination`; `first` of what its user sends now. Whether there was a
-    /// place for it.
+    /// Looks up the holders for this node's mail to `destination`. `first` gives it priority.
+    /// Returns `false` if the queue is full.
     pub(super) fn look_up(&mut self, destination: Did, first: bool, now: Now) -> bool {
         let chains = &mut self.mail.chains;
         let fresh = chains.fresh(&destination, now.steady_ms);
@@ -204,7 +205,7 @@ impl Peer {
         self.mail.chains.known.remove(&owner);
     }
 
-    /// Asks the ring, as far as it may be asked at a time. Whether there was anything.
+    /// Starts queued lookups, up to the concurrency limit. Returns whether there were any.
     pub(super) fn pump_lookups(&mut self, now: Now) -> bool {
         let mut any = false;
         while self.mail.chains.lookups.len() < LOOKUPS_AT_ONCE {
@@ -214,7 +215,7 @@ impl Peer {
             any = true;
             let alone = self.ring.is_alone();
             let asked = match &mut self.ring.ring {
-                // It is alone in its ring, whoever it knew before: every place there is its own.
+                // An isolated node is a ring of one, so it holds every inbox.
                 Some(_) if alone => {
                     self.chain_known(owner, Ok(vec![self.did]), now);
                     continue;
@@ -230,7 +231,7 @@ impl Peer {
         any
     }
 
-    /// The ring's answer to one of these questions; whether it was one.
+    /// Takes the result of a ring request. Returns whether it was a chain lookup.
     pub(crate) fn chain_answered(
         &mut self,
         request: RequestId,
@@ -336,7 +337,7 @@ mod tests {
         let chains = &peer.mail.chains;
         assert_eq!(chains.waiting.len(), ANNOUNCED_OWNERS_MAX);
         assert_eq!(chains.announced.len(), ANNOUNCED_OWNERS_MAX);
-        // Another that says so of one of them is heard.
+        // A second announcer for a waiting account is still recorded.
         peer.handle_announced(owner(0), Did([7; 20]), NOW);
         assert_eq!(peer.mail.chains.announced[&owner(0)].len(), 2);
         peer.take_deposit(owner(usize::MAX), deposit(), NOW);
@@ -352,7 +353,7 @@ mod tests {
         for number in [9, 2, 9, 8] {
             assert!(peer.look_up(owner(number), true, NOW));
         }
-        // What is looked up for somebody is not looked up twice.
+        // A queued account is not queued twice.
         assert!(peer.look_up(owner(2), false, NOW));
         let chains = &mut peer.mail.chains;
         let order: Vec<Did> = std::iter::from_fn(|| chains.next()).collect();
@@ -360,7 +361,7 @@ mod tests {
         assert!(chains.wanted.is_empty());
     }
 
-    /// Mail that no lookup is made for would hold its place on its lane for ever.
+    /// A deposit without a lookup would hold its dispatch slot forever.
     #[test]
     fn law_mail_waits_only_for_a_lookup_that_is_made() {
         let mut peer = peer();

@@ -1,8 +1,8 @@
-//! What became of this node's own mail that others hold, kept beside the mail that is held here.
+//! The ledger of this node's mail that other nodes hold. It is kept in the mail store.
 //!
-//! Law **owed an outcome**: from when a message is told to be held until its end is known, it is in the book, and
-//! the book is durable; a holder's word on the end is answered when it is. So the end is told once, also to a
-//! sender that was started again meanwhile.
+//! Invariant: a mail is in the durable ledger from when it is reported as held until its outcome is
+//! known. A holder's report is acknowledged only once it is durable. So the outcome is emitted
+//! once, even across a restart of the sender.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,42 +11,42 @@ use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::bounds::OUTCOME_LIFE_MS;
 use overlane_relay::inbox::{Outcome, OutcomeKind};
 
-/// Mails of this node's own that others hold, or held until not long ago. The one whose end is known longest
-/// is forgotten for another, then the one that is kept the shortest.
+/// The maximum number of mails in the ledger. At the limit, the one that ended first is evicted, or
+/// else the one that expires first.
 pub const HELD_ELSEWHERE_MAX: usize = 4_096;
 
-/// Holders of one of them: the chain, and those that took it late.
+/// The maximum number of holders per mail: its chain, and those that took it later.
 pub const HELD_BY_MAX: usize = 8;
 
-/// How long a mail stays in the book once its end is known, in milliseconds: a day.
+/// How long a mail stays in the ledger once its outcome is known, in milliseconds: a day.
 pub const ENDED_KEPT_MS: u64 = 24 * 3_600 * 1_000;
 
-/// How long after its last instant a mail is asked after: as long as holders keep its outcome.
+/// How long after a mail expires its outcome is still requested: as long as holders keep outcomes.
 pub const ASKED_AFTER_MS: u64 = OUTCOME_LIFE_MS;
 
-/// How long after its last instant those that hold a mail may still say what became of it, once one of them has
-/// said it, in milliseconds: by their own word they hold it no longer.
+/// How long after a mail expires the other holders may still report, once one has, in milliseconds.
+/// By their own receipts they no longer hold it.
 pub const SILENT_FOR_MS: u64 = 10 * 60 * 1_000;
 
-/// A mail of this node's own that others hold.
+/// A mail from this node that other nodes hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeldElsewhere {
     /// Its transaction.
     pub digest: TransactionDigest,
-    /// Whom it is for.
+    /// The destination.
     pub destination: Did,
-    /// Who holds it, and until when.
+    /// Its holders, each with the time at which its copy expires.
     pub by: BTreeMap<Did, u64>,
-    /// How it ended, once that is known.
+    /// The outcome, once it is known.
     pub end: Option<MailEnd>,
 }
 
-/// How a mail that others held ended.
+/// The outcome of a held mail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MailEnd {
-    /// How.
+    /// The kind of outcome.
     pub kind: OutcomeKind,
-    /// The holder that says so.
+    /// The holder that reported it.
     pub by: Did,
     /// When, by that holder's clock.
     pub at_ms: u64,
@@ -56,8 +56,8 @@ pub struct MailEnd {
 struct Entry {
     destination: Did,
     by: BTreeMap<Did, Holding>,
-    /// Those that were asked and may come late, in this life of the node: a late receipt of an earlier life's is
-    /// not noted any more.
+    /// Nodes that were asked to hold it and may still send a receipt. This is not stored, so after
+    /// a restart late receipts are ignored.
     asked: BTreeSet<Did>,
 }
 
@@ -67,26 +67,26 @@ struct Holding {
     end: Option<(OutcomeKind, u64)>,
 }
 
-/// What a change of the book comes to.
+/// A change to one entry of the ledger.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Changed {
     pub(super) digest: TransactionDigest,
-    /// The row it has now; none if it is forgotten.
+    /// The entry's new row, or `None` if it was removed.
     pub(super) row: Option<Vec<u8>>,
-    /// How it is now.
+    /// The entry's new state.
     pub(super) mail: Option<HeldElsewhere>,
-    /// Whether its end came to be known by this.
+    /// Whether this change decided the outcome.
     pub(super) ended: bool,
 }
 
-/// The book.
+/// The ledger.
 #[derive(Debug, Default)]
 pub(super) struct Book {
     mails: BTreeMap<TransactionDigest, Entry>,
 }
 
 impl Entry {
-    /// That it was taken is the end; that it was let go of is one when all have.
+    /// A mail ends when one holder reports it as taken, or when all holders have dropped it.
     fn end(&self) -> Option<MailEnd> {
         let ended = self.by.iter().filter_map(|(&by, holding)| {
             let (kind, at_ms) = holding.end?;
@@ -104,7 +104,7 @@ impl Entry {
         until.unwrap_or_default()
     }
 
-    /// When it ended. A holder names any instant it likes: none counts that is after the last of the mail.
+    /// When it ended. A holder can claim any time, so the result is capped at the mail's expiry.
     fn ended_ms(&self) -> Option<u64> {
         self.end().map(|end| end.at_ms.min(self.until_ms()))
     }
@@ -128,7 +128,7 @@ impl Entry {
 }
 
 impl Book {
-    /// A row that was kept; whether it reads.
+    /// Loads a stored row. Returns `false` if it is malformed or the ledger is full.
     pub(super) fn read(&mut self, digest: TransactionDigest, row: &[u8]) -> bool {
         let entry = from_slice::<Entry>(row).ok();
         let room = self.mails.len() < HELD_ELSEWHERE_MAX;
@@ -138,12 +138,12 @@ impl Book {
             .is_some()
     }
 
-    /// All that it holds.
+    /// All entries.
     pub(super) fn all(&self) -> impl Iterator<Item = HeldElsewhere> {
         self.mails.iter().map(|(&digest, it)| it.shown(digest))
     }
 
-    /// A mail is held by these, and those were asked to hold it as well.
+    /// Records that `by` hold a mail, and that `asked` may still send receipts.
     pub(super) fn hold(
         &mut self,
         digest: TransactionDigest,
@@ -175,7 +175,8 @@ impl Book {
         changed
     }
 
-    /// A receipt that came late: one more holds it, if it was asked to. `Err` where there is no such mail.
+    /// Records a late receipt, if its signer was asked to hold the mail. Returns `Err` for an
+    /// unknown mail.
     pub(super) fn hold_too(
         &mut self,
         digest: TransactionDigest,
@@ -188,7 +189,7 @@ impl Book {
         Ok(fresh.then(|| Changed::of(digest, entry, false)))
     }
 
-    /// A holder says what became of a mail. `Err` where there is no such mail.
+    /// Records the outcome that a holder reports. Returns `Err` for an unknown mail.
     pub(super) fn end(&mut self, by: Did, outcome: &Outcome) -> Result<Option<Changed>, ()> {
         let digest = outcome.digest;
         let entry = self.mails.get_mut(&digest).ok_or(())?;
@@ -202,7 +203,7 @@ impl Book {
         Ok(Some(Changed::of(digest, entry, ended)))
     }
 
-    /// Whether a word on the end of a mail comes from one that is not known to hold it, and the end is open.
+    /// Whether an outcome is for an open mail, and comes from a node that is not known to hold it.
     pub(super) fn may_be_of_heir(&self, by: &Did, outcome: &Outcome) -> bool {
         self.mails.get(&outcome.digest).is_some_and(|it| {
             let same = it.destination == outcome.destination && it.end().is_none();
@@ -210,7 +211,7 @@ impl Book {
         })
     }
 
-    /// One that those who held a mail handed it on to says what became of it.
+    /// Records the outcome from a node to which the mail was handed off.
     pub(super) fn end_of_heir(&mut self, by: Did, outcome: &Outcome) -> Option<Changed> {
         if !self.may_be_of_heir(&by, outcome) {
             return None;
@@ -221,7 +222,7 @@ impl Book {
         self.end(by, outcome).ok().flatten()
     }
 
-    /// Ends what has ended though some say nothing of it, and forgets what is over.
+    /// Ends mail whose remaining holders stay silent, and removes expired entries.
     pub(super) fn maintain(&mut self, now_ms: u64) -> Vec<Changed> {
         let mut changed = Vec::new();
         for (&digest, entry) in &mut self.mails {
@@ -247,8 +248,8 @@ impl Book {
 }
 
 impl Entry {
-    /// Forgets those that said nothing in time, where another said what became of the mail: it is its end then.
-    /// Whether that is so since now.
+    /// Drops the holders that did not report in time, if another one did. Returns whether that ends
+    /// the mail.
     fn forget_silent(&mut self, now_ms: u64) -> bool {
         let said = self.by.values().any(|it| it.end.is_some());
         let late = self.until_ms().saturating_add(SILENT_FOR_MS) < now_ms;
@@ -259,7 +260,7 @@ impl Entry {
         true
     }
 
-    /// One more holds it, if there is room for it. Whether that is new.
+    /// Adds a holder if there is room. Returns whether it was added.
     fn note(&mut self, by: Did, until_ms: u64) -> bool {
         if self.by.len() >= HELD_BY_MAX || self.by.contains_key(&by) {
             return false;
@@ -406,7 +407,7 @@ mod tests {
             let change = book.end(did(by), &gone).unwrap().unwrap();
             assert_eq!(change.ended, ended, "by {by}");
         }
-        // What the rows say is what it was.
+        // The rows restore the same ledger.
         let mut again = Book::default();
         for (digest, entry) in &book.mails {
             assert!(again.read(*digest, &to_vec(entry)));
@@ -431,13 +432,13 @@ mod tests {
         assert!(!gone.unwrap().unwrap().ended);
         assert!(book.maintain(60 + SILENT_FOR_MS).is_empty());
         let changed = book.maintain(61 + SILENT_FOR_MS);
-        // Of the other nobody has said anything.
+        // No holder has reported on the other mail.
         assert_eq!((changed.len(), changed[0].digest), (1, digest(0)));
         let mail = changed[0].mail.clone().unwrap();
         let end = mail.end.unwrap();
         assert!(changed[0].ended);
         assert_eq!((end.kind, end.by), (OutcomeKind::Expired, did(1)));
-        // Once, also over a start.
+        // It ends once, even across a restart.
         assert!(book.maintain(62 + SILENT_FOR_MS).is_empty());
         let mut again = Book::default();
         assert!(again.read(digest(0), changed[0].row.as_ref().unwrap()));
@@ -456,7 +457,7 @@ mod tests {
         let changed = book.end_of_heir(did(4), &taken).unwrap();
         assert_eq!(changed.mail.unwrap().end.unwrap().by, did(4));
         assert_eq!(book.end_of_heir(did(5), &taken), None, "told once");
-        // As many as there is room for.
+        // New holders are recorded up to the limit.
         book.hold(digest(1), did(9), &[(did(1), 50)], &[]);
         for by in 2..=20 {
             book.end_of_heir(did(by), &outcome(1, OutcomeKind::Expired, 5));

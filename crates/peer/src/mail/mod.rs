@@ -1,16 +1,16 @@
 //! Mail: messages that other nodes hold for an offline destination.
 //!
-//! - The sender (`sender`, `book`) delivers a message or deposits it with the destination's
-//!   successors, and tracks the outcome.
-//! - A holder (`keeper`, `chains`) stores mail for the nodes that precede it on the ring.
-//! - The recipient (`owner`) fetches mail and keeps it until the application reads it.
+//! - The sender (`sender`, `ledger`, `handoff`) delivers a message or deposits it with the
+//!   destination's successors, and tracks the outcome.
+//! - A holder (`store`, `holders`) stores mail for the nodes that precede it on the ring.
+//! - The recipient (`recipient`) fetches mail and keeps it until the application reads it.
 //!
-//! The [`Keeper`] owns the store. The peer passes it [`Work`] as
+//! The storage worker, [`Keeper`], owns the store. The peer passes it [`Work`] as
 //! [`Effect::Keep`](crate::Effect::Keep) and receives committed results through
 //! [`Peer::handle_kept`].
 //!
-//! Law **its own place**: an incoming mail request occupies a slot of the application queue until
-//! it is processed, so a node that sends faster than the disk commits is paused.
+//! Invariant: an incoming mail request holds a dispatch slot until it is processed, so a node that
+//! sends faster than the disk commits is paused.
 
 #[cfg(test)]
 mod fixture;
@@ -70,78 +70,79 @@ pub use store::{
 pub use types::{Arrived, Effect, InboxError, MailEvent, MailStatus, TakeId, WaitingMail};
 pub use wire::{INBOX_NAMESPACE, Said};
 
-/// Between two maintenances, in milliseconds.
+/// The interval between maintenance runs, in milliseconds.
 pub const TICK_MS: u64 = 15_000;
 
-/// Maintenances between two rounds of looking up, reconciling and fetching.
+/// The number of maintenance runs per round of lookups, reconciliation and fetching.
 pub const ROUND_TICKS: u64 = 4;
 
-/// Digests of what was admitted not long ago, to say so to those who ask.
+/// The number of recent admissions that are remembered, to confirm them to their senders.
 pub const ADMITTED_KEPT: usize = 4_096;
 
-/// Questions after messages that are not here yet.
+/// The maximum number of confirmation requests that wait for their message to arrive.
 pub const ASKED_MAX: usize = 1_024;
 
-/// The code of all that a store of mail that failed refuses.
+/// The code of every refusal that a failed mail store causes.
 const STORE_FAILED: &str = "inbox/store_failed";
 
-/// What happened to mail since the start.
+/// Mail counters since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MailCounters {
-    /// Messages whose destination said that it admitted them.
+    /// Messages whose destination confirmed their admission.
     pub delivered: u64,
     /// Messages that others hold.
     pub held: u64,
-    /// Messages that are neither.
+    /// Messages that were neither delivered nor held.
     pub not_held: u64,
-    /// Mails that entered custody, those that came again after a restart with them.
+    /// Mails that entered custody, including those fetched again after a restart.
     pub fetched: u64,
     /// Mails that were taken.
     pub taken: u64,
-    /// Mails that can be admitted no more, by code.
+    /// Mails that can no longer be admitted, by code.
     pub lost: BTreeMap<&'static str, u64>,
-    /// Mails that were refused and are fetched again, by code.
+    /// Mails that were refused and will be fetched again, by code.
     pub put_off: BTreeMap<&'static str, u64>,
-    /// Mail of others that was not taken in to be held, by code.
+    /// Deposits from other nodes that were refused, by code.
     pub turned_away: BTreeMap<&'static str, u64>,
-    /// What was to be said about mail and found no room or no way.
+    /// Mail protocol messages that were dropped for lack of room or of a route.
     pub unsaid: u64,
-    /// What others said about mail that says nothing: no one form, or a receipt of who was not asked.
+    /// Mail protocol messages that were malformed, and unsolicited receipts.
     pub malformed: u64,
 }
 
-/// All that a peer keeps of mail.
+/// The peer's state for mail.
 #[derive(Debug, Default)]
 pub(crate) struct MailPart {
-    /// Whether there is a store of mail.
+    /// Whether there is a mail store.
     open: bool,
     failure: Option<String>,
     out: Out,
-    /// To whom something more may be said.
+    /// Nodes whose send queue can continue.
     freed: BTreeSet<Did>,
-    /// Lanes whose messages hold a place until the keeper is done with them, in their order.
+    /// The lanes whose messages hold a dispatch slot until the store has processed them, oldest
+    /// first.
     places: VecDeque<InboundLane>,
     /// The holders that mail is being fetched from, and since when.
     fetching: BTreeMap<Did, u64>,
     chains: Chains,
     sender: Sender,
     heirs: Heirs,
-    /// Sent since, and not asked after yet.
+    /// Messages that were sent, and whose confirmation has yet to be requested.
     begun: Vec<TransactionDigest>,
     owner: Owner,
     admitted: Admitted,
     holdings: Holdings,
-    /// This node's predecessor: with it, the chains change that this node is in.
+    /// This node's predecessor. When it changes, so do the chains that include this node.
     before: Option<Did>,
     counters: MailCounters,
     next_tick_ms: u64,
     ticks: u64,
 }
 
-/// What was admitted not long ago, and who asked after what was not.
+/// Recent admissions, and confirmation requests for messages that have not arrived.
 #[derive(Debug, Default)]
 struct Admitted {
-    /// By whom they are.
+    /// The origin of each admitted transaction.
     digests: BTreeMap<TransactionDigest, Did>,
     order: VecDeque<TransactionDigest>,
     asked: BTreeMap<TransactionDigest, Did>,
@@ -161,7 +162,7 @@ impl Admitted {
         self.asked.remove(&digest)
     }
 
-    /// Whether this message of `by` was admitted. Nobody else's question is answered or waits.
+    /// Whether this message from `by` was admitted. Only its origin ever gets a confirmation.
     fn ask(&mut self, digest: TransactionDigest, by: Did) -> bool {
         if let Some(origin) = self.digests.get(&digest) {
             return *origin == by;
@@ -183,22 +184,22 @@ impl MailPart {
         Some(InboxError::StoreFailed { cause })
     }
 
-    /// Whether a send without a way is to be signed all the same, to be held.
+    /// Whether a send without a route should still be signed, so that it can be held.
     pub(crate) fn is_to_be_held(&self, id: SendId) -> bool {
         self.sender.is_to_be_held(id)
     }
 }
 
 impl Peer {
-    /// Keeps mail from now on: for others in what its driver made of a [`Keeper`], and for itself. `seed`
-    /// is drawn at random: the names of transactions come from it.
+    /// Enables mail, both this node's own and that of others. The driver must run a [`Keeper`].
+    /// `seed` must be random: transaction ids are derived from it.
     pub fn open_inbox(&mut self, seed: [u8; 32], now: Now) {
         self.mail.open = true;
         self.mail.out = Out::new(seed);
         self.mail.next_tick_ms = now.steady_ms;
     }
 
-    /// What is said about mail by a node that keeps none has names that nobody foresees either.
+    /// Makes the ids of mail protocol messages unpredictable on a node without a mail store, too.
     pub(crate) fn seed_mail(&mut self, seed: &[u8; 32]) {
         if !self.mail.open {
             self.mail.out = Out::new(blake3::derive_key("overlane said of mail", seed));
@@ -229,7 +230,7 @@ impl Peer {
         }
     }
 
-    /// Why the store of mail failed, if it did.
+    /// The error, if the mail store has failed.
     pub fn mail_failure(&self) -> Option<&str> {
         self.mail.failure.as_deref()
     }
@@ -239,7 +240,7 @@ impl Peer {
         self.mail.owner.takeable()
     }
 
-    /// When the first mail in custody is spent, while custody is full.
+    /// If custody is full: when its first entry expires.
     fn custody_full_until_ms(&self) -> Option<u64> {
         if self.engine.custody() < CUSTODY_CAPACITY || !self.mail.owner.leaves_some() {
             return None;
@@ -252,7 +253,7 @@ impl Peer {
         ))
     }
 
-    /// Asks the holders of this node's inbox for what they have, now.
+    /// Fetches this node's mail from its holders now.
     pub fn fetch(&mut self, now: Now) {
         if self.mail.open {
             self.fetch_mail(now);
@@ -260,14 +261,13 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Leaves a payload with a node that would hold it for its destination. Who signed it hears what comes
-    /// of that, wherever it is.
+    /// Deposits a signed payload with a holder. The result goes to the payload's signer.
     pub fn leave_mail(&mut self, holder: Did, payload: Vec<u8>, now: Now) {
         self.say_of_mail(holder, &Said::Deposit(payload), now);
         self.settle(now);
     }
 
-    /// What came of work, durably.
+    /// Takes the committed outputs of the mail store's worker.
     pub fn handle_kept(&mut self, told: Vec<Told>, now: Now) {
         for told in told {
             self.handle_told(told, now);
@@ -336,7 +336,8 @@ impl Peer {
         }
     }
 
-    /// Nothing is kept any more, and nobody says when what was given is dealt with: its places are free.
+    /// The store failed and will not report on its pending jobs, so this frees their dispatch
+    /// slots.
     fn keeper_failed(&mut self, cause: String, now: Now) {
         if self.mail.failure.is_none() {
             tracing::error!(cause, "the mail store failed");
@@ -349,7 +350,7 @@ impl Peer {
         }
     }
 
-    /// So many mails are held here for another account.
+    /// Records how many mails are held here for `owner`.
     fn note_holds(&mut self, owner: Did, mails: u64) {
         let before = self.mail.holdings.inboxes.insert(owner, mails);
         if before.unwrap_or_default() != mails {
@@ -362,7 +363,7 @@ impl Peer {
         MailSubsystem.claims(self, &payload.message())
     }
 
-    /// Takes what another node says about mail. Its place comes free when that is dealt with.
+    /// Handles a mail protocol message. Its dispatch slot is freed once it has been processed.
     fn take_said(&mut self, delivery: &Delivery, lane: InboundLane, slot: Option<u16>, now: Now) {
         let payload = delivery.item();
         let from = payload.origin();
@@ -432,9 +433,10 @@ impl Peer {
         }
     }
 
-    /// Whether the policy lets mail be held for its owner.
+    /// Whether the policy allows holding this mail.
     fn may_hold(&self, owner: Did, deposit: &Deposit) -> Result<(), PolicyRefusal> {
-        // A member may bring a non-member's mail. The keeper verifies the claimed origin later.
+        // A member may bring a non-member's mail. The store's worker verifies the claimed origin
+        // later.
         if self.policies.gate().current().is_some()
             && let Ok(payload) = Payload::from_frame(&deposit.payload)
             && let Ok((stream, _)) = payload.transaction().claims()
@@ -454,7 +456,7 @@ impl Peer {
         }
     }
 
-    /// A message was admitted, durably: whoever asked after it hears so.
+    /// Records a durable admission, and confirms it if its origin has asked.
     pub(crate) fn note_admitted(&mut self, origin: Did, digest: TransactionDigest, now: Now) {
         if self.mail.admitted.note(digest, origin) == Some(origin) {
             self.say_of_mail(origin, &Said::Have(digest), now);
@@ -478,7 +480,7 @@ impl Peer {
     /// The link to `remote` is moving a backlog.
     pub(crate) fn mail_backlog(&mut self, remote: Did, now: Now) {
         self.postpone_sending(remote, now);
-        // A maintenance ends every fetch that has brought no whole mail since the last one.
+        // Maintenance ends every fetch that has brought no complete mail since the previous run.
         if let Some(since_ms) = self.mail.fetching.get(&remote) {
             let latest_ms = since_ms.saturating_add(BACKLOG_WAIT_MAX_MS);
             let due_ms = now.steady_ms.saturating_add(TICK_MS).min(latest_ms);
@@ -507,10 +509,10 @@ impl Peer {
         }
     }
 
-    /// Moves mail on; whether there was anything.
+    /// Does pending mail work. Returns whether there was any.
     fn serve_mail(&mut self, now: Now) -> bool {
         if !self.mail.open {
-            // Who keeps none still says what arrived.
+            // A node without a mail store still confirms arrivals.
             return self.pump_freed(now);
         }
         let mut any = self.pump_freed(now);
@@ -571,7 +573,7 @@ fn bringer(account: Did, slot: Option<u16>) -> Bringer {
     Bringer { account, slot }
 }
 
-/// Whom a payload is for and its digest, as it claims.
+/// The destination and digest that a payload claims, unverified.
 fn claims(payload: &[u8]) -> Option<(Did, TransactionDigest)> {
     let payload = Payload::from_frame(payload).ok()?;
     let (stream, digest) = payload.transaction().claims().ok()?;
@@ -590,7 +592,7 @@ mod tests {
         assert_eq!(admitted.note(digest(1), origin), None);
         assert!(admitted.ask(digest(1), origin));
         assert!(!admitted.ask(digest(1), other));
-        // Who asks before it comes is told when it does.
+        // An early request is answered when the message arrives.
         assert!(!admitted.ask(digest(2), origin));
         assert_eq!(admitted.note(digest(2), origin), Some(origin));
         assert_eq!(admitted.note(digest(2), origin), None);

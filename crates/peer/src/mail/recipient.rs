@@ -1,11 +1,14 @@
-//! The owner's side: what holders have for this node, from fetching it to its taking.
+//! The recipient's side: fetches this node's mail from its holders and keeps it until it is taken.
 //!
-//! Law **in order**: mail of a stream is admitted in the order of its sequences, when all holders that answer
-//! have given what they hold, and nothing more when asked again; what comes later is admitted later. Law **custody**:
-//! a mail is admitted charged to the inbox's share, and into custody in the same batch; what finds no room waits where
-//! it is.
-//! Law **released when taken**: its holders are told to let go of a mail when its application has taken it,
-//! durably, or had before.
+//! Invariants:
+//!
+//! - **In order.** The mail of a stream is admitted in sequence order, once every responsive holder
+//!   has sent all that it has and a repeated fetch brings nothing new. Later mail is admitted
+//!   later.
+//! - **Custody.** A mail is admitted, charged to the inbox's share, and put in custody in one
+//!   batch. A mail that finds no room stays with its holders.
+//! - **Released when taken.** Holders are asked to delete a mail only once the application has
+//!   durably taken it, now or earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,38 +27,38 @@ use crate::counters::count;
 use crate::trace::{Step, named};
 use crate::{Effect as PeerEffect, Event, Peer, Released, Staged};
 
-/// Mails that were fetched and wait for custody.
+/// The maximum number of fetched mails that wait for custody.
 pub const FETCHED_MAX: usize = 2_048;
 
-/// Bytes of them.
+/// The byte limit of those mails.
 pub const FETCHED_MAX_BYTES: usize = 32 * 1024 * 1024;
 
-/// How long the slowest holder is waited for before what is there is admitted, in milliseconds.
+/// How long to wait for the slowest holder before admitting the fetched mail, in milliseconds.
 pub const GATHER_MS: u64 = 10_000;
 
-/// How long takings gather before what was taken is signed once, in milliseconds.
+/// How long taken mails are collected before one removal is signed for them all, in milliseconds.
 pub const SIGN_AFTER_MS: u64 = 200;
 
-/// The owner's part.
+/// The recipient's state.
 #[derive(Debug, Default)]
 pub(super) struct Owner {
-    /// Who holds this node's inbox, by the ring.
+    /// The holders of this node's inbox, according to the ring.
     pub(super) holders: Vec<Did>,
-    /// Those that gave all they hold since.
+    /// The holders whose mail has all been fetched.
     pub(super) drained: BTreeSet<Did>,
-    /// Those that were asked and have not ended, each with what had come before; and how long they are waited for.
+    /// The fetches in progress, each with the value of `fetched_ever` at its start.
     asked: BTreeMap<Did, u64>,
     gather_until_ms: Option<u64>,
-    /// Mails that came since the start.
+    /// The number of mails fetched since the start.
     fetched_ever: u64,
     fetched: BTreeMap<(StreamKey, u64, TransactionDigest), Box<Mail>>,
     fetched_bytes: usize,
-    /// With the engine.
+    /// Mails that the replay engine is admitting.
     admitting: BTreeMap<TransactionDigest, HoldProof>,
     custody: BTreeMap<TransactionDigest, Held>,
     taking: BTreeSet<TransactionDigest>,
     came: u64,
-    /// Something did not fit: when there is room, holders are asked again.
+    /// Some mail did not fit, so the holders are asked again once there is room.
     left_some: bool,
     sign_at_ms: Option<u64>,
 }
@@ -85,7 +88,7 @@ impl Owner {
         self.fetched.len()
     }
 
-    /// The first instant at which a holder lets go of a mail that was fetched and waits for room.
+    /// When the first fetched mail that waits for room expires at its holder.
     pub(super) fn waits_until_ms(&self) -> Option<u64> {
         let until = self.fetched.values().map(|it| it.hold_proof().until_ms());
         until.min()
@@ -128,8 +131,8 @@ impl Owner {
 }
 
 impl Peer {
-    /// Takes the mail that came first, or this one, out of custody. What comes of it is
-    /// [`Effect::Taken`]: the mail, once that is durable.
+    /// Takes the mail with this digest, or else the oldest, out of custody. Once that is durable,
+    /// [`Effect::Taken`] returns the mail.
     pub fn take_mail(&mut self, id: TakeId, digest: Option<TransactionDigest>, now: Now) {
         if let Err(error) = self.try_take(id, digest, now) {
             self.effects
@@ -171,7 +174,7 @@ impl Peer {
         self.staged.insert(ticket, Staged::Take(None, digest));
     }
 
-    /// The engine released a taking, or refused it.
+    /// Handles the engine's outcome for taking a mail.
     pub(crate) fn taken_mail(
         &mut self,
         id: Option<TakeId>,
@@ -190,7 +193,7 @@ impl Peer {
                 Ok(Box::new(admitted))
             }
             Outcome::Refused { refusal, .. } => {
-                // It is in custody no more, or the store failed: holders keep it.
+                // It has left custody, or the store failed. Its holders keep it.
                 self.keep(Job::NotKept(digest), false, now);
                 Err(refusal.into())
             }
@@ -205,19 +208,19 @@ impl Peer {
         }
     }
 
-    /// Holders may let go of a mail.
+    /// Lets the holders delete a mail.
     fn release_mail(&mut self, digest: TransactionDigest, now: Now) {
         self.keep(Job::Taken(digest), false, now);
         self.sign_removals_soon(now);
     }
 
-    /// What was taken is signed with what is taken in the next moment.
+    /// Schedules one signed removal for all mail that is taken in the next moment.
     pub(super) fn sign_removals_soon(&mut self, now: Now) {
         let at_ms = now.steady_ms.saturating_add(SIGN_AFTER_MS);
         self.mail.owner.sign_at_ms.get_or_insert(at_ms);
     }
 
-    /// Whom the ring names to hold this node's inbox, if that changed. Whether it did.
+    /// Updates the holders of this node's inbox from the ring. Returns whether they changed.
     pub(super) fn note_holders(&mut self, now: Now) -> bool {
         let holders = self.ring.own_holders();
         let holders = holders.get(..CHAIN).unwrap_or(holders);
@@ -235,21 +238,21 @@ impl Peer {
         true
     }
 
-    /// Asks all holders for what they have for this node.
+    /// Fetches this node's mail from all holders.
     pub(super) fn fetch_mail(&mut self, now: Now) {
         let holders = self.mail.owner.holders.clone();
         self.fetch_from(holders, now);
     }
 
-    /// Another node says that it has mail for this one.
+    /// Another node announced that it holds mail for this one.
     pub(super) fn handle_announced_own(&mut self, by: Did, now: Now) {
         self.fetch_from(vec![by], now);
     }
 
     fn fetch_from(&mut self, holders: Vec<Did>, now: Now) {
         let owner = &mut self.mail.owner;
-        // Those whom the ring names are asked in any case; of others that say they have something, as many
-        // as may hand on at a time.
+        // Holders that the ring names are always asked. Other announcers are limited to the number
+        // that can be handing off at once.
         let others = owner.asked.keys().filter(|it| !owner.holders.contains(it));
         let room = CHAIN.saturating_sub(others.count());
         let fresh = |it: &Did| {
@@ -299,8 +302,9 @@ impl Peer {
         }
         let grew = before.is_some_and(|it| it < owner.fetched_ever);
         if settled && grew && owner.gather_until_ms.is_some_and(|it| it > now.steady_ms) {
-            // What it pushed may be behind its last answer, where they came by different ways, and is given again; so
-            // it gave all once nothing comes any more. Others that say nothing keep none of it out.
+            // Pushed mail may have taken another route and still be behind the holder's last
+            // answer. A new fetch gets it again, so the holder is drained only once a fetch brings
+            // nothing. Silent holders do not delay this.
             return self.fetch_from(vec![from], now);
         }
         if !owner.asked.is_empty() {
@@ -315,7 +319,7 @@ impl Peer {
         self.mail.owner.admitting.len()
     }
 
-    /// Admits what was fetched, in order, as far as custody and the receive queue have room.
+    /// Admits fetched mail in order, as far as custody and the receive queue have room.
     pub(crate) fn admit_fetched(&mut self, now: Now) {
         if self.mail.owner.gather_until_ms.is_some() {
             return;
@@ -328,11 +332,11 @@ impl Peer {
                 let entry = record.custody.iter().find(|it| it.sequence == sequence);
                 entry.is_some_and(|it| it.digest == digest)
             });
-            // Those that are with the engine are counted there.
+            // The engine's count includes the mails that it is admitting.
             let room = self.engine.custody() < CUSTODY_CAPACITY;
             let fetched = self.mail.owner.fetched.get(&key);
             let fits = || fetched.is_none_or(|it| self.mail_fits(it.payload()));
-            // What is behind one that waits would overtake it.
+            // A later mail must not overtake one that waits.
             if !known && (!room || blocked.contains(&stream) || !fits()) {
                 blocked.insert(stream);
                 continue;
@@ -348,7 +352,7 @@ impl Peer {
         }
     }
 
-    /// The engine released the admission of a mail, or refused it.
+    /// Handles the engine's outcome for admitting a mail.
     pub(crate) fn admitted_mail(&mut self, digest: TransactionDigest, outcome: Released, now: Now) {
         let Some(hold) = self.mail.owner.admitting.remove(&digest) else {
             return;
@@ -388,13 +392,15 @@ impl Peer {
         }
     }
 
-    /// Whether a mail that was refused so came before: over a link, or as mail that was taken. Below the floor or the
-    /// fence that is not known: it may have left custody untaken, as when a home is put back.
+    /// Whether a refused mail was received earlier, over a link or as mail that was taken. Below
+    /// the floor or the fence this is unknown: it may have left custody untaken, as when a home is
+    /// restored.
     fn had_before(&self, mail: &impl Candidate, refusal: &replay::Refusal) -> bool {
         let stream = mail.stream();
         let admitted = match refusal {
             replay::Refusal::Replay { .. } => true,
-            // That its sequence is in no gap is not enough: its origin may have signed another under it.
+            // A sequence outside every gap proves nothing: the origin may have signed another
+            // transaction with it.
             replay::Refusal::Stale { .. } => {
                 self.mail.admitted.digests.contains_key(&mail.digest())
             }
@@ -424,14 +430,14 @@ impl Peer {
                 self.mail.owner.left_some = true;
                 self.keep(Job::NotKept(digest), false, now);
             }
-            // Only the wall clock says that it is spent, and that may be corrected.
+            // Only the wall clock says that it has expired, and that clock may be corrected.
             replay::Refusal::SpentMail { floor_ms, .. }
                 if *floor_ms > self.engine.floor().mail_ms =>
             {
                 count(&mut self.mail.counters.put_off, code);
                 self.keep(Job::NotKept(digest), false, now);
             }
-            // Nothing makes these right again: they are not fetched again.
+            // These refusals are permanent, so the mail is not fetched again.
             replay::Refusal::Replay { .. }
             | replay::Refusal::Stale { .. }
             | replay::Refusal::Fork(_)
@@ -455,11 +461,10 @@ impl Peer {
         }
     }
 
-    /// Time passed.
     pub(super) fn owner_timeout(&mut self, now: Now) {
         let over = |due: &mut u64| *due <= now.steady_ms;
         if self.mail.owner.gather_until_ms.take_if(over).is_some() {
-            // Who has not answered by now is asked again at the next maintenance.
+            // A holder that has not answered is asked again at the next maintenance.
             self.mail.owner.asked.clear();
             self.admit_fetched(now);
         }
@@ -481,7 +486,7 @@ mod tests {
     use super::super::fixture::{NOW, mail, peer, signer};
     use super::*;
 
-    /// How often holders were asked since.
+    /// The number of fetches since the last call.
     fn asked(peer: &mut Peer) -> usize {
         let effects = std::iter::from_fn(|| peer.poll_effect());
         let asks = |it: &PeerEffect| match it {
@@ -491,7 +496,7 @@ mod tests {
         effects.filter(asks).count()
     }
 
-    /// A holder gives a mail.
+    /// Simulates a mail arriving from a holder.
     fn fetched(peer: &mut Peer) {
         let held = Mail::hold(mail(3, 1), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS);
         peer.handle_fetched(Box::new(held.unwrap()), NOW);
@@ -513,7 +518,8 @@ mod tests {
         peer.handle_drained(holder, true, NOW);
         assert_eq!(asked(&mut peer), 0);
         assert_eq!(peer.mail.owner.gather_until_ms, None);
-        // It is asked again at once, while another says nothing; who came to no end is not.
+        // It is asked again at once, even while another is silent. A holder whose fetch failed is
+        // not.
         let silent = Did([5; 20]);
         peer.mail.owner.holders.push(silent);
         peer.fetch_mail(NOW);
@@ -527,7 +533,7 @@ mod tests {
         assert_eq!(asked(&mut peer), 0);
         assert_eq!(peer.mail.owner.gather_until_ms, None);
         peer.mail.owner.holders.pop();
-        // One that gives without end is asked no longer than that.
+        // A holder that never runs dry is asked only until the deadline.
         peer.fetch_mail(NOW);
         let late = Now {
             steady_ms: NOW.steady_ms + GATHER_MS,

@@ -29,7 +29,7 @@ impl Peer {
     /// The mail store was reopened. `held` is the first flush of its new [`Keeper`](super::Keeper).
     pub fn handle_mail_reopened(&mut self, held: Vec<Told>, now: Now) {
         self.mail.failure = None;
-        // The new keeper knows no holders and no chains. This makes the peer name them again.
+        // The new worker knows no holders and no chains. This makes the peer send them again.
         self.mail.owner.holders.clear();
         (self.mail.ticks, self.mail.next_tick_ms) = (0, now.steady_ms);
         for remote in self.linked_peers() {

@@ -1,7 +1,8 @@
-//! What is said about mail, on its way: one queue a node, a few of it with the lanes at a time.
+//! The queues of outgoing mail protocol messages: one per node, with a few sends in flight from
+//! each.
 //!
-//! Nothing said here is lost for good: deposits and reconciliations are begun again by those who want them,
-//! so what finds no room is dropped and counted.
+//! A message that finds no room is dropped and counted. That loses nothing for good, because
+//! deposits and reconciliations are retried by the node that needs them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,25 +15,25 @@ use crate::seal::session::SESSION_SENDS;
 use crate::{Outgoing, Peer, Receipt, SendError, SendId};
 use overlane_core::replay::Now;
 
-/// Messages about mail to one node that its lane has not taken.
+/// The maximum number of mail protocol messages in flight to one node.
 pub const SAYING_AT_ONCE: usize = 16;
 
-/// Bytes that wait for one node.
+/// The maximum number of bytes queued for one node.
 pub const SAYING_MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// Bytes that wait for all.
+/// The maximum number of bytes queued for all nodes.
 pub const SAYING_ALL_MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// Digests of what was said, so that a report of it is nobody else's.
+/// The number of recent digests kept, so that reports about them do not reach the application.
 const OWN_RECENT_MAX: usize = 1_024;
 
-/// The send ids that neither a driver, the ring, references nor sessions give.
+/// Marks the range of send ids that no driver, ring, service or session uses.
 const OWN_SENDS: u64 = 1 << 60;
 
-// A send's result is told by its id to who sent it: no id is of two.
+// Results are routed by send id, so the ranges must not overlap.
 const _: () = assert!(OWN_SENDS + (OWN_SENDS - 1) < SESSION_SENDS);
 
-/// What is on its way.
+/// The queues of all destinations.
 #[derive(Debug, Default)]
 pub(super) struct Out {
     seed: [u8; 32],
@@ -74,7 +75,7 @@ impl Out {
         lane.queue.push_back(data);
     }
 
-    /// The next message to this node that may go to its lane.
+    /// The next message to this node, if another may be in flight.
     fn next(&mut self, to: Did) -> Option<(SendId, TxId, Data)> {
         let lane = self.to.get_mut(&to)?;
         if lane.on_its_way >= SAYING_AT_ONCE {
@@ -102,7 +103,7 @@ impl Out {
         if let Some(lane) = self.to.get_mut(&to) {
             lane.on_its_way = lane.on_its_way.saturating_sub(1);
             if matches!(result, Err(SendError::Unreachable { .. })) {
-                // What waits goes nowhere either.
+                // The queued messages have no route either.
                 self.dropped += lane.queue.len() as u64;
                 self.bytes = self.bytes.saturating_sub(lane.bytes);
                 lane.queue.clear();
@@ -119,7 +120,7 @@ impl Out {
 }
 
 impl Peer {
-    /// Says this to another node.
+    /// Queues a mail protocol message.
     pub(super) fn say_of_mail(&mut self, to: Did, said: &Said, now: Now) {
         match said.to_data() {
             Some(data) => {
@@ -136,7 +137,7 @@ impl Peer {
         }
     }
 
-    /// Whether this was said about mail not long ago.
+    /// Whether this is the digest of a recent mail protocol message.
     pub(super) fn is_said_of_mail(&self, digest: &TransactionDigest) -> bool {
         self.mail.out.recent.contains(digest)
     }

@@ -1,12 +1,12 @@
-//! The sender's side: a message is delivered, or held by the chain of its destination, or refused.
+//! The sender's side: a message is delivered, held by its destination's chain, or refused.
 //!
-//! Whether it arrived, its destination says itself once it is durable there (`Ask`, `Have`). Where it says
-//! nothing in time, or a node on the way reports that nothing leads there, the very transaction is given
-//! to the chain. So it is admitted once however it comes, and nobody is taken for away for good. That a message
-//! is held is told when the book has it, durably.
+//! The destination confirms a message once it is durable there (`Ask`, `Have`). If it does not
+//! answer in time, or a relay reports that there is no route, the same transaction is deposited
+//! with the chain. So it is admitted once by whichever path it arrives, and no node is ever assumed
+//! to be gone for good. A message is reported as held only once the ledger has stored that.
 //!
-//! A node without a link is alone in its ring, and so the owner of every place there: what can be held is signed all
-//! the same, is held here, and handed over when its destination comes.
+//! A node without links is a ring of one and holds every inbox. It still signs a holdable message,
+//! holds it itself, and hands it over when the destination connects.
 
 mod presigned;
 
@@ -31,32 +31,32 @@ use crate::{
     Effect as PeerEffect, Event, Outgoing, Peer, Receipt, SendError, SendId, claims_sealed,
 };
 
-/// Messages that wait to be delivered or held, at most.
+/// The maximum number of messages that wait to be delivered or held.
 pub const SENDING_MAX: usize = 1_024;
 
-/// How long a destination has to say that it admitted a message, in milliseconds.
+/// How long a destination has to confirm a message, in milliseconds.
 pub const DELIVERED_WITHIN_MS: u64 = 5_000;
 
-/// How long holders have to give their receipts, in milliseconds.
+/// How long holders have to send their receipts, in milliseconds.
 pub const HELD_WITHIN_MS: u64 = 10_000;
 
-/// How long the other holders have for theirs once another node has given its receipt, in milliseconds.
+/// How long the other holders have once one remote holder has sent its receipt, in milliseconds.
 pub const HELD_TOO_WITHIN_MS: u64 = 2_000;
 
-/// How often a message is given to the chain, as the ring names it by then.
+/// The maximum number of deposit attempts per message. Each uses a fresh lookup of the chain.
 pub const DEPOSITS_MAX: u8 = 3;
 
-/// The sender's part.
+/// The sender's state.
 #[derive(Debug, Default)]
 pub(super) struct Sender {
-    /// Sends whose results decide what is next.
+    /// Sends that have no result yet.
     asked: BTreeSet<SendId>,
-    /// Those of them that can be held, as far as that is known before they are signed.
+    /// The subset that can be held, as far as is known before signing.
     holdable: BTreeSet<SendId>,
     sending: BTreeMap<TransactionDigest, Sending>,
-    /// Held, and on their way into the book.
+    /// Held messages whose ledger entry is being written.
     remembering: BTreeMap<TransactionDigest, Remembering>,
-    /// As the book has it.
+    /// A copy of the ledger.
     held: BTreeMap<TransactionDigest, HeldElsewhere>,
 }
 
@@ -69,7 +69,8 @@ struct Sending {
     /// Since when it has been waiting behind a link's backlog.
     postponed_ms: Option<u64>,
     tries: u8,
-    /// All that it was ever given to: law **asked**, nobody else's receipt counts, whoever signed it.
+    /// Every node that it was deposited with. Invariant: no other node's receipt counts, even if
+    /// valid.
     asked: BTreeSet<Did>,
 }
 
@@ -78,17 +79,17 @@ struct Remembering {
     id: SendId,
     destination: Did,
     receipts: Vec<HoldProof>,
-    /// Those that were asked and have given no receipt.
+    /// The nodes that were asked and have sent no receipt.
     asked: BTreeSet<Did>,
 }
 
 #[derive(Debug)]
 enum State {
-    /// The destination was asked whether it has it.
+    /// Waiting for the destination's confirmation.
     Asked,
-    /// The ring was asked who would hold it.
+    /// Waiting for the lookup of its holders.
     Looking,
-    /// It was given to these.
+    /// Deposited, and waiting for receipts from `to`.
     Given {
         to: BTreeSet<Did>,
         receipts: Vec<HoldProof>,
@@ -110,19 +111,19 @@ impl Sender {
         self.sending.values().map(|it| it.due_ms).min()
     }
 
-    /// Mail that others hold: what has not ended, and what has.
+    /// The mail that others hold: first the open, then the ended.
     pub(super) fn held(&self) -> (Vec<HeldElsewhere>, Vec<HeldElsewhere>) {
         let held = self.held.values().cloned();
         held.partition(|it| it.end.is_none())
     }
 
-    /// Those that hold mail of this node's whose end is not known.
+    /// The holders of this node's mail whose outcome is unknown.
     pub(super) fn holders(&self) -> BTreeSet<Did> {
         let open = self.held.values().filter(|it| it.end.is_none());
         open.flat_map(|it| it.by.keys().copied()).collect()
     }
 
-    /// Whom mail of this node's is for whose end is not known.
+    /// The destinations of this node's mail whose outcome is unknown.
     pub(super) fn open_destinations(&self) -> BTreeSet<Did> {
         let open = self.held.values().filter(|it| it.end.is_none());
         open.map(|it| it.destination).collect()
@@ -130,9 +131,9 @@ impl Sender {
 }
 
 impl Peer {
-    /// As [`send`](Self::send), and then says where the message is, as [`Effect::Arrived`]: its destination
-    /// admitted it, or others hold it. It is to be sealed to its destination, or to be sealed before it is
-    /// signed; what is not, or is too large, is delivered or not, and held by nobody.
+    /// Like [`send`](Self::send), but [`Effect::Arrived`] then reports whether the destination
+    /// admitted the message or other nodes hold it. Only a sealed message, or one to be sealed,
+    /// within the size limit of mail can be held. Any other is delivered or fails.
     pub fn send_or_hold(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         if let Some(refused) = self.cannot_hold() {
             self.send(id, outgoing, now);
@@ -144,11 +145,11 @@ impl Peer {
         }
         self.mail.sender.asked.insert(id);
         self.mail.sender.holdable.insert(id);
-        // Where nothing leads there, it is signed to be held.
+        // Without a route it is still signed, in order to be held.
         self.take_on_without_route(id, outgoing, now);
     }
 
-    /// The result of a send: whether what is to be delivered or held left.
+    /// Handles the result of a send. If it is to be delivered or held, starts tracking it.
     pub(crate) fn note_mail_sent(&mut self, id: SendId, result: &Result<Receipt, SendError>) {
         if !self.mail.sender.asked.remove(&id) {
             return;
@@ -170,7 +171,7 @@ impl Peer {
         }
     }
 
-    /// What was sent since is asked after.
+    /// Requests confirmation of the messages sent since the last call.
     pub(super) fn begin_asking(&mut self, now: Now) {
         for digest in std::mem::take(&mut self.mail.begun) {
             let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
@@ -180,13 +181,14 @@ impl Peer {
             let destination = sending.receipt.stream.destination;
             match self.way(destination, (None, None)) {
                 Some(_) => self.say_of_mail(destination, &Said::Ask(digest), now),
-                // It is nowhere yet, and its destination cannot be asked.
+                // There is no route, so the message was not sent and its destination cannot be
+                // asked.
                 None => self.look_for_holders(digest, now),
             }
         }
     }
 
-    /// Its destination says that it admitted a message.
+    /// A destination confirmed that it admitted a message.
     pub(super) fn handle_have(&mut self, from: Did, digest: TransactionDigest, now: Now) {
         let sender = &mut self.mail.sender;
         let its = |it: &Sending| it.receipt.stream.destination == from;
@@ -241,7 +243,8 @@ impl Peer {
         !self.queue_port.attached
     }
 
-    /// A node on the way says that a message does not arrive. Whether nobody else is to hear of it.
+    /// A relay reported a message as undeliverable. Returns whether to hide that from the
+    /// application.
     pub(crate) fn mail_unreachable(&mut self, digest: &TransactionDigest, now: Now) -> bool {
         if let Some(sending) = self.mail.sender.sending.get(digest) {
             if matches!(sending.state, State::Asked) {
@@ -271,7 +274,6 @@ impl Peer {
         }
     }
 
-    /// Time passed.
     pub(super) fn sender_timeout(&mut self, now: Now) {
         let due = |it: &Sending| it.due_ms <= now.steady_ms && it.due_ms > 0;
         let due: Vec<TransactionDigest> = {
@@ -289,7 +291,7 @@ impl Peer {
         }
     }
 
-    /// The ring is asked who would hold a message, if it can be held.
+    /// Looks up the holders for a message, if it can be held.
     fn look_for_holders(&mut self, digest: TransactionDigest, now: Now) {
         let context = VerifyContext {
             network: self.network,
@@ -301,7 +303,7 @@ impl Peer {
         let destination = sending.receipt.stream.destination;
         sending.state = State::Looking;
         sending.due_ms = now.steady_ms.saturating_add(HELD_WITHIN_MS);
-        // Larger than a frame it is no mail in any case.
+        // A message larger than a frame cannot be mail in any case.
         let payload = Payload::from_frame(&sending.receipt.signed);
         let payload = payload.and_then(|it| it.verify(&context));
         let holdable = match payload {
@@ -316,11 +318,11 @@ impl Peer {
             self.note_later(digest, Step::NotHeld { code }, now);
             return self.arrived(id, Err(InboxError::NotHoldable { destination, error }));
         }
-        // Without a place it is asked for again when its time is over.
+        // If the lookup queue is full, the timeout retries it.
         self.look_up(destination, true, now);
     }
 
-    /// The ring named these to hold what is for `destination`, or a reason.
+    /// Handles the result of looking up the holders for `destination`.
     pub(super) fn holders_known(
         &mut self,
         destination: Did,
@@ -379,7 +381,7 @@ impl Peer {
         }
     }
 
-    /// A receipt whose signature counts. It does where its signer was asked to hold this very mail.
+    /// Handles a verified receipt. It counts only if its signer was asked to hold this mail.
     pub(super) fn handle_receipt(&mut self, proof: HoldProof, now: Now) {
         let (digest, by) = (proof.digest(), proof.signer());
         let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
@@ -398,7 +400,7 @@ impl Peer {
         };
         to.remove(&by);
         receipts.push(proof);
-        // Its own holding comes at once, and says nothing of how far away the others are.
+        // The local receipt comes at once, and says nothing about the latency of the others.
         if by != self.did {
             let due_ms = now.steady_ms.saturating_add(HELD_TOO_WITHIN_MS);
             sending.due_ms = sending.due_ms.min(due_ms);
@@ -408,7 +410,7 @@ impl Peer {
         }
     }
 
-    /// One that came late is one more that holds it.
+    /// A late receipt adds one more holder.
     fn handle_late_receipt(&mut self, proof: &HoldProof, now: Now) {
         let (digest, by) = (proof.digest(), proof.signer());
         let remembering = self.mail.sender.remembering.get_mut(&digest);
@@ -426,7 +428,7 @@ impl Peer {
         self.keep(job, false, now);
     }
 
-    /// One that was to hold a mail does not.
+    /// A node refused a deposit.
     pub(super) fn handle_not_held(
         &mut self,
         from: Did,
@@ -449,7 +451,7 @@ impl Peer {
         }
     }
 
-    /// What was given to this node's own keeper, and is not told to be held, is not.
+    /// The local store failed, so every unconfirmed deposit with it is refused.
     pub(super) fn own_deposits_failed(&mut self, now: Now) {
         let sending = self.mail.sender.sending.iter();
         let digests: Vec<TransactionDigest> = sending.map(|it| *it.0).collect();
@@ -474,7 +476,7 @@ impl Peer {
         self.arrived(id, Err(InboxError::NoHolder { destination, code }));
     }
 
-    /// All have answered, or had their time.
+    /// Ends a deposit attempt once all holders have answered or timed out.
     fn end_giving(&mut self, digest: TransactionDigest, now: Now) {
         let Some(sending) = self.mail.sender.sending.get(&digest) else {
             return;
@@ -499,7 +501,7 @@ impl Peer {
         {
             return;
         }
-        // Where nobody else was there to be asked, its own store decides.
+        // If no other node could be asked, the local store's error is the result.
         if unheld
             && only_here
             && let Some(failed) = self.mail.failure()
@@ -563,14 +565,14 @@ impl Peer {
         }
     }
 
-    /// A mail that others hold is in the book.
+    /// A held mail is now in the ledger.
     pub(super) fn handle_remembered(&mut self, digest: TransactionDigest) {
         if let Some(held) = self.mail.sender.remembering.remove(&digest) {
             self.arrived(held.id, Ok(Arrived::Held(held.receipts)));
         }
     }
 
-    /// The book takes nothing any more: what others hold, they hold all the same.
+    /// The ledger cannot be written. The mail is held regardless, so this reports it as held.
     pub(super) fn book_failed(&mut self) {
         let waiting = std::mem::take(&mut self.mail.sender.remembering);
         for held in waiting.into_values() {
@@ -578,7 +580,7 @@ impl Peer {
         }
     }
 
-    /// How a mail that others hold is, as the book has it.
+    /// Updates the copy of a ledger entry.
     pub(super) fn note_held(&mut self, digest: TransactionDigest, mail: Option<HeldElsewhere>) {
         match mail {
             Some(mail) => drop(self.mail.sender.held.insert(digest, mail)),
@@ -586,7 +588,7 @@ impl Peer {
         }
     }
 
-    /// The end of a mail that others held is in the book.
+    /// A held mail's outcome is now in the ledger.
     pub(super) fn handle_ended(&mut self, digest: TransactionDigest, now: Now) {
         let held = self.mail.sender.held.get(&digest);
         let Some((destination, end)) = held.and_then(|it| Some((it.destination, it.end?))) else {
@@ -602,14 +604,15 @@ impl Peer {
         }));
     }
 
-    /// Asks those that hold mail of this node's what became of it.
+    /// Asks the holders of this node's mail for its outcomes.
     pub(super) fn ask_what_became(&mut self, now: Now) {
         for holder in self.mail.sender.holders() {
             self.say_here(holder, now);
         }
     }
 
-    /// A holder says what became of a mail that is not in the book: it came before all receipts had.
+    /// Handles an outcome that the ledger could not apply: it arrived before all receipts had, or
+    /// from a new holder.
     pub(super) fn handle_outcome(&mut self, by: Did, outcome: Outcome, now: Now) {
         let Outcome {
             digest,
@@ -722,7 +725,8 @@ mod tests {
         );
     }
 
-    /// One of them may lie; where all have answered and nobody holds it, it was delivered.
+    /// A single holder may lie. The mail counts as delivered only if all have answered and none
+    /// holds it.
     #[test]
     fn one_holder_alone_does_not_say_that_a_mail_was_taken() {
         let holders = [Did([1; 20]), Did([2; 20])];

@@ -1,8 +1,11 @@
-//! The side of mail that touches the store: what is held for others, and what holders have for this node.
+//! The mail store's worker: holds mail for other nodes, and fetches this node's own from its
+//! holders.
 //!
-//! A [`Keeper`] blocks on its store and checks signatures, so it lives on a thread of its own; the peer
-//! hands it [`Work`] and hears [`Told`]. Whoever drives it handles what is there and then flushes once.
-//! Law **durable first**: nothing that came of work leaves [`Keeper::flush`] before the store has it.
+//! A [`Keeper`] blocks on its store and verifies signatures, so it runs on its own thread. The peer
+//! sends it [`Work`] and receives [`Told`]. Its driver handles all queued work and then flushes
+//! once.
+//!
+//! Invariant: no output leaves [`Keeper::flush`] before the changes behind it are durable.
 
 mod job;
 mod rows;
@@ -26,51 +29,51 @@ use crate::policy::{Holding, Policies};
 pub use job::{Holdings, Job, Told, Work};
 use rows::{BOOK_ROWS, TAKEN_ROWS, key, read_book, read_taken};
 
-/// Reconciliations that this node drives at a time, of those that the logs may hold.
+/// The maximum number of concurrent reconciliations that this node starts. The logs allow more.
 pub const RECONCILED_AT_ONCE: usize = 3;
 
-/// Reconciliations that wait for their turn; more are left to the next maintenance.
+/// The maximum number of queued reconciliations. More are left to the next maintenance.
 pub const RECONCILE_WAITING_MAX: usize = 16_384;
 
-/// Maintenances between two in which inboxes are forgotten that nothing is left of.
+/// Empty inboxes are removed once in this many maintenance runs.
 pub const FORGET_EVERY: u64 = 16;
 
-/// The slot that what this node itself leaves for others is charged to.
+/// The connection slot that this node's own deposits are charged to.
 pub const OWN_SLOT: u32 = u32::MAX - 1;
 
-/// The slot of what came over a link that is gone.
+/// The connection slot for mail whose link has closed.
 pub const GONE_SLOT: u32 = u32::MAX - 2;
 
-/// The keeper of one node.
+/// The storage worker for mail.
 #[derive(Debug)]
 pub struct Keeper<S: LogStore> {
     own: Did,
     network: NetworkId,
     inboxes: Inboxes<S>,
     drain: Drain,
-    /// What is to be reconciled, and with whom.
+    /// Queued reconciliations: the inbox's owner, and the other holder.
     waiting: VecDeque<(Did, Did)>,
     under_way: BTreeSet<(Did, Did)>,
     book: Book,
     told: Vec<Told>,
     places: usize,
     tells_holdings: bool,
-    /// Whose inboxes changed since that was told.
+    /// The owners of inboxes that changed since the last report.
     touched: BTreeSet<Did>,
     bad_frames: u64,
-    /// Mail that was taken in since the last flush, and who brought it: refused should that fail.
+    /// The deposits since the last flush and their depositors, to be refused if the flush fails.
     brought: Vec<(Did, TransactionDigest)>,
-    /// What the policy said no with since the last flush.
+    /// The codes of the policy's refusals since the last flush.
     not_let_in: Option<mpsc::Receiver<&'static str>>,
     maintained: u64,
     failed: bool,
 }
 
-/// A store that failed, or another thing that ends the keeper's work.
+/// The result of a step that can stop the worker, such as through a store failure.
 type Fatal<E> = Result<(), InboxesError<E>>;
 
 impl<S: LogStore> Keeper<S> {
-    /// What `store` kept, with at most `mails_max` mails an inbox.
+    /// Opens the mail in `store`, with at most `mails_max` mails per inbox.
     ///
     /// # Errors
     /// The store fails.
@@ -111,7 +114,7 @@ impl<S: LogStore> Keeper<S> {
         })
     }
 
-    /// Asks this policy of mail that other holders hand on, from now on.
+    /// Sets the policy for mail that other holders hand off.
     #[doc(hidden)]
     pub fn ask_policy(&mut self, policies: Policies) {
         let (refuses, refused) = mpsc::channel();
@@ -120,19 +123,19 @@ impl<S: LogStore> Keeper<S> {
             .ask_before_held(Box::new(move |owner, by, bytes| {
                 let mail = Holding { owner, by, bytes };
                 policies.hold(&mail).map_err(|refusal| {
-                    // Heard by this very keeper, after the frame.
+                    // This worker reads the channel itself, after the frame.
                     let _ = refuses.send(refusal.code());
                     Refusal::rules(&refusal)
                 })
             }));
     }
 
-    /// The store, to open it again.
+    /// Returns the store, so that it can be reopened.
     pub fn into_store(self) -> S {
         self.inboxes.into_store()
     }
 
-    /// The inboxes below, to ask them.
+    /// The underlying inboxes, for queries.
     pub fn inboxes(&mut self) -> &mut Inboxes<S> {
         &mut self.inboxes
     }
@@ -146,7 +149,7 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    /// Does a job. What comes of it is told by the next [`flush`](Self::flush).
+    /// Runs a job. The next [`flush`](Self::flush) returns its outputs.
     pub fn handle(&mut self, work: Work) {
         let Work {
             job,
@@ -167,7 +170,7 @@ impl<S: LogStore> Keeper<S> {
         self.note(done);
     }
 
-    /// Makes durable what came of the jobs, and tells it.
+    /// Commits the jobs' changes, and returns their outputs.
     pub fn flush(&mut self, now_ms: u64) -> Vec<Told> {
         if !self.failed {
             let done = self.flush_all(now_ms);
@@ -197,7 +200,7 @@ impl<S: LogStore> Keeper<S> {
                 chain,
                 signer,
             } => {
-                // One that nothing was left of is begun anew.
+                // An inbox that was removed as empty is created again.
                 if !self.inboxes.knows(&owner) {
                     self.inboxes.set_chain(owner, chain, [])?;
                 }
@@ -287,7 +290,7 @@ impl<S: LogStore> Keeper<S> {
             Ok(payload) => payload,
             Err(error) => {
                 self.bad_frames += 1;
-                // Who brought it hears why, whoever signed it.
+                // The depositor gets the reason, even if another account signed the mail.
                 if let Some((_, digest)) = claims(payload) {
                     let refused = Told::Refused(by.account, digest, error.code());
                     self.told.push(refused);
@@ -301,7 +304,7 @@ impl<S: LogStore> Keeper<S> {
         self.brought.push((by.account, digest));
         match self.inboxes.handle_deposit(payload, by, signer, now_ms) {
             Err(error) if error.fault() != Fault::StoreFailedClosed => {
-                // Who brings another's mail has that one bothered by nothing.
+                // A third party's deposit must not cause any message to the mail's origin.
                 if brings_its_own {
                     let code = error.code();
                     self.told.push(Told::Refused(origin, digest, code));
@@ -327,7 +330,7 @@ impl<S: LogStore> Keeper<S> {
     fn handle_frame(&mut self, by: Bringer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
         self.drain.handle_frame(by.account, frame);
         match self.inboxes.handle_frame(by, frame, now_ms) {
-            // Nothing of it is held here, as its owner wants.
+            // None of that mail is held here, which is what its owner wants.
             Err(InboxesError::Refused(InboxRefusal::NotAHolder { owner }))
                 if owner == by.account =>
             {
@@ -343,14 +346,15 @@ impl<S: LogStore> Keeper<S> {
         if let Ok(Frame::Remove(removal)) = Frame::from_bytes(frame) {
             self.touched.insert(removal.signer());
         }
-        // Told now, while it is known who said it; nothing of it is this store's.
+        // Handled now, while the frame's sender is known. These events do not depend on this store.
         while let Some(event) = self.inboxes.poll_event() {
             self.tell(Some(by.account), event);
         }
         Ok(())
     }
 
-    /// An account that comes is told what became of its mail, and that there is some for it.
+    /// Sends an account that connected the outcomes of its mail, and announces any mail held for
+    /// it.
     fn meet(&mut self, account: Did) -> Fatal<S::Error> {
         self.inboxes.handle_met(&account);
         if self.inboxes.knows(&account) && self.inboxes.held(&account)? > 0 {
@@ -372,8 +376,8 @@ impl<S: LogStore> Keeper<S> {
         }
         self.inboxes
             .set_chain(owner, chain.iter().copied(), former)?;
-        // Those who hold it now take nothing from one that they never knew as a holder, such as one that was cut off
-        // with a ring of its own: its owner can fetch what there is itself, once it is back.
+        // The current holders accept nothing from a node that they never knew as a holder, such as
+        // one from a partitioned ring. The owner can fetch that mail itself once it is back.
         if !chain.contains(&self.own) && self.inboxes.held(&owner)? > 0 {
             let frame = Frame::Announce(owner).to_bytes();
             self.told.push(Told::Say(owner, frame));
@@ -390,13 +394,14 @@ impl<S: LogStore> Keeper<S> {
 
     fn flush_all(&mut self, now_ms: u64) -> Fatal<S::Error> {
         self.reconcile_more(now_ms)?;
-        // What settles may make room for the next, and is told with what it moved.
+        // A finished reconciliation may make room for the next, and is reported with the mail it
+        // moved.
         self.inboxes.flush(now_ms)?;
         self.tell_events();
         self.reconcile_more(now_ms)?;
         self.inboxes.flush(now_ms)?;
         self.tell_events();
-        // That an inbox is announced comes before what is asked of it.
+        // An inbox must be announced before any request about it.
         while let Some(it) = self.inboxes.poll_transmit() {
             self.told.push(Told::Say(it.to, it.frame));
         }
@@ -413,7 +418,7 @@ impl<S: LogStore> Keeper<S> {
             self.told.extend(match event {
                 DrainEvent::Fetched(mail) => Some(Told::Fetched(mail)),
                 DrainEvent::Drained { from, report } => {
-                    // One that holds nothing for this node knows no such inbox.
+                    // A holder without mail for this node does not know its inbox.
                     let end = report.end;
                     let settled = match &end {
                         Some(End::Settled) => true,
@@ -450,7 +455,7 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
-    /// Starts what waits for its turn, as far as it may.
+    /// Starts queued reconciliations, up to the concurrency limit.
     fn reconcile_more(&mut self, now_ms: u64) -> Fatal<S::Error> {
         while self.under_way.len() < RECONCILED_AT_ONCE {
             let Some((owner, with)) = self.waiting.pop_front() else {
@@ -497,11 +502,11 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    /// A holder's word on the end of a mail. It is answered after the next transaction, as it was said.
+    /// Records a holder's report of an outcome. It is acknowledged after the next commit.
     fn end(&mut self, by: Did, outcome: Outcome) {
         match self.book.end(by, &outcome) {
             Ok(Some(changed)) => self.write(changed),
-            // One that those who hold it may have handed it on to.
+            // The mail may have been handed off to this node.
             Ok(None) if self.book.may_be_of_heir(&by, &outcome) => {
                 self.told.push(Told::Outcome(by, outcome));
             }
@@ -510,7 +515,7 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    /// Writes a change of the book with the next transaction, and tells it after that.
+    /// Stages a ledger change. Its outputs follow the next commit.
     fn write(&mut self, changed: Changed) {
         let Changed {
             digest,
@@ -544,14 +549,14 @@ impl<S: LogStore> Keeper<S> {
         })
     }
 
-    /// Counts what did not count; ends the work when the store failed.
+    /// Counts a rejected input, or stops the worker if the store failed.
     fn note(&mut self, done: Fatal<S::Error>) {
         let Err(error) = done else {
             return;
         };
         if error.fault() == Fault::StoreFailedClosed {
             self.failed = true;
-            // Nothing of what was staged is told; who brought mail hears that it is not held.
+            // The staged outputs are discarded, and each depositor gets a refusal.
             let brought = std::mem::take(&mut self.brought).into_iter();
             let refused = brought.map(|(by, digest)| Told::Refused(by, digest, STORE_FAILED));
             self.told = refused.collect();
@@ -562,7 +567,8 @@ impl<S: LogStore> Keeper<S> {
     }
 }
 
-/// The code of an end that no honest holder comes to. One that is silent, or gone, proves nothing.
+/// The code of a reconciliation's end, if no honest holder causes it. Silence or a closed link
+/// proves nothing.
 fn never_ends(end: &End) -> Option<&'static str> {
     let ends = match end {
         End::Settled | End::Refused { .. } | End::GaveUp(Bound::Idle | Bound::Link) => true,

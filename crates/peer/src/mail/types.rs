@@ -1,4 +1,4 @@
-//! What the peer says of mail to its driver and to whoever watches.
+//! The results, events, errors and status of mail.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,17 @@ use super::ledger::HeldElsewhere;
 use crate::{Delivery, SendId};
 use overlane_core::replay::{self, CUSTODY_CAPACITY};
 
-/// Names one taking of mail until its result is known.
+/// Identifies a request to take a mail until its result is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TakeId(pub u64);
 
-/// What mail tells the driver.
+/// A result of a mail operation, for the driver.
 #[derive(Debug)]
 pub enum Effect {
-    /// What became of a message that was to be delivered or held; after its [`Sent`](super::super::Effect::Sent).
+    /// Whether a message was delivered or held. It follows the message's
+    /// [`Sent`](crate::Effect::Sent).
     Arrived(SendId, Result<Arrived, InboxError>),
-    /// What came of a taking.
+    /// The result of taking a mail.
     Taken(TakeId, Result<Box<Delivery>, InboxError>),
 }
 

@@ -1,8 +1,8 @@
-//! What nodes say to each other about mail: storage transactions that begin with a marker.
+//! The wire format of the mail protocol: storage transactions that begin with a marker.
 //!
-//! They travel in the storage class and not beside the mail itself, because every message of a class
-//! moves its stream's window: one who holds mail of its own for a node that comes back would otherwise
-//! overtake that mail by the very answers that bring it.
+//! They use the storage class instead of the mail's own class, because every message advances its
+//! stream's replay window. A node that holds its own mail for a returning destination would
+//! otherwise overtake that mail with the very replies that deliver it.
 
 use overlane_core::TransactionDigest;
 use overlane_core::transaction::{Data, Message};
@@ -11,13 +11,13 @@ use overlane_core::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
 };
 
-/// The namespace of what is said about mail: what the body of such a storage message begins with.
+/// The marker with which the body of each mail protocol message begins.
 pub const INBOX_NAMESPACE: &str = "overlane/inbox";
 
-/// The longest code of a refusal.
+/// The maximum length of a refusal's code.
 const CODE_MAX_BYTES: usize = 64;
 
-/// One thing said.
+/// A wire message of the mail protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Said {
     /// `[0, bytes]`: a frame of [`overlane_relay::inbox::Frame`].
@@ -32,28 +32,28 @@ pub enum Said {
     Ask(TransactionDigest),
     /// `[5, digest]`: it is admitted here, durably.
     Have(TransactionDigest),
-    /// `[6]`: I am here; what became of mail of mine that you held?
+    /// `[6]`: I am online; send the outcomes of my mail that you held.
     Here,
 }
 
 impl Said {
-    /// The storage message that says this; `None` over the bound of a message.
+    /// Encodes it as a storage message. Returns `None` if it exceeds the size limit.
     pub fn to_data(&self) -> Option<Data> {
         let body = to_vec(&Around(self));
         Data::parse(to_vec(&Message::Storage(&body))).ok()
     }
 
-    /// Whether a storage message's body is about mail.
+    /// Whether a storage message's body belongs to the mail protocol.
     pub fn is_said(body: &[u8]) -> bool {
         let mut reader = Reader::new(body);
         let head = reader.expect_array(2).and_then(|()| reader.text());
         head.is_ok_and(|namespace| namespace == INBOX_NAMESPACE)
     }
 
-    /// What a storage message's body says.
+    /// Decodes a storage message's body.
     ///
     /// # Errors
-    /// Not the one form of it.
+    /// The body is not a canonical encoding.
     pub fn from_body(body: &[u8]) -> Result<Self, CborError> {
         if body.len() > DATA_MAX_BYTES {
             let (bound, found) = (DATA_MAX_BYTES, body.len());
@@ -64,10 +64,10 @@ impl Said {
     }
 }
 
-/// `[namespace, said]`, to write.
+/// Encodes `[namespace, message]`.
 struct Around<'a>(&'a Said);
 
-/// `[namespace, said]`, that was read.
+/// Decodes `[namespace, message]`.
 struct Read(Said);
 
 impl Encode for Around<'_> {
@@ -124,7 +124,7 @@ impl<'a> Decode<'a> for Said {
     }
 }
 
-/// A code: printable, short.
+/// Reads an error code, which must be short and printable.
 fn code(reader: &mut Reader<'_>) -> Result<String, CborError> {
     let at = reader.at();
     let code = reader.text()?;

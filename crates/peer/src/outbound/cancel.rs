@@ -12,8 +12,8 @@ use crate::ring::is_own;
 use crate::{Now, Peer, SendError, SendId, Staged};
 
 impl Peer {
-    /// Takes a send back, if no lane took it yet. Its result says what came of it; without a result
-    /// to come nothing happens.
+    /// Cancels a send, unless a lane has already taken it. The send's result shows which happened.
+    /// It does nothing for a send that has its result.
     pub fn cancel(&mut self, id: SendId, now: Now) {
         if is_own(id) {
             return;
@@ -42,7 +42,8 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Takes the lane's first message back, if that is wished and the driver has not placed it whole.
+    /// Cancels the lane's first message, if that was requested and the driver has not queued all of
+    /// it.
     pub(crate) fn take_back_head(&mut self, lane: LaneKey) -> bool {
         let Some(placing) = self.outbound.withdrawn_head(lane) else {
             return false;
@@ -63,7 +64,8 @@ impl Peer {
         }
     }
 
-    /// A message past its pace does not leave; one in chunks would have paid with the last of them.
+    /// Cancels a message that has passed pacing, and refunds it. A chunked one has not paid yet,
+    /// because it pays with its last chunk.
     pub(crate) fn take_back_paced(&mut self, id: SendId, paced: Paced, is_cut: bool) {
         if !is_cut {
             self.outbound.give_back(paced);

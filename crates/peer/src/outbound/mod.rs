@@ -29,20 +29,20 @@ use crate::ring::is_own;
 use crate::{LinkId, Outgoing, Receipt, SendId};
 use pace::{PIPE_BYTES, PIPE_FRAMES, Pace, PaceLimits};
 
-/// Sends that are waiting for their pace, their reservation or room in a lane. A destination has its
-/// share of them.
+/// The maximum number of sends that wait for pacing, a sequence or room in a lane. Each destination
+/// gets a fair share.
 pub const PENDING_SENDS_MAX: usize = 1_024;
 
-/// Bytes of them; a message that finds none pending is taken whatever it is.
+/// The byte limit of those sends. While none is pending, a message of any size is accepted.
 pub const PENDING_SENDS_MAX_BYTES: u64 = 128 * 1024 * 1024;
 
-/// Messages of one stream that are past its pace and not yet in a lane.
+/// The maximum number of messages per stream between pacing and the lane.
 pub const SIGNING_MAX: usize = 128;
 
-/// Bytes of them; the message that passes it is the last.
+/// The byte limit of those messages. One message may cross it.
 pub const SIGNING_MAX_BYTES: u64 = 2 * 1024 * 1024;
 
-/// From so many paced streams on, a new one first sweeps the rested ones out.
+/// With this many streams, adding one first removes the idle ones.
 const PACED_STREAMS_SWEEP: usize = 1_024;
 
 const _: () = assert!(
@@ -57,7 +57,7 @@ const _: () = assert!(
     "in bytes too"
 );
 
-/// What became of a frame that was put in a lane.
+/// The result of queueing a frame in a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LaneAnswer {
     /// The lane took it.
@@ -68,7 +68,7 @@ pub enum LaneAnswer {
     Gone,
 }
 
-/// Everything on its way out.
+/// The state of all outgoing messages.
 #[derive(Debug, Default)]
 pub(crate) struct Outbound {
     /// Sends that are signed but not routed.
@@ -77,23 +77,24 @@ pub(crate) struct Outbound {
     lanes: BTreeMap<LaneKey, VecDeque<Placing>>,
     /// Lanes whose first frame is with the driver.
     in_hand: BTreeSet<LaneKey>,
-    /// Lanes that said they are full.
+    /// Lanes that reported being full.
     full: BTreeSet<LaneKey>,
-    /// Streams with one message less past their pace, and messages that wait.
+    /// Streams with waiting messages that have regained room between pacing and the lane.
     freed: BTreeSet<OutKey>,
     pending: Pending,
-    /// Sends that were withdrawn and could not be taken back at once.
+    /// Sends whose cancellation could not take effect at once.
     withdrawn: BTreeSet<SendId>,
-    /// Streams whose first waiting message waits for the pace, until then.
+    /// When each stream that waits for pacing may continue.
     paced_streams: BTreeMap<OutKey, u64>,
-    /// Lanes whose next chunk waits for its stream's pace, until then.
+    /// When each lane whose next chunk waits for pacing may continue.
     paced_lanes: BTreeMap<LaneKey, u64>,
-    /// Streams of which something waits for a link that its route has left, each with the link that it leads to
-    /// now; `None` if links changed since that was looked at. No more than there were messages waiting.
+    /// Streams with messages queued for a link that is no longer on their route, each with its new
+    /// link. `None` if links changed since it was computed. The number of queued messages bounds
+    /// its size.
     pub(crate) strays: Option<BTreeSet<(StreamKey, LinkId)>>,
 }
 
-/// Sends that have no result yet, and their destinations' shares of them.
+/// The sends that have no result yet, by destination.
 #[derive(Debug)]
 struct Pending(Shares);
 
@@ -103,13 +104,13 @@ impl Default for Pending {
     }
 }
 
-/// The number of what is sent for others: nobody waits for its result.
+/// The send id of forwarded messages, whose results nobody awaits.
 pub(crate) const FORWARDED: SendId = SendId(u64::MAX);
 
 /// One lane of one link.
 pub(crate) type LaneKey = (LinkId, Class);
 
-/// A stream of this node's, by its destination and class.
+/// An outgoing stream: its destination and class.
 pub(crate) type OutKey = (Did, Class);
 
 #[derive(Debug)]
@@ -120,33 +121,32 @@ struct OutStream {
     signing_bytes: u64,
 }
 
-/// Signed bytes that wait for their place in a lane.
+/// A signed message that waits for room in a lane.
 #[derive(Debug)]
 pub(crate) struct Placing {
     pub(crate) id: SendId,
     pub(crate) receipt: Receipt,
-    /// What its next hop was chosen by, and is chosen by again if it has to take another.
+    /// The inputs of its routing decision, kept in case it must be rerouted.
     pub(crate) course: Course,
-    /// The stream whose pace this message passed, and with how many bytes; `None` for bytes offered
-    /// again.
+    /// The stream and bytes that pacing charged; `None` for a retransmitted or forwarded message.
     pub(crate) paced: Option<Paced>,
-    /// How a message too large for one frame is cut, and which chunk is next.
+    /// The chunking state of a message that is too large for one frame.
     pub(crate) cut: Option<Cut>,
-    /// What it counts of the bytes pending.
+    /// The bytes that it holds of the pending limit.
     pub(crate) bytes: u64,
 }
 
-/// What a message's next hop is chosen by.
+/// The inputs for choosing a message's next hop.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Course {
-    /// Its relay fields before that choice: handed off only if an earlier hop did so.
+    /// Its relay fields before that choice. `handed_off` is set only if an earlier hop set it.
     pub(crate) relay: RelayFields,
-    /// Its origin, where it is not to be led back there.
+    /// Its origin, if the route must avoid it.
     pub(crate) around: Option<Did>,
 }
 
 impl Course {
-    /// That of a message whose way begins here.
+    /// The inputs for a message whose route begins here.
     pub(crate) fn own(mut relay: RelayFields) -> Self {
         relay.handed_off = false;
         Self {
@@ -156,7 +156,7 @@ impl Course {
     }
 }
 
-/// How a message is cut, which chunk is next, and how it travels.
+/// The state of a chunked message: its chunker, next chunk and relay fields.
 #[derive(Debug)]
 pub(crate) struct Cut {
     pub(crate) cutter: Arc<Cutter<Bytes>>,
@@ -170,7 +170,7 @@ impl Cut {
     }
 }
 
-/// What is to be placed next in a lane.
+/// The next frame for a lane.
 #[derive(Debug)]
 pub(crate) enum Next {
     /// A signed frame.
@@ -179,25 +179,25 @@ pub(crate) enum Next {
     Chunk(Arc<Cutter<Bytes>>, u32, RelayFields, TransactionDigest),
 }
 
-/// What became of what was placed.
+/// The progress of a message after the driver has answered for one frame.
 #[derive(Debug)]
 pub(crate) enum Placed {
     /// The message is in the lane, or its link is gone.
     Done(Box<Placing>),
-    /// A chunk is, and others follow: the send, and bytes placed and in all.
+    /// A chunk is in the lane, and more follow: the send, the bytes queued, and the total bytes.
     More(SendId, u64, u64),
 }
 
-/// A message past its stream's pace: the stream, and its bytes.
+/// The stream and bytes that pacing charged for a message.
 pub(crate) type Paced = (OutKey, u64);
 
 impl Outbound {
-    /// Holds so many bytes of sends at most.
+    /// Sets the byte limit of pending sends.
     pub(crate) fn set_max_bytes(&mut self, max_bytes: u64) {
         self.pending.0.set_max_bytes(max_bytes);
     }
 
-    /// Bytes of sends: the most there may be, held now, the most ever.
+    /// The byte limit of pending sends, the bytes held, and their peak.
     pub(crate) fn bytes(&self) -> [u64; 3] {
         self.pending.0.bytes()
     }
@@ -207,14 +207,14 @@ impl Outbound {
         self.pending.0.places()
     }
 
-    /// One more send, of so many bytes, is on its way to `destination`, within its share.
+    /// Registers a pending send. Returns `false` if `destination` has used up its share.
     pub(crate) fn begin(&mut self, destination: Did, bytes: u64) -> bool {
         self.pending.0.take(destination, bytes)
     }
 
-    /// A send of so many bytes has its result. `paced` as in [`Placing`].
+    /// Releases a send that has its result. `paced` is as in [`Placing`].
     pub(crate) fn end(&mut self, id: SendId, to: Did, bytes: u64, paced: Option<Paced>) {
-        // What the ring sends, and what goes on for others, holds no place of a user's send.
+        // Ring messages and forwarded messages do not count as pending sends.
         if !is_own(id) {
             self.pending.0.give_back(to, bytes);
             self.withdrawn.remove(&id);
@@ -229,7 +229,7 @@ impl Outbound {
         }
     }
 
-    /// A stream that may go on, because one of its messages is no longer between pace and lane.
+    /// Takes a stream that has regained room between pacing and the lane.
     pub(crate) fn next_freed(&mut self) -> Option<OutKey> {
         self.freed.pop_first()
     }
@@ -245,7 +245,7 @@ impl Outbound {
         classes.any(|class| self.streams.contains_key(&(destination, class)))
     }
 
-    /// A message joins its stream.
+    /// Appends a message to its stream's queue.
     pub(crate) fn wait(&mut self, key: OutKey, id: SendId, outgoing: Outgoing, steady_ms: u64) {
         if !self.streams.contains_key(&key) && self.streams.len() >= PACED_STREAMS_SWEEP {
             self.streams
@@ -288,7 +288,7 @@ impl Outbound {
             limits.direct = None;
         }
         stream.pace.set_limits(limits, steady_ms);
-        // A large one pays when its last chunk leaves.
+        // A chunked message pays when its last chunk leaves.
         let paid = match outgoing.data.is_large() {
             true => Ok(()),
             false => stream.pace.take(bytes, steady_ms),
@@ -329,7 +329,8 @@ impl Outbound {
         paced.chain(self.paced_lanes.values()).copied().min()
     }
 
-    /// Every message of every stream to `destination` that is not past its pace, but for those that stay.
+    /// Removes the messages to `destination` that have not passed pacing. Those that are only to be
+    /// signed, and those that `stays` selects, remain.
     pub(crate) fn drain_waiting(
         &mut self,
         destination: Did,
@@ -351,25 +352,25 @@ impl Outbound {
         drained
     }
 
-    /// How many messages of others wait for this lane.
+    /// The number of forwarded messages that wait for this lane.
     pub(crate) fn forwarded(&self, lane: LaneKey) -> usize {
         let waiting = self.lanes.get(&lane).into_iter().flatten();
         waiting.filter(|placing| placing.id == FORWARDED).count()
     }
 
-    /// Signed bytes join their lane.
+    /// Appends a signed message to its lane's queue.
     pub(crate) fn queue(&mut self, lane: LaneKey, placing: Placing) {
         self.lanes.entry(lane).or_default().push_back(placing);
     }
 
-    /// Signed bytes join their lane before all that are not with the driver.
+    /// Puts a signed message first in its lane's queue, behind only the one that the driver has.
     pub(crate) fn queue_first(&mut self, lane: LaneKey, placing: Placing) {
         let at = usize::from(self.in_hand.contains(&lane));
         let queue = self.lanes.entry(lane).or_default();
         queue.insert(at.min(queue.len()), placing);
     }
 
-    /// What waits for a lane of one link waits for the other's, unless it is with the driver.
+    /// Moves the queue of one lane to another, except for the message that the driver has.
     pub(crate) fn move_lane(&mut self, from: LaneKey, to: LaneKey) {
         let Some(queue) = self.lanes.get_mut(&from) else {
             return;
@@ -384,7 +385,7 @@ impl Outbound {
         }
     }
 
-    /// The lane's next frame, for the driver to place; one of a lane is out at a time.
+    /// The lane's next frame for the driver. Each lane has at most one outstanding.
     pub(crate) fn next_frame(&mut self, lane: LaneKey, steady_ms: u64) -> Option<Next> {
         let waits = self.full.contains(&lane) || self.paced_lanes.contains_key(&lane);
         if waits || self.in_hand.contains(&lane) {
@@ -408,11 +409,12 @@ impl Outbound {
         Some(Next::Chunk(cutter, cut.next, cut.relay, digest))
     }
 
-    /// The driver says what became of the lane's first frame; `None` if it must wait.
+    /// Applies the driver's answer for the lane's first frame. Returns `None` if the frame must
+    /// wait.
     pub(crate) fn answer(&mut self, lane: LaneKey, answer: LaneAnswer) -> Option<Placed> {
         self.in_hand.remove(&lane);
         let queue = self.lanes.get_mut(&lane)?;
-        // The last chunk paid when it was handed out, and pays again when it is the next time.
+        // The last chunk paid when it went to the driver, and will pay again at the next attempt.
         if answer != LaneAnswer::Placed
             && let Some(placing) = queue.front()
             && placing.is_last_chunk()
@@ -446,7 +448,7 @@ impl Outbound {
         self.full.remove(&lane);
     }
 
-    /// The lane takes nothing any more: everything that waits for it.
+    /// Removes and returns everything that waits for a closed lane.
     pub(crate) fn drain_lane(&mut self, lane: LaneKey) -> VecDeque<Placing> {
         self.in_hand.remove(&lane);
         self.full.remove(&lane);
@@ -454,7 +456,7 @@ impl Outbound {
         self.lanes.remove(&lane).unwrap_or_default()
     }
 
-    /// All that waits for a lane: for which, and at which place.
+    /// Every queued message, with its lane and index.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (LaneKey, usize, &Placing)> {
         self.lanes.iter().flat_map(|(&lane, queue)| {
             let places = queue.iter().enumerate();
@@ -462,13 +464,13 @@ impl Outbound {
         })
     }
 
-    /// Whether the message at this place is with the driver.
+    /// Whether the driver has the message at this index.
     pub(crate) fn is_in_hand(&self, lane: LaneKey, at: usize) -> bool {
         at == 0 && self.in_hand.contains(&lane)
     }
 }
 
-/// What became of a wish to take a send back.
+/// The state in which a cancellation found its send.
 #[derive(Debug)]
 pub(crate) enum Withdrawn {
     /// It was not signed: its destination and its bytes.
@@ -482,8 +484,8 @@ pub(crate) enum Withdrawn {
 }
 
 impl Outbound {
-    /// Takes a send back that is in no lane yet. One that is with the driver is taken back when the
-    /// driver says that it is not placed.
+    /// Removes a send that is not in a lane yet. If the driver has it, it is cancelled only when
+    /// the driver reports that the lane did not take it.
     pub(crate) fn withdraw(&mut self, id: SendId) -> Withdrawn {
         for (key, stream) in &mut self.streams {
             if let Some(at) = stream.waiting.iter().position(|(of, _)| *of == id)
@@ -509,31 +511,32 @@ impl Outbound {
         }
     }
 
-    /// A send that is being signed is taken back when it is.
+    /// Marks a send that is being sealed or signed, to be cancelled afterwards.
     pub(crate) fn withdraw_later(&mut self, id: SendId) {
         self.withdrawn.insert(id);
     }
 
-    /// Whether the send is to be taken back.
+    /// Whether the send is marked for cancellation.
     pub(crate) fn is_withdrawn(&self, id: SendId) -> bool {
         self.withdrawn.contains(&id)
     }
 
-    /// The lane's first message, if it is to be taken back and is not with the driver.
+    /// Removes the lane's first message, if it is marked for cancellation and the driver does not
+    /// have it.
     pub(crate) fn withdrawn_head(&mut self, lane: LaneKey) -> Option<Placing> {
         let head = self.lanes.get(&lane)?.front()?;
         let back = self.withdrawn.contains(&head.id) && !self.in_hand.contains(&lane);
         back.then(|| self.take_out(lane, 0))?
     }
 
-    /// A paced message of so many bytes does not leave.
+    /// Refunds the pacing charge of a message that is not sent.
     pub(crate) fn give_back(&mut self, (key, bytes): Paced) {
         if let Some(stream) = self.streams.get_mut(&key) {
             stream.pace.give_back(bytes);
         }
     }
 
-    /// The message at this place leaves its queue.
+    /// Removes the message at this index.
     pub(crate) fn take_out(&mut self, lane: LaneKey, at: usize) -> Option<Placing> {
         let queue = self.lanes.get_mut(&lane)?;
         let placing = queue.remove(at);
@@ -541,7 +544,7 @@ impl Outbound {
             self.lanes.remove(&lane);
         }
         if at == 0 {
-            // What it waited for is not what the next one waits for.
+            // The next message does not inherit this one's pacing delay.
             self.paced_lanes.remove(&lane);
         }
         placing

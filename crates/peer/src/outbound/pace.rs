@@ -1,12 +1,13 @@
-//! The sender's pace: a stream is held to less than its destination's quota *before*
-//! anything is signed, so that an honest sender loses no message to a quota.
+//! Pacing: each stream is held below its destination's quota *before* signing, so an honest sender
+//! loses no message to a quota.
 //!
-//! Law **pace**: whatever a stream signs under this pace, a destination at the default quota
-//! admits, however long the frames were held up on the way. Between this pace and the
-//! destination's bucket lie at most [`PIPE_FRAMES`] frames and [`PIPE_BYTES`] bytes (what is being
-//! signed, the outbound lane, the lane's credit); so in any interval the destination meets at most the burst here, what
-//! the rate gives, and the pipe. Hence burst here + pipe ≤ burst there, and the rate here stays a
-//! little under the rate there, so that two clocks of unequal speed add up to nothing.
+//! Invariant (**pace**): a destination with the default quota admits everything that a stream signs
+//! at this pace, however long the frames are delayed. At most [`PIPE_FRAMES`] frames and
+//! [`PIPE_BYTES`] bytes lie between pacing and the destination's token bucket: in signing, in the
+//! outbound lane, and in the lane's credit. In any interval the destination therefore sees at most
+//! the sender's burst, plus its rate, plus the pipe. So the sender's burst plus the pipe must not
+//! exceed the destination's burst. The sender's rate is slightly lower too, so that clock drift
+//! cannot accumulate.
 //!
 //! The same margins apply to an announced relayed quota. A direct quota needs none, because the
 //! destination enforces it by backpressure.
@@ -14,10 +15,10 @@
 use overlane_core::replay::{Bucket, QuotaLimits, QuotaRefusal};
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 
-/// Frames of one stream that may lie between its pace and the destination's quota.
+/// The maximum number of one stream's frames between its pacing and the destination's quota.
 pub const PIPE_FRAMES: u64 = 896;
 
-/// Bytes of one stream that may lie there.
+/// The same limit in bytes.
 pub const PIPE_BYTES: u64 = 6 * 1024 * 1024;
 
 /// The pace of a stream whose destination has announced no other quota.
@@ -62,13 +63,14 @@ impl Meter {
         self.bucket.full_at_ms(&self.limits)
     }
 
-    /// Lets one message of `data_bytes` pass, or says at which steady millisecond to ask again.
+    /// Charges one message of `data_bytes`, or returns when to retry, on the monotonic clock.
     pub(crate) fn take(&mut self, data_bytes: u64, steady_ms: u64) -> Result<(), u64> {
         let taken = self.bucket.take(&self.limits, data_bytes, steady_ms);
         taken.map_err(|refusal| {
             let again_ms = match refusal {
                 QuotaRefusal::Messages { again_ms } | QuotaRefusal::Bytes { again_ms } => again_ms,
-                // No message that fits a frame is over the burst, and this bucket is its stream's.
+                // No single-frame message exceeds the burst, and this bucket serves only one
+                // stream.
                 QuotaRefusal::OverBurst { .. } | QuotaRefusal::Records => u64::MAX,
             };
             steady_ms.saturating_add(again_ms.max(1))
@@ -104,7 +106,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// A rested stream.
+    /// The pace of an idle stream.
     pub(crate) fn new(steady_ms: u64) -> Self {
         Self {
             direct: None,
@@ -128,13 +130,13 @@ impl Pace {
         self.current().take(data_bytes, steady_ms)
     }
 
-    /// One message of so many bytes did not leave after all.
+    /// Refunds a message that was not sent after all.
     pub(crate) fn give_back(&mut self, data_bytes: u64) {
         let meter = self.current();
         meter.bucket.give_back(&meter.limits, data_bytes);
     }
 
-    /// Whether the stream is rested: forgetting it now changes nothing.
+    /// Whether its buckets are full, so that forgetting the stream changes nothing.
     pub(crate) fn is_rested(&self, steady_ms: u64) -> bool {
         let mut meters = self.direct.iter().chain([&self.relayed]);
         meters.all(|it| it.full_at_ms() <= steady_ms)
@@ -172,8 +174,8 @@ mod tests {
     }
 
     proptest! {
-        /// Frames are held up in the pipe at will (up to its bound) and come out in bunches,
-        /// while the destination's clock runs slow by 3 in 1,000.
+        /// Frames are delayed arbitrarily, up to the pipe's size, and arrive in bunches. The
+        /// destination's clock is 0.3 % slow.
         #[test]
         fn law_pace_a_destination_at_the_default_quota_never_refuses(
             steps in proptest::collection::vec((0u64..2_000, 0usize..600, 0usize..600), 1..200)

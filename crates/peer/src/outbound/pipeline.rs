@@ -1,4 +1,4 @@
-//! How a peer sends: one stream's messages in their order, from the pace to the lane.
+//! Moves each stream's messages, in order, from pacing through signing to a lane.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use crate::{
 };
 
 impl Peer {
-    /// Signs a message and puts it in the destination's lane. The result comes as
-    /// [`Effect::Sent`]. Whoever stops waiting for it abandons only the wait.
+    /// Signs a message and queues it in a lane towards its destination. The result comes as
+    /// [`Effect::Sent`]. Ignoring the result does not cancel the send.
     pub fn send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         match self.check_send(outgoing.destination, now) {
             Ok(()) => self.take_on(id, outgoing, now),
@@ -45,7 +45,7 @@ impl Peer {
         }
     }
 
-    /// A send that may be signed begins, if it finds a place.
+    /// Starts a send that has passed its checks, unless too many are pending.
     pub(crate) fn take_on(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         if !self
             .outbound
@@ -57,9 +57,9 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Carries a signed transaction to `via`, or to its destination, under a hop proof of this node
-    /// and now. The transaction stays as it is, unchecked, and no sequence is reserved: the
-    /// destination judges it as it judges any.
+    /// Retransmits a signed transaction to `via`, or towards its destination, with a fresh hop
+    /// proof. The transaction is neither changed nor verified, and no sequence is reserved. The
+    /// destination checks it like any other.
     pub fn offer_again(&mut self, id: SendId, signed: &[u8], via: Option<Did>, now: Now) {
         let (receipt, link, relay, cut) = match self.carry_again(signed, via, now) {
             Ok(carried) => carried,
@@ -87,7 +87,7 @@ impl Peer {
         self.place(lane, neighbour, placing, now);
     }
 
-    /// What became of the frame of an [`Effect::Send`].
+    /// Reports the result of an [`Effect::Send`].
     pub fn handle_lane(&mut self, link: LinkId, class: Class, answer: LaneAnswer, now: Now) {
         let lane = (link, class);
         let placing = match self.outbound.answer(lane, answer) {
@@ -176,7 +176,7 @@ impl Peer {
         }
     }
 
-    /// The engine released a reservation, or refused it.
+    /// Handles the engine's outcome for a sequence reservation, and signs the message.
     pub(crate) fn reserved(
         &mut self,
         stream: OutKey,
@@ -242,12 +242,13 @@ impl Peer {
         }
     }
 
-    /// A link went down: what waits for its lanes, and what waits for no other link.
+    /// A link went down. Reroutes the messages queued for it, and fails the unsigned ones to its
+    /// peer if no route is left.
     pub(crate) fn abandon_lanes(&mut self, link: LinkId, peer: Did, now: Now) {
         let lanes = Class::ALL.map(|class| self.outbound.drain_lane((link, class)));
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
         if self.way(peer, (None, None)).is_none() {
-            // What can be held is signed all the same when its turn comes.
+            // A message that can be held is still signed when its turn comes.
             let stays = |id| self.mail.is_to_be_held(id);
             let drained = self.outbound.drain_waiting(peer, stays);
             for (id, bytes) in drained {
@@ -256,16 +257,16 @@ impl Peer {
         }
     }
 
-    /// Signed bytes join their lane, behind all that they would overtake.
+    /// Queues a signed message in its lane, behind every older one that it would overtake.
     fn place(&mut self, lane: LaneKey, neighbour: Did, placing: Placing, now: Now) {
         self.bring_along(lane, neighbour, &placing.receipt.stream, now);
         self.outbound.queue(lane, placing);
         self.pump_out_lane(lane, now);
     }
 
-    /// A message of this stream is about to take this lane, and what is older goes first: all that waits for
-    /// another link to this neighbour, which gives way; and what of the stream waits for a neighbour that its
-    /// route has left since, where it would grow stale. The lane is to be pumped.
+    /// Moves older messages into the lane that a message of this stream is about to take. These are
+    /// all messages queued for a superseded link to this neighbour, and this stream's messages
+    /// queued for a former next hop, where they would go stale. The caller must pump the lane.
     pub(crate) fn bring_along(
         &mut self,
         lane: LaneKey,
@@ -287,7 +288,7 @@ impl Peer {
         let following = beside.filter_map(|(from, at, it)| Some((from, at, follows(it)?.1)));
         let following: Vec<_> = following.collect();
         let mut moved = Vec::new();
-        // From behind, so that the places of the others stay.
+        // In reverse, so that the remaining indices stay valid.
         for &(from, at, relay) in following.iter().rev() {
             moved.extend(self.outbound.take_out(from, at).map(|it| (from, relay, it)));
         }
@@ -301,8 +302,8 @@ impl Peer {
         }
     }
 
-    /// Whether something of a stream is yet to be brought along to this link. What waits is looked through once after
-    /// links have changed, and not for each message.
+    /// Whether a stream has queued messages that must move to this link. The queues are scanned
+    /// once after links change, not once per message.
     fn take_stray(&mut self, stream: StreamKey, link: LinkId) -> bool {
         let known = self.outbound.strays.take();
         let strays = known.unwrap_or_else(|| {
@@ -315,7 +316,8 @@ impl Peer {
         self.outbound.strays.insert(strays).remove(&(stream, link))
     }
 
-    /// The same transaction goes to another neighbour, under another hop proof. Whether that could be signed.
+    /// Signs a new hop proof that sends the transaction to another neighbour. Returns whether that
+    /// succeeded.
     fn redirect(&mut self, placing: &mut Placing, relay: RelayFields, now: Now) -> bool {
         if !self.may_route(
             placing.id,
@@ -331,15 +333,15 @@ impl Peer {
         } else {
             return false;
         }
-        // Who was to be its last hop is not any more: that it does not arrive may be reported.
+        // The next hop may no longer be the destination, so a relay may report the message.
         self.note_sent(placing.id, &placing.receipt, relay.next_hop);
         self.note_way(placing.id, &placing.receipt, relay.next_hop, now);
         true
     }
 
-    /// What waited for a link that takes no frame any more takes others, in its order.
+    /// Reroutes, in order, the messages that waited for a closed link.
     fn place_all_elsewhere(&mut self, link: LinkId, waiting: VecDeque<Placing>, now: Now) {
-        // Each is put before the one behind it, so none may leave until the oldest is in its place.
+        // Each goes in front of its successor, so none may leave until the oldest is queued.
         let mut lanes = Vec::new();
         for placing in waiting.into_iter().rev() {
             lanes.extend(self.place_elsewhere(link, placing, now));
@@ -350,14 +352,14 @@ impl Peer {
         }
     }
 
-    /// A link took no frame any more: another to the same neighbour does, if one is up. Gives the lane that it
-    /// waits for now, which is to be pumped.
+    /// Moves a message from a closed link to another link to the same neighbour, or else to a new
+    /// route. Returns its new lane, which the caller must pump.
     fn place_elsewhere(&mut self, link: LinkId, mut placing: Placing, now: Now) -> Option<LaneKey> {
         if self.outbound.is_withdrawn(placing.id) {
             self.take_back(placing);
             return None;
         }
-        // Which chunks came over the link that is gone, nobody knows.
+        // It is unknown which chunks arrived over the closed link.
         if let Some(cut) = &mut placing.cut {
             cut.next = 0;
         }
@@ -374,7 +376,7 @@ impl Peer {
                 return Some(lane);
             }
             None if placing.id == FORWARDED => self.drop_forwarded(&placing.receipt, now),
-            // Signed as it is, it is held.
+            // It is signed already, so it can be held as it is.
             None if self.mail.is_to_be_held(placing.id) => {
                 let to = placing.receipt.stream.destination;
                 self.outbound
@@ -400,7 +402,7 @@ impl Peer {
         if !self.has_store {
             return Err(replay::Refusal::StorageUnavailable.into());
         }
-        // Others would refuse it, and its sequence would be gone.
+        // The destination would refuse the message, and its sequence would be wasted.
         let live = self
             .signer
             .delegation()
@@ -453,7 +455,7 @@ impl Peer {
         Ok((receipt, cut))
     }
 
-    /// How a payload is cut, if it is too large for one frame.
+    /// Prepares chunking, if the payload is too large for one frame.
     fn cut(&self, payload: &Payload, signed: &Bytes) -> Result<Option<Cut>, SignError> {
         if !payload.transaction().data().is_large() {
             return Ok(None);
@@ -467,8 +469,8 @@ impl Peer {
         }))
     }
 
-    /// The transaction in a signed frame, carried anew, and to whom. What it says of itself is not
-    /// checked.
+    /// Wraps the transaction of a signed frame in a new hop proof, and chooses its route. Its
+    /// claims are not verified.
     fn carry_again(
         &self,
         signed: &[u8],
@@ -544,7 +546,7 @@ impl Peer {
         cutter.chunk(index, relay, &self.signer, hop)
     }
 
-    /// The message at the head of a lane cannot be signed.
+    /// Fails the message at the head of a lane, because its chunk cannot be signed.
     fn give_up(&mut self, lane: LaneKey, error: SignError) {
         let gone = self.outbound.answer(lane, LaneAnswer::Gone);
         if let Some(Placed::Done(placing)) = gone {

@@ -1,4 +1,4 @@
-//! Sends: what is asked for, what is known afterwards, why one is refused.
+//! The input, result and errors of a send.
 
 use bytes::Bytes;
 use overlane_core::e2e::SessionError;
@@ -15,29 +15,28 @@ use crate::{ASKED_KEYS_MAX, PENDING_SENDS_MAX, SealSeed};
 /// A message to sign and send.
 #[derive(Debug, Clone)]
 pub struct Outgoing {
-    /// Whom it is for.
+    /// The destination.
     pub destination: Did,
-    /// What it says.
+    /// The content.
     pub data: Data,
-    /// Its own name, drawn at random by whoever sends it.
+    /// Its transaction id, which the caller must draw at random.
     pub tx_id: TxId,
-    /// How long its proof counts.
+    /// The lifetime of its signature.
     pub ttl_ms: u64,
-    /// What an application's message is sealed with to its destination before it is signed; `None` to
-    /// send it as it is.
+    /// The seed for sealing it to its destination before signing; `None` sends it unsealed.
     pub seal: Option<SealSeed>,
-    /// Whether it is the body of an E2E message to be sent in a session.
+    /// Whether it is an E2E body to be sent in a session.
     pub in_session: bool,
-    /// What it is counted for, where that is not its data's size.
+    /// The size that limits charge it, if that differs from its data's size.
     pub(crate) counted_bytes: Option<u64>,
-    /// The node by way of which it goes, where that is not the ring's to choose.
+    /// A waypoint that overrides the ring's route.
     pub via: Option<Did>,
-    /// The node by way of which answers to it are heard.
+    /// The waypoint for replies.
     pub reply_via: Option<Did>,
 }
 
 impl Outgoing {
-    /// A message that is sent as it is, whose proof counts as long as proofs do by default.
+    /// An unsealed message with the default signature lifetime.
     pub fn new(destination: Did, data: Data, tx_id: TxId) -> Self {
         let ttl_ms = PROOF_TTL_DEFAULT_MS;
         Self {
@@ -53,14 +52,14 @@ impl Outgoing {
         }
     }
 
-    /// The same, to be sealed with this before it is signed.
+    /// Seals the message with this seed before it is signed.
     #[must_use]
     pub fn sealed(mut self, seed: SealSeed) -> Self {
         self.seal = Some(seed);
         self
     }
 
-    /// The same, in a session with its destination.
+    /// Sends the message in a session with its destination.
     #[must_use]
     pub fn in_session(mut self) -> Self {
         self.in_session = true;
@@ -71,7 +70,7 @@ impl Outgoing {
         self.data.class()
     }
 
-    /// The size of its signed data, of which one to be sealed has more than now.
+    /// The size of its signed data, including the overhead of any sealing still to come.
     #[doc(hidden)]
     pub fn data_bytes(&self) -> u64 {
         let bytes = self.data.as_bytes().len();

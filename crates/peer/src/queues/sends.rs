@@ -27,11 +27,11 @@ pub(super) struct Tracked {
 
 #[derive(Clone, Copy)]
 enum Step {
-    /// On its way to a lane.
+    /// Being queued in a lane.
     Sending(Route),
     /// Being signed for the outbox to keep.
     Signing,
-    /// On its way to a lane or to holders.
+    /// Being queued in a lane, or deposited with holders.
     Offering,
     /// Waiting for the destination or holders to confirm.
     Confirming(Carrier),

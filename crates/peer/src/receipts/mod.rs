@@ -33,13 +33,13 @@ use owed::Owed;
 /// The namespace of messages about receipts.
 pub const RECEIPTS_NAMESPACE: &str = "overlane/receipts";
 
-/// Admissions that are remembered, with how and when.
+/// The number of recent admissions that are remembered, with their verdict and time.
 pub const ADMISSIONS_REMEMBERED_MAX: usize = 4_096;
 
-/// Receipts that are waited for at once.
+/// The maximum number of receipts awaited at once.
 pub const RECEIPTS_WAITED_MAX: usize = 256;
 
-/// Names an admission: its stream, sequence and digest.
+/// Identifies an admission by its stream, sequence and digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Admission {
     /// The stream.
@@ -60,15 +60,15 @@ impl Admission {
     }
 }
 
-/// What a message about receipts says.
+/// A wire message of the receipt protocol.
 enum Said {
-    /// `[0, class, sequence, digest]`: is this of yours admitted?
+    /// `[0, class, sequence, digest]`: requests the receipt for a transaction of the sender.
     Ask(Class, u64, TransactionDigest),
     /// `[1, receipt]`.
     Receipt(Box<AdmissionReceipt>),
 }
 
-/// What a peer keeps for receipts.
+/// The peer's state for receipts.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
     remembered: BTreeMap<Admission, (Entered, u64)>,
@@ -78,8 +78,8 @@ pub(crate) struct Receipts {
 }
 
 impl Peer {
-    /// Asks the destination of a transaction of this node's for its receipt, which comes as
-    /// [`Effect::Receipt`] once, if ever. `false` where as many are waited for as may be.
+    /// Requests the receipt for a transaction of this node from its destination. It arrives at most
+    /// once, as [`Effect::Receipt`]. Returns `false` if too many receipts are awaited.
     #[must_use]
     pub fn ask_receipt(&mut self, of: Admission, now: Now) -> bool {
         let waited = &mut self.receipts.waited;
@@ -102,12 +102,12 @@ impl Peer {
         );
     }
 
-    /// Waits for the receipt no longer.
+    /// Stops waiting for a receipt.
     pub fn give_up_receipt(&mut self, of: &Admission) {
         self.receipts.waited.remove(of);
     }
 
-    /// Questions that wait, receipts that are waited for, and admissions that are remembered.
+    /// The numbers of unanswered requests, awaited receipts and remembered admissions.
     pub fn receipts(&self) -> (usize, usize, usize) {
         let Receipts {
             remembered,
@@ -118,7 +118,7 @@ impl Peer {
         (owed.len(), waited.len(), remembered.len())
     }
 
-    /// A transaction was admitted, durably: it is remembered, and whoever asked is answered.
+    /// Remembers a durable admission, and answers a waiting request for it.
     pub(crate) fn remember_admitted(&mut self, of: Admission, verdict: Verdict, now: Now) {
         let Some(entered) = Entered::of(verdict) else {
             return;
@@ -162,7 +162,7 @@ impl Peer {
         if let Some(&(entered, durable_ms)) = self.receipts.remembered.get(&of) {
             return self.answer_receipt(of, entered, durable_ms, now);
         }
-        // While something is on its way to the store, a window may hold what is not durable yet.
+        // While a write is pending, a window may contain entries that are not durable yet.
         let record = self.engine.receiver(&of.stream);
         let held = record.and_then(|record| record.window.at(of.sequence));
         let kept = self.has_body_of(&of.digest) && self.accepts(of.stream.origin).is_ok();
@@ -195,7 +195,7 @@ impl Peer {
         }
     }
 
-    /// A receipt counts if it is asked for, and its destination's.
+    /// Accepts a receipt if it was requested and its transaction's destination signed it.
     fn take_receipt(&mut self, signed: AdmissionReceipt, now: Now) {
         let subject = signed.subject();
         let of = Admission {
@@ -250,7 +250,7 @@ impl Subsystem for ReceiptSubsystem {
     }
 }
 
-/// A receipt that was waited for.
+/// A verified admission receipt.
 pub type ReceivedReceipt = Box<Verified<AdmissionReceipt>>;
 
 impl Encode for Said {

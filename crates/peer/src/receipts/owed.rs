@@ -1,7 +1,7 @@
-//! Questions that came before what they ask about, and wait for it.
+//! Receipt requests that arrived before their transaction, and wait for it.
 //!
-//! Law (fair): where as many wait as may, the one that goes is the oldest of the origin that has the most
-//! waiting. So an origin loses none while another has more, however many that one asks.
+//! Invariant (**fair**): at the limit, the oldest request of the origin with the most is evicted.
+//! So an origin loses none while another has more, however many that one sends.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,25 +9,24 @@ use overlane_core::Did;
 
 use super::Admission;
 
-/// Questions that wait, of all origins.
+/// The maximum number of waiting receipt requests, over all origins.
 pub const RECEIPTS_OWED_MAX: usize = 256;
 
-/// The questions, by who asked.
+/// The waiting requests.
 #[derive(Debug, Default)]
 pub(super) struct Owed {
-    /// Each origin's in the order they came, with the number of its coming; no queue is empty.
+    /// Each origin's requests, oldest first, with their arrival numbers. No queue is empty.
     of: BTreeMap<Did, VecDeque<(u64, Admission)>>,
     count: usize,
     came: u64,
 }
 
 impl Owed {
-    /// How many wait.
     pub(super) fn len(&self) -> usize {
         self.count
     }
 
-    /// Notes a question; whether another was forgotten for it.
+    /// Adds a request. Returns whether another was evicted for it.
     pub(super) fn note(&mut self, of: Admission) -> bool {
         let origin = of.stream.origin;
         let waiting = self.of.get(&origin);
@@ -45,7 +44,7 @@ impl Owed {
         beyond
     }
 
-    /// Takes the question out; whether it was waiting.
+    /// Removes a request. Returns whether it was waiting.
     pub(super) fn take(&mut self, of: &Admission) -> bool {
         let origin = of.stream.origin;
         let Some(queue) = self.of.get_mut(&origin) else {
@@ -58,7 +57,7 @@ impl Owed {
         taken
     }
 
-    /// Among origins that have as many, the one whose oldest question came first.
+    /// Evicts one request. Among origins with equally many, the oldest request goes.
     fn forget_one(&mut self) {
         let most = self.of.iter().max_by_key(|(_, queue)| {
             let oldest = queue.front().map_or(0, |(came, _)| *came);
@@ -80,7 +79,8 @@ impl Owed {
     }
 }
 
-/// What an origin's waiting questions count for; nothing in the variant that forgets the oldest of all.
+/// An origin's weight for eviction. It is zero in the test's broken variant, which evicts the
+/// oldest of all.
 fn weight(waiting: usize) -> usize {
     #[cfg(test)]
     if tests::UNFAIR.get() {
@@ -115,7 +115,7 @@ mod tests {
         }
     }
 
-    /// An honest origin asks ten times; one that floods comes before, among and after them.
+    /// An honest origin sends ten requests, in the middle of another origin's flood.
     fn honest_left_in_a_flood() -> usize {
         let mut owed = Owed::default();
         let mut forgotten = 0;

@@ -1,4 +1,4 @@
-//! Ring messages as control transactions: signed and sent, taken once admitted.
+//! Sends ring messages as signed control transactions, and handles admitted ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,9 @@ use crate::counters::count;
 use crate::fair_share::Shares;
 use crate::{Delivery, Effect, Now, Outgoing, Peer, Receipt, Refusal, SendError, SendId};
 
-/// Control messages of the ring on their way to a lane. A neighbour has its share of them, so that one
-/// that reads nothing keeps no other from its answers. Beyond it they are refused as
-/// `send/too_many_pending`, which ends their requests; what users send takes none of these places.
+/// The maximum number of ring messages that wait for a lane. Each neighbour gets a fair share, so a
+/// stalled one cannot block the replies to others. More are refused with `send/too_many_pending`,
+/// which fails their requests. The application's sends do not count.
 pub const OWN_SENDS_MAX: usize = 512;
 
 const _: () = assert!(
@@ -24,27 +24,27 @@ const _: () = assert!(
     "a node with one neighbour can put every request that may be open"
 );
 
-/// Sends with this bit are the ring's own; their results go to the ring.
+/// Marks the send ids of ring messages, whose results go to the ring.
 const OWN_SEND: u64 = 1 << 63;
 
-/// Control messages of the ring on their way to a lane.
+/// The ring messages that wait for a lane.
 #[derive(Debug)]
 pub(super) struct Controls {
     seed: [u8; 32],
     sent: u64,
     under_way: BTreeMap<SendId, UnderWay>,
     places: Shares,
-    /// Requests whose sends failed, for the ring to hear of.
+    /// Requests whose sends failed, to be reported to the ring.
     failed: Vec<(RequestId, &'static str)>,
-    /// Those that say that this node leaves.
+    /// The sends that carry a Leave message.
     farewells: BTreeSet<SendId>,
 }
 
-/// One of them.
+/// A ring message that waits for a lane.
 #[derive(Debug, Clone, Copy)]
 struct UnderWay {
     request: Option<RequestId>,
-    /// The neighbour whose share it is of; `None` where that is used up.
+    /// The neighbour whose share it is charged to; `None` if that share was used up.
     neighbour: Option<Did>,
 }
 
@@ -60,7 +60,7 @@ impl Controls {
         }
     }
 
-    /// A name that nobody can foresee, never the same twice.
+    /// A unique, unpredictable transaction id.
     fn name(&mut self) -> TxId {
         self.sent = self.sent.wrapping_add(1);
         let hash = blake3::keyed_hash(&self.seed, &self.sent.to_le_bytes());
@@ -69,13 +69,13 @@ impl Controls {
     }
 }
 
-/// Whether a send is the ring's own.
+/// Whether a send id belongs to the ring.
 pub(crate) fn is_own(id: SendId) -> bool {
     id.0 & OWN_SEND != 0
 }
 
 impl Peer {
-    /// Does what the ring wants done. Whether there was anything.
+    /// Carries out the ring's next action. Returns whether there was one.
     pub(crate) fn pump_ring(&mut self, now: Now) -> bool {
         for (request, code) in std::mem::take(&mut self.ring.controls.failed) {
             if let Some(ring) = &mut self.ring.ring {
@@ -100,8 +100,7 @@ impl Peer {
         true
     }
 
-    /// Signs a message of the ring and sends it by way of `via`; its answer comes by way of
-    /// `reply_via`.
+    /// Signs a ring message and sends it through `via`. Its reply comes through `reply_via`.
     pub(super) fn send_control(
         &mut self,
         to: Did,
@@ -141,7 +140,7 @@ impl Peer {
         }
     }
 
-    /// The result of a send, if it is one of the ring's: nobody else waits for it.
+    /// Takes the result of a send, and returns `true`, if it was the ring's.
     pub(crate) fn ring_sent(&mut self, id: SendId, result: &Result<Receipt, SendError>) -> bool {
         if !is_own(id) {
             return false;
@@ -160,7 +159,7 @@ impl Peer {
         true
     }
 
-    /// Whether every word that this node leaves is in a lane, or cannot be brought to one.
+    /// Whether every Leave message is in a lane or has failed.
     pub(super) fn farewells_said(&self) -> bool {
         self.ring.controls.farewells.is_empty()
     }
@@ -170,7 +169,7 @@ impl Peer {
         self.ring.controls.under_way.get(&id)?.request
     }
 
-    /// Whether an admitted message is the ring's own, and not for the application.
+    /// Whether an admitted message is for the ring instead of the application.
     pub(crate) fn is_for_ring(&self, delivery: &Delivery) -> bool {
         match delivery.item().message() {
             Message::Control(body) => self.ring.ring.is_some() && RingMessage::is_ring(body),
@@ -178,10 +177,10 @@ impl Peer {
         }
     }
 
-    /// Takes an admitted message of the ring.
+    /// Handles an admitted ring message.
     ///
     /// # Errors
-    /// [`Refusal`]; nothing of it has changed anything.
+    /// A [`Refusal`], in which case no state has changed.
     pub(crate) fn take_ring_message(
         &mut self,
         delivery: Delivery,

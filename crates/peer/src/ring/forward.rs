@@ -1,8 +1,11 @@
-//! Messages for others: signed anew for their next hop, and put in its lane.
+//! Forwarding: a message for another node gets a new hop proof and joins its next hop's lane.
 //!
-//! Law (a relay keeps nothing): what is passed on was verified as what is admitted here is, but no replay
-//! state is read, charged or changed for it. Law (no hop waits for another): where the next hop's lane has
-//! no place, the message is dropped and its origin told; the lane that brought it goes on.
+//! Invariants:
+//!
+//! - **A relay keeps nothing.** A forwarded message is verified like an admitted one, but no replay
+//!   state is read, charged or changed for it.
+//! - **No hop waits for another.** If the next hop's lane is full, the message is dropped and
+//!   reported to its origin. The inbound lane continues.
 
 use overlane_core::identity::{Life, Verified};
 use overlane_core::ring::{Route, WhyUnreachable, is_progress};
@@ -18,12 +21,12 @@ use crate::outbound::{Course, FORWARDED, Placing};
 use crate::trace::{Step, named, named_in};
 use crate::{LinkId, Now, Peer, Receipt, Refusal};
 
-/// Messages of others that wait for one lane; more are dropped as `route/congested`. Those that had a place at
-/// another lane keep it when they move to this one.
+/// The maximum number of forwarded messages that wait for one lane. More are dropped with
+/// `route/congested`. Messages that move here from another lane are exempt.
 pub const FORWARDED_MAX: usize = 64;
 
 impl Peer {
-    /// Whether a verified payload may go on from here: as an admission, or to its next hop.
+    /// Checks that a verified payload's route allows admitting or forwarding it.
     pub(crate) fn may_go_on(&self, payload: &Verified<Payload>) -> Result<(), Refusal> {
         let destination = payload.stream().destination;
         let relay = payload.relay();
@@ -39,7 +42,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Passes a message for another node on.
+    /// Forwards a message for another node.
     pub(crate) fn forward(
         &mut self,
         link: LinkId,
@@ -124,13 +127,13 @@ impl Peer {
         self.refuse(link, lane, Refusal::Route { destination, why });
     }
 
-    /// The link and the relay fields of a transaction of this node's own, or one carried again.
+    /// The link and relay fields for a transaction that this node sends or retransmits.
     pub(crate) fn way(
         &self,
         destination: Did,
         (via, reply_via): (Option<Did>, Option<Did>),
     ) -> Option<(LinkId, RelayFields)> {
-        // Who hears by way of this node is sought from here.
+        // If this node is the waypoint, routing starts here.
         let via = via.filter(|&via| via != self.did);
         let (via, reply_via) = match (self.ring.is_off_ring_link(destination), self.is_leaf()) {
             (true, _) => (None, None),
@@ -150,13 +153,13 @@ impl Peer {
         way.filter(|way| self.may_reach(destination, way.1.next_hop))
     }
 
-    /// The link and the relay fields of a message that has waited here, by the links as they are now.
+    /// The link and relay fields for a queued message, given the current links.
     pub(crate) fn steer(&self, course: Course) -> Option<(LinkId, RelayFields)> {
         let way = self.next_hop(course);
         way.filter(|way| self.may_reach(course.relay.destination, way.1.next_hop))
     }
 
-    /// Who is in no ring knows nobody who passes things on.
+    /// A node outside any ring knows no relays.
     fn may_reach(&self, destination: Did, next_hop: Did) -> bool {
         self.ring.ring.is_some() || next_hop == destination
     }
@@ -173,7 +176,7 @@ impl Peer {
         Some((self.links.to(relay.next_hop)?, relay))
     }
 
-    /// The same frame for another next hop.
+    /// Signs the same transaction for another next hop.
     pub(crate) fn carry_elsewhere(
         &self,
         receipt: &Receipt,
@@ -193,7 +196,7 @@ impl Peer {
         })
     }
 
-    /// The next hop of a message, if its lane has a place behind all that goes first.
+    /// The next hop of a message, if its lane has room after older messages have moved there.
     fn find_place(
         &mut self,
         payload: &Verified<Payload>,
@@ -220,7 +223,7 @@ impl Peer {
         }
         relay.hop_budget -= 1;
         if relay.destination == self.did {
-            // It came by way of this node, and goes on to whom it is for.
+            // This node was its waypoint, so it continues to its destination.
             relay.destination = payload.stream().destination;
             relay.handed_off = false;
             if self.ring.has_lost(relay.destination) {
@@ -264,8 +267,8 @@ impl Peer {
         Payload::carry(transaction, relay, &self.signer, life)
     }
 
-    /// A message of another's waited for a lane whose link is gone, and no other link leads on: it
-    /// is dropped, and its origin told.
+    /// Drops a forwarded message whose link closed and that has no other route, and reports that to
+    /// its origin.
     pub(crate) fn drop_forwarded(&mut self, receipt: &Receipt, now: Now) {
         let why = WhyUnreachable::NoRoute;
         count(&mut self.counters.refused, why.code());
@@ -277,7 +280,7 @@ impl Peer {
         }
     }
 
-    /// A message of another's left by a lane.
+    /// Counts a forwarded message that a lane took.
     pub(crate) fn was_forwarded(&mut self, class: Class) {
         if self.is_leaf() {
             // It only went back to the node that sent it.
@@ -289,7 +292,7 @@ impl Peer {
 }
 
 impl Placing {
-    /// Bytes of another's message.
+    /// The queue entry of a forwarded message.
     fn forwarded(receipt: Receipt, course: Course) -> Self {
         Self {
             id: FORWARDED,

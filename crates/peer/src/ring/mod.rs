@@ -41,17 +41,17 @@ use relay_limit::RelayLimit;
 use reports::Reports;
 use requests::Asks;
 
-/// Peers whose links failed, remembered with the last code.
+/// The maximum number of peers whose last link failure is remembered.
 const FAILURES_MAX: usize = 64;
 
-/// All that a peer keeps for the ring.
+/// The peer's state for the ring.
 #[derive(Debug)]
 pub(crate) struct RingPart {
     own: Did,
     /// The next hops: linked peers that are not leaves. On a leaf, only its gateway.
     linked: BTreeSet<Did>,
     linked_high_water: usize,
-    /// None until the peer is told to join.
+    /// `None` until the node joins.
     pub(crate) ring: Option<Ring>,
     /// Set if this node is a leaf.
     leaf: Option<Leaf>,
@@ -93,7 +93,7 @@ impl RingPart {
         self.failures.insert(peer, code);
     }
 
-    /// Whether no link carries anything: whoever was in its ring cannot be asked.
+    /// Whether there is no next hop, so that no ring node can be asked.
     pub(crate) fn is_alone(&self) -> bool {
         self.linked.is_empty()
     }
@@ -113,19 +113,19 @@ fn config_of(seed: [u8; 32]) -> RingConfig {
 }
 
 impl Peer {
-    // What it is.
+    // State.
 
     /// This node's part of the ring; `None` until it joins one.
     pub fn ring(&self) -> Option<&Ring> {
         self.ring.ring.as_ref()
     }
 
-    /// Peers that the ring needs and could not be linked to, with the code of the last failure.
+    /// The peers that the ring needs but could not link to, each with the code of the last failure.
     pub fn link_failures(&self) -> impl Iterator<Item = (Did, &'static str)> {
         self.ring.failures.iter().map(|(&peer, &code)| (peer, code))
     }
 
-    /// The nodes that this one's place in the ring needs, the most needed first, and how each is
+    /// The neighbours that this node's ring position needs, most important first, and how each is
     /// reached.
     pub fn neighbours(&self) -> Vec<NeighbourStatus> {
         let Some(ring) = &self.ring.ring else {
@@ -153,10 +153,10 @@ impl Peer {
         self.ring.route(gateway.unwrap_or(destination), false)
     }
 
-    // What its user wants.
+    // Commands.
 
-    /// Takes its place in the ring: asks for neighbours and fingers by way of whom it is linked to, and
-    /// answers others. `seed` is drawn at random; it spreads pauses and names control messages.
+    /// Joins the ring: finds neighbours and fingers through the linked peers, and answers other
+    /// nodes. `seed` must be random: jitter and the ids of control messages are derived from it.
     pub fn join_ring(&mut self, seed: [u8; 32], now: Now) {
         self.join_ring_with(seed, now, |ring| ring);
     }
@@ -179,7 +179,7 @@ impl Peer {
         self.seed_mail(&seed);
     }
 
-    /// Leaves the ring: tells the neighbours, and asks for nothing any more.
+    /// Leaves the ring: notifies the neighbours, and makes no more requests.
     pub fn leave_ring(&mut self, now: Now) {
         if let Some(ring) = &mut self.ring.ring {
             ring.leave();
@@ -187,15 +187,15 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Whether its neighbours' lanes have the word that it leaves ([`leave_ring`](Self::leave_ring)); so
-    /// it is where there is nobody to tell.
+    /// Whether the notices of [`leave_ring`](Self::leave_ring) are in the neighbours' lanes, or
+    /// there is no neighbour to notify.
     pub fn has_left(&self) -> bool {
         self.farewells_said()
     }
 
-    // What happened.
+    // Inputs.
 
-    /// A link that was asked for with [`Effect::Connect`](crate::Effect::Connect) could not be had.
+    /// The link that an [`Effect::Connect`](crate::Effect::Connect) requested could not be opened.
     pub fn handle_connect_failed(&mut self, peer: Did, code: &'static str, now: Now) {
         self.ring.note_failure(peer, code);
         if let Some(ring) = &mut self.ring.ring {

@@ -1,10 +1,15 @@
-//! Reports of messages that did not arrive: sent for others', believed for one's own.
+//! Reports of undeliverable messages: sent for other nodes' messages, and checked for this node's
+//! own.
 //!
-//! Law (a report is believed once): a report names the digest of a transaction; it counts if this node sent
-//! that to that destination, by way of others, not long ago, and was not told before. A digest is
-//! known to the hops of its message alone, each of which could as well have dropped it. Of a message in
-//! chunks a hop sees the chunks alone: their reports are the message's, the first of which tells of it. Law (no report of a report): what answers
-//! or reports is dropped without a word, and reports are paced, so that they cannot multiply.
+//! Invariants:
+//!
+//! - **A report is believed once.** A report names a transaction's digest. It counts only if this
+//!   node recently sent that transaction to that destination through a relay, and has had no report
+//!   of it. Only the message's hops know the digest, and each of them could just as well have
+//!   dropped it. A hop sees only the chunks of a large message, so the first report of a chunk
+//!   counts for the message.
+//! - **No report of a report.** Undeliverable ring replies and reports are dropped silently, and
+//!   reports are rate-limited, so they cannot multiply.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,14 +23,13 @@ use crate::counters::count;
 use crate::trace::Step;
 use crate::{Event, Now, Peer, Receipt, Refusal, SendId};
 
-/// Transactions sent by way of others that a report may name; the oldest is forgotten.
+/// The number of recent relayed transactions that a report may name.
 pub const RECENT_MAX: usize = 4_096;
 
-/// Chunks sent by way of others that a report may name; the oldest is forgotten. More than are under way
-/// at once.
+/// The number of recent relayed chunks that a report may name. It exceeds the number in flight.
 pub const RECENT_CHUNKS_MAX: usize = 1_024;
 
-/// What reports are paced to; messages beyond it are dropped without one.
+/// The rate limit of reports. Beyond it, messages are dropped without one.
 pub const REPORTS: QuotaLimits = QuotaLimits {
     messages_per_s: 64,
     burst_messages: 256,
@@ -33,13 +37,13 @@ pub const REPORTS: QuotaLimits = QuotaLimits {
     burst_bytes: 1 << 20,
 };
 
-/// Reports of one node.
+/// The peer's state for reports.
 #[derive(Debug)]
 pub(super) struct Reports {
     pace: Bucket,
     recent: BTreeMap<TransactionDigest, Recent>,
     order: VecDeque<TransactionDigest>,
-    /// The messages of chunks, by the chunks' own digests.
+    /// Maps the digest of each chunk to the digest of its message.
     chunks: BTreeMap<TransactionDigest, TransactionDigest>,
     chunk_order: VecDeque<TransactionDigest>,
 }
@@ -63,14 +67,14 @@ impl Reports {
     }
 }
 
-/// A message that does not arrive.
+/// A message that cannot be delivered.
 #[derive(Debug)]
 pub(super) struct Undelivered {
     origin: Did,
     destination: Did,
     digest: TransactionDigest,
     reply_via: Option<Did>,
-    /// Its origin is told: it neither answers nor reports.
+    /// Whether its origin gets a report. Ring replies and reports get none.
     is_told: bool,
 }
 
@@ -85,7 +89,7 @@ impl Undelivered {
         }
     }
 
-    /// The same of a frame that this node verified and signed for its next hop.
+    /// Like `of`, for a frame that this node has verified and signed for its next hop.
     pub(super) fn in_frame(receipt: &Receipt) -> Option<Self> {
         let payload = Payload::from_frame(&receipt.signed).ok()?;
         Some(Self {
@@ -108,8 +112,8 @@ fn is_told(message: &Message<'_>) -> bool {
 }
 
 impl Peer {
-    /// A transaction goes to this neighbour: one of this node's own that goes by way of others may be
-    /// reported.
+    /// Records that a transaction goes to this neighbour. If it is this node's own and is relayed,
+    /// a report may name it.
     pub(crate) fn note_sent(&mut self, id: SendId, receipt: &Receipt, neighbour: Did) {
         let stream = &receipt.stream;
         if stream.class != Class::Control {
@@ -135,7 +139,7 @@ impl Peer {
         }
     }
 
-    /// A chunk of the message with this digest goes to a neighbour that is not its destination.
+    /// Records a chunk of the message with digest `of`, if the chunk is relayed.
     pub(crate) fn note_chunk(&mut self, chunk: &Payload, of: TransactionDigest) {
         if chunk.relay().next_hop == chunk.transaction().destination() {
             return;
@@ -154,7 +158,7 @@ impl Peer {
         }
     }
 
-    /// Tells the origin that its message does not arrive.
+    /// Reports an undeliverable message to its origin.
     pub(super) fn report(&mut self, undelivered: &Undelivered, why: WhyUnreachable, now: Now) {
         let Undelivered {
             origin,
@@ -167,7 +171,7 @@ impl Peer {
             return;
         }
         if origin == self.did {
-            // It came back here, and ends here: nobody else tells.
+            // It looped back to its origin, so no other node will report it.
             let told = self.take_report(origin, digest, destination, why, now);
             return told.unwrap_or_default();
         }
@@ -185,7 +189,7 @@ impl Peer {
         self.send_control(origin, (reply_via, None), &message, now);
     }
 
-    /// The same for a transaction that this node holds.
+    /// Like `report`, for a verified payload.
     pub(crate) fn report_payload(&mut self, of: &Verified<Payload>, why: WhyUnreachable, now: Now) {
         self.report(&Undelivered::of(of), why, now);
     }
@@ -204,7 +208,7 @@ impl Peer {
         let digest = of_chunk.unwrap_or(digest);
         let known = reports.recent.get(&digest).copied();
         let Some(recent) = known.filter(|recent| recent.stream.destination == destination) else {
-            // Another chunk told of the message before.
+            // Another chunk of the message was reported earlier.
             return match of_chunk {
                 Some(_) if known.is_none() => Ok(()),
                 _ => Err(Refusal::UnknownReport { reporter }),
@@ -218,7 +222,7 @@ impl Peer {
             Some((request, ring)) => {
                 ring.handle_unreachable(request, reporter, why, now.steady_ms);
             }
-            // Nobody is to hear of what was said about mail.
+            // The application is not notified about mail protocol messages.
             _ if of_mail => {}
             _ => {
                 self.note_later(digest, Step::Unreachable { reporter, why }, now);

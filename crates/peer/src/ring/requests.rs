@@ -1,4 +1,4 @@
-//! What a peer's user asks of other nodes, and offers of links in both directions.
+//! The user's requests to other nodes over the ring, and link offers in both directions.
 
 use std::collections::BTreeMap;
 
@@ -8,35 +8,35 @@ use overlane_core::{Coded, Did, Fault};
 use crate::counters::count;
 use crate::{Effect, Now, Peer};
 
-/// Offers of other nodes that this one's driver has not answered. More are declined with
+/// The maximum number of incoming offers that wait for the driver's answer. More are declined with
 /// `ring/offers_full`.
 pub const OFFERS_MAX: usize = 16;
 
-/// Names one question until its answer is there.
+/// Identifies a request until it is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AskId(pub u64);
 
-/// Names one offer of another node until it is answered.
+/// Identifies an incoming offer until it is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OfferId(pub u64);
 
-/// A question to another node, by way of the ring.
+/// A request to another node, over the ring.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ask {
-    /// Is it there?
+    /// Checks whether the node is reachable.
     Ping(Did),
-    /// Which way do messages to it take?
+    /// Traces the route to the node.
     Way(Did),
-    /// Will it have a link? With a signed offer.
+    /// Sends the node a signed link offer.
     Offer(Did, Vec<u8>),
 }
 
-/// Why an offer is declined before it is looked at.
+/// Why an offer is declined before verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Declined {
-    /// As many offers wait for an answer as may.
+    /// Too many offers are waiting for an answer.
     OffersFull,
-    /// No place for a link that the ring does not need.
+    /// No slot is free for a link that the ring does not need.
     SlotsFull,
 }
 
@@ -53,7 +53,7 @@ impl Coded for Declined {
     }
 }
 
-/// Questions and offers under way.
+/// The requests and offers in progress.
 #[derive(Debug, Default)]
 pub(super) struct Asks {
     asked: BTreeMap<RequestId, AskId>,
@@ -61,12 +61,12 @@ pub(super) struct Asks {
     offers_taken: u64,
 }
 
-/// Whom an answer goes to: who asked, by way of whom it hears, its request.
+/// The address for an answer: the requester, its reply waypoint and its request id.
 type Asker = (Did, Option<Did>, RequestId);
 
 impl Peer {
-    /// Asks another node; the answer comes as [`Effect::Asked`]. Nobody carries what a node says to itself:
-    /// it would be no progress.
+    /// Sends a request to another node. The answer comes as [`Effect::Asked`]. A request to this
+    /// node itself fails, because no relay would forward it.
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         let (Ask::Ping(to) | Ask::Way(to) | Ask::Offer(to, _)) = &ask;
         let to = *to;
@@ -135,7 +135,7 @@ impl Peer {
         }
     }
 
-    /// Another node offers a link; `by` brought the offer.
+    /// Handles an incoming link offer, which the neighbour `by` delivered.
     pub(super) fn take_offer(&mut self, asker: Asker, bytes: Vec<u8>, by: Did) {
         let (from, via, id) = asker;
         let declined = if self.ring.asks.offers.len() >= OFFERS_MAX {

@@ -17,10 +17,10 @@ use super::RingPart;
 use crate::driver::PEERS_DEFAULT_MAX;
 use crate::{Effect, Limits, Now, Peer};
 
-/// Peers that a node of the default profile is linked to at once.
+/// The default maximum number of linked peers.
 pub const LINKS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX;
 
-/// Of them, places for links that the ring needs.
+/// The number of link slots reserved for links that the ring needs.
 pub const RING_RESERVE: usize = 8;
 
 const _: () = assert!(
@@ -30,7 +30,7 @@ const _: () = assert!(
 const _: () = assert!(RING_RESERVE < LINKS_DEFAULT_MAX && LINKS_DEFAULT_MAX <= CONNECTIONS_MAX);
 
 impl RingPart {
-    /// How many links there are, and may be.
+    /// The usage of the link limit.
     pub(crate) fn links_bound(&self) -> Bound {
         Bound {
             name: "links.max",
@@ -42,7 +42,7 @@ impl RingPart {
         }
     }
 
-    /// Places for links that the ring need not need: all where there are too few to set some apart.
+    /// The number of unreserved link slots. With too few slots for a reserve, all are unreserved.
     fn places_for_anybody(&self) -> usize {
         match self.links_max.checked_sub(RING_RESERVE) {
             None | Some(0) => self.links_max,
@@ -52,7 +52,7 @@ impl RingPart {
 }
 
 impl Peer {
-    /// Keeps within these bounds; no more links than there are connection slots.
+    /// Applies these limits. The link limit is capped at the number of connection slots.
     pub fn set_limits(&mut self, limits: &Limits) {
         self.ring.links_max = limits.links_max.min(CONNECTIONS_MAX);
         self.outbound.set_max_bytes(limits.sends_max_bytes);
@@ -62,18 +62,18 @@ impl Peer {
         self.inbound.chunks.set_max_bytes(limits.chunks_max_bytes);
     }
 
-    /// Links to this peer are the user's own wish: they are not given up for others.
+    /// Marks a peer as configured by the user, so that its links are never evicted.
     pub fn pin(&mut self, peer: Did) {
         self.ring.pinned.insert(peer);
     }
 
-    /// They are no longer.
+    /// Undoes [`pin`](Self::pin).
     pub fn unpin(&mut self, peer: Did) {
         self.ring.pinned.remove(&peer);
     }
 
-    /// Whether a link to `peer` may take a place: while there are some for anybody, or because the ring
-    /// needs it.
+    /// Whether a link to `peer` may take a slot: an unreserved one is free, or the ring needs the
+    /// link.
     pub(super) fn has_place_for(&self, peer: Did) -> bool {
         if self.is_leaf() {
             return self.leaf_has_place_for(peer);
@@ -85,8 +85,8 @@ impl Peer {
         self.is_needed(peer) || self.would_be_neighbour(peer) || self.is_shortly_before(peer)
     }
 
-    /// A link to `newcomer` came up: where the places for anybody are passed, one that nobody needs is
-    /// closed, the one linked longest first, the newcomer last.
+    /// A link to `newcomer` came up. If the unreserved slots are exceeded, evicts a link that
+    /// neither the ring nor the user needs: the oldest first, and the newcomer last.
     pub(super) fn make_room(&mut self, newcomer: Did, now: Now) {
         if self.ring.linked.len() <= self.ring.places_for_anybody() {
             return;
@@ -98,7 +98,7 @@ impl Peer {
         let linked = self.links.iter().map(|(_, peer)| peer);
         let mut spare = linked.filter(spare).collect::<Vec<_>>();
         spare.sort_by_key(|peer| *peer == newcomer);
-        // One that was closed and is not down yet has given its place up already.
+        // A link that is closing has already given up its slot.
         let link_to = |peer: Did| Some((peer, self.links.to(peer)?));
         if let Some((peer, link)) = spare.into_iter().find_map(link_to) {
             self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
@@ -113,8 +113,8 @@ impl Peer {
         ring.is_some_and(|ring| ring.needs().contains(&peer))
     }
 
-    /// Whether fewer linked peers than a node keeps successors lie between `peer` and this node: it has this
-    /// one among its successors, or will.
+    /// Whether `peer` has, or will have, this node among its successors: fewer linked peers lie
+    /// between them than a node keeps successors.
     fn is_shortly_before(&self, peer: Did) -> bool {
         let between = |of: &&Did| is_between(peer, **of, self.did);
         self.ring.ring.is_some()

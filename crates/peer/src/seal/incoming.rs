@@ -1,8 +1,8 @@
-//! Admitted messages that are opened on their way to the application.
+//! Keeps admitted messages in order while workers open the sealed ones.
 //!
-//! Law (opened in its turn): what was sealed is opened by a worker, and what the same origin sent after it
-//! waits behind it, sealed or not, so that the order of its stream stays. Every one of them holds its place
-//! on the application's side already, which bounds what is here.
+//! Invariant (**opened in its turn**): later messages of the same origin and class wait behind one
+//! that is being opened, whether or not they are sealed. Each already holds a dispatch slot, which
+//! bounds these queues.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ use crate::{Delivery, LinkId, Refusal};
 /// The origin and the class of messages that keep their order.
 pub(super) type Origin = (Did, Class);
 
-/// A message, where it came from, and the bytes it holds on the application's side.
+/// A message, with its link, its lane and the bytes that it holds in the dispatch queue.
 pub(super) struct Arrived {
     pub(super) link: LinkId,
     pub(super) lane: InboundLane,
@@ -23,7 +23,7 @@ pub(super) struct Arrived {
     pub(super) message: Result<Box<Delivery>, Refusal>,
 }
 
-/// Lines of messages whose first one is being opened.
+/// The queues whose first message is being opened.
 #[derive(Debug, Default)]
 pub(super) struct Opening {
     lines: BTreeMap<Origin, VecDeque<Place>>,
@@ -54,7 +54,7 @@ impl Opening {
         self.lines.contains_key(&origin)
     }
 
-    /// A message is with a worker.
+    /// Appends a message that a worker is opening.
     pub(super) fn push_working(
         &mut self,
         origin: Origin,
@@ -74,7 +74,7 @@ impl Opening {
         );
     }
 
-    /// A message needs no worker, and waits behind those that do.
+    /// Appends a message that needs no worker.
     pub(super) fn push_ready(&mut self, origin: Origin, arrived: Arrived) {
         let Arrived {
             link,
@@ -94,7 +94,7 @@ impl Opening {
         );
     }
 
-    /// A worker is done with a message: whose line may move.
+    /// Records a worker's result, and returns the queue that may continue.
     pub(super) fn finish(
         &mut self,
         ticket: SealTicket,
@@ -107,7 +107,7 @@ impl Opening {
         Some(origin)
     }
 
-    /// The line's first message, if no worker has it.
+    /// Removes the queue's first message, unless a worker still has it.
     pub(super) fn pop(&mut self, origin: Origin) -> Option<Arrived> {
         let line = self.lines.get_mut(&origin)?;
         if !matches!(line.front()?.state, State::Ready(_)) {

@@ -1,4 +1,4 @@
-//! Sealing and opening, as work for any thread.
+//! Sealing and opening as jobs that can run on any thread.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use zeroize::Zeroizing;
 
 use crate::{Delivery, Outgoing};
 
-/// Random bytes that one message is sealed with. They are used once.
+/// The random seed for sealing one message. It is used once.
 #[derive(Clone)]
 pub struct SealSeed(Zeroizing<[u8; 32]>);
 
 impl SealSeed {
-    /// These bytes, which nobody can foresee and nothing else uses.
+    /// Wraps these bytes, which must be unpredictable and used for nothing else.
     pub fn new(bytes: Zeroizing<[u8; 32]>) -> Self {
         Self(bytes)
     }
@@ -25,7 +25,7 @@ impl fmt::Debug for SealSeed {
     }
 }
 
-/// Names a message that is being sealed or opened.
+/// Identifies a message that is being sealed or opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SealTicket(pub(super) u64);
 
@@ -39,7 +39,7 @@ pub(super) enum Work {
     Open(Arc<SealingSecret>, Box<Delivery>),
 }
 
-/// What came of it.
+/// The result of a [`SealJob`].
 #[derive(Debug)]
 pub struct SealResult(pub(super) Done);
 
@@ -51,7 +51,7 @@ pub(super) enum Done {
 }
 
 impl SealJob {
-    /// Does it.
+    /// Seals or opens the message.
     pub fn run(self) -> SealResult {
         SealResult(match self.0 {
             Work::Seal(key, context, outgoing) => Done::Sealed(sealed(&key, &context, outgoing)),
@@ -63,7 +63,7 @@ impl SealJob {
 }
 
 impl SealResult {
-    /// It stopped without an answer, and what was to be sealed or opened is lost.
+    /// The result of a job whose worker stopped. Its message is lost.
     pub fn stopped() -> Self {
         Self(Done::Stopped)
     }
@@ -76,7 +76,7 @@ fn sealed(
 ) -> Result<Box<Outgoing>, SealError> {
     if let Some(SealSeed(seed)) = outgoing.seal.take() {
         outgoing.data = seal_data(key, context, &outgoing.data, seed)?;
-        // The node's one task need not read a large message for it.
+        // Hashing here spares the node's single task from reading a large message.
         outgoing.data.hash();
     }
     Ok(outgoing)

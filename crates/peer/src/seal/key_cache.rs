@@ -1,8 +1,8 @@
-//! The accounts whose public keys are known here, and the sealing keys that follow.
+//! An LRU cache of accounts' public keys, and the sealing keys derived from them.
 //!
-//! A Did is a hash, so whoever shows a key of that hash shows the account's. An Ed25519 account is sealed
-//! to by the X25519 form of that key and by nothing else, whatever card anybody shows; an account of another
-//! kind by its contact card, while that counts.
+//! A DID is the hash of its account's key, so a key with that hash is authentic from any source. An
+//! Ed25519 account's sealing key is always the X25519 form of that key, whatever card is presented.
+//! Other accounts use their contact card while it is valid.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use overlane_core::identity::{AccountKey, Verified};
 use overlane_core::seal::{ContactCard, SealingKey};
 use overlane_core::wire::cbor::to_vec;
 
-/// Accounts whose keys are known at once. The one that was used longest ago is forgotten for another;
-/// its key is asked for again when it is next needed.
+/// The maximum number of cached keys. The least recently used is evicted, and looked up again when
+/// it is next needed.
 pub const KEYS_MAX: usize = 4_096;
 
-/// What is known of accounts.
+/// The cached accounts.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     known: BTreeMap<Did, Known>,
-    /// By when they were used last.
+    /// The accounts in order of last use.
     order: BTreeMap<u64, Did>,
     uses: u64,
 }
@@ -39,7 +39,7 @@ struct Card {
 }
 
 impl Keys {
-    /// Notes an account; whether it is new.
+    /// Caches an account. Returns whether it is new.
     pub(super) fn learn(&mut self, did: Did, account: &AccountKey) -> bool {
         if self.known.contains_key(&did) {
             return false;
@@ -60,7 +60,7 @@ impl Keys {
         true
     }
 
-    /// Notes the card of an account that is known.
+    /// Stores the card of a cached account.
     pub(super) fn learn_card(&mut self, card: &Verified<ContactCard>) {
         if let Some(known) = self.known.get_mut(&card.signer()) {
             known.card = Some(Card {
@@ -71,7 +71,7 @@ impl Keys {
         }
     }
 
-    /// The key that is sealed to for this account.
+    /// The sealing key of this account.
     pub(super) fn sealing_key(&mut self, did: Did, now_ms: u64) -> Option<SealingKey> {
         self.uses += 1;
         let uses = self.uses;
@@ -84,7 +84,7 @@ impl Keys {
         own.or_else(|| known.card.as_ref().and_then(of_card))
     }
 
-    /// What this node says of an account to whoever asks: its key, and its card.
+    /// The encoded key and card of an account, for answering a lookup.
     pub(super) fn told(&self, did: Did) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         let Some(known) = self.known.get(&did) else {
             return (None, None);
@@ -97,7 +97,6 @@ impl Keys {
         Some(&self.known.get(&did)?.account)
     }
 
-    /// How many are known.
     pub(super) fn len(&self) -> usize {
         self.known.len()
     }

@@ -1,8 +1,9 @@
-//! Keys that are not known here: asked for at the account itself, and where that does not answer, at those that
-//! lie behind its place, who were linked to it and hold its mail.
+//! Looks up an unknown key: first at the account itself, then at its successors on the ring, which
+//! were linked to it and hold its mail.
 //!
-//! Law **bounded**: so many destinations at a time, and for each one the account, one look-up, and the chain,
-//! one after another. Whoever tells a key, it is one if its hash is the account's Did.
+//! Invariant: the number of concurrent lookups is bounded, and each asks the account, then the ring
+//! for the chain, then the chain's nodes one at a time. A key from any source counts if it hashes
+//! to the account's DID.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,26 +17,26 @@ use overlane_relay::inbox::bounds::CHAIN;
 use super::outgoing::{ASKED_KEYS_MAX, no_key};
 use crate::{Now, Peer, SendError};
 
-/// What is asked for.
+/// The key lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct Asking {
-    /// Destinations whose keys are asked for.
+    /// The destinations whose keys are being looked up.
     asked: BTreeSet<Did>,
     requests: BTreeMap<RequestId, (Did, Step)>,
 }
 
-/// Who is asked for a key.
+/// The current step of a lookup.
 #[derive(Debug)]
 enum Step {
-    /// The account itself.
+    /// Asking the account itself.
     Itself,
-    /// Nobody: the ring is asked who lies behind its place.
+    /// Asking the ring for the account's successors.
     Chain,
-    /// One of those; the rest come after it.
+    /// Asking one successor. These others remain.
     Behind(Vec<Did>),
 }
 
-/// What an answer about a key does not hold.
+/// The answers did not contain the key.
 struct NotToldOf;
 
 impl Coded for NotToldOf {
@@ -49,8 +50,8 @@ impl Coded for NotToldOf {
 }
 
 impl Peer {
-    /// Asks for a destination's key, unless it is being asked for. Where nothing leads there, nobody is asked: what is
-    /// to be held needs a key that is known.
+    /// Starts a lookup of a destination's key, unless one is in progress. It fails without a route,
+    /// so a message to be held on an isolated node needs a cached key.
     pub(super) fn ask_key(&mut self, destination: Did, now: Now) -> Result<(), SendError> {
         if self.way(destination, (None, None)).is_none() {
             return Err(SendError::Unreachable { destination });
@@ -73,7 +74,7 @@ impl Peer {
         Ok(())
     }
 
-    /// The answer to a request, if it was for a key.
+    /// Takes the result of a ring request. Returns whether it belonged to a key lookup.
     pub(crate) fn key_answered(
         &mut self,
         request: RequestId,
@@ -114,7 +115,7 @@ impl Peer {
         true
     }
 
-    /// The account does not answer, or tells none.
+    /// Looks up the account's successors, after the account itself supplied no key.
     fn ask_who_is_behind(&mut self, destination: Did, now: Now) -> Option<()> {
         let ring = self.ring.ring.as_mut()?;
         let request = ring.chain(destination, now.steady_ms).ok()?;
@@ -123,9 +124,9 @@ impl Peer {
         Some(())
     }
 
-    /// The next of those behind it, if there is one.
+    /// Asks the next successor, if one is left.
     fn ask_one_behind(&mut self, destination: Did, mut rest: Vec<Did>, now: Now) -> Option<()> {
-        // What this node knows itself, it was not asked for.
+        // This node has already checked its own cache.
         rest.retain(|it| *it != self.did);
         while !rest.is_empty() {
             let to = rest.remove(0);
@@ -139,8 +140,7 @@ impl Peer {
         None
     }
 
-    /// What somebody says of an account: a key of its hash is its key, and a card that it signed is its
-    /// card; anything else is nothing.
+    /// Caches the valid parts of an answer: a key that hashes to `of`, and a card that `of` signed.
     fn learn_told(&mut self, of: Did, account: Option<&[u8]>, card: Option<&[u8]>, now: Now) {
         let account = account.and_then(|bytes| AccountKey::from_protobuf(bytes).ok());
         if let Some(account) = account.filter(|account| account.did() == of) {
@@ -153,7 +153,8 @@ impl Peer {
         }
     }
 
-    /// What this node says of an account to whoever asks: of its own, and of those it knows.
+    /// The encoded key and card with which this node answers a lookup of its own or a cached
+    /// account.
     pub(crate) fn key_told(&self, of: Did, now: Now) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         if of != self.did {
             return self.sealing.keys.told(of);
@@ -230,16 +231,16 @@ mod tests {
         let evils = SealingSecret::for_account(&evil).unwrap().key();
         let cards = SealingSecret::for_account(&other).unwrap().key();
         let at_ms = NOW.wall_ms;
-        // Another's key, and none.
+        // A wrong key, and no key.
         assert_eq!(told(&edwards, Some(&evil), None, at_ms), None);
         assert_eq!(told(&edwards, None, None, at_ms), None);
-        // Its own key; and no card changes that, signed by itself or by another.
+        // The right key. No card overrides it, whoever signed the card.
         assert_eq!(told(&edwards, Some(&edwards), None, at_ms), its_own);
         for by in [&edwards, &evil] {
             let card = card(by, evils, at_ms);
             assert_eq!(told(&edwards, None, Some(&card), at_ms), its_own);
         }
-        // An account of another kind: by its own card alone, and while that counts.
+        // Other kinds of account need their own card, and only while it is valid.
         assert_eq!(told(&other, Some(&other), None, at_ms), None);
         let forged = card(&evil, evils, at_ms);
         assert_eq!(told(&other, None, Some(&forged), at_ms), None);

@@ -1,9 +1,9 @@
 //! A peer's sealing: encrypts outgoing messages, decrypts admitted ones, and finds the keys.
 //!
-//! The invariants are **sealed or refused** (`sealing`), **opened in its turn** (`opening`), and in
-//! this module **its own key**: a message is sealed only to the key that hashes to its
+//! The invariants are **sealed or refused** (`outgoing`), **opened in its turn** (`incoming`), and
+//! in this module **its own key**: a message is sealed only to the key that hashes to its
 //! destination's DID, or to that account's signed card, whoever supplied it. An unknown key is
-//! requested via the ring (`asking`).
+//! requested via the ring (`key_lookup`).
 
 mod incoming;
 mod job;
@@ -38,12 +38,12 @@ use key_lookup::Asking;
 use outgoing::{Lines, Withdrawn};
 use session::SessionState;
 
-/// All that a peer keeps for sealing.
+/// The peer's state for sealing.
 #[derive(Debug, Default)]
 pub(crate) struct Sealing {
-    /// What opens messages sealed to this node's account.
+    /// Opens messages that are sealed to this node's account.
     secret: Option<Arc<SealingSecret>>,
-    /// Whether the application's messages count only if they are sealed.
+    /// Whether unsealed application messages are refused.
     requires: bool,
     keys: Keys,
     lines: Lines,
@@ -60,7 +60,7 @@ impl Sealing {
         ticket
     }
 
-    /// The key that is sealed to for this account, if it is known.
+    /// The sealing key of this account, if it is known.
     pub(crate) fn sealing_key(&mut self, of: Did, now_ms: u64) -> Option<SealingKey> {
         self.keys.sealing_key(of, now_ms)
     }
@@ -71,20 +71,20 @@ impl Sealing {
 }
 
 impl Peer {
-    // What its user wants.
+    // Commands.
 
-    /// Opens with `secret` what is sealed to this account. A peer that was given none hands sealed
-    /// messages out as they came.
+    /// Sets the secret that opens messages sealed to this account. Without one, sealed messages are
+    /// delivered unopened.
     pub fn open_with(&mut self, secret: Arc<SealingSecret>) {
         self.sealing.secret = Some(secret);
     }
 
-    /// Refuses the application's messages that are not sealed, or takes them again.
+    /// Sets whether unsealed application messages are refused.
     pub fn require_sealed(&mut self, requires: bool) {
         self.sealing.requires = requires;
     }
 
-    /// Notes an account's public key, wherever it was learnt: its Did is its hash.
+    /// Caches an account's public key. Its source does not matter, because the DID is its hash.
     pub fn learn(&mut self, account: &AccountKey, now: Now) {
         if self.note_account(account.did(), account, now) {
             self.settle(now);
@@ -101,7 +101,7 @@ impl Peer {
         self.sealing.keys.len()
     }
 
-    // What happened.
+    // Inputs.
 
     /// A worker has sealed or opened a message, or stopped.
     pub fn handle_sealed(&mut self, ticket: SealTicket, result: SealResult, now: Now) {
@@ -117,9 +117,9 @@ impl Peer {
         self.settle(now);
     }
 
-    // On its way out.
+    // Outbound.
 
-    /// A message joins its stream, sealed if that is asked for.
+    /// Appends a message to its stream, sealing it first if requested.
     pub(crate) fn begin_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         let stream = (outgoing.destination, outgoing.class());
         let needs_key = outgoing.seal.is_some() || outgoing.in_session;
@@ -131,8 +131,8 @@ impl Peer {
         self.move_line(stream, now);
     }
 
-    /// Moves a stream's line on: what waits for a key that is known goes to workers, what is sealed
-    /// leaves, and a key that is not known is asked for.
+    /// Advances a stream's sealing queue: starts jobs if the key is known or else looks it up, and
+    /// releases the messages that are ready.
     fn move_line(&mut self, stream: OutKey, now: Now) {
         let destination = stream.0;
         if self.sealing.lines.waits(stream) {
@@ -210,7 +210,7 @@ impl Peer {
         }
     }
 
-    /// Takes back a send that is being sealed, or waits to be. Whether it was here.
+    /// Cancels a send that is being sealed or waits for that. Returns whether it was found.
     pub(crate) fn withdraw_unsealed(&mut self, id: SendId, now: Now) -> bool {
         match self.sealing.lines.withdraw(id) {
             None => return false,
@@ -225,7 +225,7 @@ impl Peer {
 
     // Keys.
 
-    /// Notes an account that was met; whether what waited for it went on.
+    /// Caches an account's key. Returns whether that unblocked any send.
     pub(crate) fn note_account(&mut self, did: Did, account: &AccountKey, now: Now) -> bool {
         if !self.sealing.keys.learn(did, account) {
             return false;
@@ -237,7 +237,7 @@ impl Peer {
         !streams.is_empty()
     }
 
-    // On its way in.
+    // Inbound.
 
     /// Opens a mail on this thread, which its small size allows.
     pub(crate) fn open_now(&self, payload: &Verified<Payload>) -> Option<Data> {
@@ -254,7 +254,7 @@ impl Peer {
         .ok()
     }
 
-    /// Opens an admitted message that is sealed, and hands over what is not, each in its turn.
+    /// Opens an admitted message if it is sealed, and delivers it in order.
     pub(crate) fn open_admitted(
         &mut self,
         link: LinkId,
@@ -323,7 +323,7 @@ impl Peer {
                     self.hand_over(link, lane, bytes, *message, now);
                 }
             }
-            // It was admitted, so it is consumed; its place is free again.
+            // It was admitted, so it is consumed, and its slot is freed.
             Err(refusal) => {
                 self.refuse(link, lane, refusal);
                 self.free_place(lane, bytes, now);
@@ -338,7 +338,7 @@ impl From<SealError> for SendError {
     }
 }
 
-/// Whether the message claims to be sealed: no application says so itself.
+/// Whether the message uses the namespace of sealed messages, which applications must not use.
 pub fn claims_sealed(message: &Message<'_>) -> bool {
     match message {
         Message::Application { namespace, .. } => {

@@ -13,11 +13,11 @@ use super::job::SealTicket;
 use crate::outbound::OutKey;
 use crate::{Outgoing, SendError, SendId};
 
-/// Destinations that are asked for their keys at once. A send to one more is refused with
-/// `seal/keys_asked`. What waits for the answers is within the bound of sends under way.
+/// The maximum number of concurrent key lookups. A send that needs one more is refused with
+/// `seal/keys_asked`. The messages that wait for keys count as pending sends.
 pub const ASKED_KEYS_MAX: usize = 64;
 
-/// The lines of streams whose first message is not sealed yet.
+/// The queues of streams whose first message is not sealed yet.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     lines: BTreeMap<OutKey, VecDeque<Waiting>>,
@@ -27,7 +27,7 @@ pub(super) struct Lines {
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) id: SendId,
-    /// What it counts of the bytes pending.
+    /// The bytes that it holds of the pending limit.
     pub(super) bytes: u64,
     state: State,
 }
@@ -36,17 +36,17 @@ pub(super) struct Waiting {
 enum State {
     /// The destination's key is not known.
     NoKey(Box<Outgoing>),
-    /// With a worker.
+    /// A worker is sealing it.
     Working(SealTicket),
-    /// It goes on once it is the first.
+    /// It leaves once it is first in the queue.
     Ready(Box<Outgoing>),
 }
 
-/// What became of a wish to take a send back.
+/// The state in which a cancellation found its send.
 pub(super) enum Withdrawn {
-    /// It was not with a worker: its bytes.
+    /// It was removed, and held this many bytes.
     Taken(u64),
-    /// It is with a worker.
+    /// A worker is sealing it.
     Working,
 }
 
@@ -55,12 +55,12 @@ impl Lines {
         self.lines.is_empty()
     }
 
-    /// Whether something of this stream waits.
+    /// Whether this stream has a queue.
     pub(super) fn holds(&self, stream: OutKey) -> bool {
         self.lines.contains_key(&stream)
     }
 
-    /// A message joins its stream's line.
+    /// Appends a message to its stream's queue.
     pub(super) fn push(&mut self, stream: OutKey, id: SendId, outgoing: Outgoing) {
         let bytes = outgoing.data_bytes();
         let state = match outgoing.seal.is_some() || outgoing.in_session {
@@ -71,7 +71,7 @@ impl Lines {
         self.lines.entry(stream).or_default().push_back(waiting);
     }
 
-    /// Gives what waits for this key to workers.
+    /// Starts a job for each message that waited for this key.
     pub(super) fn work(
         &mut self,
         stream: OutKey,
@@ -79,7 +79,7 @@ impl Lines {
         mut begin: impl FnMut(SealingKey, Box<Outgoing>) -> SealTicket,
     ) {
         for waiting in self.lines.get_mut(&stream).into_iter().flatten() {
-            // The state is replaced at once; the ticket is none that was given.
+            // A placeholder that is overwritten at once. No job has this ticket.
             let state = std::mem::replace(&mut waiting.state, State::Working(SealTicket(u64::MAX)));
             waiting.state = match state {
                 State::NoKey(outgoing) => {
@@ -92,7 +92,7 @@ impl Lines {
         }
     }
 
-    /// Takes out what waits for this key to be sent in a session.
+    /// Removes the messages that waited for this key in order to be sent in a session.
     pub(super) fn take_for_session(&mut self, stream: OutKey) -> Vec<(SendId, Outgoing)> {
         let Some(line) = self.lines.get_mut(&stream) else {
             return Vec::new();
@@ -110,7 +110,7 @@ impl Lines {
         taken
     }
 
-    /// Whether something of this stream waits for its destination's key.
+    /// Whether a message of this stream waits for its destination's key.
     pub(super) fn waits(&self, stream: OutKey) -> bool {
         let mut line = self.lines.get(&stream).into_iter().flatten();
         line.any(|waiting| matches!(waiting.state, State::NoKey(_)))
@@ -130,7 +130,7 @@ impl Lines {
         line.iter().find(is_it).map(|waiting| waiting.id)
     }
 
-    /// A worker is done with a message: whose it was. Where it is sealed it goes on in its turn.
+    /// Records a worker's result, and returns the send. A message that was not sealed is removed.
     pub(super) fn finish(
         &mut self,
         ticket: SealTicket,
@@ -152,7 +152,7 @@ impl Lines {
         Some((stream, id, bytes))
     }
 
-    /// The stream's first message, if it may go on.
+    /// Removes the stream's first message if it is ready.
     pub(super) fn pop(&mut self, stream: OutKey) -> Option<(SendId, Outgoing)> {
         let line = self.lines.get_mut(&stream)?;
         if line.is_empty() {
@@ -172,7 +172,7 @@ impl Lines {
         }
     }
 
-    /// Takes out what waits for this stream's key.
+    /// Removes the messages that wait for this stream's key.
     pub(super) fn give_up(&mut self, stream: OutKey) -> Vec<Waiting> {
         let Some(line) = self.lines.get_mut(&stream) else {
             return Vec::new();
@@ -187,7 +187,7 @@ impl Lines {
         given_up
     }
 
-    /// Takes a send back.
+    /// Removes a send, unless a worker has it.
     pub(super) fn withdraw(&mut self, id: SendId) -> Option<(OutKey, Withdrawn)> {
         for (&stream, line) in &mut self.lines {
             let Some(at) = line.iter().position(|waiting| waiting.id == id) else {
@@ -204,7 +204,7 @@ impl Lines {
     }
 }
 
-/// Why a destination's key is not to be had.
+/// The error for a destination whose key cannot be found.
 pub(super) fn no_key(destination: Did, why: &impl Coded) -> SendError {
     SendError::NoKey {
         destination,

@@ -22,32 +22,31 @@ use crate::{
     Delivery, Effect, Event, LinkId, Now, Outgoing, Peer, PlaceId, Refusal, SendError, SendId,
 };
 
-/// What a session adds to a body at most: marker, name, number, tag, and their heads.
+/// The most that a session adds to a body: marker, session id, counter, tag and their CBOR heads.
 pub(crate) const SESSION_OVERHEAD_BYTES: usize = 64;
 
-/// The send ids of handshakes and the like, which nobody waits for.
+/// Marks the send ids of handshakes and other session messages, whose results nobody awaits.
 pub(crate) const SESSION_SENDS: u64 = 1 << 61;
 
-/// What a peer keeps for its sessions.
+/// The peer's state for sessions.
 #[derive(Debug, Default)]
 pub(super) struct SessionState {
     machine: Option<Sessions>,
-    /// Bodies that wait for a session, by the token they have there.
+    /// The sends that wait for a session, by their token.
     waiting: BTreeMap<u64, (OutKey, Outgoing)>,
-    /// Nobody else knows it, so nobody foresees the names drawn from it.
+    /// Secret, so that transaction ids are unpredictable.
     seed: [u8; 32],
     drawn: u64,
 }
 
 impl Peer {
-    /// Has these sessions from now on. `seed` is drawn at random: the names of transactions come from
-    /// it.
+    /// Enables sessions. `seed` must be random: transaction ids are derived from it.
     pub fn hold_sessions(&mut self, sessions: Sessions, seed: [u8; 32]) {
         self.sealing.sessions.machine = Some(sessions);
         self.sealing.sessions.seed = seed;
     }
 
-    /// The sessions, if it has any.
+    /// The sessions, if they are enabled.
     pub fn sessions(&self) -> Option<&Sessions> {
         self.sealing.sessions.machine.as_ref()
     }
@@ -60,7 +59,7 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Sends a body in a session, whose other side has this key.
+    /// Sends a body in a session with the owner of `key`.
     pub(crate) fn send_in_session(
         &mut self,
         id: SendId,
@@ -79,7 +78,7 @@ impl Peer {
             self.outbound.end(id, stream.0, bytes, None);
             return self.sent(id, Err(SendError::Session(error)));
         }
-        // What it says is with the session; what is counted stays as it was.
+        // The session has the body now, but the send still holds its bytes of the pending limit.
         outgoing.counted_bytes = Some(bytes);
         if let Ok(empty) = Data::parse(to_vec(&Message::E2e(&[]))) {
             outgoing.data = empty;
@@ -90,7 +89,7 @@ impl Peer {
             .insert(id.0, (stream, outgoing));
     }
 
-    /// Takes back a body that waits for a session. Whether it was here.
+    /// Cancels a send that waits for a session. Returns whether it was found.
     pub(crate) fn withdraw_from_session(&mut self, id: SendId) -> bool {
         let sessions = self.sealing.sessions.machine.as_mut();
         if !sessions.is_some_and(|sessions| sessions.take_back(id.0)) {
@@ -100,7 +99,7 @@ impl Peer {
         true
     }
 
-    /// Takes an admitted E2E message that is of a session; gives it back if it is none.
+    /// Handles an admitted message if it belongs to a session, and otherwise returns it.
     pub(crate) fn take_for_session(
         &mut self,
         link: LinkId,
@@ -125,13 +124,13 @@ impl Peer {
             Some(key) => sessions
                 .handle_body(from, &key, body, now.steady_ms)
                 .map_err(Refusal::Session),
-            // An account of another kind, whose card is not known here.
+            // The account is not Ed25519, and its card is unknown.
             None => Err(Refusal::NoSessionKey { from }),
         };
         if let Err(refusal) = taken {
             self.refuse(link, lane, refusal);
         }
-        // At most one body comes with a message, and takes its place.
+        // A message carries at most one body, which inherits its dispatch slot.
         let mut place = Some((lane, bytes));
         while let Some(action) = self.next_of_session() {
             match (action, place) {
@@ -159,7 +158,7 @@ impl Peer {
         None
     }
 
-    /// Does what sessions want done; whether there was anything.
+    /// Carries out the sessions' actions. Returns whether there were any.
     pub(crate) fn serve_sessions(&mut self, now: Now) -> bool {
         let mut any = false;
         while let Some(action) = self.next_of_session() {
@@ -179,7 +178,7 @@ impl Peer {
         self.sealing.sessions.machine.as_ref()?.poll_timeout()
     }
 
-    /// Whether a send is a session's own: nobody waits for its result.
+    /// Whether a send id belongs to a session's own message.
     pub(crate) fn is_sessions(id: SendId) -> bool {
         id.0 >> 61 == 1
     }
@@ -197,7 +196,7 @@ impl Peer {
                 }
             }
             SessionAction::Lost { with, sent } => self.tell(Event::SessionLost { with, sent }),
-            // A body without a place cannot be: each came with a message.
+            // A body only comes with a message, and `take_for_session` has dispatched it.
             SessionAction::Received { .. } | SessionAction::Established { .. } => {}
         }
     }

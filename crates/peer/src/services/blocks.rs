@@ -12,7 +12,7 @@ use super::{Inbound, SendResult, Services, namespace_of};
 use crate::refs::{BLOCKS_NAMESPACE, Block};
 use crate::{Effect, Now, Peer, SendId};
 
-/// What [`Peer::poll_block`] reports.
+/// An event from [`Peer::poll_block`].
 #[derive(Debug)]
 pub enum BlockEvent {
     /// A block is in a lane, or was dropped.

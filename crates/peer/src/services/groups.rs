@@ -1,15 +1,12 @@
-//! Keepers: machines beside the peer that keep things for others, in stores whose every call waits
-//! for a disk.
+//! Carries the messages of groups, whose state machine runs on a storage worker's thread because it
+//! blocks on its store.
 //!
-//! A keeper runs on a thread of its own (`runtime::groups`), and the peer carries what it hears and
-//! says: application transactions in a namespace of its own.
+//! Invariants:
 //!
-//! Law **its own namespace**: what comes under a keeper's namespace never reaches the application, and
-//! is dropped and counted where no such keeper is.
-//!
-//! Law **held back**: a message holds its place on the application's side until the keeper took it,
-//! which it does once what came of it is durable. A node that sends faster than this one's disk
-//! writes is held back as by a slow application.
+//! - The messages are application transactions in a reserved namespace, and never reach the
+//!   application. Without a worker they are counted and dropped.
+//! - A message holds its dispatch slot until the worker has durably processed it. A node that sends
+//!   faster than this one's disk writes gets backpressure, as from a slow application.
 
 use std::collections::VecDeque;
 
@@ -23,7 +20,7 @@ use super::{Inbound, SendResult, Services, namespace_of};
 use crate::inbound::reorder::InboundLane;
 use crate::{Delivery, Effect, Peer, SendId};
 
-/// A machine beside the peer.
+/// A storage worker: a state machine that runs beside the peer on its own store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Keeper {
     /// The logs of groups.
@@ -46,10 +43,10 @@ impl Keeper {
     }
 }
 
-/// What a keeper hears.
+/// An input for a storage worker.
 #[derive(Debug)]
 pub enum Heard {
-    /// A message in its namespace was admitted. It holds its place until
+    /// A message in its namespace was admitted. It holds its dispatch slot until
     /// [`Peer::handle_keeper_took`].
     Message {
         /// The message.
@@ -57,15 +54,15 @@ pub enum Heard {
         /// The linked peer that brought it.
         by: Did,
     },
-    /// A node is linked, or linked once more.
+    /// A link to this node came up. Another may be up already.
     Linked(Did),
-    /// No link leads to a node any more.
+    /// The last link to this node went down.
     Unlinked(Did),
-    /// A message of the keeper's is in a lane, or did not come so far.
+    /// One of the worker's sends finished.
     Said {
-        /// Whom it was for.
+        /// The destination.
         to: Did,
-        /// The code of why it was not sent.
+        /// Success if the message is in a lane, or else the error code.
         result: Result<(), &'static str>,
     },
 }

@@ -92,7 +92,7 @@ pub(crate) trait Subsystem: Debug + Sync {
     /// Whether it handles this message.
     fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool;
 
-    /// Handles a claimed message. It must call `peer.free_place(lane, 0, now)` once, now or later.
+    /// Handles a claimed message. It must call `peer.free_slot(lane, 0, now)` once, now or later.
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now);
 
     /// A link to `remote` came up. Another may be up already.

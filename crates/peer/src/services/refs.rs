@@ -1,13 +1,12 @@
-//! How a peer carries references: their messages are application transactions in a namespace of
-//! their own, which never reach the application.
+//! Carries the messages of remote references, as application transactions in a reserved namespace.
 //!
-//! Law **its own namespace**: what comes under a reserved namespace is not dispatched; its place on
-//! the application's side is held until what came of it is durable, so that a node that sends faster
-//! than this one commits is held back as by a slow application.
+//! Invariants:
 //!
-//! Invariant: no relay reads them. A message is either sealed to its destination, or confined to
-//! the direct link, which encrypts it. If that link ends first, the message is dropped and the
-//! tables retransmit it.
+//! - They never reach the application. Each holds its dispatch slot until its changes are durable,
+//!   so a node that sends faster than this one commits gets backpressure.
+//! - No relay reads them. A message is either sealed to its destination, or confined to the direct
+//!   link, which encrypts it. If that link ends first, the message is dropped and the tables
+//!   retransmit it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -32,7 +31,7 @@ use crate::{Effect, Peer, SendId};
 #[derive(Debug, Default)]
 pub(super) struct ReferenceService {
     machine: Option<References>,
-    /// Lanes whose messages hold a place until what came of them is durable, in their order.
+    /// The lanes whose messages hold a dispatch slot until their changes are durable, oldest first.
     slots: VecDeque<InboundLane>,
     /// Pings in flight; the ring bounds their number.
     pings: BTreeMap<RequestId, Did>,
@@ -74,12 +73,12 @@ impl Peer {
         }
     }
 
-    /// The references, if there is a store of them.
+    /// The references, if there is a reference store.
     pub fn references(&self) -> Option<&References> {
         self.services.references.machine.as_ref()
     }
 
-    /// Asks for something about references. The answer comes as [`Effect::References`].
+    /// Makes a request about references. The reply comes as [`Effect::References`].
     pub fn ask_references(&mut self, id: AskId, ask: Ask, now: Now) {
         match &mut self.services.references.machine {
             Some(references) => references.ask(id, ask, now),
@@ -91,7 +90,7 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Lets go of handles of a reference.
+    /// Releases handles of a reference.
     pub fn let_go_of(&mut self, local: Local, handles: u32, now: Now) {
         if let Some(references) = &mut self.services.references.machine {
             references.let_go_of(local, handles, now);
@@ -99,7 +98,7 @@ impl Peer {
         self.settle(now);
     }
 
-    /// A commit of references became durable, or it is not known whether it did.
+    /// A commit of references finished. After an error, it is unknown whether it is durable.
     pub fn handle_committed(&mut self, id: CommitId, result: Result<(), String>, now: Now) {
         if let Some(references) = &mut self.services.references.machine {
             references.handle_committed(id, result);

@@ -1,11 +1,10 @@
-//! What became of the latest transactions, one by one, for whoever asks afterwards.
+//! Message traces: the steps that this node observed for each recent transaction.
 //!
-//! Remembered in memory is what this node saw of a transaction, step by step. It decides nothing, and nothing
-//! depends on it. Only what was signed here or verified has one, so that a
-//! stranger writes none in another's name. What this node passes on for others has a shelf of its own, and so has what
-//! nodes say to each other by themselves (control messages, and what the ring, references, groups and mail of this node say), so that
-//! neither takes room from the messages of applications. Each is bounded by [`STORIES_MAX`], and a story by
-//! [`STORY_STEPS_MAX`]; what is forgotten is counted.
+//! Traces live in memory and serve only diagnosis. A transaction has one only if it was signed here
+//! or verified, so a stranger cannot forge another account's trace. Forwarded messages have their
+//! own buffer, and so do the node's own protocols (ring, references, groups and mail), so neither
+//! evicts the application's traces. [`STORIES_MAX`] bounds each buffer and [`STORY_STEPS_MAX`] each
+//! trace. Evictions are counted.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,27 +18,28 @@ use overlane_relay::inbox::OutcomeKind;
 use crate::outbound::FORWARDED;
 use crate::{LinkId, Now, Peer, PlaceId, Receipt, SendId};
 
-/// Transactions whose stories are remembered, of messages from or to this node; as many of what nodes say by themselves, and of
-/// what is passed on for others. Of one more, the story that began first is forgotten.
+/// The maximum number of traces in each of three buffers: the application's messages, the node's
+/// own protocols, and forwarded messages. The oldest trace is evicted first.
 pub const STORIES_MAX: usize = 2_048;
 
-/// Steps of one story: its first ones. More are counted, and only the latest of them is kept.
+/// The maximum number of steps in a trace. It keeps the first steps and the latest, and counts the
+/// rest.
 pub const STORY_STEPS_MAX: usize = 24;
 
-/// The least of the send ids that a peer gives to what it says itself.
+/// The lowest send id of the node's own protocols.
 const OWN_IDS: u64 = 1 << 60;
 
-/// One thing that happened to a transaction at this node.
+/// One step in a message's trace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
     /// It was signed here, under a sequence that a durable lease covers.
     Signed,
-    /// Its signed bytes were offered again here.
+    /// It was retransmitted here.
     OfferedAgain,
-    /// It is to go by way of this neighbour, in this class's lane.
+    /// It was routed to this neighbour, in this class's lane.
     Way {
-        /// The neighbour; the destination itself where there is one hop.
+        /// The next hop, which may be the destination.
         neighbour: Did,
         /// The lane's class.
         class: Class,
@@ -48,57 +48,57 @@ pub enum Step {
     InLane {
         /// The link.
         link: LinkId,
-        /// Who is at its other end, as far as that is known still.
+        /// The link's peer, if it is still known.
         peer: Option<Did>,
     },
-    /// It left by no lane.
+    /// It was not sent.
     NotSent {
-        /// Why.
+        /// The error code.
         code: &'static str,
     },
-    /// A node on its way says that it does not reach its destination.
+    /// A relay reported it as undeliverable.
     Unreachable {
-        /// Where its way ended.
+        /// The node at which its route ended.
         reporter: Did,
-        /// Why.
+        /// The reason.
         why: WhyUnreachable,
     },
-    /// Its destination says that it admitted it.
+    /// Its destination confirmed admitting it.
     Delivered,
-    /// This node has another's signed word that it holds it.
+    /// A holder sent a signed receipt for it.
     Held {
-        /// Who holds it.
+        /// The holder.
         by: Did,
         /// Until when, in milliseconds since the Unix epoch.
         until_ms: u64,
     },
-    /// It is held by nobody.
+    /// No node holds it.
     NotHeld {
-        /// Why.
+        /// The error code.
         code: &'static str,
     },
-    /// A holder says what became of it.
+    /// A holder reported its outcome.
     Ended {
-        /// Who says so.
+        /// The reporting holder.
         by: Did,
-        /// What.
+        /// The outcome.
         kind: OutcomeKind,
     },
-    /// It came over a link, and verified.
+    /// It arrived over a link, and was verified.
     Came {
         /// The neighbour that brought it.
         from: Did,
-        /// How many hops it has made, as the last one says.
+        /// The number of hops so far, according to the last one.
         hops: u8,
     },
-    /// It came out of this node's inbox.
+    /// It was fetched as mail.
     CameAsMail {
         /// The holder that had it.
         holder: Did,
     },
     /// It was admitted, durably.
     Admitted {
-        /// How it entered its window.
+        /// The replay window's verdict.
         verdict: Verdict,
     },
     /// It is in custody, durably, and waits for the application to take it.
@@ -114,7 +114,7 @@ pub enum Step {
     Taken,
 }
 
-/// What this node saw of one transaction.
+/// A message trace: the steps that this node observed for one transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Story {
     /// Its digest.
@@ -123,23 +123,24 @@ pub struct Story {
     pub stream: StreamKey,
     /// Its sequence in the stream.
     pub sequence: u64,
-    /// What happened, and when by the wall clock, in milliseconds since the Unix epoch.
+    /// The steps, each with its wall clock time in Unix milliseconds.
     pub steps: Vec<(u64, Step)>,
-    /// Steps between the last two that were not kept.
+    /// The number of steps omitted between the last two.
     pub left_out: u64,
 }
 
-/// Which transactions are asked after.
+/// A query for message traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoryOf {
     /// The one with this digest.
     Digest(TransactionDigest),
-    /// Those from or to this account with this sequence: of one class, or what applications said, of any.
+    /// Those from or to this account with this sequence, in one class. Without a class, it selects
+    /// the application's messages of any class.
     Sequence(Did, u64, Option<Class>),
 }
 
 impl StoryOf {
-    /// Whether a transaction is one of them.
+    /// Whether a transaction matches the query.
     pub fn is(&self, stream: &StreamKey, sequence: u64, digest: TransactionDigest) -> bool {
         match self {
             Self::Digest(of) => *of == digest,
@@ -158,7 +159,7 @@ struct Shelf {
 }
 
 impl Shelf {
-    /// Whether the story that began first was forgotten for it.
+    /// Adds a step. Returns whether the oldest trace was evicted for it.
     fn add(&mut self, (stream, sequence, digest): Named, step: Step, at_ms: u64) -> bool {
         let mut forgot = false;
         if !self.stories.contains_key(&digest) {
@@ -186,16 +187,16 @@ impl Shelf {
     }
 }
 
-/// A transaction, by its stream, its sequence and its digest.
+/// Identifies a transaction by its stream, sequence and digest.
 pub(crate) type Named = (StreamKey, u64, TransactionDigest);
 
-/// What is remembered.
+/// The trace buffers.
 #[derive(Debug, Default)]
 pub(crate) struct Stories {
     own: Shelf,
     by_themselves: Shelf,
     carried: Shelf,
-    /// Transactions that hold a place on the application's side.
+    /// The transactions that hold a dispatch slot.
     places: BTreeMap<PlaceId, Named>,
 }
 
@@ -208,7 +209,7 @@ pub(crate) fn named_in(receipt: &Receipt) -> Named {
 }
 
 impl Peer {
-    /// What this node remembers of the transactions that are asked after, those of its own first.
+    /// The message traces that match a query, this node's own first.
     pub fn stories(&self, of: StoryOf) -> Vec<&Story> {
         let Stories {
             own,
@@ -216,7 +217,7 @@ impl Peer {
             carried,
             places: _,
         } = &self.stories;
-        // Without a class only what applications said is told.
+        // A query without a class leaves out the node's own protocols.
         let asked = !matches!(of, StoryOf::Sequence(_, _, None));
         let shelves = [
             Some(own),
@@ -229,7 +230,7 @@ impl Peer {
             .collect()
     }
 
-    /// How many stories are remembered, of this node's own transactions and of others'.
+    /// The number of message traces in all buffers.
     pub fn stories_remembered(&self) -> usize {
         let Stories {
             own,
@@ -240,7 +241,7 @@ impl Peer {
         own.order.len() + by_themselves.order.len() + carried.order.len()
     }
 
-    /// Remembers a step.
+    /// Records a step.
     pub(crate) fn note_step(&mut self, of: Named, step: Step, now: Now) {
         let (stream, _, digest) = of;
         let by_itself = self.stories.by_themselves.stories.contains_key(&digest);
@@ -272,7 +273,7 @@ impl Peer {
         })
     }
 
-    /// Remembers a step of one that has a story already.
+    /// Records a step of a transaction that already has a trace.
     pub(crate) fn note_later(&mut self, digest: TransactionDigest, step: Step, now: Now) {
         let by_itself = &self.stories.by_themselves.stories;
         let story = self.stories.own.stories.get(&digest);
@@ -282,15 +283,14 @@ impl Peer {
         }
     }
 
-    /// Remembers a step of a send. The ids that the ring, references, sessions and mail give their own begin at
-    /// [`OWN_IDS`].
+    /// Records a step of a send. The ids of the node's own protocols begin at [`OWN_IDS`].
     pub(crate) fn note_send(&mut self, id: SendId, receipt: &Receipt, step: Step, now: Now) {
         let by_itself = id.0 >= OWN_IDS && id != FORWARDED && !self.queue_port.carries_message(id);
         let control = receipt.stream.class == Class::Control;
         self.note_on_shelf(named_in(receipt), by_itself || control, step, now);
     }
 
-    /// A verified payload came over a link.
+    /// Records that a verified payload arrived over a link.
     pub(crate) fn note_came(&mut self, from: Did, payload: &Verified<Payload>, now: Now) {
         let made = HOP_BUDGET_MAX.saturating_sub(payload.relay().hop_budget);
         let hops = made.saturating_add(1);
@@ -299,13 +299,13 @@ impl Peer {
         self.note_on_shelf(named(payload), by_itself, Step::Came { from, hops }, now);
     }
 
-    /// An admitted message holds this place until the application took it.
+    /// Records that a message was dispatched in this slot.
     pub(crate) fn note_place(&mut self, place: PlaceId, of: Named, now: Now) {
         self.stories.places.insert(place, of);
         self.note_step(of, Step::HandedOver, now);
     }
 
-    /// The application took what held this place.
+    /// Records that the application consumed the message in this slot.
     pub(crate) fn note_taken(&mut self, place: PlaceId, now: Now) {
         if let Some(of) = self.stories.places.remove(&place) {
             self.note_step(of, Step::Taken, now);
@@ -338,7 +338,7 @@ mod tests {
         for number in 0..max {
             assert!(!shelf.add(named(number), Step::Signed, number));
         }
-        // A step of one that is there takes no place.
+        // A step of an existing trace evicts nothing.
         assert!(!shelf.add(named(0), Step::Taken, max));
         assert!(shelf.add(named(max), Step::Signed, max));
         assert!(!shelf.stories.contains_key(&named(0).2));

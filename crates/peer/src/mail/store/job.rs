@@ -1,4 +1,4 @@
-//! What a keeper is given to do, and what came of it.
+//! The jobs and outputs of the mail store's worker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,159 +11,159 @@ use overlane_relay::log::Peer as Bringer;
 
 use crate::mail::ledger::HeldElsewhere;
 
-/// Something for the keeper to do.
+/// A job for the mail store's worker.
 #[derive(Debug)]
 pub enum Job {
-    /// Mail for an account that is away.
+    /// Hold a mail for an offline account.
     Deposit {
         /// The sender's payload frame, not verified.
         payload: Vec<u8>,
-        /// Who brought it.
+        /// The depositor.
         by: Bringer,
-        /// The account it is for, as far as that is known without checking it.
+        /// The claimed recipient, not verified.
         owner: Did,
-        /// The holders of that account's inbox, by the ring.
+        /// The holders of that account's inbox, according to the ring.
         chain: Vec<Did>,
         /// Signs the receipt.
         signer: Arc<Signer>,
     },
-    /// A frame of a log.
+    /// Handle a log frame.
     Log {
-        /// Who says it.
+        /// The sender.
         by: Bringer,
         /// The frame.
         frame: Vec<u8>,
     },
-    /// A frame of an inbox.
+    /// Handle an inbox frame.
     Frame {
-        /// Who says it.
+        /// The sender.
         by: Bringer,
         /// The frame.
         frame: Vec<u8>,
     },
-    /// An account is met: it is told what became of its mail.
+    /// An account connected: send it the outcomes of its mail.
     Met(Did),
     /// The last link to an account is down.
     Unlinked(Did),
-    /// By the ring, these hold an account's inbox, and those may have until not long ago.
+    /// Set the current and recent holders of an account's inbox, according to the ring.
     Chain {
         /// The account.
         owner: Did,
         /// The holders, the nearest first.
         chain: Vec<Did>,
-        /// Who held until not long ago.
+        /// The recent holders.
         former: Vec<Did>,
-        /// Those of them that said they hold some: they are asked too.
+        /// The recent holders that announced mail. They are reconciled with too.
         asked: Vec<Did>,
     },
-    /// By the ring, these hold this node's own inbox.
+    /// Set the holders of this node's own inbox, according to the ring.
     Holders(Vec<Did>),
-    /// Fetch what these hold for this node.
+    /// Fetch this node's mail from these holders.
     Fetch(Vec<Did>),
-    /// A mail that was fetched is in no custody: it waits at its holders.
+    /// A fetched mail did not enter custody, so it stays with its holders.
     NotKept(TransactionDigest),
-    /// A mail that was fetched can be admitted no more.
+    /// A fetched mail can no longer be admitted.
     Lost(TransactionDigest),
-    /// A mail was taken, durably, or had been: its holders let go of it.
+    /// A mail was durably taken, now or earlier, so its holders may delete it.
     Taken(TransactionDigest),
-    /// These hold a mail of this node's own: its end is owed from now on.
+    /// Add a mail from this node to the ledger, which tracks its outcome from now on.
     Remember {
         /// Its transaction.
         digest: TransactionDigest,
-        /// Whom it is for.
+        /// The destination.
         destination: Did,
-        /// Who holds it, and until when.
+        /// Its holders, each with the time at which its copy expires.
         by: Vec<(Did, u64)>,
-        /// Who was asked to hold it as well: their receipts count later.
+        /// Other nodes that were asked to hold it. Their late receipts count.
         asked: Vec<Did>,
     },
-    /// What a holder said became of a mail that came into the book meanwhile.
+    /// Record a holder's outcome for a mail that has entered the ledger meanwhile.
     Outcome(Did, Outcome),
-    /// The same of one that the ring names a holder by now, and that was not asked.
+    /// Record an outcome from a node that was not asked, but that the ring now names as a holder.
     HandedOn(Did, Outcome),
-    /// Signs what was taken since, for whoever has not let go of it.
+    /// Sign a removal of the taken mail, for the holders that still have it.
     SignRemovals(Arc<Signer>),
-    /// Time for maintenance.
+    /// Run maintenance.
     Maintain,
 }
 
-/// A job, and when.
+/// A job with its context.
 #[derive(Debug)]
 pub struct Work {
-    /// What.
+    /// The job.
     pub job: Job,
-    /// The time on the wall, in Unix milliseconds.
+    /// The wall clock, in Unix milliseconds.
     pub now_ms: u64,
-    /// Whether a message of another node holds a place until this is done.
+    /// Whether an incoming message holds a dispatch slot until the job is done.
     pub holds_place: bool,
 }
 
-/// What came of work, after it is durable.
+/// An output of the mail store's worker. It is released only once its cause is durable.
 #[derive(Debug)]
 pub enum Told {
-    /// Say this frame of an inbox.
+    /// Send this inbox frame.
     Say(Did, Vec<u8>),
-    /// Say this frame of an inbox's log.
+    /// Send this frame of an inbox's log.
     SayLog(Did, Vec<u8>),
-    /// Tell the sender of a mail that it is not held here.
+    /// Notify a mail's sender that it is not held here.
     Refused(Did, TransactionDigest, &'static str),
-    /// A holder has mail of this node's own.
+    /// A holder's receipt for a mail from this node.
     Receipt(Box<HoldProof>),
-    /// What a node says became of mail of this node's own that is not in the book, or not as held by that node.
+    /// A reported outcome of this node's mail, where the ledger lacks the mail or the reporter.
     Outcome(Did, Outcome),
-    /// A mail of this node's own that others hold, as the book has it now; none if it is forgotten.
+    /// The new state of a ledger entry, or `None` if it was removed.
     Sent(TransactionDigest, Option<Box<HeldElsewhere>>),
-    /// A mail of this node's own is in the book, as was asked.
+    /// A [`Job::Remember`] is done: the mail is in the ledger.
     Remembered(TransactionDigest),
-    /// The end of a mail of this node's own is known, as the book has it.
+    /// The ledger now has the outcome of a mail from this node.
     Ended(TransactionDigest),
-    /// A node says that it holds mail for an account, and that this node should.
+    /// A node announced that it holds mail for an account, and that this node should too.
     Announced {
         /// The account.
         owner: Did,
-        /// Who says so.
+        /// The announcer.
         by: Did,
     },
     /// A mail for this node.
     Fetched(Box<Mail>),
-    /// A holder of this node's own inbox was asked to its end.
+    /// A fetch from one holder ended.
     Drained {
-        /// Who.
+        /// The holder.
         from: Did,
-        /// Whether it gave all that it holds.
+        /// Whether it sent all the mail that it has.
         settled: bool,
-        /// Whether it is to let go of something that was taken.
+        /// Whether it still has to delete mail that was taken.
         lets_go: bool,
-        /// The code of its end, if it would have gone on without one, or said what is no answer.
+        /// The error code, if the holder would have continued forever or broke the protocol.
         never_ends: Option<&'static str>,
     },
-    /// The policy let mail that another holder handed on not be held; its code.
+    /// The policy refused, with this code, a mail that another holder handed off.
     NotLetIn(&'static str),
-    /// What is held here for others.
+    /// A summary of the mail held here for others.
     Held(Holdings),
-    /// So many mails are held here for this account now.
+    /// The number of mails now held here for this account.
     Holds(Did, u64),
-    /// So many messages that held a place are dealt with.
+    /// This many messages that held a dispatch slot have been processed.
     Done(usize),
-    /// The store failed: nothing is held and nothing fetched until the node starts again.
+    /// The store failed. No mail is held or fetched until it is reopened.
     Failed(String),
 }
 
-/// What a node holds for others.
+/// A summary of the mail that a node holds for others.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Holdings {
-    /// Mails by their owner; also of owners that nothing is held of any more.
+    /// The number of mails by recipient, including inboxes that are now empty.
     pub inboxes: BTreeMap<Did, u64>,
-    /// What was kept since the start.
+    /// Mails stored since the start.
     pub kept: u64,
-    /// What was let go of at its end or to make room since the start.
+    /// Mails that expired or were evicted since the start.
     pub let_go: u64,
     /// Frames and mail that were refused since the start.
     pub refused: u64,
-    /// Transactions of the store since the start.
+    /// Store commits since the start.
     pub flushes: u64,
     /// Outcomes that were not kept for their senders.
     pub outcomes_lost: u64,
-    /// Frames that were none, or did not count.
+    /// Frames that were malformed or rejected.
     pub bad_frames: u64,
 }

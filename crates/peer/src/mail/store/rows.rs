@@ -1,4 +1,4 @@
-//! Rows of the keeper's own, beside those of the inboxes: what was taken, and the book.
+//! The worker's own rows in the mail store: taken mail, and the ledger.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,14 @@ use overlane_relay::log::{LogStore, LogsError};
 
 use crate::mail::ledger::Book;
 
-/// What was taken, and when. Above the rows of the inboxes.
+/// The key prefix of taken mail, with when it was taken. It sorts after the inboxes' rows.
 pub(super) const TAKEN_ROWS: u8 = 0x83;
 
-/// Rows of the book: mail of this node's own that others hold.
+/// The key prefix of ledger entries.
 pub(super) const BOOK_ROWS: u8 = 0x84;
 
-/// Gives the drain the mail that was taken before this start. Returns the rows that it has no room for.
+/// Loads the mail that was taken before this start into the drain. Returns the keys of the rows
+/// that are malformed or that it has no room for.
 pub(super) fn read_taken<S: LogStore>(
     inboxes: &mut Inboxes<S>,
     drain: &mut Drain,

@@ -1,4 +1,4 @@
-//! A keeper by itself, over a store in memory.
+//! Tests of the mail store's worker alone, over a store in memory.
 
 use overlane_core::mail::{MAIL_DATA_MAX_BYTES, MAIL_LIFE_DEFAULT_MS, Mail};
 use overlane_core::seal::SEALED_NAMESPACE;
@@ -9,7 +9,7 @@ use super::*;
 use crate::mail::fixture::{AT, NETWORK, NOW, account, mail, sealed, signed, signer};
 use crate::policy::{Decision, Policy};
 
-/// Whether the owner is told of mail that is held here, once it is known that this is its chain.
+/// Whether the mail held here is announced to its owner once `chain` is known.
 fn announced(chain: &[Did]) -> bool {
     let (own, owner) = (account(2).did(), account(3).did());
     let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
@@ -44,17 +44,17 @@ fn announced(chain: &[Did]) -> bool {
         .any(|it| matches!(it, Told::Say(to, said) if *to == owner && *said == frame))
 }
 
-/// One that was cut off with a ring of its own took mail; those who hold the inbox never knew it as a holder
-/// and take nothing from it. Its owner hears of it.
+/// A node in a partitioned ring accepted mail. The inbox's holders never knew it and accept nothing
+/// from it, so it notifies the owner.
 #[test]
 fn who_holds_mail_beside_the_chain_tells_its_owner() {
     let other = account(4).did();
     assert!(announced(&[other]));
-    // Whom the ring names is asked by the owner anyway.
+    // The owner asks the holders that the ring names anyway.
     assert!(!announced(&[other, account(2).did()]));
 }
 
-/// Holds what this account brings, and nothing else.
+/// Allows only the mail that this account brings.
 struct HoldsOf(Did);
 
 impl Policy for HoldsOf {
@@ -67,7 +67,7 @@ impl Policy for HoldsOf {
     }
 }
 
-/// What comes of mail that another holder of the same inbox hands on.
+/// The outputs, and the number of mails held, after another holder hands off one mail.
 fn handed_on(policy: HoldsOf) -> (Vec<Told>, u64) {
     let (own, owner, other) = (account(2).did(), account(3).did(), account(4).did());
     let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
@@ -104,7 +104,7 @@ fn handed_on(policy: HoldsOf) -> (Vec<Told>, u64) {
     (told, held)
 }
 
-/// The policy is asked about what other holders hand on, too; who handed on hears that it was refused, and keeps it.
+/// The policy also sees handed-off mail. The other holder gets the refusal, and keeps the mail.
 #[test]
 fn mail_that_is_handed_on_is_held_if_the_policy_lets_it() {
     let other = account(4).did();
@@ -127,7 +127,7 @@ fn mail_that_is_handed_on_is_held_if_the_policy_lets_it() {
     assert_eq!(told.iter().filter(|it| counted(it)).count(), 1, "{told:?}");
 }
 
-/// Reads of the store for one inbox more, beside so many that are held; where the whole is told each time, if so.
+/// The store reads that one more inbox costs when `inboxes` exist, optionally with a full summary.
 fn reads_for_one_more(inboxes: u32, tells_all: bool) -> u64 {
     let own = account(2).did();
     let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
@@ -159,13 +159,13 @@ fn reads_for_one_more(inboxes: u32, tells_all: bool) -> u64 {
 
 #[test]
 fn law_mail_for_one_more_costs_the_same_however_many_are_away() {
-    // More than have their accounts in memory.
+    // More inboxes than the account cache holds.
     let (some, more) = (1_100, 2_200);
     assert_eq!(
         reads_for_one_more(some, false),
         reads_for_one_more(more, false)
     );
-    // Where all that is held is told for each, it grows.
+    // With a full summary each time, the cost grows.
     let of_all = reads_for_one_more(more, true);
     assert!(of_all > u64::from(more), "{of_all}");
 }
@@ -207,7 +207,8 @@ fn mail_that_its_store_fails_to_keep_is_refused_by_name_and_all_that_comes_behin
     );
 }
 
-/// With what code a holder of account 3's inbox refuses what account 1 brings, and that it holds none of it.
+/// The code with which a holder of account 3's inbox refuses account 1's deposit. Asserts that
+/// nothing is held.
 fn refused_with(frame: Vec<u8>, now_ms: u64) -> &'static str {
     let (own, owner, by) = (account(2).did(), account(3).did(), account(1).did());
     let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();

@@ -44,7 +44,7 @@ struct LeafLink {
     remote: Remote,
 }
 
-/// What is at the other end of a link.
+/// The role of the node at the other end of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Remote {
     /// Attach is unanswered.

@@ -92,7 +92,7 @@ impl Coded for LeafRefusal {
     }
 }
 
-/// What a leaf's request is for.
+/// The purpose of a leaf's request.
 #[derive(Debug, Clone, Copy)]
 enum Request {
     Attach(Did, LinkId),

@@ -18,7 +18,7 @@ const RENEW_MS: u64 = 15_000;
 /// Rounds slow down while nothing changes.
 const ROUNDS: Backoff = Backoff::new(1_000, RENEW_MS);
 
-/// The pauses between attempts to open a standby link.
+/// The backoff between attempts to open a standby link.
 const STANDBY_DIALS: Backoff = Backoff::new(CONNECT_MS, CONNECT_AGAIN_MAX_MS);
 
 const _: () = assert!(
