@@ -110,7 +110,7 @@ impl Subsystem for ClockSubsystem {
             peer.clock.notices.insert(from, now.steady_ms);
             peer.resume_link(from, now);
         }
-        peer.free_place(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, 0, now);
     }
 
     fn link_down(&self, peer: &mut Peer, remote: Did, _: Now) {

@@ -14,14 +14,14 @@ use overlane_core::Did;
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Shares {
-    most: Held,
-    all: Held,
-    high_water: Held,
-    held: BTreeMap<Did, Held>,
+    most: Usage,
+    all: Usage,
+    high_water: Usage,
+    held: BTreeMap<Did, Usage>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Held {
+struct Usage {
     places: usize,
     bytes: u64,
 }
@@ -30,9 +30,9 @@ impl Shares {
     /// Creates a limit of `places` slots and `bytes` bytes in total.
     pub fn new(places: usize, bytes: u64) -> Self {
         Self {
-            most: Held { places, bytes },
-            all: Held::default(),
-            high_water: Held::default(),
+            most: Usage { places, bytes },
+            all: Usage::default(),
+            high_water: Usage::default(),
             held: BTreeMap::new(),
         }
     }
@@ -102,7 +102,7 @@ impl Shares {
             held.places = held.places.saturating_sub(places);
             held.bytes = held.bytes.saturating_sub(bytes);
         }
-        if self.held.get(&of) == Some(&Held::default()) {
+        if self.held.get(&of) == Some(&Usage::default()) {
             self.held.remove(&of);
         }
     }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn law_share_who_takes_all_it_may_leaves_places_to_others() {
+    fn law_share_a_greedy_holder_leaves_slots_free() {
         let mut shares = Shares::new(1_024, 1 << 30);
         assert_eq!(taken(&mut shares, 4), [512, 256, 128, 64]);
         assert!(shares.take(did(9), 1), "whoever holds none finds a place");
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn law_share_holds_for_bytes_and_one_message_alone_may_be_larger() {
+    fn law_share_applies_to_bytes() {
         let mut shares = Shares::new(1_024, 100);
         assert!(shares.take(did(0), 101));
         assert!(!shares.take(did(1), 1));

@@ -101,15 +101,15 @@ pub use trace::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
 use inbound::InboundState;
 use inbound::reorder::InboundLane;
 use links::LinkTable;
-use mail::{MailPart, TakeId};
+use mail::{MailState, TakeId};
 use outbound::{OutKey, Outbound};
 use queues::QueuePort;
 use quota::QuotaState;
 use receipts::Receipts;
-use ring::RingPart;
+use ring::RingState;
 use seal::Sealing;
 use services::{SUBSYSTEMS, Services};
-use trace::Stories;
+use trace::Traces;
 
 /// One node's transport: links, admission, routing, sealing and mail.
 #[derive(Debug)]
@@ -125,16 +125,16 @@ pub struct Peer {
     inbound: InboundState,
     staged: BTreeMap<Ticket, Staged>,
     outbound: Outbound,
-    ring: RingPart,
+    ring: RingState,
     sealing: Sealing,
     counters: Counters,
-    failure_told: bool,
+    failure_reported: bool,
     services: Services,
-    mail: MailPart,
+    mail: MailState,
     queue_port: QueuePort,
     receipts: Receipts,
     quota: QuotaState,
-    stories: Stories,
+    stories: Traces,
     policies: Policies,
     effects: VecDeque<Effect>,
 }
@@ -180,16 +180,16 @@ impl Peer {
             inbound: InboundState::default(),
             staged: BTreeMap::new(),
             outbound: Outbound::default(),
-            ring: RingPart::new(did, now.steady_ms),
+            ring: RingState::new(did, now.steady_ms),
             sealing: Sealing::default(),
             counters: Counters::default(),
-            failure_told: false,
+            failure_reported: false,
             services: Services::default(),
-            mail: MailPart::default(),
+            mail: MailState::default(),
             queue_port: QueuePort::default(),
             receipts: Receipts::default(),
             quota: QuotaState::default(),
-            stories: Stories::default(),
+            stories: Traces::default(),
             policies: Policies::default(),
             effects: VecDeque::new(),
         }
@@ -331,7 +331,7 @@ impl Peer {
             return self.effects.push_back(Effect::Close { link });
         };
         self.links.up(link, peer, slot, now.steady_ms);
-        self.tell(Event::LinkUp { link, peer });
+        self.emit(Event::LinkUp { link, peer });
         self.ring_links_changed(peer, now);
         for subsystem in SUBSYSTEMS {
             subsystem.link_up(self, peer, now);
@@ -352,7 +352,7 @@ impl Peer {
             return;
         };
         let reason = reason.to_owned();
-        self.tell(Event::LinkDown { link, peer, reason });
+        self.emit(Event::LinkDown { link, peer, reason });
         self.ring_links_changed(peer, now);
         self.handle_orphans(link, peer, now);
         self.abandon_lanes(link, peer, now);
@@ -372,10 +372,10 @@ impl Peer {
         if let Err(stray) = self.engine.batch_done(batch, result) {
             tracing::error!(%stray, "internal error: a batch was reported twice");
         }
-        if let (false, Some(error)) = (self.failure_told, self.engine.failure()) {
+        if let (false, Some(error)) = (self.failure_reported, self.engine.failure()) {
             let error = error.clone();
-            self.failure_told = true;
-            self.tell(Event::StoreFailed { error });
+            self.failure_reported = true;
+            self.emit(Event::StoreFailed { error });
         }
         self.settle(now);
     }
@@ -472,7 +472,7 @@ impl Peer {
         }
     }
 
-    fn tell(&mut self, event: Event) {
+    fn emit(&mut self, event: Event) {
         self.queue_port.observe(&event);
         self.effects.push_back(Effect::Event(event));
     }

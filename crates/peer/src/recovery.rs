@@ -21,9 +21,9 @@ impl Peer {
         }
         self.engine.handle_scan(scan, now);
         let failure = self.engine.failure().cloned();
-        let told = std::mem::replace(&mut self.failure_told, failure.is_some());
+        let told = std::mem::replace(&mut self.failure_reported, failure.is_some());
         if let Some(error) = failure.filter(|_| !told) {
-            self.tell(Event::StoreFailed { error });
+            self.emit(Event::StoreFailed { error });
         }
         self.settle(now);
     }

@@ -32,16 +32,16 @@ impl PlaceId {
 /// The dispatch slots of all classes, and the lanes that wait for one.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatch {
-    classes: [Places; Class::ALL.len()],
+    classes: [ClassSlots; Class::ALL.len()],
 }
 
 #[derive(Debug)]
-struct Places {
+struct ClassSlots {
     shares: Shares,
     waiting: VecDeque<(Did, u64)>,
 }
 
-impl Default for Places {
+impl Default for ClassSlots {
     fn default() -> Self {
         Self {
             shares: Shares::new(DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES),
@@ -53,45 +53,45 @@ impl Default for Places {
 impl Dispatch {
     /// Sets the byte limit of each class.
     pub(crate) fn set_max_bytes(&mut self, max_bytes: u64) {
-        for places in &mut self.classes {
-            places.shares.set_max_bytes(max_bytes);
+        for slots in &mut self.classes {
+            slots.shares.set_max_bytes(max_bytes);
         }
     }
 
     /// The byte limit, the bytes held and their peak, each as the maximum over all classes.
     pub(crate) fn bytes(&self) -> [u64; 3] {
-        let classes = self.classes.iter().map(|places| places.shares.bytes());
+        let classes = self.classes.iter().map(|slots| slots.shares.bytes());
         classes.fold([0; 3], |[max, held, most], [a, b, c]| {
             [max.max(a), held.max(b), most.max(c)]
         })
     }
 
     /// Takes a slot for a lane's next message, or else queues the lane for its turn.
-    pub(crate) fn take_place(&mut self, class: Class, peer: Did, bytes: u64) -> bool {
-        let places = self.of(class);
-        let waits = places.waiting.iter().any(|(waits, _)| *waits == peer);
-        if !waits && places.shares.take(peer, bytes) {
+    pub(crate) fn take_slot(&mut self, class: Class, peer: Did, bytes: u64) -> bool {
+        let slots = self.of(class);
+        let waits = slots.waiting.iter().any(|(waits, _)| *waits == peer);
+        if !waits && slots.shares.take(peer, bytes) {
             return true;
         }
         if !waits {
-            places.waiting.push_back((peer, bytes));
+            slots.waiting.push_back((peer, bytes));
         }
         false
     }
 
     /// Takes a slot for the first waiting lane that is within its share, and returns that lane.
     pub(crate) fn next_turn(&mut self, class: Class) -> Option<(Did, u64)> {
-        let places = self.of(class);
-        let shares = &mut places.shares;
-        let turn = places
+        let slots = self.of(class);
+        let shares = &mut slots.shares;
+        let turn = slots
             .waiting
             .iter()
             .position(|&(peer, bytes)| shares.take(peer, bytes))?;
-        places.waiting.remove(turn)
+        slots.waiting.remove(turn)
     }
 
     /// Frees a message's slot and its bytes.
-    pub(crate) fn free_place(&mut self, class: Class, peer: Did, bytes: u64) {
+    pub(crate) fn free_slot(&mut self, class: Class, peer: Did, bytes: u64) {
         self.of(class).shares.give_back(peer, bytes);
     }
 
@@ -114,22 +114,24 @@ impl Dispatch {
     /// The slots and bytes held in the classes that feed the receive queue.
     pub(crate) fn held(&self) -> (usize, u64) {
         let classes = [Class::Storage, Class::Application].map(|class| &self.get(class).shares);
-        classes.iter().fold((0, 0), |(places, bytes), shares| {
+        classes.iter().fold((0, 0), |(slots, bytes), shares| {
             let [_, held, _] = shares.bytes();
-            (places + shares.places(), bytes + held)
+            (slots + shares.places(), bytes + held)
         })
     }
 
     /// The current and peak number of slots held, by class.
     pub(crate) fn occupancy(&self) -> [(usize, usize); Class::ALL.len()] {
         [0, 1, 2, 3].map(|index| {
-            self.classes.get(index).map_or((0, 0), |places: &Places| {
-                (places.shares.places(), places.shares.high_water())
-            })
+            self.classes
+                .get(index)
+                .map_or((0, 0), |slots: &ClassSlots| {
+                    (slots.shares.places(), slots.shares.high_water())
+                })
         })
     }
 
-    fn get(&self, class: Class) -> &Places {
+    fn get(&self, class: Class) -> &ClassSlots {
         let [control, storage, e2e, application] = &self.classes;
         match class {
             Class::Control => control,
@@ -139,7 +141,7 @@ impl Dispatch {
         }
     }
 
-    fn of(&mut self, class: Class) -> &mut Places {
+    fn of(&mut self, class: Class) -> &mut ClassSlots {
         let [control, storage, e2e, application] = &mut self.classes;
         match class {
             Class::Control => control,
@@ -155,28 +157,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_room_a_full_class_holds_itself_only_and_lanes_take_turns() {
+    fn law_room_a_full_class_blocks_only_itself() {
         let mut dispatch = Dispatch::default();
         let (first, second, third) = (Did([1; 20]), Did([2; 20]), Did([3; 20]));
         let half = DISPATCH_QUEUE_MAX / 2;
         for _ in 0..half {
-            assert!(dispatch.take_place(Class::Application, first, 10));
+            assert!(dispatch.take_slot(Class::Application, first, 10));
         }
         // A lane over its share waits without blocking the others.
-        assert!(!dispatch.take_place(Class::Application, first, 10));
+        assert!(!dispatch.take_slot(Class::Application, first, 10));
         for _ in 0..half / 2 {
-            assert!(dispatch.take_place(Class::Application, second, 10));
+            assert!(dispatch.take_slot(Class::Application, second, 10));
         }
-        assert!(!dispatch.take_place(Class::Application, second, 10));
-        assert!(dispatch.take_place(Class::Control, first, 10));
+        assert!(!dispatch.take_slot(Class::Application, second, 10));
+        assert!(dispatch.take_slot(Class::Control, first, 10));
         assert_eq!(dispatch.next_turn(Class::Application), None);
 
         // Freed slots go to the lane that has waited longest, within its share.
         for _ in 0..half / 2 {
-            dispatch.free_place(Class::Application, first, 10);
+            dispatch.free_slot(Class::Application, first, 10);
         }
         assert_eq!(dispatch.next_turn(Class::Application), Some((first, 10)));
-        assert!(dispatch.take_place(Class::Application, third, 10));
+        assert!(dispatch.take_slot(Class::Application, third, 10));
         assert_eq!(dispatch.next_turn(Class::Application), Some((second, 10)));
         assert_eq!(dispatch.next_turn(Class::Application), None);
         assert_eq!(dispatch.occupancy()[3], (half + 3, half + half / 2));
@@ -187,19 +189,19 @@ mod tests {
         let mut dispatch = Dispatch::default();
         let (first, second) = (Did([1; 20]), Did([2; 20]));
         let half = DISPATCH_QUEUE_MAX_BYTES / 2;
-        assert!(dispatch.take_place(Class::Storage, first, half));
-        assert!(!dispatch.take_place(Class::Storage, first, 1));
-        assert!(dispatch.take_place(Class::Storage, second, half));
-        assert!(!dispatch.take_place(Class::Storage, second, 1));
-        assert!(dispatch.take_place(Class::E2e, second, half));
-        dispatch.free_place(Class::Storage, first, half);
+        assert!(dispatch.take_slot(Class::Storage, first, half));
+        assert!(!dispatch.take_slot(Class::Storage, first, 1));
+        assert!(dispatch.take_slot(Class::Storage, second, half));
+        assert!(!dispatch.take_slot(Class::Storage, second, 1));
+        assert!(dispatch.take_slot(Class::E2e, second, half));
+        dispatch.free_slot(Class::Storage, first, half);
         assert_eq!(dispatch.next_turn(Class::Storage), Some((first, 1)));
         // An empty queue accepts any size.
-        dispatch.free_place(Class::Storage, second, half);
-        dispatch.free_place(Class::Storage, first, 1);
+        dispatch.free_slot(Class::Storage, second, half);
+        dispatch.free_slot(Class::Storage, first, 1);
         assert_eq!(dispatch.next_turn(Class::Storage), Some((second, 1)));
-        dispatch.free_place(Class::Storage, second, 1);
-        assert!(dispatch.take_place(Class::Storage, first, 2 * DISPATCH_QUEUE_MAX_BYTES));
-        assert!(!dispatch.take_place(Class::Storage, second, 1));
+        dispatch.free_slot(Class::Storage, second, 1);
+        assert!(dispatch.take_slot(Class::Storage, first, 2 * DISPATCH_QUEUE_MAX_BYTES));
+        assert!(!dispatch.take_slot(Class::Storage, second, 1));
     }
 }

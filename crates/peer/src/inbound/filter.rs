@@ -16,7 +16,7 @@ use super::reorder::InboundLane;
 use crate::counters::count;
 use crate::policy::PolicyRefusal;
 use crate::services::namespace_of;
-use crate::trace::{Step, named};
+use crate::trace::{Step, trace_key};
 use crate::{Delivery, LinkId, Now, Peer, is_reserved};
 
 impl Peer {
@@ -48,7 +48,7 @@ impl Peer {
         now: Now,
     ) {
         let (payload, code) = (delivery.item(), refusal.code());
-        self.note_step(named(payload), Step::Refused { code }, now);
+        self.note_step(trace_key(payload), Step::Refused { code }, now);
         self.refuse(link, lane, refusal.into());
         if !is_delivery(&payload.message()) {
             self.notify_refused(payload.origin(), payload.digest(), now);
@@ -56,7 +56,7 @@ impl Peer {
         if self.is_from_outbox(payload, &payload.message()) {
             self.enqueue_refused(delivery, lane, bytes, now);
         } else {
-            self.free_place(lane, bytes, now);
+            self.free_slot(lane, bytes, now);
         }
     }
 
@@ -69,7 +69,7 @@ impl Peer {
     ) {
         let code = refusal.code();
         count(&mut self.counters.refused, code);
-        self.note_step(named(payload), Step::Refused { code }, now);
+        self.note_step(trace_key(payload), Step::Refused { code }, now);
     }
 }
 

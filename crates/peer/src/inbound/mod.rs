@@ -20,7 +20,7 @@ use crate::counters::count;
 use crate::links::Link;
 use crate::queues::Fit;
 use crate::services::{Inbound, Stage};
-use crate::trace::{Step, named};
+use crate::trace::{Step, trace_key};
 use crate::{
     Admission, Delivery, Effect, Event, LinkId, Now, Peer, PlaceId, Refusal, Released, Staged,
     VerifyTicket, is_reserved,
@@ -151,9 +151,9 @@ impl Peer {
             let origin = Arc::clone(payload.origin_delegation());
             (origin, Arc::clone(payload.hop_delegation()))
         });
-        let of = result.as_ref().ok().map(|payload| named(payload));
+        let of = result.as_ref().ok().map(|payload| trace_key(payload));
         let arrival = result.and_then(|payload| {
-            self.may_go_on(&payload)?;
+            self.check_route(&payload)?;
             self.policy_allows(&payload, payload.hop())?;
             Ok(payload)
         });
@@ -192,7 +192,7 @@ impl Peer {
         };
         self.note_taken(place, now);
         self.counters.dispatched = self.counters.dispatched.saturating_add(1);
-        self.free_place(lane, bytes, now);
+        self.free_slot(lane, bytes, now);
         self.settle(now);
     }
 
@@ -208,8 +208,8 @@ impl Peer {
         self.handle_dispatch_taken(place, now);
     }
 
-    pub(crate) fn free_place(&mut self, (peer, class): InboundLane, bytes: u64, now: Now) {
-        self.inbound.dispatch.free_place(class, peer, bytes);
+    pub(crate) fn free_slot(&mut self, (peer, class): InboundLane, bytes: u64, now: Now) {
+        self.inbound.dispatch.free_slot(class, peer, bytes);
         self.serve_waiting(class, now);
         if self.queue_port.undecided.remove(&(peer, class)) {
             self.pump_lane((peer, class), now);
@@ -228,7 +228,7 @@ impl Peer {
                     continue;
                 }
                 Ok(payload) => {
-                    let (origin, bytes) = (payload.origin(), place_bytes(payload));
+                    let (origin, bytes) = (payload.origin(), slot_bytes(payload));
                     match self.head_fits(lane, now) {
                         Fit::Yes => {}
                         Fit::Undecided => {
@@ -241,7 +241,7 @@ impl Peer {
                         }
                     }
                     if self.quota.defers(lane, origin, bytes, now.steady_ms)
-                        || !self.inbound.dispatch.take_place(class, peer, bytes)
+                        || !self.inbound.dispatch.take_slot(class, peer, bytes)
                     {
                         return;
                     }
@@ -258,7 +258,7 @@ impl Peer {
             let lane = (peer, class);
             match self.waiting_bytes(lane) {
                 Some(_) => self.move_head(lane, now),
-                None => self.inbound.dispatch.free_place(class, peer, bytes),
+                None => self.inbound.dispatch.free_slot(class, peer, bytes),
             }
             self.pump_lane(lane, now);
         }
@@ -272,7 +272,7 @@ impl Peer {
         };
         match arrival {
             Ok(payload) if payload.stream().destination != self.did => {
-                self.note_came(lane.0, &payload, now);
+                self.note_received(lane.0, &payload, now);
                 self.forward(link, lane, *payload, now);
             }
             Ok(payload) => self.stage(link, lane, *payload, now),
@@ -289,8 +289,8 @@ impl Peer {
         let slot = self.links.link(link).map(|link| link.slot);
         let introducer = slot.map_or(Introducer::Own, Introducer::Slot);
         self.whole_staged(&payload);
-        self.note_came(lane.0, &payload, now);
-        let bytes = place_bytes(&payload);
+        self.note_received(lane.0, &payload, now);
+        let bytes = slot_bytes(&payload);
         self.quota
             .charge(lane, payload.origin(), bytes, now.steady_ms);
         self.read_clock(&payload, now);
@@ -316,7 +316,7 @@ impl Peer {
                 self.quota
                     .observe(admitted.item().stream(), lane.0, false, now);
                 let verdict = admitted.verdict();
-                self.note_step(named(admitted.item()), Step::Admitted { verdict }, now);
+                self.note_step(trace_key(admitted.item()), Step::Admitted { verdict }, now);
                 let inbound = Inbound {
                     delivery: admitted,
                     link,
@@ -334,7 +334,7 @@ impl Peer {
                 if let Err(refusal) = self.take_ring_message(admitted, lane.0, now) {
                     self.refuse(link, lane, refusal);
                 }
-                self.free_place(lane, bytes, now);
+                self.free_slot(lane, bytes, now);
             }
             Outcome::Refused { refusal, item } => {
                 if let replay::Refusal::Quota { stream, .. } = refusal {
@@ -352,13 +352,13 @@ impl Peer {
                 if let Some(offered) = &item {
                     self.whole_refused(&refusal, offered);
                     let code = refusal.code();
-                    self.note_step(named(offered), Step::Refused { code }, now);
+                    self.note_step(trace_key(offered), Step::Refused { code }, now);
                 }
                 self.refuse(link, lane, refusal.into());
-                self.free_place(lane, bytes, now);
+                self.free_slot(lane, bytes, now);
             }
             // A live copy of a mail that is in custody already.
-            Outcome::InCustody(_) => self.free_place(lane, bytes, now),
+            Outcome::InCustody(_) => self.free_slot(lane, bytes, now),
             // An admission from a link has no other outcome.
             other => tracing::error!(?other, "internal error: unexpected result for an admission"),
         }
@@ -375,7 +375,7 @@ impl Peer {
     ) {
         if self.poses_as_bundle(admitted.item()) {
             self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
-            return self.free_place(lane, bytes, now);
+            return self.free_slot(lane, bytes, now);
         }
         let payload = admitted.item();
         if let Some(refusal) = self.screen(payload.origin(), &payload.message()) {
@@ -395,7 +395,7 @@ impl Peer {
         let place = PlaceId(self.inbound.next_place);
         self.inbound.next_place += 1;
         self.inbound.dispatched.insert(place, (lane, bytes));
-        self.note_place(place, named(admitted.item()), now);
+        self.note_dispatched(place, trace_key(admitted.item()), now);
         self.effects.push_back(Effect::Dispatch {
             place,
             class: lane.1,
@@ -411,16 +411,16 @@ impl Peer {
             self.note_admitted(payload.origin(), payload.digest(), now);
         }
         if !self.is_delivery_control(payload) {
-            self.tell_admitted(admitted);
+            self.emit_admitted(admitted);
         }
         if confirms && !is_reserved(&payload.message()) {
             self.remember_admitted(Admission::of(payload), admitted.verdict(), now);
         }
     }
 
-    fn tell_admitted(&mut self, admitted: &Delivery) {
+    fn emit_admitted(&mut self, admitted: &Delivery) {
         let payload = admitted.item();
-        self.tell(Event::Admitted {
+        self.emit(Event::Admitted {
             stream: payload.stream(),
             sequence: payload.sequence(),
             digest: payload.digest(),
@@ -477,7 +477,7 @@ impl Peer {
 
     pub(crate) fn refuse(&mut self, link: LinkId, (peer, class): InboundLane, refusal: Refusal) {
         count(&mut self.counters.refused, refusal.code());
-        self.tell(Event::Refused {
+        self.emit(Event::Refused {
             link,
             peer,
             class,
@@ -513,7 +513,7 @@ impl Peer {
 }
 
 /// The bytes that a message is charged in its class's dispatch queue.
-pub(crate) fn place_bytes(payload: &Verified<Payload>) -> u64 {
+pub(crate) fn slot_bytes(payload: &Verified<Payload>) -> u64 {
     u64::try_from(payload.data_bytes()).unwrap_or(u64::MAX)
 }
 

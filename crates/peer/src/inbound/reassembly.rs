@@ -11,7 +11,7 @@ use overlane_core::replay;
 use overlane_core::transaction::{Message, Payload, VerifyError};
 
 use super::reorder::InboundLane;
-use super::{Subject, place_bytes};
+use super::{Subject, slot_bytes};
 use crate::{Effect, Now, Peer, Refusal, VerifyJob, VerifyResult, VerifyTicket};
 
 impl Peer {
@@ -85,7 +85,7 @@ impl Peer {
     pub(crate) fn waiting_bytes(&self, lane: InboundLane) -> Option<u64> {
         let head = self.inbound.arrivals.head(lane)?.as_ref().ok()?;
         let here = head.stream().destination == self.did && head.chunk().is_none();
-        here.then(|| place_bytes(head))
+        here.then(|| slot_bytes(head))
     }
 }
 

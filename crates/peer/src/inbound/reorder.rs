@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ready_frame_waits_behind_one_that_is_worked_on_also_on_an_older_link() {
+    fn lane_order_spans_links() {
         let mut lanes = InboundLanes::default();
         let newer = LinkId(8);
         let ticket = lanes.push_working(LANE, LINK);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finishes_after_it_was_forgotten_is_nothing() {
+    fn results_for_dropped_frames_are_ignored() {
         let mut lanes = InboundLanes::default();
         let ticket = lanes.push_working(LANE, LINK);
         lanes.push_ready(LANE, LinkId(8), "other");

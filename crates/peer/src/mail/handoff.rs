@@ -35,17 +35,17 @@ const RETRY: Backoff = Backoff::new(PAUSE_MS, HEIRS_PAUSE_MAX_MS);
 
 /// The state of searches for new holders.
 #[derive(Debug, Default)]
-pub(super) struct Heirs {
+pub(super) struct Handoffs {
     /// Outcomes from nodes that were not given the mail. Each counts if the ring names its
     /// reporter.
     said: Vec<(Did, Outcome)>,
     /// The searches, by destination.
-    sought: BTreeMap<Did, Sought>,
+    sought: BTreeMap<Did, Search>,
 }
 
 /// The search for one destination's holders.
 #[derive(Debug)]
-struct Sought {
+struct Search {
     /// When the next lookup is due, on the monotonic clock.
     due_ms: u64,
     retries: u32,
@@ -53,13 +53,13 @@ struct Sought {
     asked: bool,
 }
 
-impl Heirs {
+impl Handoffs {
     /// Selects the destinations to look up now, among those with `open` mail.
     fn due(&mut self, open: &BTreeSet<Did>, now_ms: u64) -> Vec<Did> {
         self.sought
             .retain(|destination, sought| sought.asked || open.contains(destination));
         for &destination in open {
-            self.sought.entry(destination).or_insert(Sought {
+            self.sought.entry(destination).or_insert(Search {
                 due_ms: now_ms,
                 retries: 0,
                 asked: false,
@@ -71,7 +71,7 @@ impl Heirs {
         let mut due: Vec<_> = due.collect();
         due.sort_by_key(|(_, sought)| sought.due_ms);
         due.truncate(HEIRS_SOUGHT_MAX.saturating_sub(asked));
-        let begin = |(&destination, sought): (&Did, &mut Sought)| {
+        let begin = |(&destination, sought): (&Did, &mut Search)| {
             sought.asked = true;
             sought.due_ms = now_ms.saturating_add(RETRY.delay_ms(sought.retries));
             destination
@@ -96,17 +96,17 @@ impl Heirs {
 
 impl Peer {
     /// Looks up the holders of this node's mail whose outcome is unknown.
-    pub(super) fn seek_heirs(&mut self, now: Now) {
+    pub(super) fn seek_new_holders(&mut self, now: Now) {
         let open = self.mail.sender.open_destinations();
-        for destination in self.mail.heirs.due(&open, now.steady_ms) {
+        for destination in self.mail.handoffs.due(&open, now.steady_ms) {
             if !self.look_up(destination, false, now) {
-                self.mail.heirs.answered(&destination, false);
+                self.mail.handoffs.answered(&destination, false);
             }
         }
     }
 
     /// Handles a lookup's result: asks the holders that are new for the mail's outcome.
-    pub(super) fn heirs_known(
+    pub(super) fn new_holders_known(
         &mut self,
         destination: Did,
         chain: Result<&[Did], &'static str>,
@@ -114,29 +114,29 @@ impl Peer {
     ) {
         // An isolated node finds only itself.
         let others = chain.is_ok_and(|chain| chain.iter().any(|it| *it != self.did));
-        let sought = self.mail.heirs.answered(&destination, others);
+        let sought = self.mail.handoffs.answered(&destination, others);
         if let Ok(chain) = chain
             && sought
         {
             let holders = self.mail.sender.holders();
-            for &heir in chain.iter().filter(|it| !holders.contains(it)) {
-                self.say_here(heir, now);
+            for &holder in chain.iter().filter(|it| !holders.contains(it)) {
+                self.announce_presence(holder, now);
             }
         }
-        let said = std::mem::take(&mut self.mail.heirs.said);
+        let said = std::mem::take(&mut self.mail.handoffs.said);
         for (by, outcome) in said {
             if outcome.destination != destination {
-                self.mail.heirs.said.push((by, outcome));
+                self.mail.handoffs.said.push((by, outcome));
             } else if chain.is_ok_and(|chain| chain.contains(&by)) {
-                self.keep(Job::HandedOn(by, outcome), false, now);
+                self.submit_mail_job(Job::HandedOn(by, outcome), false, now);
             }
         }
     }
 
     /// An unknown node reported an outcome. Asks the ring whether that node is a holder now.
-    pub(super) fn handle_heir(&mut self, by: Did, outcome: Outcome, now: Now) {
+    pub(super) fn handle_new_holder(&mut self, by: Did, outcome: Outcome, now: Now) {
         let destination = outcome.destination;
-        let said = &mut self.mail.heirs.said;
+        let said = &mut self.mail.handoffs.said;
         if said.len() < HEIRS_WAITING_MAX && !said.contains(&(by, outcome)) {
             said.push((by, outcome));
             self.forget_chain(destination);
@@ -145,11 +145,11 @@ impl Peer {
     }
 
     /// Announces this node to a possible holder of its mail, which replies with the outcomes.
-    pub(super) fn say_here(&mut self, holder: Did, now: Now) {
+    pub(super) fn announce_presence(&mut self, holder: Did, now: Now) {
         if holder == self.did {
-            self.keep(Job::Met(holder), false, now);
+            self.submit_mail_job(Job::Met(holder), false, now);
         } else {
-            self.say_of_mail(holder, &Said::Here, now);
+            self.send_mail_message(holder, &Said::Here, now);
         }
     }
 }
@@ -165,35 +165,35 @@ mod tests {
     }
 
     #[test]
-    fn law_heirs_are_sought_for_some_at_a_time_and_less_and_less() {
-        let mut heirs = Heirs::default();
+    fn law_holder_searches_are_bounded_and_back_off() {
+        let mut handoffs = Handoffs::default();
         let open: BTreeSet<Did> = (0..100).map(did).collect();
         // Every destination has its turn before any has a second.
-        let first = heirs.due(&open, 0);
+        let first = handoffs.due(&open, 0);
         // No further search starts while lookups are unanswered, even if their mail has ended.
-        assert!(heirs.due(&open, PAUSE_MS).is_empty());
-        assert!(heirs.due(&BTreeSet::new(), PAUSE_MS).is_empty());
-        assert!(heirs.answered(&first[0], true));
-        assert_eq!(heirs.due(&open, PAUSE_MS).len(), 1);
-        let mut heirs = Heirs::default();
-        let first = heirs.due(&open, 0);
-        assert!(first.iter().all(|it| heirs.answered(it, true)));
-        let second = heirs.due(&open, PAUSE_MS);
+        assert!(handoffs.due(&open, PAUSE_MS).is_empty());
+        assert!(handoffs.due(&BTreeSet::new(), PAUSE_MS).is_empty());
+        assert!(handoffs.answered(&first[0], true));
+        assert_eq!(handoffs.due(&open, PAUSE_MS).len(), 1);
+        let mut handoffs = Handoffs::default();
+        let first = handoffs.due(&open, 0);
+        assert!(first.iter().all(|it| handoffs.answered(it, true)));
+        let second = handoffs.due(&open, PAUSE_MS);
         assert_eq!((first.len(), second.len()), (HEIRS_SOUGHT_MAX, 64));
         let both: BTreeSet<Did> = first.iter().chain(&second).copied().collect();
         assert_eq!(both, open);
         // A destination whose mail has ended is forgotten.
-        assert!(second.iter().all(|it| heirs.answered(it, true)));
+        assert!(second.iter().all(|it| handoffs.answered(it, true)));
         let one = BTreeSet::from([did(7)]);
-        assert!(heirs.due(&one, PAUSE_MS).len() <= 1);
-        assert_eq!(heirs.sought.len(), 1);
-        let mut heirs = Heirs::default();
+        assert!(handoffs.due(&one, PAUSE_MS).len() <= 1);
+        assert_eq!(handoffs.sought.len(), 1);
+        let mut handoffs = Handoffs::default();
         let mut at = Vec::new();
         for round in 0..24 * 60 {
             let now_ms = round * PAUSE_MS;
-            if heirs.due(&one, now_ms) == [did(7)] {
-                assert!(heirs.answered(&did(7), true));
-                assert!(!heirs.answered(&did(7), true), "it was asked once");
+            if handoffs.due(&one, now_ms) == [did(7)] {
+                assert!(handoffs.answered(&did(7), true));
+                assert!(!handoffs.answered(&did(7), true), "it was asked once");
                 at.push(now_ms / PAUSE_MS);
             }
         }
@@ -202,10 +202,10 @@ mod tests {
         let pauses = at.windows(2).map(|it| (it[1] - it[0]) * PAUSE_MS);
         assert_eq!(pauses.max(), Some(HEIRS_PAUSE_MAX_MS));
         // An unanswered lookup is retried in each round.
-        let mut heirs = Heirs::default();
+        let mut handoffs = Handoffs::default();
         for round in 0..9 {
-            assert_eq!(heirs.due(&one, round * PAUSE_MS), [did(7)]);
-            assert!(heirs.answered(&did(7), false));
+            assert_eq!(handoffs.due(&one, round * PAUSE_MS), [did(7)]);
+            assert!(handoffs.answered(&did(7), false));
         }
     }
 }

@@ -7,7 +7,7 @@ use overlane_core::replay::Now;
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::{Coded, Did, Fault};
 use overlane_relay::inbox::bounds::{CHAIN, INBOXES_MAX};
-use overlane_relay::log::Peer as Bringer;
+use overlane_relay::log::Peer as LogPeer;
 
 use super::handoff::{HEIRS_SOUGHT_MAX, HEIRS_WAITING_MAX};
 use super::sender::SENDING_MAX;
@@ -67,7 +67,7 @@ pub(super) struct Chains {
 #[derive(Debug)]
 pub(super) struct Deposit {
     pub(super) payload: Vec<u8>,
-    pub(super) by: Bringer,
+    pub(super) by: LogPeer,
     /// The lane whose dispatch slot it holds.
     pub(super) lane: InboundLane,
 }
@@ -270,7 +270,7 @@ impl Peer {
                         asked: announced.filter(|by| former.contains(by)).collect(),
                         former,
                     };
-                    self.keep(job, false, now);
+                    self.submit_mail_job(job, false, now);
                 }
                 for deposit in deposits {
                     self.pass_deposit(owner, deposit, &chain, now);
@@ -302,7 +302,7 @@ impl Peer {
             chain: chain.to_vec(),
             signer: self.signer.clone(),
         };
-        self.keep(job, true, now);
+        self.submit_mail_job(job, true, now);
     }
 }
 
@@ -323,13 +323,13 @@ mod tests {
         let account = Did([5; 20]);
         Deposit {
             payload: Vec::new(),
-            by: Bringer { account, slot: 1 },
+            by: LogPeer { account, slot: 1 },
             lane: (account, Class::Storage),
         }
     }
 
     #[test]
-    fn law_who_announces_inboxes_leaves_lookups_their_places() {
+    fn law_announcements_cannot_exhaust_lookups() {
         let mut peer = peer();
         for number in 0..2 * ANNOUNCED_OWNERS_MAX {
             peer.handle_announced(owner(number), Did([6; 20]), NOW);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn law_what_a_user_sends_is_looked_up_before_all_else_in_its_order() {
+    fn law_user_lookups_come_first() {
         let mut peer = peer();
         for number in 0..4 {
             assert!(peer.look_up(owner(number), false, NOW));

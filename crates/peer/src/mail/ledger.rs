@@ -81,7 +81,7 @@ pub(super) struct Changed {
 
 /// The ledger.
 #[derive(Debug, Default)]
-pub(super) struct Book {
+pub(super) struct Ledger {
     mails: BTreeMap<TransactionDigest, Entry>,
 }
 
@@ -127,7 +127,7 @@ impl Entry {
     }
 }
 
-impl Book {
+impl Ledger {
     /// Loads a stored row. Returns `false` if it is malformed or the ledger is full.
     pub(super) fn read(&mut self, digest: TransactionDigest, row: &[u8]) -> bool {
         let entry = from_slice::<Entry>(row).ok();
@@ -204,7 +204,7 @@ impl Book {
     }
 
     /// Whether an outcome is for an open mail, and comes from a node that is not known to hold it.
-    pub(super) fn may_be_of_heir(&self, by: &Did, outcome: &Outcome) -> bool {
+    pub(super) fn is_from_unknown_holder(&self, by: &Did, outcome: &Outcome) -> bool {
         self.mails.get(&outcome.digest).is_some_and(|it| {
             let same = it.destination == outcome.destination && it.end().is_none();
             same && !it.by.contains_key(by)
@@ -212,8 +212,8 @@ impl Book {
     }
 
     /// Records the outcome from a node to which the mail was handed off.
-    pub(super) fn end_of_heir(&mut self, by: Did, outcome: &Outcome) -> Option<Changed> {
-        if !self.may_be_of_heir(&by, outcome) {
+    pub(super) fn end_by_new_holder(&mut self, by: Did, outcome: &Outcome) -> Option<Changed> {
+        if !self.is_from_unknown_holder(&by, outcome) {
             return None;
         }
         let entry = self.mails.get_mut(&outcome.digest)?;
@@ -368,70 +368,74 @@ mod tests {
     }
 
     #[test]
-    fn mail_in_the_book_ends_when_it_was_taken_or_all_let_go_of_it() {
-        let mut book = Book::default();
+    fn ledger_entry_ends_when_taken_or_dropped_by_all() {
+        let mut ledger = Ledger::default();
         for number in 0..2 {
             let by = [(did(1), 50), (did(2), 60)];
-            book.hold(digest(number), did(9), &by, &[did(3)]);
+            ledger.hold(digest(number), did(9), &by, &[did(3)]);
         }
-        let late = book.hold_too(digest(1), did(3), 70).unwrap();
+        let late = ledger.hold_too(digest(1), did(3), 70).unwrap();
         assert!(late.is_some_and(|it| it.row.is_some() && !it.ended));
-        let again = book.hold_too(digest(1), did(3), 80);
+        let again = ledger.hold_too(digest(1), did(3), 80);
         assert_eq!(again, Ok(None), "it is noted");
-        let stranger = book.hold_too(digest(0), did(4), 70);
+        let stranger = ledger.hold_too(digest(0), did(4), 70);
         assert_eq!(stranger, Ok(None), "who was not asked");
-        assert_eq!(book.hold_too(digest(7), did(3), 70), Err(()), "not its own");
+        assert_eq!(
+            ledger.hold_too(digest(7), did(3), 70),
+            Err(()),
+            "not its own"
+        );
 
         let taken = outcome(0, OutcomeKind::Taken, 5);
         let other = Outcome {
             destination: did(8),
             ..taken
         };
-        assert_eq!(book.end(did(1), &other), Ok(None), "for somebody else");
-        assert_eq!(book.end(did(4), &taken), Ok(None), "who does not hold it");
+        assert_eq!(ledger.end(did(1), &other), Ok(None), "for somebody else");
+        assert_eq!(ledger.end(did(4), &taken), Ok(None), "who does not hold it");
         assert_eq!(
-            book.end(did(1), &outcome(7, OutcomeKind::Taken, 5)),
+            ledger.end(did(1), &outcome(7, OutcomeKind::Taken, 5)),
             Err(())
         );
-        let change = book.end(did(1), &taken).unwrap().unwrap();
+        let change = ledger.end(did(1), &taken).unwrap().unwrap();
         let end = change.mail.unwrap().end.unwrap();
         assert!(change.ended);
         assert_eq!(
             (end.kind, end.by, end.at_ms),
             (OutcomeKind::Taken, did(1), 5)
         );
-        assert_eq!(book.end(did(2), &taken), Ok(None), "told once");
+        assert_eq!(ledger.end(did(2), &taken), Ok(None), "told once");
 
         for (by, ended) in [(1, false), (2, false), (3, true)] {
             let gone = outcome(1, OutcomeKind::Expired, u64::from(by));
-            let change = book.end(did(by), &gone).unwrap().unwrap();
+            let change = ledger.end(did(by), &gone).unwrap().unwrap();
             assert_eq!(change.ended, ended, "by {by}");
         }
         // The rows restore the same ledger.
-        let mut again = Book::default();
-        for (digest, entry) in &book.mails {
+        let mut again = Ledger::default();
+        for (digest, entry) in &ledger.mails {
             assert!(again.read(*digest, &to_vec(entry)));
         }
-        for entry in book.mails.values_mut() {
+        for entry in ledger.mails.values_mut() {
             entry.asked.clear();
         }
-        assert_eq!(again.mails, book.mails);
+        assert_eq!(again.mails, ledger.mails);
         assert!(!again.read(digest(3), b"no row"));
         assert!(again.maintain(ENDED_KEPT_MS).is_empty());
         assert_eq!(again.maintain(ENDED_KEPT_MS + 9).len(), 2);
     }
 
     #[test]
-    fn mail_in_the_book_ends_though_a_holder_never_says_so() {
-        let mut book = Book::default();
+    fn ledger_entry_ends_despite_a_silent_holder() {
+        let mut ledger = Ledger::default();
         let by = [(did(1), 50), (did(2), 60)];
         for number in 0..2 {
-            book.hold(digest(number), did(9), &by, &[]);
+            ledger.hold(digest(number), did(9), &by, &[]);
         }
-        let gone = book.end(did(1), &outcome(0, OutcomeKind::Expired, 50));
+        let gone = ledger.end(did(1), &outcome(0, OutcomeKind::Expired, 50));
         assert!(!gone.unwrap().unwrap().ended);
-        assert!(book.maintain(60 + SILENT_FOR_MS).is_empty());
-        let changed = book.maintain(61 + SILENT_FOR_MS);
+        assert!(ledger.maintain(60 + SILENT_FOR_MS).is_empty());
+        let changed = ledger.maintain(61 + SILENT_FOR_MS);
         // No holder has reported on the other mail.
         assert_eq!((changed.len(), changed[0].digest), (1, digest(0)));
         let mail = changed[0].mail.clone().unwrap();
@@ -439,69 +443,76 @@ mod tests {
         assert!(changed[0].ended);
         assert_eq!((end.kind, end.by), (OutcomeKind::Expired, did(1)));
         // It ends once, even across a restart.
-        assert!(book.maintain(62 + SILENT_FOR_MS).is_empty());
-        let mut again = Book::default();
+        assert!(ledger.maintain(62 + SILENT_FOR_MS).is_empty());
+        let mut again = Ledger::default();
         assert!(again.read(digest(0), changed[0].row.as_ref().unwrap()));
         assert!(again.maintain(63 + SILENT_FOR_MS).is_empty());
         assert_eq!(again.all().next().unwrap(), mail);
     }
 
     #[test]
-    fn mail_in_the_book_has_its_end_told_by_whom_it_was_handed_on_to() {
-        let mut book = Book::default();
-        book.hold(digest(0), did(9), &[(did(1), 50), (did(2), 60)], &[]);
+    fn ledger_accepts_an_outcome_after_a_handoff() {
+        let mut ledger = Ledger::default();
+        ledger.hold(digest(0), did(9), &[(did(1), 50), (did(2), 60)], &[]);
         let taken = outcome(0, OutcomeKind::Taken, 5);
-        assert!(!book.may_be_of_heir(&did(1), &taken), "it holds it");
-        assert!(book.may_be_of_heir(&did(4), &taken));
-        assert_eq!(book.end(did(4), &taken), Ok(None), "nobody vouches for it");
-        let changed = book.end_of_heir(did(4), &taken).unwrap();
+        assert!(
+            !ledger.is_from_unknown_holder(&did(1), &taken),
+            "it holds it"
+        );
+        assert!(ledger.is_from_unknown_holder(&did(4), &taken));
+        assert_eq!(
+            ledger.end(did(4), &taken),
+            Ok(None),
+            "nobody vouches for it"
+        );
+        let changed = ledger.end_by_new_holder(did(4), &taken).unwrap();
         assert_eq!(changed.mail.unwrap().end.unwrap().by, did(4));
-        assert_eq!(book.end_of_heir(did(5), &taken), None, "told once");
+        assert_eq!(ledger.end_by_new_holder(did(5), &taken), None, "told once");
         // New holders are recorded up to the limit.
-        book.hold(digest(1), did(9), &[(did(1), 50)], &[]);
+        ledger.hold(digest(1), did(9), &[(did(1), 50)], &[]);
         for by in 2..=20 {
-            book.end_of_heir(did(by), &outcome(1, OutcomeKind::Expired, 5));
+            ledger.end_by_new_holder(did(by), &outcome(1, OutcomeKind::Expired, 5));
         }
-        let by = book.all().find(|it| it.digest == digest(1)).unwrap().by;
+        let by = ledger.all().find(|it| it.digest == digest(1)).unwrap().by;
         assert_eq!(by.len(), HELD_BY_MAX);
     }
 
     #[test]
-    fn mail_in_the_book_is_over_however_late_a_holder_says_it_ended() {
-        let mut book = Book::default();
-        book.hold(digest(0), did(9), &[(did(1), 50)], &[]);
+    fn ledger_caps_a_reported_end_time() {
+        let mut ledger = Ledger::default();
+        ledger.hold(digest(0), did(9), &[(did(1), 50)], &[]);
         let ended = outcome(0, OutcomeKind::Taken, u64::MAX);
-        assert!(book.end(did(1), &ended).unwrap().unwrap().ended);
-        assert!(book.maintain(50 + ENDED_KEPT_MS).is_empty());
-        assert_eq!(book.maintain(51 + ENDED_KEPT_MS).len(), 1);
+        assert!(ledger.end(did(1), &ended).unwrap().unwrap().ended);
+        assert!(ledger.maintain(50 + ENDED_KEPT_MS).is_empty());
+        assert_eq!(ledger.maintain(51 + ENDED_KEPT_MS).len(), 1);
     }
 
     #[test]
-    fn mail_in_the_book_is_bounded_and_what_ended_makes_room_first() {
-        let mut book = Book::default();
+    fn ledger_evicts_ended_entries_first() {
+        let mut ledger = Ledger::default();
         let many = u64::try_from(HELD_ELSEWHERE_MAX).unwrap();
         for number in 0..many {
-            let changed = book.hold(digest(number), did(9), &[(did(1), 1_000 + number)], &[]);
+            let changed = ledger.hold(digest(number), did(9), &[(did(1), 1_000 + number)], &[]);
             assert_eq!(changed.len(), 1);
         }
         let ended = outcome(77, OutcomeKind::Taken, 5);
-        assert!(book.end(did(1), &ended).unwrap().unwrap().ended);
-        let gone = |book: &mut Book, number| {
-            let changed = book.hold(digest(number), did(9), &[(did(1), 9_000)], &[]);
-            assert_eq!(book.mails.len(), HELD_ELSEWHERE_MAX);
+        assert!(ledger.end(did(1), &ended).unwrap().unwrap().ended);
+        let gone = |ledger: &mut Ledger, number| {
+            let changed = ledger.hold(digest(number), did(9), &[(did(1), 9_000)], &[]);
+            assert_eq!(ledger.mails.len(), HELD_ELSEWHERE_MAX);
             let gone = changed.iter().find(|it| it.row.is_none());
             gone.unwrap().digest
         };
-        assert_eq!(gone(&mut book, many), digest(77));
-        assert_eq!(gone(&mut book, many + 1), digest(0));
+        assert_eq!(gone(&mut ledger, many), digest(77));
+        assert_eq!(gone(&mut ledger, many + 1), digest(0));
         let asked: Vec<Did> = (2..20).map(did).collect();
         for some in asked.chunks(HELD_BY_MAX) {
-            book.hold(digest(9), did(9), &[], some);
+            ledger.hold(digest(9), did(9), &[], some);
             for &by in some {
-                assert!(book.hold_too(digest(9), by, 2_000).is_ok());
+                assert!(ledger.hold_too(digest(9), by, 2_000).is_ok());
             }
         }
-        let by = book.all().find(|it| it.digest == digest(9)).unwrap().by;
+        let by = ledger.all().find(|it| it.digest == digest(9)).unwrap().by;
         assert_eq!(by.len(), HELD_BY_MAX);
     }
 }

@@ -34,16 +34,16 @@ use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::replay::{CUSTODY_CAPACITY, Now};
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, TransactionDigest};
-use overlane_relay::log::Peer as Bringer;
+use overlane_relay::log::Peer as LogPeer;
 
 use crate::counters::count;
 use crate::inbound::reorder::InboundLane;
 use crate::services::Subsystem;
 use crate::{Delivery, Effect as PeerEffect, Event, Peer, SendId};
-use handoff::Heirs;
+use handoff::Handoffs;
 use holders::{Chains, Deposit};
-use recipient::Owner;
-use send_queue::Out;
+use recipient::Recipient;
+use send_queue::SendQueues;
 use sender::Sender;
 pub(crate) use subsystem::MailSubsystem;
 
@@ -112,11 +112,11 @@ pub struct MailCounters {
 
 /// The peer's state for mail.
 #[derive(Debug, Default)]
-pub(crate) struct MailPart {
+pub(crate) struct MailState {
     /// Whether there is a mail store.
     open: bool,
     failure: Option<String>,
-    out: Out,
+    out: SendQueues,
     /// Nodes whose send queue can continue.
     freed: BTreeSet<Did>,
     /// The lanes whose messages hold a dispatch slot until the store has processed them, oldest
@@ -126,10 +126,10 @@ pub(crate) struct MailPart {
     fetching: BTreeMap<Did, u64>,
     chains: Chains,
     sender: Sender,
-    heirs: Heirs,
+    handoffs: Handoffs,
     /// Messages that were sent, and whose confirmation has yet to be requested.
     begun: Vec<TransactionDigest>,
-    owner: Owner,
+    recipient: Recipient,
     admitted: Admitted,
     holdings: Holdings,
     /// This node's predecessor. When it changes, so do the chains that include this node.
@@ -178,7 +178,7 @@ impl Admitted {
     }
 }
 
-impl MailPart {
+impl MailState {
     fn failure(&self) -> Option<InboxError> {
         let cause = self.failure.clone()?;
         Some(InboxError::StoreFailed { cause })
@@ -195,14 +195,14 @@ impl Peer {
     /// `seed` must be random: transaction ids are derived from it.
     pub fn open_inbox(&mut self, seed: [u8; 32], now: Now) {
         self.mail.open = true;
-        self.mail.out = Out::new(seed);
+        self.mail.out = SendQueues::new(seed);
         self.mail.next_tick_ms = now.steady_ms;
     }
 
     /// Makes the ids of mail protocol messages unpredictable on a node without a mail store, too.
     pub(crate) fn seed_mail(&mut self, seed: &[u8; 32]) {
         if !self.mail.open {
-            self.mail.out = Out::new(blake3::derive_key("overlane said of mail", seed));
+            self.mail.out = SendQueues::new(blake3::derive_key("overlane said of mail", seed));
         }
     }
 
@@ -215,13 +215,13 @@ impl Peer {
         MailStatus {
             has_store: mail.open,
             failure: mail.failure.clone(),
-            waiting: mail.owner.waiting(),
+            waiting: mail.recipient.waiting(),
             custody: self.engine.custody(),
-            fetched: mail.owner.fetched(),
+            fetched: mail.recipient.fetched(),
             full_until_ms: self.custody_full_until_ms(),
-            waits_until_ms: mail.owner.waits_until_ms(),
-            holders: mail.owner.holders.clone(),
-            drained: mail.owner.drained.iter().copied().collect(),
+            waits_until_ms: mail.recipient.waits_until_ms(),
+            holders: mail.recipient.holders.clone(),
+            drained: mail.recipient.drained.iter().copied().collect(),
             sending: mail.sender.sending(),
             held,
             ended,
@@ -237,12 +237,12 @@ impl Peer {
 
     /// How many mails wait to be taken.
     pub fn mails_waiting(&self) -> usize {
-        self.mail.owner.takeable()
+        self.mail.recipient.takeable()
     }
 
     /// If custody is full: when its first entry expires.
     fn custody_full_until_ms(&self) -> Option<u64> {
-        if self.engine.custody() < CUSTODY_CAPACITY || !self.mail.owner.leaves_some() {
+        if self.engine.custody() < CUSTODY_CAPACITY || !self.mail.recipient.leaves_some() {
             return None;
         }
         let entries = self.engine.receivers().flat_map(|it| &it.custody);
@@ -263,33 +263,33 @@ impl Peer {
 
     /// Deposits a signed payload with a holder. The result goes to the payload's signer.
     pub fn leave_mail(&mut self, holder: Did, payload: Vec<u8>, now: Now) {
-        self.say_of_mail(holder, &Said::Deposit(payload), now);
+        self.send_mail_message(holder, &Said::Deposit(payload), now);
         self.settle(now);
     }
 
     /// Takes the committed outputs of the mail store's worker.
     pub fn handle_kept(&mut self, told: Vec<Told>, now: Now) {
         for told in told {
-            self.handle_told(told, now);
+            self.handle_store_output(told, now);
         }
         self.settle(now);
     }
 
-    fn handle_told(&mut self, told: Told, now: Now) {
+    fn handle_store_output(&mut self, told: Told, now: Now) {
         match told {
             Told::Say(to, frame) if to == self.did => {
-                let by = self.own_bringer();
-                self.keep(Job::Frame { by, frame }, false, now);
+                let by = self.own_log_peer();
+                self.submit_mail_job(Job::Frame { by, frame }, false, now);
             }
-            Told::Say(to, frame) => self.say_of_mail(to, &Said::Inbox(frame), now),
-            Told::SayLog(to, frame) => self.say_of_mail(to, &Said::Log(frame), now),
+            Told::Say(to, frame) => self.send_mail_message(to, &Said::Inbox(frame), now),
+            Told::SayLog(to, frame) => self.send_mail_message(to, &Said::Log(frame), now),
             Told::Refused(to, digest, code) if to == self.did => {
                 self.handle_not_held(to, digest, code.to_owned(), now);
             }
             Told::Refused(to, digest, code) => {
                 count(&mut self.mail.counters.turned_away, code);
                 let said = Said::Refused(digest, code.to_owned());
-                self.say_of_mail(to, &said, now);
+                self.send_mail_message(to, &said, now);
             }
             Told::Receipt(proof) => self.handle_receipt(*proof, now),
             Told::Outcome(by, outcome) => self.handle_outcome(by, outcome, now),
@@ -328,25 +328,25 @@ impl Peer {
             Told::Done(places) => {
                 for _ in 0..places {
                     if let Some(lane) = self.mail.places.pop_front() {
-                        self.free_place(lane, 0, now);
+                        self.free_slot(lane, 0, now);
                     }
                 }
             }
-            Told::Failed(cause) => self.keeper_failed(cause, now),
+            Told::Failed(cause) => self.mail_store_failed(cause, now),
         }
     }
 
     /// The store failed and will not report on its pending jobs, so this frees their dispatch
     /// slots.
-    fn keeper_failed(&mut self, cause: String, now: Now) {
+    fn mail_store_failed(&mut self, cause: String, now: Now) {
         if self.mail.failure.is_none() {
             tracing::error!(cause, "the mail store failed");
             self.mail.failure = Some(cause);
         }
-        self.book_failed();
+        self.ledger_failed();
         self.own_deposits_failed(now);
         for lane in std::mem::take(&mut self.mail.places) {
-            self.free_place(lane, 0, now);
+            self.free_slot(lane, 0, now);
         }
     }
 
@@ -354,23 +354,29 @@ impl Peer {
     fn note_holds(&mut self, owner: Did, mails: u64) {
         let before = self.mail.holdings.inboxes.insert(owner, mails);
         if before.unwrap_or_default() != mails {
-            self.tell(Event::Mail(MailEvent::Holds { owner, mails }));
+            self.emit(Event::Mail(MailEvent::Holds { owner, mails }));
         }
     }
 
     /// Whether a payload belongs to the mail protocol.
-    pub(crate) fn is_own_matter(&self, payload: &Verified<Payload>) -> bool {
+    pub(crate) fn is_mail_protocol(&self, payload: &Verified<Payload>) -> bool {
         MailSubsystem.claims(self, &payload.message())
     }
 
     /// Handles a mail protocol message. Its dispatch slot is freed once it has been processed.
-    fn take_said(&mut self, delivery: &Delivery, lane: InboundLane, slot: Option<u16>, now: Now) {
+    fn handle_mail_message(
+        &mut self,
+        delivery: &Delivery,
+        lane: InboundLane,
+        slot: Option<u16>,
+        now: Now,
+    ) {
         let payload = delivery.item();
         let from = payload.origin();
         let said = match Said::from_body(payload.message().body()) {
             Ok(said) if self.mail.open && self.mail.failure.is_none() => said,
             Ok(Said::Deposit(payload)) => {
-                let by = bringer(from, slot);
+                let by = log_peer(from, slot);
                 let deposit = Deposit { payload, by, lane };
                 let failed = self.mail.failure();
                 let code = failed.map_or(InboxError::NoStore.code(), |it| it.code());
@@ -378,27 +384,27 @@ impl Peer {
             }
             Ok(Said::Ask(digest)) => {
                 self.handle_ask(from, digest, now);
-                return self.free_place(lane, 0, now);
+                return self.free_slot(lane, 0, now);
             }
-            Ok(_) => return self.free_place(lane, 0, now),
+            Ok(_) => return self.free_slot(lane, 0, now),
             Err(_) => {
                 self.mail.counters.malformed += 1;
-                return self.free_place(lane, 0, now);
+                return self.free_slot(lane, 0, now);
             }
         };
-        let by = bringer(from, slot);
+        let by = log_peer(from, slot);
         match said {
             Said::Inbox(frame) => {
                 self.mail.places.push_back(lane);
-                self.keep(Job::Frame { by, frame }, true, now);
+                self.submit_mail_job(Job::Frame { by, frame }, true, now);
             }
             Said::Log(frame) => {
                 self.mail.places.push_back(lane);
-                self.keep(Job::Log { by, frame }, true, now);
+                self.submit_mail_job(Job::Log { by, frame }, true, now);
             }
             Said::Here => {
                 self.mail.places.push_back(lane);
-                self.keep(Job::Met(from), true, now);
+                self.submit_mail_job(Job::Met(from), true, now);
             }
             Said::Deposit(payload) => {
                 let deposit = Deposit { payload, by, lane };
@@ -412,7 +418,7 @@ impl Peer {
                     },
                     None => {
                         self.mail.counters.malformed += 1;
-                        self.free_place(lane, 0, now);
+                        self.free_slot(lane, 0, now);
                     }
                 }
             }
@@ -420,15 +426,15 @@ impl Peer {
                 if !self.take_refusal(from, digest, &code, now) {
                     self.handle_not_held(from, digest, code, now);
                 }
-                self.free_place(lane, 0, now);
+                self.free_slot(lane, 0, now);
             }
             Said::Ask(digest) => {
                 self.handle_ask(from, digest, now);
-                self.free_place(lane, 0, now);
+                self.free_slot(lane, 0, now);
             }
             Said::Have(digest) => {
                 self.handle_have(from, digest, now);
-                self.free_place(lane, 0, now);
+                self.free_slot(lane, 0, now);
             }
         }
     }
@@ -452,14 +458,14 @@ impl Peer {
 
     fn handle_ask(&mut self, from: Did, digest: TransactionDigest, now: Now) {
         if self.mail.admitted.ask(digest, from) {
-            self.say_of_mail(from, &Said::Have(digest), now);
+            self.send_mail_message(from, &Said::Have(digest), now);
         }
     }
 
     /// Records a durable admission, and confirms it if its origin has asked.
     pub(crate) fn note_admitted(&mut self, origin: Did, digest: TransactionDigest, now: Now) {
         if self.mail.admitted.note(digest, origin) == Some(origin) {
-            self.say_of_mail(origin, &Said::Have(digest), now);
+            self.send_mail_message(origin, &Said::Have(digest), now);
         }
     }
 
@@ -472,9 +478,9 @@ impl Peer {
         count(&mut self.mail.counters.turned_away, code);
         let by = deposit.by.account;
         if let Some((_, digest)) = claims(&deposit.payload) {
-            self.say_of_mail(by, &Said::Refused(digest, code.to_owned()), now);
+            self.send_mail_message(by, &Said::Refused(digest, code.to_owned()), now);
         }
-        self.free_place(deposit.lane, 0, now);
+        self.free_slot(deposit.lane, 0, now);
     }
 
     /// The link to `remote` is moving a backlog.
@@ -493,19 +499,19 @@ impl Peer {
             return;
         }
         self.sender_timeout(now);
-        self.owner_timeout(now);
+        self.recipient_timeout(now);
         if self.mail.next_tick_ms > now.steady_ms {
             return;
         }
         self.mail.next_tick_ms = now.steady_ms.saturating_add(TICK_MS);
         self.mail.ticks = self.mail.ticks.wrapping_add(1);
-        self.keep(Job::Maintain, false, now);
+        self.submit_mail_job(Job::Maintain, false, now);
         if self.mail.ticks % ROUND_TICKS == 1 {
             self.look_up_held(false);
             self.fetch_mail(now);
             self.sign_removals(now);
-            self.ask_what_became(now);
-            self.seek_heirs(now);
+            self.request_outcomes(now);
+            self.seek_new_holders(now);
         }
     }
 
@@ -517,7 +523,7 @@ impl Peer {
         }
         let mut any = self.pump_freed(now);
         if !self.mail.begun.is_empty() {
-            self.begin_asking(now);
+            self.request_confirmations(now);
             any = true;
         }
         let ring = self.ring.ring.as_ref();
@@ -540,7 +546,7 @@ impl Peer {
         any
     }
 
-    fn keep(&mut self, job: Job, holds_place: bool, now: Now) {
+    fn submit_mail_job(&mut self, job: Job, holds_place: bool, now: Now) {
         if !self.mail.open || self.mail.failure.is_some() {
             return;
         }
@@ -560,17 +566,17 @@ impl Peer {
         }));
     }
 
-    fn own_bringer(&self) -> Bringer {
-        Bringer {
+    fn own_log_peer(&self) -> LogPeer {
+        LogPeer {
             account: self.did,
             slot: OWN_SLOT,
         }
     }
 }
 
-fn bringer(account: Did, slot: Option<u16>) -> Bringer {
+fn log_peer(account: Did, slot: Option<u16>) -> LogPeer {
     let slot = slot.map_or(GONE_SLOT, u32::from);
-    Bringer { account, slot }
+    LogPeer { account, slot }
 }
 
 /// The destination and digest that a payload claims, unverified.
@@ -585,7 +591,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_origin_hears_that_a_message_was_admitted() {
+    fn only_the_origin_gets_a_confirmation() {
         let (origin, other) = (Did([1; 20]), Did([2; 20]));
         let digest = |number: u8| TransactionDigest([number; 32]);
         let mut admitted = Admitted::default();

@@ -24,7 +24,7 @@ use overlane_relay::inbox::bounds::CHAIN;
 use super::store::Job;
 use super::types::{Effect, InboxError, MailEvent, TakeId, WaitingMail};
 use crate::counters::count;
-use crate::trace::{Step, named};
+use crate::trace::{Step, trace_key};
 use crate::{Effect as PeerEffect, Event, Peer, Released, Staged};
 
 /// The maximum number of fetched mails that wait for custody.
@@ -41,7 +41,7 @@ pub const SIGN_AFTER_MS: u64 = 200;
 
 /// The recipient's state.
 #[derive(Debug, Default)]
-pub(super) struct Owner {
+pub(super) struct Recipient {
     /// The holders of this node's inbox, according to the ring.
     pub(super) holders: Vec<Did>,
     /// The holders whose mail has all been fetched.
@@ -55,7 +55,7 @@ pub(super) struct Owner {
     fetched_bytes: usize,
     /// Mails that the replay engine is admitting.
     admitting: BTreeMap<TransactionDigest, HoldProof>,
-    custody: BTreeMap<TransactionDigest, Held>,
+    custody: BTreeMap<TransactionDigest, InCustody>,
     taking: BTreeSet<TransactionDigest>,
     came: u64,
     /// Some mail did not fit, so the holders are asked again once there is room.
@@ -65,13 +65,13 @@ pub(super) struct Owner {
 
 /// A mail in custody.
 #[derive(Debug)]
-struct Held {
+struct InCustody {
     mail: Custodial<Verified<Payload>>,
     hold: HoldProof,
     came: u64,
 }
 
-impl Owner {
+impl Recipient {
     pub(super) fn due_ms(&self) -> Option<u64> {
         [self.gather_until_ms, self.sign_at_ms]
             .into_iter()
@@ -105,7 +105,7 @@ impl Owner {
     }
 
     pub(super) fn waiting(&self) -> Vec<WaitingMail> {
-        let mut held: Vec<&Held> = self.custody.values().collect();
+        let mut held: Vec<&InCustody> = self.custody.values().collect();
         held.sort_by_key(|it| it.came);
         let waiting = held.into_iter().map(|it| {
             let payload = it.mail.item();
@@ -150,7 +150,7 @@ impl Peer {
         if !self.mail.open {
             return Err(InboxError::NoStore);
         }
-        let owner = &mut self.mail.owner;
+        let owner = &mut self.mail.recipient;
         let first = || {
             owner
                 .custody
@@ -182,19 +182,19 @@ impl Peer {
         outcome: Released,
         now: Now,
     ) {
-        self.mail.owner.taking.remove(&digest);
+        self.mail.recipient.taking.remove(&digest);
         let result = match outcome {
             Outcome::Admitted(admitted) => {
                 self.mail.counters.taken += 1;
                 if id.is_some() {
-                    self.note_step(named(admitted.item()), Step::Taken, now);
+                    self.note_step(trace_key(admitted.item()), Step::Taken, now);
                 }
                 self.release_mail(digest, now);
                 Ok(Box::new(admitted))
             }
             Outcome::Refused { refusal, .. } => {
                 // It has left custody, or the store failed. Its holders keep it.
-                self.keep(Job::NotKept(digest), false, now);
+                self.submit_mail_job(Job::NotKept(digest), false, now);
                 Err(refusal.into())
             }
             _ => Err(InboxError::NotWaiting { digest }),
@@ -202,45 +202,45 @@ impl Peer {
         self.effects
             .extend(id.map(|id| PeerEffect::Mail(Effect::Taken(id, result))));
         self.admit_fetched(now);
-        if self.mail.owner.left_some && self.mail.owner.fetched.is_empty() {
-            self.mail.owner.left_some = false;
+        if self.mail.recipient.left_some && self.mail.recipient.fetched.is_empty() {
+            self.mail.recipient.left_some = false;
             self.fetch_mail(now);
         }
     }
 
     /// Lets the holders delete a mail.
     fn release_mail(&mut self, digest: TransactionDigest, now: Now) {
-        self.keep(Job::Taken(digest), false, now);
+        self.submit_mail_job(Job::Taken(digest), false, now);
         self.sign_removals_soon(now);
     }
 
     /// Schedules one signed removal for all mail that is taken in the next moment.
     pub(super) fn sign_removals_soon(&mut self, now: Now) {
         let at_ms = now.steady_ms.saturating_add(SIGN_AFTER_MS);
-        self.mail.owner.sign_at_ms.get_or_insert(at_ms);
+        self.mail.recipient.sign_at_ms.get_or_insert(at_ms);
     }
 
     /// Updates the holders of this node's inbox from the ring. Returns whether they changed.
     pub(super) fn note_holders(&mut self, now: Now) -> bool {
         let holders = self.ring.own_holders();
         let holders = holders.get(..CHAIN).unwrap_or(holders);
-        if self.mail.owner.holders == holders {
+        if self.mail.recipient.holders == holders {
             return false;
         }
         let holders = holders.to_vec();
-        let owner = &mut self.mail.owner;
+        let owner = &mut self.mail.recipient;
         owner.drained.retain(|it| holders.contains(it));
         owner.holders.clone_from(&holders);
-        self.tell(Event::Mail(MailEvent::Holders(holders.clone())));
-        self.keep(Job::Holders(holders), false, now);
+        self.emit(Event::Mail(MailEvent::Holders(holders.clone())));
+        self.submit_mail_job(Job::Holders(holders), false, now);
         self.fetch_mail(now);
-        self.ask_what_became(now);
+        self.request_outcomes(now);
         true
     }
 
     /// Fetches this node's mail from all holders.
     pub(super) fn fetch_mail(&mut self, now: Now) {
-        let holders = self.mail.owner.holders.clone();
+        let holders = self.mail.recipient.holders.clone();
         self.fetch_from(holders, now);
     }
 
@@ -250,7 +250,7 @@ impl Peer {
     }
 
     fn fetch_from(&mut self, holders: Vec<Did>, now: Now) {
-        let owner = &mut self.mail.owner;
+        let owner = &mut self.mail.recipient;
         // Holders that the ring names are always asked. Other announcers are limited to the number
         // that can be handing off at once.
         let others = owner.asked.keys().filter(|it| !owner.holders.contains(it));
@@ -267,7 +267,7 @@ impl Peer {
         owner.asked.extend(fresh.iter().map(|it| (*it, before)));
         let until_ms = now.steady_ms.saturating_add(GATHER_MS);
         owner.gather_until_ms.get_or_insert(until_ms);
-        self.keep(Job::Fetch(fresh), false, now);
+        self.submit_mail_job(Job::Fetch(fresh), false, now);
     }
 
     pub(super) fn handle_fetched(&mut self, mail: Box<Mail>, now: Now) {
@@ -277,17 +277,17 @@ impl Peer {
         if let Err(refusal) = self.policy_allows(payload, holder) {
             let code = refusal.code();
             count(&mut self.counters.refused, code);
-            self.note_step(named(payload), Step::CameAsMail { holder }, now);
-            self.note_step(named(payload), Step::Refused { code }, now);
-            return self.keep(Job::NotKept(digest), false, now);
+            self.note_step(trace_key(payload), Step::CameAsMail { holder }, now);
+            self.note_step(trace_key(payload), Step::Refused { code }, now);
+            return self.submit_mail_job(Job::NotKept(digest), false, now);
         }
-        let owner = &mut self.mail.owner;
+        let owner = &mut self.mail.recipient;
         let key = (payload.stream(), payload.sequence(), digest);
         let room = owner.fetched.len() < FETCHED_MAX
             && owner.fetched_bytes.saturating_add(bytes) <= FETCHED_MAX_BYTES;
         if !room {
             owner.left_some = true;
-            return self.keep(Job::NotKept(digest), false, now);
+            return self.submit_mail_job(Job::NotKept(digest), false, now);
         }
         owner.fetched_bytes += bytes;
         owner.fetched_ever += 1;
@@ -295,7 +295,7 @@ impl Peer {
     }
 
     pub(super) fn handle_drained(&mut self, from: Did, settled: bool, now: Now) {
-        let owner = &mut self.mail.owner;
+        let owner = &mut self.mail.recipient;
         let before = owner.asked.remove(&from);
         if settled && owner.holders.contains(&from) {
             owner.drained.insert(from);
@@ -316,15 +316,15 @@ impl Peer {
 
     /// How many mails the replay engine is admitting.
     pub(crate) fn mails_admitting(&self) -> usize {
-        self.mail.owner.admitting.len()
+        self.mail.recipient.admitting.len()
     }
 
     /// Admits fetched mail in order, as far as custody and the receive queue have room.
     pub(crate) fn admit_fetched(&mut self, now: Now) {
-        if self.mail.owner.gather_until_ms.is_some() {
+        if self.mail.recipient.gather_until_ms.is_some() {
             return;
         }
-        let keys: Vec<_> = self.mail.owner.fetched.keys().copied().collect();
+        let keys: Vec<_> = self.mail.recipient.fetched.keys().copied().collect();
         let mut blocked = BTreeSet::new();
         for key in keys {
             let (stream, sequence, digest) = key;
@@ -334,18 +334,18 @@ impl Peer {
             });
             // The engine's count includes the mails that it is admitting.
             let room = self.engine.custody() < CUSTODY_CAPACITY;
-            let fetched = self.mail.owner.fetched.get(&key);
+            let fetched = self.mail.recipient.fetched.get(&key);
             let fits = || fetched.is_none_or(|it| self.mail_fits(it.payload()));
             // A later mail must not overtake one that waits.
             if !known && (!room || blocked.contains(&stream) || !fits()) {
                 blocked.insert(stream);
                 continue;
             }
-            let Some(mail) = self.mail.owner.forget(&key) else {
+            let Some(mail) = self.mail.recipient.forget(&key) else {
                 continue;
             };
             let hold = mail.hold_proof().clone();
-            self.mail.owner.admitting.insert(digest, hold);
+            self.mail.recipient.admitting.insert(digest, hold);
             let payload = mail.into_payload();
             let ticket = self.engine.stage_admission(payload, Introducer::Inbox, now);
             self.staged.insert(ticket, Staged::Mail(digest));
@@ -354,12 +354,12 @@ impl Peer {
 
     /// Handles the engine's outcome for admitting a mail.
     pub(crate) fn admitted_mail(&mut self, digest: TransactionDigest, outcome: Released, now: Now) {
-        let Some(hold) = self.mail.owner.admitting.remove(&digest) else {
+        let Some(hold) = self.mail.recipient.admitting.remove(&digest) else {
             return;
         };
         match outcome {
             Outcome::InCustody(mail) => {
-                let (of, holder) = (named(mail.item()), hold.signer());
+                let (of, holder) = (trace_key(mail.item()), hold.signer());
                 self.note_step(of, Step::CameAsMail { holder }, now);
                 self.note_step(of, Step::InCustody, now);
                 let origin = mail.item().origin();
@@ -368,17 +368,17 @@ impl Peer {
                     self.mail.counters.fetched += 1;
                     return self.enqueue_mail(mail, &hold, now);
                 }
-                self.mail.owner.came += 1;
-                let came = self.mail.owner.came;
-                let held = Held { mail, hold, came };
-                if self.mail.owner.custody.insert(digest, held).is_none() {
+                self.mail.recipient.came += 1;
+                let came = self.mail.recipient.came;
+                let held = InCustody { mail, hold, came };
+                if self.mail.recipient.custody.insert(digest, held).is_none() {
                     self.mail.counters.fetched += 1;
-                    self.tell(Event::Mail(MailEvent::Waits { origin, digest }));
+                    self.emit(Event::Mail(MailEvent::Waits { origin, digest }));
                 }
             }
             Outcome::Refused { refusal, item } => {
                 if let Some(item) = &item {
-                    let (of, holder) = (named(item), hold.signer());
+                    let (of, holder) = (trace_key(item), hold.signer());
                     self.note_step(of, Step::CameAsMail { holder }, now);
                     let code = refusal.code();
                     self.note_step(of, Step::Refused { code }, now);
@@ -427,15 +427,15 @@ impl Peer {
         }
         match refusal {
             replay::Refusal::RelayCustodyFull { .. } => {
-                self.mail.owner.left_some = true;
-                self.keep(Job::NotKept(digest), false, now);
+                self.mail.recipient.left_some = true;
+                self.submit_mail_job(Job::NotKept(digest), false, now);
             }
             // Only the wall clock says that it has expired, and that clock may be corrected.
             replay::Refusal::SpentMail { floor_ms, .. }
                 if *floor_ms > self.engine.floor().mail_ms =>
             {
                 count(&mut self.mail.counters.put_off, code);
-                self.keep(Job::NotKept(digest), false, now);
+                self.submit_mail_job(Job::NotKept(digest), false, now);
             }
             // These refusals are permanent, so the mail is not fetched again.
             replay::Refusal::Replay { .. }
@@ -443,11 +443,11 @@ impl Peer {
             | replay::Refusal::Fork(_)
             | replay::Refusal::Fenced { .. }
             | replay::Refusal::SpentMail { .. } => {
-                self.keep(Job::Lost(digest), false, now);
+                self.submit_mail_job(Job::Lost(digest), false, now);
                 count(&mut self.mail.counters.lost, code);
                 if let Some(item) = item {
                     let origin = Candidate::stream(&item).origin;
-                    self.tell(Event::Mail(MailEvent::Lost {
+                    self.emit(Event::Mail(MailEvent::Lost {
                         origin,
                         digest,
                         code,
@@ -456,26 +456,26 @@ impl Peer {
             }
             _ => {
                 count(&mut self.mail.counters.put_off, code);
-                self.keep(Job::NotKept(digest), false, now);
+                self.submit_mail_job(Job::NotKept(digest), false, now);
             }
         }
     }
 
-    pub(super) fn owner_timeout(&mut self, now: Now) {
+    pub(super) fn recipient_timeout(&mut self, now: Now) {
         let over = |due: &mut u64| *due <= now.steady_ms;
-        if self.mail.owner.gather_until_ms.take_if(over).is_some() {
+        if self.mail.recipient.gather_until_ms.take_if(over).is_some() {
             // A holder that has not answered is asked again at the next maintenance.
-            self.mail.owner.asked.clear();
+            self.mail.recipient.asked.clear();
             self.admit_fetched(now);
         }
-        if self.mail.owner.sign_at_ms.take_if(over).is_some() {
+        if self.mail.recipient.sign_at_ms.take_if(over).is_some() {
             self.sign_removals(now);
         }
     }
 
     pub(super) fn sign_removals(&mut self, now: Now) {
         let signer = self.signer.clone();
-        self.keep(Job::SignRemovals(signer), false, now);
+        self.submit_mail_job(Job::SignRemovals(signer), false, now);
     }
 }
 
@@ -503,36 +503,39 @@ mod tests {
     }
 
     #[test]
-    fn law_mail_is_admitted_once_its_holders_give_nothing_more_or_their_time_is_over() {
+    fn law_mail_is_admitted_once_holders_drain_or_time_out() {
         let holder = Did([4; 20]);
         let mut peer = peer();
-        peer.mail.owner.holders = vec![holder];
+        peer.mail.recipient.holders = vec![holder];
         peer.fetch_mail(NOW);
         assert_eq!(asked(&mut peer), 1);
         for _ in 0..3 {
             fetched(&mut peer);
             peer.handle_drained(holder, true, NOW);
             assert_eq!(asked(&mut peer), 1, "something came: it is asked again");
-            assert!(peer.mail.owner.gather_until_ms.is_some());
+            assert!(peer.mail.recipient.gather_until_ms.is_some());
         }
         peer.handle_drained(holder, true, NOW);
         assert_eq!(asked(&mut peer), 0);
-        assert_eq!(peer.mail.owner.gather_until_ms, None);
+        assert_eq!(peer.mail.recipient.gather_until_ms, None);
         // It is asked again at once, even while another is silent. A holder whose fetch failed is
         // not.
         let silent = Did([5; 20]);
-        peer.mail.owner.holders.push(silent);
+        peer.mail.recipient.holders.push(silent);
         peer.fetch_mail(NOW);
         assert_eq!(asked(&mut peer), 1);
         fetched(&mut peer);
         peer.handle_drained(holder, true, NOW);
         assert_eq!(asked(&mut peer), 1);
         peer.handle_drained(holder, true, NOW);
-        assert!(peer.mail.owner.gather_until_ms.is_some(), "one is awaited");
+        assert!(
+            peer.mail.recipient.gather_until_ms.is_some(),
+            "one is awaited"
+        );
         peer.handle_drained(silent, false, NOW);
         assert_eq!(asked(&mut peer), 0);
-        assert_eq!(peer.mail.owner.gather_until_ms, None);
-        peer.mail.owner.holders.pop();
+        assert_eq!(peer.mail.recipient.gather_until_ms, None);
+        peer.mail.recipient.holders.pop();
         // A holder that never runs dry is asked only until the deadline.
         peer.fetch_mail(NOW);
         let late = Now {
@@ -542,6 +545,6 @@ mod tests {
         fetched(&mut peer);
         peer.handle_drained(holder, true, late);
         assert_eq!(asked(&mut peer), 1, "the first question alone");
-        assert_eq!(peer.mail.owner.gather_until_ms, None);
+        assert_eq!(peer.mail.recipient.gather_until_ms, None);
     }
 }

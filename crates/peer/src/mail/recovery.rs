@@ -22,7 +22,7 @@ impl Peer {
 
     /// Starts the next round of maintenance and fetching now, without waiting for the requests of the last one.
     pub(crate) fn restart_mail_round(&mut self, now: Now) {
-        self.mail.owner.stop_waiting();
+        self.mail.recipient.stop_waiting();
         (self.mail.ticks, self.mail.next_tick_ms) = (0, now.steady_ms);
     }
 
@@ -30,10 +30,10 @@ impl Peer {
     pub fn handle_mail_reopened(&mut self, held: Vec<Told>, now: Now) {
         self.mail.failure = None;
         // The new worker knows no holders and no chains. This makes the peer send them again.
-        self.mail.owner.holders.clear();
+        self.mail.recipient.holders.clear();
         (self.mail.ticks, self.mail.next_tick_ms) = (0, now.steady_ms);
         for remote in self.linked_peers() {
-            self.keep(Job::Met(remote), false, now);
+            self.submit_mail_job(Job::Met(remote), false, now);
         }
         self.handle_kept(held, now);
     }

@@ -11,7 +11,7 @@ use crate::{Now, Peer};
 impl Peer {
     /// Tells a sender that waits for a confirmation that none will come. Older releases ignore it.
     pub(crate) fn notify_refused(&mut self, sender: Did, digest: TransactionDigest, now: Now) {
-        self.say_of_mail(sender, &Said::Refused(digest, REFUSED.to_owned()), now);
+        self.send_mail_message(sender, &Said::Refused(digest, REFUSED.to_owned()), now);
     }
 
     /// Drops a fetched mail of a refused sender, unless the receive queue must answer it.
@@ -31,7 +31,7 @@ impl Peer {
         }
         self.note_refused_mail(payload, refusal, now);
         self.notify_refused(payload.origin(), payload.digest(), now);
-        self.keep(Job::Lost(payload.digest()), false, now);
+        self.submit_mail_job(Job::Lost(payload.digest()), false, now);
         true
     }
 }

@@ -35,23 +35,23 @@ const _: () = assert!(OWN_SENDS + (OWN_SENDS - 1) < SESSION_SENDS);
 
 /// The queues of all destinations.
 #[derive(Debug, Default)]
-pub(super) struct Out {
+pub(super) struct SendQueues {
     seed: [u8; 32],
     drawn: u64,
-    to: BTreeMap<Did, Lane>,
+    to: BTreeMap<Did, NodeQueue>,
     bytes: usize,
     recent: VecDeque<TransactionDigest>,
     pub(super) dropped: u64,
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct NodeQueue {
     queue: VecDeque<Data>,
     bytes: usize,
-    on_its_way: usize,
+    in_flight: usize,
 }
 
-impl Out {
+impl SendQueues {
     pub(super) fn new(seed: [u8; 32]) -> Self {
         Self {
             seed,
@@ -78,11 +78,11 @@ impl Out {
     /// The next message to this node, if another may be in flight.
     fn next(&mut self, to: Did) -> Option<(SendId, TxId, Data)> {
         let lane = self.to.get_mut(&to)?;
-        if lane.on_its_way >= SAYING_AT_ONCE {
+        if lane.in_flight >= SAYING_AT_ONCE {
             return None;
         }
         let Some(data) = lane.queue.pop_front() else {
-            if lane.on_its_way == 0 {
+            if lane.in_flight == 0 {
                 self.to.remove(&to);
             }
             return None;
@@ -90,7 +90,7 @@ impl Out {
         let bytes = data.as_bytes().len();
         lane.bytes = lane.bytes.saturating_sub(bytes);
         self.bytes = self.bytes.saturating_sub(bytes);
-        lane.on_its_way += 1;
+        lane.in_flight += 1;
         let id = SendId(OWN_SENDS | self.drawn);
         let name = blake3::keyed_hash(&self.seed, &self.drawn.to_be_bytes());
         self.drawn = self.drawn.wrapping_add(1) % OWN_SENDS;
@@ -101,7 +101,7 @@ impl Out {
     /// Records the result of a send to `to`.
     pub(super) fn send_done(&mut self, to: Did, result: &Result<Receipt, SendError>) {
         if let Some(lane) = self.to.get_mut(&to) {
-            lane.on_its_way = lane.on_its_way.saturating_sub(1);
+            lane.in_flight = lane.in_flight.saturating_sub(1);
             if matches!(result, Err(SendError::Unreachable { .. })) {
                 // The queued messages have no route either.
                 self.dropped += lane.queue.len() as u64;
@@ -121,7 +121,7 @@ impl Out {
 
 impl Peer {
     /// Queues a mail protocol message.
-    pub(super) fn say_of_mail(&mut self, to: Did, said: &Said, now: Now) {
+    pub(super) fn send_mail_message(&mut self, to: Did, said: &Said, now: Now) {
         match said.to_data() {
             Some(data) => {
                 self.mail.out.queue(to, data);
@@ -138,7 +138,7 @@ impl Peer {
     }
 
     /// Whether this is the digest of a recent mail protocol message.
-    pub(super) fn is_said_of_mail(&self, digest: &TransactionDigest) -> bool {
+    pub(super) fn is_recent_mail_message(&self, digest: &TransactionDigest) -> bool {
         self.mail.out.recent.contains(digest)
     }
 }

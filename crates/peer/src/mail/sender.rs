@@ -55,7 +55,7 @@ pub(super) struct Sender {
     holdable: BTreeSet<SendId>,
     sending: BTreeMap<TransactionDigest, Sending>,
     /// Held messages whose ledger entry is being written.
-    remembering: BTreeMap<TransactionDigest, Remembering>,
+    recording: BTreeMap<TransactionDigest, Recording>,
     /// A copy of the ledger.
     held: BTreeMap<TransactionDigest, HeldElsewhere>,
 }
@@ -75,7 +75,7 @@ struct Sending {
 }
 
 #[derive(Debug)]
-struct Remembering {
+struct Recording {
     id: SendId,
     destination: Did,
     receipts: Vec<HoldProof>,
@@ -104,7 +104,7 @@ impl Sender {
     }
 
     pub(super) fn sending(&self) -> usize {
-        self.asked.len() + self.sending.len() + self.remembering.len()
+        self.asked.len() + self.sending.len() + self.recording.len()
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
@@ -146,7 +146,7 @@ impl Peer {
         self.mail.sender.asked.insert(id);
         self.mail.sender.holdable.insert(id);
         // Without a route it is still signed, in order to be held.
-        self.take_on_without_route(id, outgoing, now);
+        self.start_send_without_route(id, outgoing, now);
     }
 
     /// Handles the result of a send. If it is to be delivered or held, starts tracking it.
@@ -172,15 +172,15 @@ impl Peer {
     }
 
     /// Requests confirmation of the messages sent since the last call.
-    pub(super) fn begin_asking(&mut self, now: Now) {
+    pub(super) fn request_confirmations(&mut self, now: Now) {
         for digest in std::mem::take(&mut self.mail.begun) {
             let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
                 continue;
             };
             sending.due_ms = now.steady_ms.saturating_add(DELIVERED_WITHIN_MS);
             let destination = sending.receipt.stream.destination;
-            match self.way(destination, (None, None)) {
-                Some(_) => self.say_of_mail(destination, &Said::Ask(digest), now),
+            match self.route_own(destination, (None, None)) {
+                Some(_) => self.send_mail_message(destination, &Said::Ask(digest), now),
                 // There is no route, so the message was not sent and its destination cannot be
                 // asked.
                 None => self.look_for_holders(digest, now),
@@ -236,7 +236,7 @@ impl Peer {
         now: Now,
     ) -> bool {
         if self.queue_port.attached {
-            self.say_of_mail(destination, &Said::Ask(digest), now);
+            self.send_mail_message(destination, &Said::Ask(digest), now);
         } else {
             self.handle_have(destination, digest, now);
         }
@@ -252,7 +252,7 @@ impl Peer {
             }
             return false;
         }
-        self.is_said_of_mail(digest)
+        self.is_recent_mail_message(digest)
     }
 
     /// Starts the wait again for every answer that must cross the link to `remote`.
@@ -285,7 +285,7 @@ impl Peer {
             match state {
                 Some(State::Asked) => self.look_for_holders(digest, now),
                 Some(State::Looking) => self.no_holders(digest, "ring/no_answer", now),
-                Some(State::Given { .. }) => self.end_giving(digest, now),
+                Some(State::Given { .. }) => self.end_deposit(digest, now),
                 None => {}
             }
         }
@@ -337,15 +337,15 @@ impl Peer {
             sending.filter(|it| looking(it.1)).map(|it| *it.0).collect();
         for digest in looking {
             match chain {
-                Ok(chain) if !chain.is_empty() => self.give(digest, chain, now),
+                Ok(chain) if !chain.is_empty() => self.deposit_with(digest, chain, now),
                 Ok(_) => self.no_holders(digest, "ring/no_answer", now),
                 Err(code) => self.no_holders(digest, code, now),
             }
         }
-        self.heirs_known(destination, chain, now);
+        self.new_holders_known(destination, chain, now);
     }
 
-    fn give(&mut self, digest: TransactionDigest, chain: &[Did], now: Now) {
+    fn deposit_with(&mut self, digest: TransactionDigest, chain: &[Did], now: Now) {
         let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
             return;
         };
@@ -369,14 +369,14 @@ impl Peer {
             } else if to == self.did {
                 let job = Job::Deposit {
                     payload: payload.clone(),
-                    by: self.own_bringer(),
+                    by: self.own_log_peer(),
                     owner: destination,
                     chain: chain.to_vec(),
                     signer: self.signer.clone(),
                 };
-                self.keep(job, false, now);
+                self.submit_mail_job(job, false, now);
             } else {
-                self.say_of_mail(to, &Said::Deposit(payload.clone()), now);
+                self.send_mail_message(to, &Said::Deposit(payload.clone()), now);
             }
         }
     }
@@ -406,15 +406,15 @@ impl Peer {
             sending.due_ms = sending.due_ms.min(due_ms);
         }
         if to.is_empty() {
-            self.end_giving(digest, now);
+            self.end_deposit(digest, now);
         }
     }
 
     /// A late receipt adds one more holder.
     fn handle_late_receipt(&mut self, proof: &HoldProof, now: Now) {
         let (digest, by) = (proof.digest(), proof.signer());
-        let remembering = self.mail.sender.remembering.get_mut(&digest);
-        let Some(held) = remembering.filter(|it| it.asked.contains(&by)) else {
+        let recording = self.mail.sender.recording.get_mut(&digest);
+        let Some(held) = recording.filter(|it| it.asked.contains(&by)) else {
             self.mail.counters.malformed += 1;
             return;
         };
@@ -425,7 +425,7 @@ impl Peer {
             by: vec![(by, proof.until_ms())],
             asked: held.asked.iter().copied().collect(),
         };
-        self.keep(job, false, now);
+        self.submit_mail_job(job, false, now);
     }
 
     /// A node refused a deposit.
@@ -447,7 +447,7 @@ impl Peer {
         }
         refused.insert(from, code);
         if to.is_empty() {
-            self.end_giving(digest, now);
+            self.end_deposit(digest, now);
         }
     }
 
@@ -477,7 +477,7 @@ impl Peer {
     }
 
     /// Ends a deposit attempt once all holders have answered or timed out.
-    fn end_giving(&mut self, digest: TransactionDigest, now: Now) {
+    fn end_deposit(&mut self, digest: TransactionDigest, now: Now) {
         let Some(sending) = self.mail.sender.sending.get(&digest) else {
             return;
         };
@@ -552,29 +552,29 @@ impl Peer {
             by,
             asked: asked.iter().copied().collect(),
         };
-        let remembering = Remembering {
+        let recording = Recording {
             id,
             destination,
             receipts,
             asked,
         };
-        self.mail.sender.remembering.insert(digest, remembering);
-        self.keep(job, false, now);
+        self.mail.sender.recording.insert(digest, recording);
+        self.submit_mail_job(job, false, now);
         if self.mail.failure.is_some() {
-            self.book_failed();
+            self.ledger_failed();
         }
     }
 
     /// A held mail is now in the ledger.
     pub(super) fn handle_remembered(&mut self, digest: TransactionDigest) {
-        if let Some(held) = self.mail.sender.remembering.remove(&digest) {
+        if let Some(held) = self.mail.sender.recording.remove(&digest) {
             self.arrived(held.id, Ok(Arrived::Held(held.receipts)));
         }
     }
 
     /// The ledger cannot be written. The mail is held regardless, so this reports it as held.
-    pub(super) fn book_failed(&mut self) {
-        let waiting = std::mem::take(&mut self.mail.sender.remembering);
+    pub(super) fn ledger_failed(&mut self) {
+        let waiting = std::mem::take(&mut self.mail.sender.recording);
         for held in waiting.into_values() {
             self.arrived(held.id, Ok(Arrived::Held(held.receipts)));
         }
@@ -596,7 +596,7 @@ impl Peer {
         };
         let (by, kind) = (end.by, end.kind);
         self.note_later(digest, Step::Ended { by, kind }, now);
-        self.tell(Event::Mail(MailEvent::Ended {
+        self.emit(Event::Mail(MailEvent::Ended {
             destination,
             digest,
             kind: end.kind,
@@ -605,9 +605,9 @@ impl Peer {
     }
 
     /// Asks the holders of this node's mail for its outcomes.
-    pub(super) fn ask_what_became(&mut self, now: Now) {
+    pub(super) fn request_outcomes(&mut self, now: Now) {
         for holder in self.mail.sender.holders() {
-            self.say_here(holder, now);
+            self.announce_presence(holder, now);
         }
     }
 
@@ -620,11 +620,11 @@ impl Peer {
             kind,
             ..
         } = outcome;
-        if self.mail.sender.remembering.contains_key(&digest) {
-            return self.keep(Job::Outcome(by, outcome), false, now);
+        if self.mail.sender.recording.contains_key(&digest) {
+            return self.submit_mail_job(Job::Outcome(by, outcome), false, now);
         }
         if self.mail.sender.held.contains_key(&digest) {
-            return self.handle_heir(by, outcome, now);
+            return self.handle_new_holder(by, outcome, now);
         }
         let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
             return;
@@ -728,7 +728,7 @@ mod tests {
     /// A single holder may lie. The mail counts as delivered only if all have answered and none
     /// holds it.
     #[test]
-    fn one_holder_alone_does_not_say_that_a_mail_was_taken() {
+    fn one_holder_cannot_claim_delivery() {
         let holders = [Did([1; 20]), Did([2; 20])];
         let says = |peer: &mut Peer, holder, code: &str| {
             peer.handle_not_held(holder, DIGEST, code.to_owned(), NOW);

@@ -20,14 +20,14 @@ use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use overlane_relay::inbox::{
     Bound, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes, InboxesError, Outcome,
 };
-use overlane_relay::log::{Frame as LogFrame, LogId, LogStore, Peer as Bringer, Refusal};
+use overlane_relay::log::{Frame as LogFrame, LogId, LogStore, Peer as LogPeer, Refusal};
 
 use super::STORE_FAILED;
 use super::claims;
-use super::ledger::{Book, Changed};
+use super::ledger::{Changed, Ledger};
 use crate::policy::{Holding, Policies};
 pub use job::{Holdings, Job, Told, Work};
-use rows::{BOOK_ROWS, TAKEN_ROWS, key, read_book, read_taken};
+use rows::{LEDGER_ROWS, TAKEN_ROWS, key, read_ledger, read_taken};
 
 /// The maximum number of concurrent reconciliations that this node starts. The logs allow more.
 pub const RECONCILED_AT_ONCE: usize = 3;
@@ -53,18 +53,18 @@ pub struct Keeper<S: LogStore> {
     drain: Drain,
     /// Queued reconciliations: the inbox's owner, and the other holder.
     waiting: VecDeque<(Did, Did)>,
-    under_way: BTreeSet<(Did, Did)>,
-    book: Book,
+    in_flight: BTreeSet<(Did, Did)>,
+    ledger: Ledger,
     told: Vec<Told>,
     places: usize,
-    tells_holdings: bool,
+    reports_holdings: bool,
     /// The owners of inboxes that changed since the last report.
     touched: BTreeSet<Did>,
     bad_frames: u64,
     /// The deposits since the last flush and their depositors, to be refused if the flush fails.
     brought: Vec<(Did, TransactionDigest)>,
     /// The codes of the policy's refusals since the last flush.
-    not_let_in: Option<mpsc::Receiver<&'static str>>,
+    policy_refusals: Option<mpsc::Receiver<&'static str>>,
     maintained: u64,
     failed: bool,
 }
@@ -90,25 +90,25 @@ impl<S: LogStore> Keeper<S> {
         for forgotten in read_taken(&mut inboxes, &mut drain)? {
             inboxes.logs().put_row(forgotten, None);
         }
-        let book = read_book(&mut inboxes)?;
-        let told = book
+        let ledger = read_ledger(&mut inboxes)?;
+        let told = ledger
             .all()
             .map(|mail| Told::Sent(mail.digest, Some(Box::new(mail))));
         Ok(Self {
             own,
             network,
             told: told.collect(),
-            book,
+            ledger,
             inboxes,
             drain,
             waiting: VecDeque::new(),
-            under_way: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
             places: 0,
-            tells_holdings: true,
+            reports_holdings: true,
             touched: BTreeSet::new(),
             bad_frames: 0,
             brought: Vec::new(),
-            not_let_in: None,
+            policy_refusals: None,
             maintained: 0,
             failed: false,
         })
@@ -118,7 +118,7 @@ impl<S: LogStore> Keeper<S> {
     #[doc(hidden)]
     pub fn ask_policy(&mut self, policies: Policies) {
         let (refuses, refused) = mpsc::channel();
-        self.not_let_in = Some(refused);
+        self.policy_refusals = Some(refused);
         self.inboxes
             .ask_before_held(Box::new(move |owner, by, bytes| {
                 let mail = Holding { owner, by, bytes };
@@ -242,14 +242,14 @@ impl<S: LogStore> Keeper<S> {
                 by,
                 asked,
             } => {
-                for changed in self.book.hold(digest, destination, &by, &asked) {
+                for changed in self.ledger.hold(digest, destination, &by, &asked) {
                     self.write(changed);
                 }
                 self.told.push(Told::Remembered(digest));
             }
             Job::Outcome(by, outcome) => self.end(by, outcome),
             Job::HandedOn(by, outcome) => {
-                if let Some(changed) = self.book.end_of_heir(by, &outcome) {
+                if let Some(changed) = self.ledger.end_by_new_holder(by, &outcome) {
                     self.write(changed);
                 }
             }
@@ -262,13 +262,13 @@ impl<S: LogStore> Keeper<S> {
                 self.inboxes.maintain(now_ms)?;
                 self.drain.handle_timeout(now_ms);
                 let settled_ms = self.inboxes.logs().settled_ms(now_ms);
-                for changed in self.book.maintain(settled_ms) {
+                for changed in self.ledger.maintain(settled_ms) {
                     self.write(changed);
                 }
                 let logs = self.inboxes.logs();
-                self.under_way
+                self.in_flight
                     .retain(|(owner, with)| logs.is_syncing(&LogId::inbox(owner), with));
-                self.tells_holdings = true;
+                self.reports_holdings = true;
             }
         }
         Ok(())
@@ -277,7 +277,7 @@ impl<S: LogStore> Keeper<S> {
     fn deposit(
         &mut self,
         payload: &[u8],
-        by: Bringer,
+        by: LogPeer,
         signer: &Signer,
         now_ms: u64,
     ) -> Fatal<S::Error> {
@@ -315,7 +315,7 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    fn handle_log(&mut self, by: Bringer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
+    fn handle_log(&mut self, by: LogPeer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
         let log = LogFrame::from_bytes(frame).map(|frame| frame.log());
         if log.is_ok_and(|log| log == LogId::inbox(&self.own)) {
             self.drain.handle_log_frame(by.account, frame, now_ms);
@@ -327,7 +327,7 @@ impl<S: LogStore> Keeper<S> {
         self.inboxes.handle_log_frame(by, frame, now_ms)
     }
 
-    fn handle_frame(&mut self, by: Bringer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
+    fn handle_frame(&mut self, by: LogPeer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
         self.drain.handle_frame(by.account, frame);
         match self.inboxes.handle_frame(by, frame, now_ms) {
             // None of that mail is held here, which is what its owner wants.
@@ -348,7 +348,7 @@ impl<S: LogStore> Keeper<S> {
         }
         // Handled now, while the frame's sender is known. These events do not depend on this store.
         while let Some(event) = self.inboxes.poll_event() {
-            self.tell(Some(by.account), event);
+            self.handle_event(Some(by.account), event);
         }
         Ok(())
     }
@@ -385,7 +385,7 @@ impl<S: LogStore> Keeper<S> {
         for &with in chain.iter().chain(asked).filter(|&&with| with != self.own) {
             let pair = (owner, with);
             let room = self.waiting.len() < RECONCILE_WAITING_MAX;
-            if room && !self.waiting.contains(&pair) && !self.under_way.contains(&pair) {
+            if room && !self.waiting.contains(&pair) && !self.in_flight.contains(&pair) {
                 self.waiting.push_back(pair);
             }
         }
@@ -397,10 +397,10 @@ impl<S: LogStore> Keeper<S> {
         // A finished reconciliation may make room for the next, and is reported with the mail it
         // moved.
         self.inboxes.flush(now_ms)?;
-        self.tell_events();
+        self.drain_events();
         self.reconcile_more(now_ms)?;
         self.inboxes.flush(now_ms)?;
-        self.tell_events();
+        self.drain_events();
         // An inbox must be announced before any request about it.
         while let Some(it) = self.inboxes.poll_transmit() {
             self.told.push(Told::Say(it.to, it.frame));
@@ -439,9 +439,12 @@ impl<S: LogStore> Keeper<S> {
                 }
             });
         }
-        let not_let_in = self.not_let_in.iter().flat_map(mpsc::Receiver::try_iter);
-        self.told.extend(not_let_in.map(Told::NotLetIn));
-        if std::mem::take(&mut self.tells_holdings) {
+        let policy_refusals = self
+            .policy_refusals
+            .iter()
+            .flat_map(mpsc::Receiver::try_iter);
+        self.told.extend(policy_refusals.map(Told::NotLetIn));
+        if std::mem::take(&mut self.reports_holdings) {
             let holdings = self.holdings()?;
             self.told.push(Told::Held(holdings));
             self.touched.clear();
@@ -457,7 +460,7 @@ impl<S: LogStore> Keeper<S> {
 
     /// Starts queued reconciliations, up to the concurrency limit.
     fn reconcile_more(&mut self, now_ms: u64) -> Fatal<S::Error> {
-        while self.under_way.len() < RECONCILED_AT_ONCE {
+        while self.in_flight.len() < RECONCILED_AT_ONCE {
             let Some((owner, with)) = self.waiting.pop_front() else {
                 return Ok(());
             };
@@ -466,24 +469,24 @@ impl<S: LogStore> Keeper<S> {
                 done => done?,
             }
             if self.inboxes.logs().is_syncing(&LogId::inbox(&owner), &with) {
-                self.under_way.insert((owner, with));
+                self.in_flight.insert((owner, with));
             }
         }
         Ok(())
     }
 
-    fn tell_events(&mut self) {
+    fn drain_events(&mut self) {
         while let Some(event) = self.inboxes.poll_event() {
-            self.tell(None, event);
+            self.handle_event(None, event);
         }
     }
 
-    fn tell(&mut self, by: Option<Did>, event: Event) {
+    fn handle_event(&mut self, by: Option<Did>, event: Event) {
         match event {
             Event::Announced { owner, by } => self.told.push(Told::Announced { owner, by }),
             Event::Receipt(proof) => {
                 let (digest, by, until_ms) = (proof.digest(), proof.signer(), proof.until_ms());
-                match self.book.hold_too(digest, by, until_ms) {
+                match self.ledger.hold_too(digest, by, until_ms) {
                     Ok(Some(changed)) => self.write(changed),
                     // It may answer a second deposit. The sender discards unsolicited receipts.
                     Ok(None) | Err(()) => self.told.push(Told::Receipt(proof)),
@@ -495,7 +498,7 @@ impl<S: LogStore> Keeper<S> {
                 }
             }
             Event::Reconciled { owner, with, .. } => {
-                self.under_way.remove(&(owner, with));
+                self.in_flight.remove(&(owner, with));
                 self.touched.insert(owner);
             }
             Event::HandedOn { owner } => drop(self.touched.insert(owner)),
@@ -504,10 +507,10 @@ impl<S: LogStore> Keeper<S> {
 
     /// Records a holder's report of an outcome. It is acknowledged after the next commit.
     fn end(&mut self, by: Did, outcome: Outcome) {
-        match self.book.end(by, &outcome) {
+        match self.ledger.end(by, &outcome) {
             Ok(Some(changed)) => self.write(changed),
             // The mail may have been handed off to this node.
-            Ok(None) if self.book.may_be_of_heir(&by, &outcome) => {
+            Ok(None) if self.ledger.is_from_unknown_holder(&by, &outcome) => {
                 self.told.push(Told::Outcome(by, outcome));
             }
             Ok(None) => {}
@@ -523,7 +526,7 @@ impl<S: LogStore> Keeper<S> {
             mail,
             ended,
         } = changed;
-        self.inboxes.logs().put_row(key(BOOK_ROWS, digest), row);
+        self.inboxes.logs().put_row(key(LEDGER_ROWS, digest), row);
         self.told.push(Told::Sent(digest, mail.map(Box::new)));
         if ended {
             self.told.push(Told::Ended(digest));

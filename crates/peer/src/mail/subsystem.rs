@@ -22,21 +22,21 @@ impl Subsystem for MailSubsystem {
 
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
         let slot = peer.links.link(inbound.link).map(|link| link.slot.number());
-        peer.take_said(&inbound.delivery, inbound.lane, slot, now);
+        peer.handle_mail_message(&inbound.delivery, inbound.lane, slot, now);
     }
 
     fn link_up(&self, peer: &mut Peer, remote: Did, now: Now) {
-        peer.keep(Job::Met(remote), false, now);
+        peer.submit_mail_job(Job::Met(remote), false, now);
     }
 
     fn link_down(&self, peer: &mut Peer, remote: Did, now: Now) {
-        peer.keep(Job::Unlinked(remote), false, now);
+        peer.submit_mail_job(Job::Unlinked(remote), false, now);
     }
 
     fn due_ms(&self, peer: &Peer) -> Option<u64> {
         let mail = &peer.mail;
         let tick_ms = mail.open.then_some(mail.next_tick_ms);
-        let due = [tick_ms, mail.sender.due_ms(), mail.owner.due_ms()];
+        let due = [tick_ms, mail.sender.due_ms(), mail.recipient.due_ms()];
         due.into_iter().flatten().min()
     }
 

@@ -39,7 +39,7 @@ pub enum Said {
 impl Said {
     /// Encodes it as a storage message. Returns `None` if it exceeds the size limit.
     pub fn to_data(&self) -> Option<Data> {
-        let body = to_vec(&Around(self));
+        let body = to_vec(&Encoded(self));
         Data::parse(to_vec(&Message::Storage(&body))).ok()
     }
 
@@ -60,29 +60,29 @@ impl Said {
             let reason = CborReason::OverBound { bound, found };
             return Err(CborError { at: 0, reason });
         }
-        from_slice::<Read>(body).map(|read| read.0)
+        from_slice::<Decoded>(body).map(|read| read.0)
     }
 }
 
 /// Encodes `[namespace, message]`.
-struct Around<'a>(&'a Said);
+struct Encoded<'a>(&'a Said);
 
 /// Decodes `[namespace, message]`.
-struct Read(Said);
+struct Decoded(Said);
 
-impl Encode for Around<'_> {
+impl Encode for Encoded<'_> {
     fn encode(&self, writer: &mut Writer) {
         writer.array(2).text(INBOX_NAMESPACE).value(self.0);
     }
 }
 
-impl Encode for Read {
+impl Encode for Decoded {
     fn encode(&self, writer: &mut Writer) {
-        Around(&self.0).encode(writer);
+        Encoded(&self.0).encode(writer);
     }
 }
 
-impl<'a> Decode<'a> for Read {
+impl<'a> Decode<'a> for Decoded {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         reader.expect_array(2)?;
         let at = reader.at();
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn golden_what_is_said_about_mail_has_one_form() {
+    fn golden_mail_messages_are_canonical() {
         let digest = TransactionDigest([7; 32]);
         let all = [
             Said::Inbox(vec![1]),
@@ -152,21 +152,21 @@ mod tests {
             Said::Here,
         ];
         for said in all {
-            let body = to_vec(&Around(&said));
+            let body = to_vec(&Encoded(&said));
             assert!(Said::is_said(&body));
             assert_eq!(Said::from_body(&body), Ok(said.clone()));
             assert!(Said::from_body(&body[..body.len() - 1]).is_err());
             assert!(said.to_data().is_some());
         }
-        let here = hex(&to_vec(&Around(&Said::Here)));
+        let here = hex(&to_vec(&Encoded(&Said::Here)));
         assert_eq!(here, "826e6f7665726c616e652f696e626f788106");
         for other in [&b""[..], b"\x82", b"\x82\x61x\x81\x06", b"OvRg"] {
             assert!(!Said::is_said(other));
             assert!(Said::from_body(other).is_err());
         }
-        let rude = to_vec(&Around(&Said::Refused(digest, "a b".to_owned())));
+        let rude = to_vec(&Encoded(&Said::Refused(digest, "a b".to_owned())));
         assert!(Said::from_body(&rude).is_err());
-        let long = to_vec(&Around(&Said::Refused(digest, "x".repeat(65))));
+        let long = to_vec(&Encoded(&Said::Refused(digest, "x".repeat(65))));
         assert!(Said::from_body(&long).is_err());
     }
 

@@ -7,7 +7,7 @@
 //!
 //! Dropping the future of a send does not cancel it.
 
-use super::{LaneKey, Paced, Placing, Withdrawn};
+use super::{LaneEntry, LaneKey, Paced, Withdrawn};
 use crate::ring::is_own;
 use crate::{Now, Peer, SendError, SendId, Staged};
 
@@ -26,11 +26,11 @@ impl Peer {
                 self.outbound.end(id, destination, bytes, None);
                 self.sent(id, Err(SendError::Cancelled));
             }
-            Withdrawn::Queued(lane, placing) => {
-                self.take_back(*placing);
+            Withdrawn::Queued(lane, entry) => {
+                self.cancel_entry(*entry);
                 self.pump_out_lane(lane, now);
             }
-            Withdrawn::InHand => {}
+            Withdrawn::WithDriver => {}
             Withdrawn::NotHere => {
                 let of =
                     |staged: &Staged| matches!(staged, Staged::Reservation(_, it, _) if *it == id);
@@ -44,29 +44,29 @@ impl Peer {
 
     /// Cancels the lane's first message, if that was requested and the driver has not queued all of
     /// it.
-    pub(crate) fn take_back_head(&mut self, lane: LaneKey) -> bool {
-        let Some(placing) = self.outbound.withdrawn_head(lane) else {
+    pub(crate) fn cancel_head(&mut self, lane: LaneKey) -> bool {
+        let Some(entry) = self.outbound.withdrawn_head(lane) else {
             return false;
         };
-        self.take_back(placing);
+        self.cancel_entry(entry);
         true
     }
 
-    pub(crate) fn take_back(&mut self, placing: Placing) {
-        let is_cut = placing.cut.is_some();
-        match placing.paced {
-            Some(paced) => self.take_back_paced(placing.id, paced, is_cut),
+    pub(crate) fn cancel_entry(&mut self, entry: LaneEntry) {
+        let is_cut = entry.cut.is_some();
+        match entry.paced {
+            Some(paced) => self.cancel_paced(entry.id, paced, is_cut),
             None => {
-                let to = placing.receipt.stream.destination;
-                self.outbound.end(placing.id, to, placing.bytes, None);
-                self.sent(placing.id, Err(SendError::Cancelled));
+                let to = entry.receipt.stream.destination;
+                self.outbound.end(entry.id, to, entry.bytes, None);
+                self.sent(entry.id, Err(SendError::Cancelled));
             }
         }
     }
 
     /// Cancels a message that has passed pacing, and refunds it. A chunked one has not paid yet,
     /// because it pays with its last chunk.
-    pub(crate) fn take_back_paced(&mut self, id: SendId, paced: Paced, is_cut: bool) {
+    pub(crate) fn cancel_paced(&mut self, id: SendId, paced: Paced, is_cut: bool) {
         if !is_cut {
             self.outbound.give_back(paced);
         }

@@ -74,9 +74,9 @@ pub(crate) struct Outbound {
     /// Sends that are signed but not routed.
     sign_only: BTreeSet<SendId>,
     streams: BTreeMap<OutKey, OutStream>,
-    lanes: BTreeMap<LaneKey, VecDeque<Placing>>,
+    lanes: BTreeMap<LaneKey, VecDeque<LaneEntry>>,
     /// Lanes whose first frame is with the driver.
-    in_hand: BTreeSet<LaneKey>,
+    with_driver: BTreeSet<LaneKey>,
     /// Lanes that reported being full.
     full: BTreeSet<LaneKey>,
     /// Streams with waiting messages that have regained room between pacing and the lane.
@@ -123,29 +123,29 @@ struct OutStream {
 
 /// A signed message that waits for room in a lane.
 #[derive(Debug)]
-pub(crate) struct Placing {
+pub(crate) struct LaneEntry {
     pub(crate) id: SendId,
     pub(crate) receipt: Receipt,
     /// The inputs of its routing decision, kept in case it must be rerouted.
-    pub(crate) course: Course,
+    pub(crate) course: RouteInput,
     /// The stream and bytes that pacing charged; `None` for a retransmitted or forwarded message.
     pub(crate) paced: Option<Paced>,
     /// The chunking state of a message that is too large for one frame.
-    pub(crate) cut: Option<Cut>,
+    pub(crate) cut: Option<Chunking>,
     /// The bytes that it holds of the pending limit.
     pub(crate) bytes: u64,
 }
 
 /// The inputs for choosing a message's next hop.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Course {
+pub(crate) struct RouteInput {
     /// Its relay fields before that choice. `handed_off` is set only if an earlier hop set it.
     pub(crate) relay: RelayFields,
     /// Its origin, if the route must avoid it.
     pub(crate) around: Option<Did>,
 }
 
-impl Course {
+impl RouteInput {
     /// The inputs for a message whose route begins here.
     pub(crate) fn own(mut relay: RelayFields) -> Self {
         relay.handed_off = false;
@@ -158,13 +158,13 @@ impl Course {
 
 /// The state of a chunked message: its chunker, next chunk and relay fields.
 #[derive(Debug)]
-pub(crate) struct Cut {
+pub(crate) struct Chunking {
     pub(crate) cutter: Arc<Cutter<Bytes>>,
     pub(crate) next: u32,
     pub(crate) relay: RelayFields,
 }
 
-impl Cut {
+impl Chunking {
     fn is_last(&self) -> bool {
         self.next.saturating_add(1) == self.cutter.total()
     }
@@ -183,7 +183,7 @@ pub(crate) enum Next {
 #[derive(Debug)]
 pub(crate) enum Placed {
     /// The message is in the lane, or its link is gone.
-    Done(Box<Placing>),
+    Done(Box<LaneEntry>),
     /// A chunk is in the lane, and more follow: the send, the bytes queued, and the total bytes.
     More(SendId, u64, u64),
 }
@@ -212,7 +212,7 @@ impl Outbound {
         self.pending.0.take(destination, bytes)
     }
 
-    /// Releases a send that has its result. `paced` is as in [`Placing`].
+    /// Releases a send that has its result. `paced` is as in [`LaneEntry`].
     pub(crate) fn end(&mut self, id: SendId, to: Did, bytes: u64, paced: Option<Paced>) {
         // Ring messages and forwarded messages do not count as pending sends.
         if !is_own(id) {
@@ -248,8 +248,7 @@ impl Outbound {
     /// Appends a message to its stream's queue.
     pub(crate) fn wait(&mut self, key: OutKey, id: SendId, outgoing: Outgoing, steady_ms: u64) {
         if !self.streams.contains_key(&key) && self.streams.len() >= PACED_STREAMS_SWEEP {
-            self.streams
-                .retain(|_, stream| !stream.is_rested(steady_ms));
+            self.streams.retain(|_, stream| !stream.is_idle(steady_ms));
             self.paced_streams
                 .retain(|key, _| self.streams.contains_key(key));
         }
@@ -355,19 +354,19 @@ impl Outbound {
     /// The number of forwarded messages that wait for this lane.
     pub(crate) fn forwarded(&self, lane: LaneKey) -> usize {
         let waiting = self.lanes.get(&lane).into_iter().flatten();
-        waiting.filter(|placing| placing.id == FORWARDED).count()
+        waiting.filter(|entry| entry.id == FORWARDED).count()
     }
 
     /// Appends a signed message to its lane's queue.
-    pub(crate) fn queue(&mut self, lane: LaneKey, placing: Placing) {
-        self.lanes.entry(lane).or_default().push_back(placing);
+    pub(crate) fn queue(&mut self, lane: LaneKey, entry: LaneEntry) {
+        self.lanes.entry(lane).or_default().push_back(entry);
     }
 
     /// Puts a signed message first in its lane's queue, behind only the one that the driver has.
-    pub(crate) fn queue_first(&mut self, lane: LaneKey, placing: Placing) {
-        let at = usize::from(self.in_hand.contains(&lane));
+    pub(crate) fn queue_first(&mut self, lane: LaneKey, entry: LaneEntry) {
+        let at = usize::from(self.with_driver.contains(&lane));
         let queue = self.lanes.entry(lane).or_default();
-        queue.insert(at.min(queue.len()), placing);
+        queue.insert(at.min(queue.len()), entry);
     }
 
     /// Moves the queue of one lane to another, except for the message that the driver has.
@@ -375,7 +374,7 @@ impl Outbound {
         let Some(queue) = self.lanes.get_mut(&from) else {
             return;
         };
-        let kept = usize::from(self.in_hand.contains(&from)).min(queue.len());
+        let kept = usize::from(self.with_driver.contains(&from)).min(queue.len());
         let moved = queue.split_off(kept);
         if queue.is_empty() {
             self.lanes.remove(&from);
@@ -388,23 +387,23 @@ impl Outbound {
     /// The lane's next frame for the driver. Each lane has at most one outstanding.
     pub(crate) fn next_frame(&mut self, lane: LaneKey, steady_ms: u64) -> Option<Next> {
         let waits = self.full.contains(&lane) || self.paced_lanes.contains_key(&lane);
-        if waits || self.in_hand.contains(&lane) {
+        if waits || self.with_driver.contains(&lane) {
             return None;
         }
-        let placing = self.lanes.get(&lane)?.front()?;
-        let Some(cut) = &placing.cut else {
-            self.in_hand.insert(lane);
-            return Some(Next::Frame(placing.receipt.signed.clone()));
+        let entry = self.lanes.get(&lane)?.front()?;
+        let Some(cut) = &entry.cut else {
+            self.with_driver.insert(lane);
+            return Some(Next::Frame(entry.receipt.signed.clone()));
         };
-        if let (true, Some((stream, bytes))) = (placing.is_last_chunk(), placing.paced)
+        if let (true, Some((stream, bytes))) = (entry.is_last_chunk(), entry.paced)
             && let Some(stream) = self.streams.get_mut(&stream)
             && let Err(again_ms) = stream.pace.take(bytes, steady_ms)
         {
             self.paced_lanes.insert(lane, again_ms);
             return None;
         }
-        self.in_hand.insert(lane);
-        let digest = placing.receipt.digest;
+        self.with_driver.insert(lane);
+        let digest = entry.receipt.digest;
         let cutter = Arc::clone(&cut.cutter);
         Some(Next::Chunk(cutter, cut.next, cut.relay, digest))
     }
@@ -412,13 +411,13 @@ impl Outbound {
     /// Applies the driver's answer for the lane's first frame. Returns `None` if the frame must
     /// wait.
     pub(crate) fn answer(&mut self, lane: LaneKey, answer: LaneAnswer) -> Option<Placed> {
-        self.in_hand.remove(&lane);
+        self.with_driver.remove(&lane);
         let queue = self.lanes.get_mut(&lane)?;
         // The last chunk paid when it went to the driver, and will pay again at the next attempt.
         if answer != LaneAnswer::Placed
-            && let Some(placing) = queue.front()
-            && placing.is_last_chunk()
-            && let Some((stream, bytes)) = placing.paced
+            && let Some(entry) = queue.front()
+            && entry.is_last_chunk()
+            && let Some((stream, bytes)) = entry.paced
             && let Some(stream) = self.streams.get_mut(&stream)
         {
             stream.pace.give_back(bytes);
@@ -427,20 +426,20 @@ impl Outbound {
             self.full.insert(lane);
             return None;
         }
-        if let (LaneAnswer::Placed, Some(placing)) = (answer, queue.front_mut())
-            && let Some(cut) = placing.cut.as_mut().filter(|cut| !cut.is_last())
+        if let (LaneAnswer::Placed, Some(entry)) = (answer, queue.front_mut())
+            && let Some(cut) = entry.cut.as_mut().filter(|cut| !cut.is_last())
         {
             cut.next += 1;
             let of = |bytes: usize| u64::try_from(bytes).unwrap_or(u64::MAX);
             let placed = of(cut.cutter.bytes_before(cut.next));
             let total = of(cut.cutter.whole_bytes());
-            return Some(Placed::More(placing.id, placed, total));
+            return Some(Placed::More(entry.id, placed, total));
         }
-        let placing = queue.pop_front();
+        let entry = queue.pop_front();
         if queue.is_empty() {
             self.lanes.remove(&lane);
         }
-        placing.map(|placing| Placed::Done(Box::new(placing)))
+        entry.map(|entry| Placed::Done(Box::new(entry)))
     }
 
     /// The lane has room again.
@@ -449,24 +448,24 @@ impl Outbound {
     }
 
     /// Removes and returns everything that waits for a closed lane.
-    pub(crate) fn drain_lane(&mut self, lane: LaneKey) -> VecDeque<Placing> {
-        self.in_hand.remove(&lane);
+    pub(crate) fn drain_lane(&mut self, lane: LaneKey) -> VecDeque<LaneEntry> {
+        self.with_driver.remove(&lane);
         self.full.remove(&lane);
         self.paced_lanes.remove(&lane);
         self.lanes.remove(&lane).unwrap_or_default()
     }
 
     /// Every queued message, with its lane and index.
-    pub(crate) fn waiting(&self) -> impl Iterator<Item = (LaneKey, usize, &Placing)> {
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = (LaneKey, usize, &LaneEntry)> {
         self.lanes.iter().flat_map(|(&lane, queue)| {
             let places = queue.iter().enumerate();
-            places.map(move |(at, placing)| (lane, at, placing))
+            places.map(move |(at, entry)| (lane, at, entry))
         })
     }
 
     /// Whether the driver has the message at this index.
-    pub(crate) fn is_in_hand(&self, lane: LaneKey, at: usize) -> bool {
-        at == 0 && self.in_hand.contains(&lane)
+    pub(crate) fn is_with_driver(&self, lane: LaneKey, at: usize) -> bool {
+        at == 0 && self.with_driver.contains(&lane)
     }
 }
 
@@ -476,9 +475,9 @@ pub(crate) enum Withdrawn {
     /// It was not signed: its destination and its bytes.
     Unsigned(Did, u64),
     /// It was signed, and waited for this lane.
-    Queued(LaneKey, Box<Placing>),
+    Queued(LaneKey, Box<LaneEntry>),
     /// It is with the driver, whose answer decides.
-    InHand,
+    WithDriver,
     /// It is neither waiting nor signed.
     NotHere,
 }
@@ -495,16 +494,16 @@ impl Outbound {
             }
         }
         let found = self.lanes.iter().find_map(|(&lane, queue)| {
-            let at = queue.iter().position(|placing| placing.id == id)?;
+            let at = queue.iter().position(|entry| entry.id == id)?;
             Some((lane, at))
         });
         match found {
-            Some((lane, 0)) if self.in_hand.contains(&lane) => {
+            Some((lane, 0)) if self.with_driver.contains(&lane) => {
                 self.withdrawn.insert(id);
-                Withdrawn::InHand
+                Withdrawn::WithDriver
             }
             Some((lane, at)) => match self.take_out(lane, at) {
-                Some(placing) => Withdrawn::Queued(lane, Box::new(placing)),
+                Some(entry) => Withdrawn::Queued(lane, Box::new(entry)),
                 None => Withdrawn::NotHere,
             },
             None => Withdrawn::NotHere,
@@ -523,9 +522,9 @@ impl Outbound {
 
     /// Removes the lane's first message, if it is marked for cancellation and the driver does not
     /// have it.
-    pub(crate) fn withdrawn_head(&mut self, lane: LaneKey) -> Option<Placing> {
+    pub(crate) fn withdrawn_head(&mut self, lane: LaneKey) -> Option<LaneEntry> {
         let head = self.lanes.get(&lane)?.front()?;
-        let back = self.withdrawn.contains(&head.id) && !self.in_hand.contains(&lane);
+        let back = self.withdrawn.contains(&head.id) && !self.with_driver.contains(&lane);
         back.then(|| self.take_out(lane, 0))?
     }
 
@@ -537,9 +536,9 @@ impl Outbound {
     }
 
     /// Removes the message at this index.
-    pub(crate) fn take_out(&mut self, lane: LaneKey, at: usize) -> Option<Placing> {
+    pub(crate) fn take_out(&mut self, lane: LaneKey, at: usize) -> Option<LaneEntry> {
         let queue = self.lanes.get_mut(&lane)?;
-        let placing = queue.remove(at);
+        let entry = queue.remove(at);
         if queue.is_empty() {
             self.lanes.remove(&lane);
         }
@@ -547,19 +546,19 @@ impl Outbound {
             // The next message does not inherit this one's pacing delay.
             self.paced_lanes.remove(&lane);
         }
-        placing
+        entry
     }
 }
 
-impl Placing {
+impl LaneEntry {
     /// Whether only one chunk of the message is left.
     fn is_last_chunk(&self) -> bool {
-        self.cut.as_ref().is_some_and(Cut::is_last)
+        self.cut.as_ref().is_some_and(Chunking::is_last)
     }
 }
 
 impl OutStream {
-    fn is_rested(&self, steady_ms: u64) -> bool {
-        self.waiting.is_empty() && self.signing == 0 && self.pace.is_rested(steady_ms)
+    fn is_idle(&self, steady_ms: u64) -> bool {
+        self.waiting.is_empty() && self.signing == 0 && self.pace.is_idle(steady_ms)
     }
 }

@@ -137,7 +137,7 @@ impl Pace {
     }
 
     /// Whether its buckets are full, so that forgetting the stream changes nothing.
-    pub(crate) fn is_rested(&self, steady_ms: u64) -> bool {
+    pub(crate) fn is_idle(&self, steady_ms: u64) -> bool {
         let mut meters = self.direct.iter().chain([&self.relayed]);
         meters.all(|it| it.full_at_ms() <= steady_ms)
     }
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_passes_at_once_and_the_next_message_says_when() {
+    fn a_burst_passes_and_the_next_message_waits() {
         let mut pace = Pace::new(0);
         for _ in 0..PACE.burst_messages {
             assert_eq!(pace.take(1, 0), Ok(()));
@@ -161,12 +161,12 @@ mod tests {
         assert_eq!(again_ms, 1_000_u64.div_ceil(PACE.messages_per_s));
         assert_eq!(pace.take(1, again_ms - 1), Err(again_ms));
         assert_eq!(pace.take(1, again_ms), Ok(()));
-        assert!(!pace.is_rested(again_ms));
-        assert!(pace.is_rested(again_ms + 60_000));
+        assert!(!pace.is_idle(again_ms));
+        assert!(pace.is_idle(again_ms + 60_000));
     }
 
     #[test]
-    fn bytes_hold_back_as_messages_do() {
+    fn bytes_are_paced_too() {
         let mut pace = Pace::new(0);
         assert_eq!(pace.take(PACE.burst_bytes, 0), Ok(()));
         assert_eq!(pace.take(PACE.bytes_per_s, 0), Err(1_000));

@@ -12,7 +12,7 @@ use overlane_core::transaction::{
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Coded, Did, StreamKey};
 
-use super::{Course, Cut, FORWARDED, LaneKey, Next, OutKey, Paced, Placed, Placing};
+use super::{Chunking, FORWARDED, LaneEntry, LaneKey, Next, OutKey, Paced, Placed, RouteInput};
 use crate::counters::count;
 use crate::ring::is_own;
 use crate::trace::Step;
@@ -26,7 +26,7 @@ impl Peer {
     /// [`Effect::Sent`]. Ignoring the result does not cancel the send.
     pub fn send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         match self.check_send(outgoing.destination, now) {
-            Ok(()) => self.take_on(id, outgoing, now),
+            Ok(()) => self.start_send(id, outgoing, now),
             Err(error) => self.sent(id, Err(error)),
         }
     }
@@ -34,19 +34,19 @@ impl Peer {
     /// Seals and signs a message without sending it. The result comes as [`Effect::Sent`].
     pub fn sign_only(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         self.outbound.sign_only.insert(id);
-        self.take_on_without_route(id, outgoing, now);
+        self.start_send_without_route(id, outgoing, now);
     }
 
     /// Begins a send that is signed even if no route leads to its destination.
-    pub(crate) fn take_on_without_route(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
+    pub(crate) fn start_send_without_route(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         match self.check_send(outgoing.destination, now) {
-            Ok(()) | Err(SendError::Unreachable { .. }) => self.take_on(id, outgoing, now),
+            Ok(()) | Err(SendError::Unreachable { .. }) => self.start_send(id, outgoing, now),
             Err(error) => self.sent(id, Err(error)),
         }
     }
 
     /// Starts a send that has passed its checks, unless too many are pending.
-    pub(crate) fn take_on(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
+    pub(crate) fn start_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         if !self
             .outbound
             .begin(outgoing.destination, outgoing.data_bytes())
@@ -61,7 +61,7 @@ impl Peer {
     /// proof. The transaction is neither changed nor verified, and no sequence is reserved. The
     /// destination checks it like any other.
     pub fn offer_again(&mut self, id: SendId, signed: &[u8], via: Option<Did>, now: Now) {
-        let (receipt, link, relay, cut) = match self.carry_again(signed, via, now) {
+        let (receipt, link, relay, cut) = match self.rewrap(signed, via, now) {
             Ok(carried) => carried,
             Err(error) => return self.sent(id, Err(error)),
         };
@@ -74,30 +74,30 @@ impl Peer {
         if !self.queue_port.carries_message(id) && !self.is_unsent(&receipt.digest) {
             self.note_send(id, &receipt, Step::OfferedAgain, now);
         }
-        self.note_way(id, &receipt, neighbour, now);
+        self.note_route(id, &receipt, neighbour, now);
         let lane = (link, receipt.stream.class);
-        let placing = Placing {
+        let entry = LaneEntry {
             id,
             receipt,
-            course: Course::own(relay),
+            course: RouteInput::own(relay),
             paced: None,
             cut,
             bytes,
         };
-        self.place(lane, neighbour, placing, now);
+        self.place(lane, neighbour, entry, now);
     }
 
     /// Reports the result of an [`Effect::Send`].
     pub fn handle_lane(&mut self, link: LinkId, class: Class, answer: LaneAnswer, now: Now) {
         let lane = (link, class);
-        let placing = match self.outbound.answer(lane, answer) {
-            Some(Placed::Done(placing)) => *placing,
-            Some(Placed::More(..)) | None if self.take_back_head(lane) => {
+        let entry = match self.outbound.answer(lane, answer) {
+            Some(Placed::Done(entry)) => *entry,
+            Some(Placed::More(..)) | None if self.cancel_head(lane) => {
                 self.pump_out_lane(lane, now);
                 return self.settle(now);
             }
             Some(Placed::More(id, placed_bytes, total_bytes)) => {
-                self.tell(Event::SendProgress {
+                self.emit(Event::SendProgress {
                     id,
                     placed_bytes,
                     total_bytes,
@@ -112,31 +112,30 @@ impl Peer {
                 self.ring_links_changed(peer, now);
             }
             let mut waiting = self.outbound.drain_lane(lane);
-            waiting.push_front(placing);
+            waiting.push_front(entry);
             self.place_all_elsewhere(link, waiting, now);
             return self.settle(now);
         }
         let peer = self.links.link(link).map(|link| link.peer);
         let step = Step::InLane { link, peer };
-        let presigned = placing.id != FORWARDED && placing.paced.is_none();
-        let first_offer = presigned && self.is_unsent(&placing.receipt.digest);
-        self.note_send(placing.id, &placing.receipt, step, now);
-        if placing.id == FORWARDED {
+        let presigned = entry.id != FORWARDED && entry.paced.is_none();
+        let first_offer = presigned && self.is_unsent(&entry.receipt.digest);
+        self.note_send(entry.id, &entry.receipt, step, now);
+        if entry.id == FORWARDED {
             self.was_forwarded(class);
         } else {
-            let counter = match placing.paced {
-                _ if is_own(placing.id) => &mut self.counters.ring_sent,
+            let counter = match entry.paced {
+                _ if is_own(entry.id) => &mut self.counters.ring_sent,
                 Some(_) => &mut self.counters.sent,
-                None if first_offer || self.queue_port.carries_message(placing.id) => {
+                None if first_offer || self.queue_port.carries_message(entry.id) => {
                     &mut self.counters.sent
                 }
                 None => &mut self.counters.offered_again,
             };
             *counter = counter.saturating_add(1);
-            let to = placing.receipt.stream.destination;
-            self.outbound
-                .end(placing.id, to, placing.bytes, placing.paced);
-            self.sent(placing.id, Ok(placing.receipt));
+            let to = entry.receipt.stream.destination;
+            self.outbound.end(entry.id, to, entry.bytes, entry.paced);
+            self.sent(entry.id, Ok(entry.receipt));
         }
         self.pump_out_lane(lane, now);
         self.settle(now);
@@ -189,9 +188,9 @@ impl Peer {
         let bytes = outgoing.data_bytes();
         if self.outbound.is_withdrawn(id) {
             let paced = (stream, bytes);
-            return self.take_back_paced(id, paced, outgoing.data.is_large());
+            return self.cancel_paced(id, paced, outgoing.data.is_large());
         }
-        let way = self.way(destination, (outgoing.via, outgoing.reply_via));
+        let way = self.route_own(destination, (outgoing.via, outgoing.reply_via));
         let way = way.filter(|(_, relay)| self.may_route(id, destination, relay.next_hop));
         if let Outcome::Reserved(reservation) = &outcome
             && (self.outbound.sign_only.contains(&id)
@@ -222,17 +221,17 @@ impl Peer {
                 let next_hop = relay.next_hop;
                 self.note_sent(id, &receipt, next_hop);
                 self.note_send(id, &receipt, Step::Signed, now);
-                self.note_way(id, &receipt, next_hop, now);
+                self.note_route(id, &receipt, next_hop, now);
                 let lane = (link, stream.1);
-                let placing = Placing {
+                let entry = LaneEntry {
                     id,
                     receipt,
-                    course: Course::own(relay),
+                    course: RouteInput::own(relay),
                     paced: Some((stream, bytes)),
                     cut,
                     bytes,
                 };
-                self.place(lane, next_hop, placing, now);
+                self.place(lane, next_hop, entry, now);
             }
             Err(error) => {
                 self.outbound
@@ -247,7 +246,7 @@ impl Peer {
     pub(crate) fn abandon_lanes(&mut self, link: LinkId, peer: Did, now: Now) {
         let lanes = Class::ALL.map(|class| self.outbound.drain_lane((link, class)));
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
-        if self.way(peer, (None, None)).is_none() {
+        if self.route_own(peer, (None, None)).is_none() {
             // A message that can be held is still signed when its turn comes.
             let stays = |id| self.mail.is_to_be_held(id);
             let drained = self.outbound.drain_waiting(peer, stays);
@@ -258,16 +257,16 @@ impl Peer {
     }
 
     /// Queues a signed message in its lane, behind every older one that it would overtake.
-    fn place(&mut self, lane: LaneKey, neighbour: Did, placing: Placing, now: Now) {
-        self.bring_along(lane, neighbour, &placing.receipt.stream, now);
-        self.outbound.queue(lane, placing);
+    fn place(&mut self, lane: LaneKey, neighbour: Did, entry: LaneEntry, now: Now) {
+        self.migrate_older(lane, neighbour, &entry.receipt.stream, now);
+        self.outbound.queue(lane, entry);
         self.pump_out_lane(lane, now);
     }
 
     /// Moves older messages into the lane that a message of this stream is about to take. These are
     /// all messages queued for a superseded link to this neighbour, and this stream's messages
     /// queued for a former next hop, where they would go stale. The caller must pump the lane.
-    pub(crate) fn bring_along(
+    pub(crate) fn migrate_older(
         &mut self,
         lane: LaneKey,
         neighbour: Did,
@@ -282,9 +281,9 @@ impl Peer {
             return;
         }
         let beside = self.outbound.waiting().filter(|&(from, at, it)| {
-            from != lane && it.receipt.stream == *stream && !self.outbound.is_in_hand(from, at)
+            from != lane && it.receipt.stream == *stream && !self.outbound.is_with_driver(from, at)
         });
-        let follows = |it: &Placing| self.steer(it.course).filter(|way| way.0 == link);
+        let follows = |it: &LaneEntry| self.reroute(it.course).filter(|way| way.0 == link);
         let following = beside.filter_map(|(from, at, it)| Some((from, at, follows(it)?.1)));
         let following: Vec<_> = following.collect();
         let mut moved = Vec::new();
@@ -292,10 +291,10 @@ impl Peer {
         for &(from, at, relay) in following.iter().rev() {
             moved.extend(self.outbound.take_out(from, at).map(|it| (from, relay, it)));
         }
-        for (from, relay, mut placing) in moved.into_iter().rev() {
-            let carried = self.redirect(&mut placing, relay, now);
+        for (from, relay, mut entry) in moved.into_iter().rev() {
+            let carried = self.redirect(&mut entry, relay, now);
             self.outbound
-                .queue(if carried { lane } else { from }, placing);
+                .queue(if carried { lane } else { from }, entry);
         }
         for (from, ..) in following {
             self.pump_out_lane(from, now);
@@ -308,7 +307,7 @@ impl Peer {
         let known = self.outbound.strays.take();
         let strays = known.unwrap_or_else(|| {
             let strays = self.outbound.waiting().filter_map(|((from, _), _, it)| {
-                let (to, _) = self.steer(it.course)?;
+                let (to, _) = self.reroute(it.course)?;
                 (to != from).then_some((it.receipt.stream, to))
             });
             strays.collect()
@@ -318,33 +317,29 @@ impl Peer {
 
     /// Signs a new hop proof that sends the transaction to another neighbour. Returns whether that
     /// succeeded.
-    fn redirect(&mut self, placing: &mut Placing, relay: RelayFields, now: Now) -> bool {
-        if !self.may_route(
-            placing.id,
-            placing.receipt.stream.destination,
-            relay.next_hop,
-        ) {
+    fn redirect(&mut self, entry: &mut LaneEntry, relay: RelayFields, now: Now) -> bool {
+        if !self.may_route(entry.id, entry.receipt.stream.destination, relay.next_hop) {
             return false;
         }
-        if let Some(cut) = &mut placing.cut {
+        if let Some(cut) = &mut entry.cut {
             (cut.relay, cut.next) = (relay, 0);
-        } else if let Some(receipt) = self.carry_elsewhere(&placing.receipt, relay, now) {
-            placing.receipt = receipt;
+        } else if let Some(receipt) = self.sign_for_other_hop(&entry.receipt, relay, now) {
+            entry.receipt = receipt;
         } else {
             return false;
         }
         // The next hop may no longer be the destination, so a relay may report the message.
-        self.note_sent(placing.id, &placing.receipt, relay.next_hop);
-        self.note_way(placing.id, &placing.receipt, relay.next_hop, now);
+        self.note_sent(entry.id, &entry.receipt, relay.next_hop);
+        self.note_route(entry.id, &entry.receipt, relay.next_hop, now);
         true
     }
 
     /// Reroutes, in order, the messages that waited for a closed link.
-    fn place_all_elsewhere(&mut self, link: LinkId, waiting: VecDeque<Placing>, now: Now) {
+    fn place_all_elsewhere(&mut self, link: LinkId, waiting: VecDeque<LaneEntry>, now: Now) {
         // Each goes in front of its successor, so none may leave until the oldest is queued.
         let mut lanes = Vec::new();
-        for placing in waiting.into_iter().rev() {
-            lanes.extend(self.place_elsewhere(link, placing, now));
+        for entry in waiting.into_iter().rev() {
+            lanes.extend(self.place_elsewhere(link, entry, now));
         }
         lanes.dedup();
         for lane in lanes {
@@ -354,46 +349,45 @@ impl Peer {
 
     /// Moves a message from a closed link to another link to the same neighbour, or else to a new
     /// route. Returns its new lane, which the caller must pump.
-    fn place_elsewhere(&mut self, link: LinkId, mut placing: Placing, now: Now) -> Option<LaneKey> {
-        if self.outbound.is_withdrawn(placing.id) {
-            self.take_back(placing);
+    fn place_elsewhere(&mut self, link: LinkId, mut entry: LaneEntry, now: Now) -> Option<LaneKey> {
+        if self.outbound.is_withdrawn(entry.id) {
+            self.cancel_entry(entry);
             return None;
         }
         // It is unknown which chunks arrived over the closed link.
-        if let Some(cut) = &mut placing.cut {
+        if let Some(cut) = &mut entry.cut {
             cut.next = 0;
         }
         let neighbour = self.links.link(link).map(|link| link.peer);
         let other = neighbour.and_then(|neighbour| self.links.to(neighbour));
         let other = other.or_else(|| {
-            let (other, relay) = self.steer(placing.course)?;
-            self.redirect(&mut placing, relay, now).then_some(other)
+            let (other, relay) = self.reroute(entry.course)?;
+            self.redirect(&mut entry, relay, now).then_some(other)
         });
         match other {
             Some(other) => {
-                let lane = (other, placing.receipt.stream.class);
-                self.outbound.queue_first(lane, placing);
+                let lane = (other, entry.receipt.stream.class);
+                self.outbound.queue_first(lane, entry);
                 return Some(lane);
             }
-            None if placing.id == FORWARDED => self.drop_forwarded(&placing.receipt, now),
+            None if entry.id == FORWARDED => self.drop_forwarded(&entry.receipt, now),
             // It is signed already, so it can be held as it is.
-            None if self.mail.is_to_be_held(placing.id) => {
-                let to = placing.receipt.stream.destination;
-                self.outbound
-                    .end(placing.id, to, placing.bytes, placing.paced);
-                self.sent(placing.id, Ok(placing.receipt));
+            None if self.mail.is_to_be_held(entry.id) => {
+                let to = entry.receipt.stream.destination;
+                self.outbound.end(entry.id, to, entry.bytes, entry.paced);
+                self.sent(entry.id, Ok(entry.receipt));
             }
             None => {
                 let code = "send/unreachable";
-                self.note_send(placing.id, &placing.receipt, Step::NotSent { code }, now);
-                let destination = placing.receipt.stream.destination;
-                self.abandon(placing.id, placing.bytes, placing.paced, destination);
+                self.note_send(entry.id, &entry.receipt, Step::NotSent { code }, now);
+                let destination = entry.receipt.stream.destination;
+                self.abandon(entry.id, entry.bytes, entry.paced, destination);
             }
         }
         None
     }
 
-    fn note_way(&mut self, id: SendId, receipt: &Receipt, neighbour: Did, now: Now) {
+    fn note_route(&mut self, id: SendId, receipt: &Receipt, neighbour: Did, now: Now) {
         let class = receipt.stream.class;
         self.note_send(id, receipt, Step::Way { neighbour, class }, now);
     }
@@ -418,7 +412,7 @@ impl Peer {
         if destination == self.did {
             return Err(SendError::ToItself { destination });
         }
-        match self.way(destination, (None, None)) {
+        match self.route_own(destination, (None, None)) {
             Some(_) => Ok(()),
             None => Err(SendError::Unreachable { destination }),
         }
@@ -430,7 +424,7 @@ impl Peer {
         reservation: &Reservation,
         relay: RelayFields,
         now: Now,
-    ) -> Result<(Receipt, Option<Cut>), SignError> {
+    ) -> Result<(Receipt, Option<Chunking>), SignError> {
         let life = Life {
             issued_ms: now.wall_ms,
             ttl_ms: outgoing.ttl_ms,
@@ -456,13 +450,13 @@ impl Peer {
     }
 
     /// Prepares chunking, if the payload is too large for one frame.
-    fn cut(&self, payload: &Payload, signed: &Bytes) -> Result<Option<Cut>, SignError> {
+    fn cut(&self, payload: &Payload, signed: &Bytes) -> Result<Option<Chunking>, SignError> {
         if !payload.transaction().data().is_large() {
             return Ok(None);
         }
         let relay = *payload.relay();
         let cutter = Cutter::new(payload, signed.clone(), relay, &self.signer)?;
-        Ok(Some(Cut {
+        Ok(Some(Chunking {
             cutter: Arc::new(cutter),
             next: 0,
             relay,
@@ -471,12 +465,12 @@ impl Peer {
 
     /// Wraps the transaction of a signed frame in a new hop proof, and chooses its route. Its
     /// claims are not verified.
-    fn carry_again(
+    fn rewrap(
         &self,
         signed: &[u8],
         via: Option<Did>,
         now: Now,
-    ) -> Result<(Receipt, LinkId, RelayFields, Option<Cut>), SendError> {
+    ) -> Result<(Receipt, LinkId, RelayFields, Option<Chunking>), SendError> {
         let read = match signed.len() > FRAME_MAX_BYTES {
             true => Payload::from_whole(signed),
             false => Payload::from_frame(signed),
@@ -493,7 +487,7 @@ impl Peer {
                 .links
                 .to(neighbour)
                 .map(|link| (link, RelayFields::direct(neighbour))),
-            None => self.way(destination, (None, None)),
+            None => self.route_own(destination, (None, None)),
         };
         let destination = via.unwrap_or(destination);
         let (link, relay) = way.ok_or(SendError::Unreachable { destination })?;
@@ -549,12 +543,11 @@ impl Peer {
     /// Fails the message at the head of a lane, because its chunk cannot be signed.
     fn give_up(&mut self, lane: LaneKey, error: SignError) {
         let gone = self.outbound.answer(lane, LaneAnswer::Gone);
-        if let Some(Placed::Done(placing)) = gone {
-            let placing = *placing;
-            let to = placing.receipt.stream.destination;
-            self.outbound
-                .end(placing.id, to, placing.bytes, placing.paced);
-            self.sent(placing.id, Err(SendError::Sign(error)));
+        if let Some(Placed::Done(entry)) = gone {
+            let entry = *entry;
+            let to = entry.receipt.stream.destination;
+            self.outbound.end(entry.id, to, entry.bytes, entry.paced);
+            self.sent(entry.id, Err(SendError::Sign(error)));
         }
     }
 
@@ -565,7 +558,7 @@ impl Peer {
 
     pub(crate) fn sent(&mut self, id: SendId, result: Result<Receipt, SendError>) {
         self.outbound.sign_only.remove(&id);
-        if Self::is_sessions(id) || self.ring_sent(id, &result) {
+        if Self::is_session_send(id) || self.ring_sent(id, &result) {
             return;
         }
         if let Err(error) = &result {

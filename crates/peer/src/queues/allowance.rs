@@ -13,9 +13,9 @@ use overlane_delivery::Allowance;
 use overlane_delivery::wire::Position;
 
 use super::arrivals::is_link_local;
-use crate::inbound::place_bytes;
 use crate::inbound::reorder::InboundLane;
-use crate::trace::{Step, named};
+use crate::inbound::slot_bytes;
+use crate::trace::{Step, trace_key};
 use crate::{Effect, Now, Peer, Refusal, is_reserved};
 
 /// Whether a transaction may be admitted.
@@ -54,7 +54,7 @@ impl Peer {
             return Fit::Yes;
         }
         let fit = self.fits(payload, self.dispatch.holds(class, peer));
-        let bytes = place_bytes(payload);
+        let bytes = slot_bytes(payload);
         if payload.origin() != peer || allowance.is_too_large(bytes) {
             return fit;
         }
@@ -82,7 +82,7 @@ impl Peer {
         let Some(allowance) = &self.queue_port.allowance else {
             return Fit::Yes;
         };
-        let fits = |pending| allowance.fits(payload.origin(), place_bytes(payload), pending);
+        let fits = |pending| allowance.fits(payload.origin(), slot_bytes(payload), pending);
         let ((slots, bytes), mails) = (self.inbound.dispatch.held(), self.pending_mails());
         let pending = (slots + mails, bytes + (mails * MAIL_DATA_MAX_BYTES) as u64);
         if fits(pending) || !self.is_single(payload) {
@@ -123,7 +123,7 @@ impl Peer {
         };
         let (refusal, class) = (Refusal::QueueFull, lane.1);
         let code = refusal.code();
-        self.note_step(named(&payload), Step::Refused { code }, now);
+        self.note_step(trace_key(&payload), Step::Refused { code }, now);
         self.whole_not_admitted(&payload);
         // An origin accepts reports only of transactions that it had forwarded.
         if payload.origin() != lane.0 {

@@ -216,13 +216,13 @@ impl Peer {
             self.remember_admitted(of, verdict, now);
         }
         if mail {
-            self.tell(Event::Mail(MailEvent::Waits { origin, digest }));
+            self.emit(Event::Mail(MailEvent::Waits { origin, digest }));
         }
     }
 
     pub(super) fn release_arrival(&mut self, ticket: u64, now: Now) {
         match self.queue_port.tickets.remove(&ticket).map(|it| it.holds) {
-            Some(Holds::Slot(lane, bytes)) => self.free_place(lane, bytes, now),
+            Some(Holds::Slot(lane, bytes)) => self.free_slot(lane, bytes, now),
             Some(Holds::Custody(mail)) => {
                 self.queue_port.mails -= 1;
                 self.end_custody(*mail, now);

@@ -214,7 +214,7 @@ impl Peer {
     }
 
     pub(super) fn ping_for_queues(&mut self, to: Did, now: Now) {
-        if self.way(to, (None, None)).is_none() {
+        if self.route_own(to, (None, None)).is_none() {
             self.queue_port.report(Input::Unreachable(to));
         } else if self.ring().is_none() {
             self.queue_port.report(Input::Online(to));

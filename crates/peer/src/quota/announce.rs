@@ -143,7 +143,7 @@ impl Subsystem for QuotaSubsystem {
             }
             Err(_) => peer.counters.unclaimed = peer.counters.unclaimed.saturating_add(1),
         }
-        peer.free_place(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, 0, now);
     }
 
     fn link_up(&self, peer: &mut Peer, remote: Did, _: Now) {

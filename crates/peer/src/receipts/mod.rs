@@ -61,7 +61,7 @@ impl Admission {
 }
 
 /// A wire message of the receipt protocol.
-enum Said {
+enum ReceiptMessage {
     /// `[0, class, sequence, digest]`: requests the receipt for a transaction of the sender.
     Ask(Class, u64, TransactionDigest),
     /// `[1, receipt]`.
@@ -87,17 +87,17 @@ impl Peer {
             return false;
         }
         waited.insert(of);
-        let ask = Said::Ask(of.stream.class, of.sequence, of.digest);
-        self.say_of_receipts(of.stream.destination, &ask, now);
+        let ask = ReceiptMessage::Ask(of.stream.class, of.sequence, of.digest);
+        self.send_receipt_message(of.stream.destination, &ask, now);
         self.settle(now);
         true
     }
 
     /// Asks for a receipt on behalf of the outbox.
     pub(crate) fn ask_receipt_of(&mut self, to: Did, of: Carrier, now: Now) {
-        self.say_of_receipts(
+        self.send_receipt_message(
             to,
-            &Said::Ask(Class::Application, of.sequence, of.digest),
+            &ReceiptMessage::Ask(Class::Application, of.sequence, of.digest),
             now,
         );
     }
@@ -139,7 +139,7 @@ impl Peer {
     /// Takes an admitted message about receipts.
     fn handle_receipts(&mut self, from: Did, body: &[u8], now: Now) {
         match from_slice(body) {
-            Ok(Said::Ask(class, sequence, digest)) => {
+            Ok(ReceiptMessage::Ask(class, sequence, digest)) => {
                 let stream = StreamKey {
                     network: self.network,
                     origin: from,
@@ -153,7 +153,7 @@ impl Peer {
                 };
                 self.owe_receipt(of, now);
             }
-            Ok(Said::Receipt(signed)) => self.take_receipt(*signed, now),
+            Ok(ReceiptMessage::Receipt(signed)) => self.take_receipt(*signed, now),
             Err(_) => self.counters.unclaimed = self.counters.unclaimed.saturating_add(1),
         }
     }
@@ -188,8 +188,8 @@ impl Peer {
         };
         match Statement::sign(subject, &self.signer, life) {
             Ok(signed) => {
-                let said = Said::Receipt(Box::new(signed));
-                self.say_of_receipts(of.stream.origin, &said, now);
+                let said = ReceiptMessage::Receipt(Box::new(signed));
+                self.send_receipt_message(of.stream.origin, &said, now);
             }
             Err(error) => tracing::error!(%error, "cannot sign a receipt"),
         }
@@ -221,7 +221,7 @@ impl Peer {
         }
     }
 
-    fn say_of_receipts(&mut self, to: Did, said: &Said, now: Now) {
+    fn send_receipt_message(&mut self, to: Did, said: &ReceiptMessage, now: Now) {
         let body = to_vec(said);
         let message = Message::Application {
             namespace: Namespace::new(RECEIPTS_NAMESPACE).unwrap_or_default(),
@@ -246,14 +246,14 @@ impl Subsystem for ReceiptSubsystem {
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
         let payload = inbound.delivery.item();
         peer.handle_receipts(payload.origin(), payload.message().body(), now);
-        peer.free_place(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, 0, now);
     }
 }
 
 /// A verified admission receipt.
 pub type ReceivedReceipt = Box<Verified<AdmissionReceipt>>;
 
-impl Encode for Said {
+impl Encode for ReceiptMessage {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Ask(class, sequence, digest) => {
@@ -271,7 +271,7 @@ impl Encode for Said {
     }
 }
 
-impl<'a> Decode<'a> for Said {
+impl<'a> Decode<'a> for ReceiptMessage {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let items = reader.array()?;
         let at = reader.at();

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_flood_of_questions_pushes_out_its_own_alone() {
+    fn law_a_request_flood_evicts_only_itself() {
         assert_eq!(honest_left_in_a_flood(), 10);
         UNFAIR.set(true);
         let left = honest_left_in_a_flood();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn law_origins_that_ask_as_much_keep_as_much() {
+    fn law_equal_origins_keep_equal_shares() {
         let mut owed = Owed::default();
         for number in 0..1_000 {
             for origin in 1..=4 {

@@ -32,17 +32,17 @@ const OWN_SEND: u64 = 1 << 63;
 pub(super) struct Controls {
     seed: [u8; 32],
     sent: u64,
-    under_way: BTreeMap<SendId, UnderWay>,
+    in_flight: BTreeMap<SendId, InFlight>,
     places: Shares,
     /// Requests whose sends failed, to be reported to the ring.
     failed: Vec<(RequestId, &'static str)>,
     /// The sends that carry a Leave message.
-    farewells: BTreeSet<SendId>,
+    leave_notices: BTreeSet<SendId>,
 }
 
 /// A ring message that waits for a lane.
 #[derive(Debug, Clone, Copy)]
-struct UnderWay {
+struct InFlight {
     request: Option<RequestId>,
     /// The neighbour whose share it is charged to; `None` if that share was used up.
     neighbour: Option<Did>,
@@ -53,10 +53,10 @@ impl Controls {
         Self {
             seed,
             sent: 0,
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             places: Shares::new(OWN_SENDS_MAX, u64::MAX),
             failed: Vec::new(),
-            farewells: BTreeSet::new(),
+            leave_notices: BTreeSet::new(),
         }
     }
 
@@ -120,15 +120,15 @@ impl Peer {
         outgoing.via = via;
         outgoing.reply_via = reply_via;
         let id = SendId(OWN_SEND | self.ring.controls.sent);
-        let way = self.way(to, (via, reply_via));
+        let way = self.route_own(to, (via, reply_via));
         let neighbour = way.map_or(to, |(_, relay)| relay.next_hop);
         let controls = &mut self.ring.controls;
         let neighbour = Some(neighbour).filter(|&of| controls.places.take(of, 0));
         let request = message.asks();
-        let under_way = UnderWay { request, neighbour };
-        controls.under_way.insert(id, under_way);
+        let in_flight = InFlight { request, neighbour };
+        controls.in_flight.insert(id, in_flight);
         if matches!(message, RingMessage::Leave { .. }) {
-            controls.farewells.insert(id);
+            controls.leave_notices.insert(id);
         }
         match neighbour {
             Some(_) => self.begin_send(id, outgoing, now),
@@ -146,8 +146,8 @@ impl Peer {
             return false;
         }
         let controls = &mut self.ring.controls;
-        controls.farewells.remove(&id);
-        let Some(ended) = controls.under_way.remove(&id) else {
+        controls.leave_notices.remove(&id);
+        let Some(ended) = controls.in_flight.remove(&id) else {
             return true;
         };
         if let Some(neighbour) = ended.neighbour {
@@ -160,13 +160,13 @@ impl Peer {
     }
 
     /// Whether every Leave message is in a lane or has failed.
-    pub(super) fn farewells_said(&self) -> bool {
-        self.ring.controls.farewells.is_empty()
+    pub(super) fn leave_notices_sent(&self) -> bool {
+        self.ring.controls.leave_notices.is_empty()
     }
 
     /// The request that a send carries, if it is one of the ring's.
     pub(super) fn ring_request(&self, id: SendId) -> Option<RequestId> {
-        self.ring.controls.under_way.get(&id)?.request
+        self.ring.controls.in_flight.get(&id)?.request
     }
 
     /// Whether an admitted message is for the ring instead of the application.
@@ -223,7 +223,7 @@ impl Peer {
             return Ok(());
         }
         if let RingMessage::KeyOf { id, account } = message {
-            let told = self.key_told(account, now);
+            let told = self.key_answer(account, now);
             if let Some(ring) = &mut self.ring.ring {
                 ring.answer_key(from, via, id, told);
             }

@@ -17,8 +17,8 @@ use overlane_core::{Class, Coded, Did};
 use super::reports::Undelivered;
 use crate::counters::count;
 use crate::inbound::reorder::InboundLane;
-use crate::outbound::{Course, FORWARDED, Placing};
-use crate::trace::{Step, named, named_in};
+use crate::outbound::{FORWARDED, LaneEntry, RouteInput};
+use crate::trace::{Step, trace_key, trace_key_in};
 use crate::{LinkId, Now, Peer, Receipt, Refusal};
 
 /// The maximum number of forwarded messages that wait for one lane. More are dropped with
@@ -27,7 +27,7 @@ pub const FORWARDED_MAX: usize = 64;
 
 impl Peer {
     /// Checks that a verified payload's route allows admitting or forwarding it.
-    pub(crate) fn may_go_on(&self, payload: &Verified<Payload>) -> Result<(), Refusal> {
+    pub(crate) fn check_route(&self, payload: &Verified<Payload>) -> Result<(), Refusal> {
         let destination = payload.stream().destination;
         let relay = payload.relay();
         if destination == self.did {
@@ -55,11 +55,11 @@ impl Peer {
         }
         if let Err(declined) = self.may_relay(&payload, now) {
             let code = declined.code();
-            self.note_step(named(&payload), Step::Refused { code }, now);
+            self.note_step(trace_key(&payload), Step::Refused { code }, now);
             self.report(&Undelivered::of(&payload), WhyUnreachable::Congested, now);
             return self.refuse(link, lane, declined.into());
         }
-        match self.find_place(&payload, now) {
+        match self.find_forward_lane(&payload, now) {
             Ok(way) => self.queue_forwarded(way, payload, now),
             Err(why) => self.end_route(link, lane, &payload, why, now),
         }
@@ -93,18 +93,18 @@ impl Peer {
 
     fn queue_forwarded(
         &mut self,
-        (out, relay, course): (LinkId, RelayFields, Course),
+        (out, relay, course): (LinkId, RelayFields, RouteInput),
         payload: Verified<Payload>,
         now: Now,
     ) {
         let class = payload.class();
-        match self.carry_on(payload, relay, now) {
+        match self.sign_forwarded(payload, relay, now) {
             Ok(receipt) => {
                 let neighbour = relay.next_hop;
                 let step = Step::Way { neighbour, class };
-                self.note_step(named_in(&receipt), step, now);
-                let placing = Placing::forwarded(receipt, course);
-                self.outbound.queue((out, class), placing);
+                self.note_step(trace_key_in(&receipt), step, now);
+                let entry = LaneEntry::forwarded(receipt, course);
+                self.outbound.queue((out, class), entry);
                 self.pump_out_lane((out, class), now);
             }
             Err(error) => tracing::error!(%error, "cannot forward a verified payload"),
@@ -121,14 +121,14 @@ impl Peer {
         now: Now,
     ) {
         let code = why.code();
-        self.note_step(named(payload), Step::Refused { code }, now);
+        self.note_step(trace_key(payload), Step::Refused { code }, now);
         self.report(&Undelivered::of(payload), why, now);
         let destination = payload.stream().destination;
         self.refuse(link, lane, Refusal::Route { destination, why });
     }
 
     /// The link and relay fields for a transaction that this node sends or retransmits.
-    pub(crate) fn way(
+    pub(crate) fn route_own(
         &self,
         destination: Did,
         (via, reply_via): (Option<Did>, Option<Did>),
@@ -149,12 +149,12 @@ impl Peer {
             handed_off: false,
             reply_via,
         };
-        let way = self.next_hop(Course::own(relay));
+        let way = self.next_hop(RouteInput::own(relay));
         way.filter(|way| self.may_reach(destination, way.1.next_hop))
     }
 
     /// The link and relay fields for a queued message, given the current links.
-    pub(crate) fn steer(&self, course: Course) -> Option<(LinkId, RelayFields)> {
+    pub(crate) fn reroute(&self, course: RouteInput) -> Option<(LinkId, RelayFields)> {
         let way = self.next_hop(course);
         way.filter(|way| self.may_reach(course.relay.destination, way.1.next_hop))
     }
@@ -164,7 +164,10 @@ impl Peer {
         self.ring.ring.is_some() || next_hop == destination
     }
 
-    fn next_hop(&self, Course { mut relay, around }: Course) -> Option<(LinkId, RelayFields)> {
+    fn next_hop(
+        &self,
+        RouteInput { mut relay, around }: RouteInput,
+    ) -> Option<(LinkId, RelayFields)> {
         self.ring.redirect(&mut relay);
         let around = around.filter(|_| !self.ring.is_off_ring_link(relay.destination));
         let routed = match self.ring.ring.as_ref().zip(around) {
@@ -177,7 +180,7 @@ impl Peer {
     }
 
     /// Signs the same transaction for another next hop.
-    pub(crate) fn carry_elsewhere(
+    pub(crate) fn sign_for_other_hop(
         &self,
         receipt: &Receipt,
         relay: RelayFields,
@@ -197,17 +200,17 @@ impl Peer {
     }
 
     /// The next hop of a message, if its lane has room after older messages have moved there.
-    fn find_place(
+    fn find_forward_lane(
         &mut self,
         payload: &Verified<Payload>,
         now: Now,
-    ) -> Result<(LinkId, RelayFields, Course), WhyUnreachable> {
+    ) -> Result<(LinkId, RelayFields, RouteInput), WhyUnreachable> {
         let course = self.course(payload)?;
         let (link, relay) = self.next_hop(course).ok_or(WhyUnreachable::NoRoute)?;
         let lane = (link, payload.class());
         let has_room = |peer: &Self| peer.outbound.forwarded(lane) < FORWARDED_MAX;
         if has_room(self) {
-            self.bring_along(lane, relay.next_hop, &payload.stream(), now);
+            self.migrate_older(lane, relay.next_hop, &payload.stream(), now);
             self.pump_out_lane(lane, now);
         }
         match has_room(self) {
@@ -216,7 +219,7 @@ impl Peer {
         }
     }
 
-    fn course(&self, payload: &Verified<Payload>) -> Result<Course, WhyUnreachable> {
+    fn course(&self, payload: &Verified<Payload>) -> Result<RouteInput, WhyUnreachable> {
         let mut relay = *payload.relay();
         if relay.hop_budget <= 1 {
             return Err(WhyUnreachable::HopBudget);
@@ -233,10 +236,10 @@ impl Peer {
         // The step from a leaf to its gateway is not part of the route.
         relay.handed_off &= !self.ring.serving.has_leaf(payload.hop());
         let around = relay.reply_via.map(|_| payload.origin());
-        Ok(Course { relay, around })
+        Ok(RouteInput { relay, around })
     }
 
-    fn carry_on(
+    fn sign_forwarded(
         &self,
         payload: Verified<Payload>,
         relay: RelayFields,
@@ -273,7 +276,7 @@ impl Peer {
         let why = WhyUnreachable::NoRoute;
         count(&mut self.counters.refused, why.code());
         let step = Step::Refused { code: why.code() };
-        self.note_step(named_in(receipt), step, now);
+        self.note_step(trace_key_in(receipt), step, now);
         match Undelivered::in_frame(receipt) {
             Some(undelivered) => self.report(&undelivered, why, now),
             None => tracing::error!("cannot decode a frame that this node created"),
@@ -291,9 +294,9 @@ impl Peer {
     }
 }
 
-impl Placing {
+impl LaneEntry {
     /// The queue entry of a forwarded message.
-    fn forwarded(receipt: Receipt, course: Course) -> Self {
+    fn forwarded(receipt: Receipt, course: RouteInput) -> Self {
         Self {
             id: FORWARDED,
             receipt,

@@ -39,14 +39,14 @@ use control::Controls;
 use leaf::{Leaf, Serving};
 use relay_limit::RelayLimit;
 use reports::Reports;
-use requests::Asks;
+use requests::Requests;
 
 /// The maximum number of peers whose last link failure is remembered.
 const FAILURES_MAX: usize = 64;
 
 /// The peer's state for the ring.
 #[derive(Debug)]
-pub(crate) struct RingPart {
+pub(crate) struct RingState {
     own: Did,
     /// The next hops: linked peers that are not leaves. On a leaf, only its gateway.
     linked: BTreeSet<Did>,
@@ -58,7 +58,7 @@ pub(crate) struct RingPart {
     serving: Serving,
     controls: Controls,
     challenges: Challenges,
-    asks: Asks,
+    asks: Requests,
     reports: Reports,
     relay_limit: RelayLimit,
     links_max: usize,
@@ -66,7 +66,7 @@ pub(crate) struct RingPart {
     failures: BTreeMap<Did, &'static str>,
 }
 
-impl RingPart {
+impl RingState {
     pub(crate) fn new(own: Did, steady_ms: u64) -> Self {
         Self {
             own,
@@ -77,7 +77,7 @@ impl RingPart {
             serving: Serving::default(),
             controls: Controls::new([0; 32]),
             challenges: Challenges::default(),
-            asks: Asks::default(),
+            asks: Requests::default(),
             reports: Reports::new(steady_ms),
             relay_limit: RelayLimit::default(),
             links_max: LINKS_DEFAULT_MAX,
@@ -190,7 +190,7 @@ impl Peer {
     /// Whether the notices of [`leave_ring`](Self::leave_ring) are in the neighbours' lanes, or
     /// there is no neighbour to notify.
     pub fn has_left(&self) -> bool {
-        self.farewells_said()
+        self.leave_notices_sent()
     }
 
     // Inputs.

@@ -14,7 +14,7 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did};
 
 use crate::counters::count;
-use crate::inbound::place_bytes;
+use crate::inbound::slot_bytes;
 use crate::policy::PolicyRefusal;
 use crate::quota::limits_of;
 use crate::services::{Inbound, Subsystem, namespace_of};
@@ -97,7 +97,7 @@ impl Peer {
         if !relay.disabled
             && let Some((limits, bucket)) = &mut relay.limit
             && bucket
-                .take(limits, place_bytes(payload), now.steady_ms)
+                .take(limits, slot_bytes(payload), now.steady_ms)
                 .is_ok()
         {
             return Ok(());
@@ -153,7 +153,7 @@ impl Subsystem for RelaySubsystem {
             peer.effects
                 .push_back(Effect::Connect { peer: destination });
         }
-        peer.free_place(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, 0, now);
     }
 
     fn settle(&self, peer: &mut Peer, now: Now) -> bool {

@@ -75,7 +75,7 @@ pub(super) struct Undelivered {
     digest: TransactionDigest,
     reply_via: Option<Did>,
     /// Whether its origin gets a report. Ring replies and reports get none.
-    is_told: bool,
+    is_reportable: bool,
 }
 
 impl Undelivered {
@@ -85,7 +85,7 @@ impl Undelivered {
             destination: payload.stream().destination,
             digest: payload.digest(),
             reply_via: payload.relay().reply_via,
-            is_told: is_told(&payload.message()),
+            is_reportable: is_reportable(&payload.message()),
         }
     }
 
@@ -97,12 +97,12 @@ impl Undelivered {
             destination: receipt.stream.destination,
             digest: receipt.digest,
             reply_via: payload.relay().reply_via,
-            is_told: is_told(&payload.transaction().data().message()),
+            is_reportable: is_reportable(&payload.transaction().data().message()),
         })
     }
 }
 
-fn is_told(message: &Message<'_>) -> bool {
+fn is_reportable(message: &Message<'_>) -> bool {
     match message {
         Message::Control(body) if RingMessage::is_ring(body) => {
             RingMessage::from_body(body).is_ok_and(|message| message.asks().is_some())
@@ -165,9 +165,9 @@ impl Peer {
             destination,
             digest,
             reply_via,
-            is_told,
+            is_reportable,
         } = *undelivered;
-        if !is_told || self.ring.ring.is_none() {
+        if !is_reportable || self.ring.ring.is_none() {
             return;
         }
         if origin == self.did {
@@ -226,7 +226,7 @@ impl Peer {
             _ if of_mail => {}
             _ => {
                 self.note_later(digest, Step::Unreachable { reporter, why }, now);
-                self.tell(Event::Unreachable {
+                self.emit(Event::Unreachable {
                     stream: recent.stream,
                     sequence: recent.sequence,
                     digest,

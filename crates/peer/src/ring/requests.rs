@@ -55,14 +55,14 @@ impl Coded for Declined {
 
 /// The requests and offers in progress.
 #[derive(Debug, Default)]
-pub(super) struct Asks {
+pub(super) struct Requests {
     asked: BTreeMap<RequestId, AskId>,
-    offers: BTreeMap<OfferId, Asker>,
+    offers: BTreeMap<OfferId, Requester>,
     offers_taken: u64,
 }
 
 /// The address for an answer: the requester, its reply waypoint and its request id.
-type Asker = (Did, Option<Did>, RequestId);
+type Requester = (Did, Option<Did>, RequestId);
 
 impl Peer {
     /// Sends a request to another node. The answer comes as [`Effect::Asked`]. A request to this
@@ -136,12 +136,12 @@ impl Peer {
     }
 
     /// Handles an incoming link offer, which the neighbour `by` delivered.
-    pub(super) fn take_offer(&mut self, asker: Asker, bytes: Vec<u8>, by: Did) {
+    pub(super) fn take_offer(&mut self, asker: Requester, bytes: Vec<u8>, by: Did) {
         let (from, via, id) = asker;
         let declined = if self.ring.asks.offers.len() >= OFFERS_MAX {
             Some(Declined::OffersFull)
         } else {
-            (!self.has_place_for(from)).then_some(Declined::SlotsFull)
+            (!self.has_slot_for(from)).then_some(Declined::SlotsFull)
         };
         if let Some(declined) = declined {
             let code = declined.code();

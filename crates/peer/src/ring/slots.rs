@@ -13,7 +13,7 @@ use overlane_core::replay::Bound;
 use overlane_core::ring::bounds::{CONNECTIONS_MAX, SUCCESSORS_KEPT};
 use overlane_core::ring::is_between;
 
-use super::RingPart;
+use super::RingState;
 use crate::driver::PEERS_DEFAULT_MAX;
 use crate::{Effect, Limits, Now, Peer};
 
@@ -29,7 +29,7 @@ const _: () = assert!(
 );
 const _: () = assert!(RING_RESERVE < LINKS_DEFAULT_MAX && LINKS_DEFAULT_MAX <= CONNECTIONS_MAX);
 
-impl RingPart {
+impl RingState {
     /// The usage of the link limit.
     pub(crate) fn links_bound(&self) -> Bound {
         Bound {
@@ -43,7 +43,7 @@ impl RingPart {
     }
 
     /// The number of unreserved link slots. With too few slots for a reserve, all are unreserved.
-    fn places_for_anybody(&self) -> usize {
+    fn unreserved_slots(&self) -> usize {
         match self.links_max.checked_sub(RING_RESERVE) {
             None | Some(0) => self.links_max,
             Some(places) => places,
@@ -74,12 +74,12 @@ impl Peer {
 
     /// Whether a link to `peer` may take a slot: an unreserved one is free, or the ring needs the
     /// link.
-    pub(super) fn has_place_for(&self, peer: Did) -> bool {
+    pub(super) fn has_slot_for(&self, peer: Did) -> bool {
         if self.is_leaf() {
-            return self.leaf_has_place_for(peer);
+            return self.leaf_has_slot_for(peer);
         }
         let linked = &self.ring.linked;
-        if linked.contains(&peer) || linked.len() < self.ring.places_for_anybody() {
+        if linked.contains(&peer) || linked.len() < self.ring.unreserved_slots() {
             return true;
         }
         self.is_needed(peer) || self.would_be_neighbour(peer) || self.is_shortly_before(peer)
@@ -88,7 +88,7 @@ impl Peer {
     /// A link to `newcomer` came up. If the unreserved slots are exceeded, evicts a link that
     /// neither the ring nor the user needs: the oldest first, and the newcomer last.
     pub(super) fn make_room(&mut self, newcomer: Did, now: Now) {
-        if self.ring.linked.len() <= self.ring.places_for_anybody() {
+        if self.ring.linked.len() <= self.ring.unreserved_slots() {
             return;
         }
         let spare = |peer: &Did| {

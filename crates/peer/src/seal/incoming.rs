@@ -25,13 +25,13 @@ pub(super) struct Arrived {
 
 /// The queues whose first message is being opened.
 #[derive(Debug, Default)]
-pub(super) struct Opening {
-    lines: BTreeMap<Origin, VecDeque<Place>>,
+pub(super) struct OpenQueues {
+    queues: BTreeMap<Origin, VecDeque<Entry>>,
     working: BTreeMap<SealTicket, Origin>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct Entry {
     link: LinkId,
     lane: InboundLane,
     bytes: u64,
@@ -44,14 +44,14 @@ enum State {
     Ready(Result<Box<Delivery>, Refusal>),
 }
 
-impl Opening {
+impl OpenQueues {
     pub(super) fn is_empty(&self) -> bool {
-        self.lines.is_empty()
+        self.queues.is_empty()
     }
 
     /// Whether a message of this origin is being opened.
     pub(super) fn holds(&self, origin: Origin) -> bool {
-        self.lines.contains_key(&origin)
+        self.queues.contains_key(&origin)
     }
 
     /// Appends a message that a worker is opening.
@@ -65,7 +65,7 @@ impl Opening {
         let state = State::Working(ticket);
         self.push(
             origin,
-            Place {
+            Entry {
                 link,
                 lane,
                 bytes,
@@ -85,7 +85,7 @@ impl Opening {
         let state = State::Ready(message);
         self.push(
             origin,
-            Place {
+            Entry {
                 link,
                 lane,
                 bytes,
@@ -101,21 +101,21 @@ impl Opening {
         opened: Result<Box<Delivery>, Refusal>,
     ) -> Option<Origin> {
         let origin = self.working.remove(&ticket)?;
-        let line = self.lines.get_mut(&origin)?;
-        let is_it = |place: &&mut Place| matches!(place.state, State::Working(it) if it == ticket);
-        line.iter_mut().find(is_it)?.state = State::Ready(opened);
+        let queue = self.queues.get_mut(&origin)?;
+        let is_it = |entry: &&mut Entry| matches!(entry.state, State::Working(it) if it == ticket);
+        queue.iter_mut().find(is_it)?.state = State::Ready(opened);
         Some(origin)
     }
 
     /// Removes the queue's first message, unless a worker still has it.
     pub(super) fn pop(&mut self, origin: Origin) -> Option<Arrived> {
-        let line = self.lines.get_mut(&origin)?;
-        if !matches!(line.front()?.state, State::Ready(_)) {
+        let queue = self.queues.get_mut(&origin)?;
+        if !matches!(queue.front()?.state, State::Ready(_)) {
             return None;
         }
-        let first = line.pop_front()?;
-        if line.is_empty() {
-            self.lines.remove(&origin);
+        let first = queue.pop_front()?;
+        if queue.is_empty() {
+            self.queues.remove(&origin);
         }
         match first.state {
             State::Ready(message) => Some(Arrived {
@@ -128,7 +128,7 @@ impl Opening {
         }
     }
 
-    fn push(&mut self, origin: Origin, place: Place) {
-        self.lines.entry(origin).or_default().push_back(place);
+    fn push(&mut self, origin: Origin, entry: Entry) {
+        self.queues.entry(origin).or_default().push_back(entry);
     }
 }

@@ -85,7 +85,7 @@ impl Keys {
     }
 
     /// The encoded key and card of an account, for answering a lookup.
-    pub(super) fn told(&self, did: Did) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
+    pub(super) fn answer(&self, did: Did) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         let Some(known) = self.known.get(&did) else {
             return (None, None);
         };
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn law_keys_are_bounded_and_the_one_used_longest_ago_is_forgotten() {
+    fn law_the_least_recently_used_key_is_evicted() {
         let mut keys = Keys::default();
         let kept = account(0);
         assert!(keys.learn(kept.did(), kept.key()));

@@ -19,7 +19,7 @@ use crate::{Now, Peer, SendError};
 
 /// The key lookups in progress.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct KeyLookups {
     /// The destinations whose keys are being looked up.
     asked: BTreeSet<Did>,
     requests: BTreeMap<RequestId, (Did, Step)>,
@@ -33,13 +33,13 @@ enum Step {
     /// Asking the ring for the account's successors.
     Chain,
     /// Asking one successor. These others remain.
-    Behind(Vec<Did>),
+    Successor(Vec<Did>),
 }
 
 /// The answers did not contain the key.
-struct NotToldOf;
+struct KeyNotSupplied;
 
-impl Coded for NotToldOf {
+impl Coded for KeyNotSupplied {
     fn code(&self) -> &'static str {
         "seal/not_told"
     }
@@ -53,13 +53,13 @@ impl Peer {
     /// Starts a lookup of a destination's key, unless one is in progress. It fails without a route,
     /// so a message to be held on an isolated node needs a cached key.
     pub(super) fn ask_key(&mut self, destination: Did, now: Now) -> Result<(), SendError> {
-        if self.way(destination, (None, None)).is_none() {
+        if self.route_own(destination, (None, None)).is_none() {
             return Err(SendError::Unreachable { destination });
         }
-        if self.sealing.asking.asked.contains(&destination) {
+        if self.sealing.lookups.asked.contains(&destination) {
             return Ok(());
         }
-        if self.sealing.asking.asked.len() >= ASKED_KEYS_MAX {
+        if self.sealing.lookups.asked.len() >= ASKED_KEYS_MAX {
             return Err(SendError::KeysAsked);
         }
         let Some(ring) = &mut self.ring.ring else {
@@ -68,9 +68,11 @@ impl Peer {
         let asked = ring.ask_key(destination, destination, now.steady_ms);
         let request = asked.map_err(|error| no_key(destination, &error))?;
         self.counters.keys_asked = self.counters.keys_asked.saturating_add(1);
-        let asking = &mut self.sealing.asking;
-        asking.asked.insert(destination);
-        asking.requests.insert(request, (destination, Step::Itself));
+        let lookups = &mut self.sealing.lookups;
+        lookups.asked.insert(destination);
+        lookups
+            .requests
+            .insert(request, (destination, Step::Itself));
         Ok(())
     }
 
@@ -81,59 +83,59 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) -> bool {
-        let Some((destination, step)) = self.sealing.asking.requests.remove(&request) else {
+        let Some((destination, step)) = self.sealing.lookups.requests.remove(&request) else {
             return false;
         };
         if let Ok(RingAnswer::Key { account, card }) = result {
-            self.learn_told(destination, account.as_deref(), card.as_deref(), now);
+            self.learn_from_answer(destination, account.as_deref(), card.as_deref(), now);
         }
         let known = self.sealing.keys.sealing_key(destination, now.wall_ms);
         let next = match (known, step, result) {
             (Some(_), ..) => None,
-            (None, Step::Itself, _) => self.ask_who_is_behind(destination, now),
+            (None, Step::Itself, _) => self.look_up_successors(destination, now),
             (None, Step::Chain, Ok(RingAnswer::Chain(chain))) => {
                 let chain = chain.iter().take(CHAIN).copied();
-                self.ask_one_behind(destination, chain.collect(), now)
+                self.ask_next_successor(destination, chain.collect(), now)
             }
             (None, Step::Chain, _) => None,
-            (None, Step::Behind(rest), _) => self.ask_one_behind(destination, rest, now),
+            (None, Step::Successor(rest), _) => self.ask_next_successor(destination, rest, now),
         };
         if next.is_some() {
             return true;
         }
-        self.sealing.asking.asked.remove(&destination);
+        self.sealing.lookups.asked.remove(&destination);
         let why = match result {
             Err(error) => no_key(destination, error),
-            Ok(_) => no_key(destination, &NotToldOf),
+            Ok(_) => no_key(destination, &KeyNotSupplied),
         };
-        for stream in self.sealing.lines.of(destination) {
+        for stream in self.sealing.queues.of(destination) {
             if known.is_none() {
                 self.give_up_keys(stream, &why);
             }
-            self.move_line(stream, now);
+            self.pump_seal_queue(stream, now);
         }
         true
     }
 
     /// Looks up the account's successors, after the account itself supplied no key.
-    fn ask_who_is_behind(&mut self, destination: Did, now: Now) -> Option<()> {
+    fn look_up_successors(&mut self, destination: Did, now: Now) -> Option<()> {
         let ring = self.ring.ring.as_mut()?;
         let request = ring.chain(destination, now.steady_ms).ok()?;
-        let asking = (destination, Step::Chain);
-        self.sealing.asking.requests.insert(request, asking);
+        let lookups = (destination, Step::Chain);
+        self.sealing.lookups.requests.insert(request, lookups);
         Some(())
     }
 
     /// Asks the next successor, if one is left.
-    fn ask_one_behind(&mut self, destination: Did, mut rest: Vec<Did>, now: Now) -> Option<()> {
+    fn ask_next_successor(&mut self, destination: Did, mut rest: Vec<Did>, now: Now) -> Option<()> {
         // This node has already checked its own cache.
         rest.retain(|it| *it != self.did);
         while !rest.is_empty() {
             let to = rest.remove(0);
             let ring = self.ring.ring.as_mut()?;
             if let Ok(request) = ring.ask_key(to, destination, now.steady_ms) {
-                let asking = (destination, Step::Behind(rest));
-                self.sealing.asking.requests.insert(request, asking);
+                let lookups = (destination, Step::Successor(rest));
+                self.sealing.lookups.requests.insert(request, lookups);
                 return Some(());
             }
         }
@@ -141,7 +143,13 @@ impl Peer {
     }
 
     /// Caches the valid parts of an answer: a key that hashes to `of`, and a card that `of` signed.
-    fn learn_told(&mut self, of: Did, account: Option<&[u8]>, card: Option<&[u8]>, now: Now) {
+    fn learn_from_answer(
+        &mut self,
+        of: Did,
+        account: Option<&[u8]>,
+        card: Option<&[u8]>,
+        now: Now,
+    ) {
         let account = account.and_then(|bytes| AccountKey::from_protobuf(bytes).ok());
         if let Some(account) = account.filter(|account| account.did() == of) {
             self.note_account(of, &account, now);
@@ -155,9 +163,9 @@ impl Peer {
 
     /// The encoded key and card with which this node answers a lookup of its own or a cached
     /// account.
-    pub(crate) fn key_told(&self, of: Did, now: Now) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
+    pub(crate) fn key_answer(&self, of: Did, now: Now) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         if of != self.did {
-            return self.sealing.keys.told(of);
+            return self.sealing.keys.answer(of);
         }
         let account = self.signer.delegation().account();
         let card = match (&self.sealing.secret, account.kind()) {
@@ -224,7 +232,7 @@ mod tests {
         let mut told = |of: &Account, key: Option<&Account>, card: Option<&[u8]>, wall_ms: u64| {
             let now = Now { wall_ms, ..NOW };
             let key = key.map(|account| account.key().to_protobuf().to_vec());
-            peer.learn_told(of.did(), key.as_deref(), card, now);
+            peer.learn_from_answer(of.did(), key.as_deref(), card, now);
             peer.sealing.keys.sealing_key(of.did(), wall_ms)
         };
         let its_own = SealingKey::of_account(edwards.key());

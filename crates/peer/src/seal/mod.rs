@@ -22,7 +22,7 @@ use overlane_core::{Class, Coded, Did};
 
 use crate::inbound::reorder::InboundLane;
 use crate::outbound::OutKey;
-use crate::trace::{Step, named};
+use crate::trace::{Step, trace_key};
 use crate::{
     Delivery, Effect, LinkId, Now, Outgoing, Peer, Refusal, SendError, SendId, is_reserved,
 };
@@ -31,11 +31,11 @@ pub use job::{SealJob, SealResult, SealSeed, SealTicket};
 pub use key_cache::KEYS_MAX;
 pub use outgoing::ASKED_KEYS_MAX;
 
-use incoming::{Arrived, Opening};
+use incoming::{Arrived, OpenQueues};
 use job::{Done, Work};
 use key_cache::Keys;
-use key_lookup::Asking;
-use outgoing::{Lines, Withdrawn};
+use key_lookup::KeyLookups;
+use outgoing::{SealQueues, Withdrawn};
 use session::SessionState;
 
 /// The peer's state for sealing.
@@ -46,9 +46,9 @@ pub(crate) struct Sealing {
     /// Whether unsealed application messages are refused.
     requires: bool,
     keys: Keys,
-    lines: Lines,
-    opening: Opening,
-    asking: Asking,
+    queues: SealQueues,
+    opening: OpenQueues,
+    lookups: KeyLookups,
     sessions: SessionState,
     tickets: u64,
 }
@@ -66,7 +66,7 @@ impl Sealing {
     }
 
     pub(crate) fn is_settled(&self) -> bool {
-        self.lines.is_empty() && self.opening.is_empty()
+        self.queues.is_empty() && self.opening.is_empty()
     }
 }
 
@@ -123,25 +123,25 @@ impl Peer {
     pub(crate) fn begin_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         let stream = (outgoing.destination, outgoing.class());
         let needs_key = outgoing.seal.is_some() || outgoing.in_session;
-        if !needs_key && !self.sealing.lines.holds(stream) {
+        if !needs_key && !self.sealing.queues.holds(stream) {
             self.outbound.wait(stream, id, outgoing, now.steady_ms);
             return self.reserve(stream, now);
         }
-        self.sealing.lines.push(stream, id, outgoing);
-        self.move_line(stream, now);
+        self.sealing.queues.push(stream, id, outgoing);
+        self.pump_seal_queue(stream, now);
     }
 
     /// Advances a stream's sealing queue: starts jobs if the key is known or else looks it up, and
     /// releases the messages that are ready.
-    fn move_line(&mut self, stream: OutKey, now: Now) {
+    fn pump_seal_queue(&mut self, stream: OutKey, now: Now) {
         let destination = stream.0;
-        if self.sealing.lines.waits(stream) {
+        if self.sealing.queues.waits(stream) {
             match self.sealing.keys.sealing_key(destination, now.wall_ms) {
                 Some(key) => {
-                    for (id, outgoing) in self.sealing.lines.take_for_session(stream) {
+                    for (id, outgoing) in self.sealing.queues.take_for_session(stream) {
                         self.send_in_session(id, outgoing, &key, now);
                     }
-                    self.seal_line(stream, key);
+                    self.start_seal_jobs(stream, key);
                 }
                 None => {
                     if let Err(error) = self.ask_key(destination, now) {
@@ -151,7 +151,7 @@ impl Peer {
             }
         }
         let mut moved = false;
-        while let Some((id, outgoing)) = self.sealing.lines.pop(stream) {
+        while let Some((id, outgoing)) = self.sealing.queues.pop(stream) {
             self.outbound.wait(stream, id, outgoing, now.steady_ms);
             moved = true;
         }
@@ -160,14 +160,14 @@ impl Peer {
         }
     }
 
-    fn seal_line(&mut self, stream: OutKey, key: SealingKey) {
+    fn start_seal_jobs(&mut self, stream: OutKey, key: SealingKey) {
         let context = SealContext {
             network: self.network,
             origin: self.did,
             destination: stream.0,
         };
         let (tickets, effects) = (&mut self.sealing.tickets, &mut self.effects);
-        self.sealing.lines.work(stream, key, |key, outgoing| {
+        self.sealing.queues.work(stream, key, |key, outgoing| {
             let ticket = SealTicket(*tickets);
             *tickets += 1;
             let job = SealJob(Work::Seal(key, context, outgoing));
@@ -182,9 +182,9 @@ impl Peer {
             Err(error) => (None, Some(error)),
         };
         let withdrawn = |id| self.outbound.is_withdrawn(id);
-        let is_withdrawn = self.sealing.lines.id_of(ticket).is_some_and(withdrawn);
+        let is_withdrawn = self.sealing.queues.id_of(ticket).is_some_and(withdrawn);
         let outgoing = outgoing.filter(|_| !is_withdrawn);
-        let Some((stream, id, bytes)) = self.sealing.lines.finish(ticket, outgoing) else {
+        let Some((stream, id, bytes)) = self.sealing.queues.finish(ticket, outgoing) else {
             return;
         };
         let error = if is_withdrawn {
@@ -196,7 +196,7 @@ impl Peer {
             Some(error) => self.not_sealed(stream, id, bytes, error),
             None => self.counters.sealed = self.counters.sealed.saturating_add(1),
         }
-        self.move_line(stream, now);
+        self.pump_seal_queue(stream, now);
     }
 
     fn not_sealed(&mut self, stream: OutKey, id: SendId, bytes: u64, error: SendError) {
@@ -205,19 +205,19 @@ impl Peer {
     }
 
     fn give_up_keys(&mut self, stream: OutKey, error: &SendError) {
-        for waiting in self.sealing.lines.give_up(stream) {
+        for waiting in self.sealing.queues.give_up(stream) {
             self.not_sealed(stream, waiting.id, waiting.bytes, error.clone());
         }
     }
 
     /// Cancels a send that is being sealed or waits for that. Returns whether it was found.
     pub(crate) fn withdraw_unsealed(&mut self, id: SendId, now: Now) -> bool {
-        match self.sealing.lines.withdraw(id) {
+        match self.sealing.queues.withdraw(id) {
             None => return false,
             Some((_, Withdrawn::Working)) => self.outbound.withdraw_later(id),
             Some((stream, Withdrawn::Taken(bytes))) => {
                 self.not_sealed(stream, id, bytes, SendError::Cancelled);
-                self.move_line(stream, now);
+                self.pump_seal_queue(stream, now);
             }
         }
         true
@@ -230,9 +230,9 @@ impl Peer {
         if !self.sealing.keys.learn(did, account) {
             return false;
         }
-        let streams = self.sealing.lines.of(did);
+        let streams = self.sealing.queues.of(did);
         for &stream in &streams {
-            self.move_line(stream, now);
+            self.pump_seal_queue(stream, now);
         }
         !streams.is_empty()
     }
@@ -311,7 +311,7 @@ impl Peer {
             match self.sealing.requires && is_apps && !payload.is_open() {
                 true => {
                     let code = Refusal::NotSealed.code();
-                    self.note_step(named(payload), Step::Refused { code }, now);
+                    self.note_step(trace_key(payload), Step::Refused { code }, now);
                     Err(Refusal::NotSealed)
                 }
                 false => Ok(message),
@@ -326,7 +326,7 @@ impl Peer {
             // It was admitted, so it is consumed, and its slot is freed.
             Err(refusal) => {
                 self.refuse(link, lane, refusal);
-                self.free_place(lane, bytes, now);
+                self.free_slot(lane, bytes, now);
             }
         }
     }

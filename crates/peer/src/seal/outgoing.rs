@@ -19,8 +19,8 @@ pub const ASKED_KEYS_MAX: usize = 64;
 
 /// The queues of streams whose first message is not sealed yet.
 #[derive(Debug, Default)]
-pub(super) struct Lines {
-    lines: BTreeMap<OutKey, VecDeque<Waiting>>,
+pub(super) struct SealQueues {
+    queues: BTreeMap<OutKey, VecDeque<Waiting>>,
     working: BTreeMap<SealTicket, OutKey>,
 }
 
@@ -50,14 +50,14 @@ pub(super) enum Withdrawn {
     Working,
 }
 
-impl Lines {
+impl SealQueues {
     pub(super) fn is_empty(&self) -> bool {
-        self.lines.is_empty()
+        self.queues.is_empty()
     }
 
     /// Whether this stream has a queue.
     pub(super) fn holds(&self, stream: OutKey) -> bool {
-        self.lines.contains_key(&stream)
+        self.queues.contains_key(&stream)
     }
 
     /// Appends a message to its stream's queue.
@@ -68,7 +68,7 @@ impl Lines {
             false => State::Ready(Box::new(outgoing)),
         };
         let waiting = Waiting { id, bytes, state };
-        self.lines.entry(stream).or_default().push_back(waiting);
+        self.queues.entry(stream).or_default().push_back(waiting);
     }
 
     /// Starts a job for each message that waited for this key.
@@ -78,7 +78,7 @@ impl Lines {
         key: SealingKey,
         mut begin: impl FnMut(SealingKey, Box<Outgoing>) -> SealTicket,
     ) {
-        for waiting in self.lines.get_mut(&stream).into_iter().flatten() {
+        for waiting in self.queues.get_mut(&stream).into_iter().flatten() {
             // A placeholder that is overwritten at once. No job has this ticket.
             let state = std::mem::replace(&mut waiting.state, State::Working(SealTicket(u64::MAX)));
             waiting.state = match state {
@@ -94,11 +94,11 @@ impl Lines {
 
     /// Removes the messages that waited for this key in order to be sent in a session.
     pub(super) fn take_for_session(&mut self, stream: OutKey) -> Vec<(SendId, Outgoing)> {
-        let Some(line) = self.lines.get_mut(&stream) else {
+        let Some(queue) = self.queues.get_mut(&stream) else {
             return Vec::new();
         };
         let (mut taken, mut kept) = (Vec::new(), VecDeque::new());
-        for waiting in std::mem::take(line) {
+        for waiting in std::mem::take(queue) {
             match waiting.state {
                 State::NoKey(outgoing) if outgoing.in_session => {
                     taken.push((waiting.id, *outgoing))
@@ -106,28 +106,28 @@ impl Lines {
                 state => kept.push_back(Waiting { state, ..waiting }),
             }
         }
-        *line = kept;
+        *queue = kept;
         taken
     }
 
     /// Whether a message of this stream waits for its destination's key.
     pub(super) fn waits(&self, stream: OutKey) -> bool {
-        let mut line = self.lines.get(&stream).into_iter().flatten();
-        line.any(|waiting| matches!(waiting.state, State::NoKey(_)))
+        let mut queue = self.queues.get(&stream).into_iter().flatten();
+        queue.any(|waiting| matches!(waiting.state, State::NoKey(_)))
     }
 
     /// The streams to `destination` that wait.
     pub(super) fn of(&self, destination: Did) -> Vec<OutKey> {
-        let streams = self.lines.keys().filter(|(to, _)| *to == destination);
+        let streams = self.queues.keys().filter(|(to, _)| *to == destination);
         streams.copied().collect()
     }
 
     /// The send that a worker has under this ticket.
     pub(super) fn id_of(&self, ticket: SealTicket) -> Option<SendId> {
-        let line = self.lines.get(self.working.get(&ticket)?)?;
+        let queue = self.queues.get(self.working.get(&ticket)?)?;
         let is_it =
             |waiting: &&Waiting| matches!(waiting.state, State::Working(it) if it == ticket);
-        line.iter().find(is_it).map(|waiting| waiting.id)
+        queue.iter().find(is_it).map(|waiting| waiting.id)
     }
 
     /// Records a worker's result, and returns the send. A message that was not sealed is removed.
@@ -137,34 +137,34 @@ impl Lines {
         sealed: Option<Box<Outgoing>>,
     ) -> Option<(OutKey, SendId, u64)> {
         let stream = self.working.remove(&ticket)?;
-        let line = self.lines.get_mut(&stream)?;
+        let queue = self.queues.get_mut(&stream)?;
         let is_it = |waiting: &Waiting| matches!(waiting.state, State::Working(it) if it == ticket);
-        let at = line.iter().position(is_it)?;
-        let (id, bytes) = line.get(at).map(|waiting| (waiting.id, waiting.bytes))?;
+        let at = queue.iter().position(is_it)?;
+        let (id, bytes) = queue.get(at).map(|waiting| (waiting.id, waiting.bytes))?;
         match sealed {
             Some(outgoing) => {
-                if let Some(waiting) = line.get_mut(at) {
+                if let Some(waiting) = queue.get_mut(at) {
                     waiting.state = State::Ready(outgoing);
                 }
             }
-            None => drop(line.remove(at)),
+            None => drop(queue.remove(at)),
         }
         Some((stream, id, bytes))
     }
 
     /// Removes the stream's first message if it is ready.
     pub(super) fn pop(&mut self, stream: OutKey) -> Option<(SendId, Outgoing)> {
-        let line = self.lines.get_mut(&stream)?;
-        if line.is_empty() {
-            self.lines.remove(&stream);
+        let queue = self.queues.get_mut(&stream)?;
+        if queue.is_empty() {
+            self.queues.remove(&stream);
             return None;
         }
-        if !matches!(line.front()?.state, State::Ready(_)) {
+        if !matches!(queue.front()?.state, State::Ready(_)) {
             return None;
         }
-        let first = line.pop_front()?;
-        if line.is_empty() {
-            self.lines.remove(&stream);
+        let first = queue.pop_front()?;
+        if queue.is_empty() {
+            self.queues.remove(&stream);
         }
         match first.state {
             State::Ready(outgoing) => Some((first.id, *outgoing)),
@@ -174,30 +174,30 @@ impl Lines {
 
     /// Removes the messages that wait for this stream's key.
     pub(super) fn give_up(&mut self, stream: OutKey) -> Vec<Waiting> {
-        let Some(line) = self.lines.get_mut(&stream) else {
+        let Some(queue) = self.queues.get_mut(&stream) else {
             return Vec::new();
         };
         let waits = |waiting: &Waiting| matches!(waiting.state, State::NoKey(_));
         let (given_up, kept): (Vec<_>, VecDeque<_>) = {
-            let line = std::mem::take(line).into_iter();
-            let (given_up, kept): (Vec<_>, Vec<_>) = line.partition(waits);
+            let queue = std::mem::take(queue).into_iter();
+            let (given_up, kept): (Vec<_>, Vec<_>) = queue.partition(waits);
             (given_up, kept.into())
         };
-        *line = kept;
+        *queue = kept;
         given_up
     }
 
     /// Removes a send, unless a worker has it.
     pub(super) fn withdraw(&mut self, id: SendId) -> Option<(OutKey, Withdrawn)> {
-        for (&stream, line) in &mut self.lines {
-            let Some(at) = line.iter().position(|waiting| waiting.id == id) else {
+        for (&stream, queue) in &mut self.queues {
+            let Some(at) = queue.iter().position(|waiting| waiting.id == id) else {
                 continue;
             };
             let working = |waiting: &Waiting| matches!(waiting.state, State::Working(_));
-            if line.get(at).is_some_and(working) {
+            if queue.get(at).is_some_and(working) {
                 return Some((stream, Withdrawn::Working));
             }
-            let bytes = line.remove(at).map_or(0, |waiting| waiting.bytes);
+            let bytes = queue.remove(at).map_or(0, |waiting| waiting.bytes);
             return Some((stream, Withdrawn::Taken(bytes)));
         }
         None

@@ -95,7 +95,7 @@ impl Peer {
         if !sessions.is_some_and(|sessions| sessions.take_back(id.0)) {
             return false;
         }
-        self.not_in_session(id.0, SendError::Cancelled);
+        self.fail_session_send(id.0, SendError::Cancelled);
         true
     }
 
@@ -132,7 +132,7 @@ impl Peer {
         }
         // A message carries at most one body, which inherits its dispatch slot.
         let mut place = Some((lane, bytes));
-        while let Some(action) = self.next_of_session() {
+        while let Some(action) = self.poll_session_action() {
             match (action, place) {
                 (SessionAction::Received { from, body }, Some(held)) => {
                     if let Err(refusal) = self.accepts(from) {
@@ -149,11 +149,11 @@ impl Peer {
                         body,
                     });
                 }
-                (action, _) => self.do_for_session(action, now),
+                (action, _) => self.handle_session_action(action, now),
             }
         }
         if let Some((lane, bytes)) = place {
-            self.free_place(lane, bytes, now);
+            self.free_slot(lane, bytes, now);
         }
         None
     }
@@ -161,9 +161,9 @@ impl Peer {
     /// Carries out the sessions' actions. Returns whether there were any.
     pub(crate) fn serve_sessions(&mut self, now: Now) -> bool {
         let mut any = false;
-        while let Some(action) = self.next_of_session() {
+        while let Some(action) = self.poll_session_action() {
             any = true;
-            self.do_for_session(action, now);
+            self.handle_session_action(action, now);
         }
         any
     }
@@ -179,29 +179,31 @@ impl Peer {
     }
 
     /// Whether a send id belongs to a session's own message.
-    pub(crate) fn is_sessions(id: SendId) -> bool {
+    pub(crate) fn is_session_send(id: SendId) -> bool {
         id.0 >> 61 == 1
     }
 
-    fn next_of_session(&mut self) -> Option<SessionAction> {
+    fn poll_session_action(&mut self) -> Option<SessionAction> {
         self.sealing.sessions.machine.as_mut()?.poll_action()
     }
 
-    fn do_for_session(&mut self, action: SessionAction, now: Now) {
+    fn handle_session_action(&mut self, action: SessionAction, now: Now) {
         match action {
-            SessionAction::Say { to, body, token } => self.say_in_session(to, &body, token, now),
+            SessionAction::Say { to, body, token } => {
+                self.send_session_message(to, &body, token, now)
+            }
             SessionAction::Failed { tokens, error, .. } => {
                 for token in tokens {
-                    self.not_in_session(token, SendError::Session(error));
+                    self.fail_session_send(token, SendError::Session(error));
                 }
             }
-            SessionAction::Lost { with, sent } => self.tell(Event::SessionLost { with, sent }),
+            SessionAction::Lost { with, sent } => self.emit(Event::SessionLost { with, sent }),
             // A body only comes with a message, and `take_for_session` has dispatched it.
             SessionAction::Received { .. } | SessionAction::Established { .. } => {}
         }
     }
 
-    fn say_in_session(&mut self, to: Did, body: &[u8], token: Option<u64>, now: Now) {
+    fn send_session_message(&mut self, to: Did, body: &[u8], token: Option<u64>, now: Now) {
         let Ok(data) = Data::parse(to_vec(&Message::E2e(body))) else {
             return tracing::error!("a session message exceeds its size limit");
         };
@@ -231,7 +233,7 @@ impl Peer {
         self.reserve(stream, now);
     }
 
-    fn not_in_session(&mut self, token: u64, error: SendError) {
+    fn fail_session_send(&mut self, token: u64, error: SendError) {
         if let Some(((to, _), outgoing)) = self.sealing.sessions.waiting.remove(&token) {
             let id = SendId(token);
             self.outbound.end(id, to, outgoing.data_bytes(), None);

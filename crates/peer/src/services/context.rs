@@ -101,7 +101,7 @@ impl<'a, S: Service> Context<'a, S> {
 
     /// Frees the dispatch slot of a received message.
     pub(crate) fn release(&mut self, lane: InboundLane) {
-        self.peer.free_place(lane, 0, self.now);
+        self.peer.free_slot(lane, 0, self.now);
     }
 
     /// Counts a message that the service drops as malformed or unsolicited.

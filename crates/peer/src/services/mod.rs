@@ -248,7 +248,7 @@ impl Peer {
             Some(owner) => owner.receive(self, inbound, now),
             None => {
                 self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
-                self.free_place(inbound.lane, 0, now);
+                self.free_slot(inbound.lane, 0, now);
             }
         }
         None

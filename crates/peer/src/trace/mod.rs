@@ -153,14 +153,14 @@ impl StoryOf {
 }
 
 #[derive(Debug, Default)]
-struct Shelf {
+struct TraceBuffer {
     stories: BTreeMap<TransactionDigest, Story>,
     order: VecDeque<TransactionDigest>,
 }
 
-impl Shelf {
+impl TraceBuffer {
     /// Adds a step. Returns whether the oldest trace was evicted for it.
-    fn add(&mut self, (stream, sequence, digest): Named, step: Step, at_ms: u64) -> bool {
+    fn add(&mut self, (stream, sequence, digest): TraceKey, step: Step, at_ms: u64) -> bool {
         let mut forgot = false;
         if !self.stories.contains_key(&digest) {
             if self.order.len() >= STORIES_MAX
@@ -188,75 +188,71 @@ impl Shelf {
 }
 
 /// Identifies a transaction by its stream, sequence and digest.
-pub(crate) type Named = (StreamKey, u64, TransactionDigest);
+pub(crate) type TraceKey = (StreamKey, u64, TransactionDigest);
 
 /// The trace buffers.
 #[derive(Debug, Default)]
-pub(crate) struct Stories {
-    own: Shelf,
-    by_themselves: Shelf,
-    carried: Shelf,
+pub(crate) struct Traces {
+    own: TraceBuffer,
+    internal: TraceBuffer,
+    carried: TraceBuffer,
     /// The transactions that hold a dispatch slot.
-    places: BTreeMap<PlaceId, Named>,
+    places: BTreeMap<PlaceId, TraceKey>,
 }
 
-pub(crate) fn named(payload: &Verified<Payload>) -> Named {
+pub(crate) fn trace_key(payload: &Verified<Payload>) -> TraceKey {
     (payload.stream(), payload.sequence(), payload.digest())
 }
 
-pub(crate) fn named_in(receipt: &Receipt) -> Named {
+pub(crate) fn trace_key_in(receipt: &Receipt) -> TraceKey {
     (receipt.stream, receipt.sequence, receipt.digest)
 }
 
 impl Peer {
     /// The message traces that match a query, this node's own first.
     pub fn stories(&self, of: StoryOf) -> Vec<&Story> {
-        let Stories {
+        let Traces {
             own,
-            by_themselves,
+            internal,
             carried,
             places: _,
         } = &self.stories;
         // A query without a class leaves out the node's own protocols.
         let asked = !matches!(of, StoryOf::Sequence(_, _, None));
-        let shelves = [
-            Some(own),
-            Some(by_themselves).filter(|_| asked),
-            Some(carried),
-        ];
-        let shelves = shelves.into_iter().flatten();
-        let all = shelves.flat_map(|shelf| shelf.stories.values());
+        let buffers = [Some(own), Some(internal).filter(|_| asked), Some(carried)];
+        let buffers = buffers.into_iter().flatten();
+        let all = buffers.flat_map(|buffer| buffer.stories.values());
         all.filter(|it| of.is(&it.stream, it.sequence, it.digest))
             .collect()
     }
 
     /// The number of message traces in all buffers.
     pub fn stories_remembered(&self) -> usize {
-        let Stories {
+        let Traces {
             own,
-            by_themselves,
+            internal,
             carried,
             places: _,
         } = &self.stories;
-        own.order.len() + by_themselves.order.len() + carried.order.len()
+        own.order.len() + internal.order.len() + carried.order.len()
     }
 
     /// Records a step.
-    pub(crate) fn note_step(&mut self, of: Named, step: Step, now: Now) {
+    pub(crate) fn note_step(&mut self, of: TraceKey, step: Step, now: Now) {
         let (stream, _, digest) = of;
-        let by_itself = self.stories.by_themselves.stories.contains_key(&digest);
-        self.note_on_shelf(of, by_itself || stream.class == Class::Control, step, now);
+        let is_internal = self.stories.internal.stories.contains_key(&digest);
+        self.note_in_buffer(of, is_internal || stream.class == Class::Control, step, now);
     }
 
-    fn note_on_shelf(&mut self, of: Named, by_itself: bool, step: Step, now: Now) {
+    fn note_in_buffer(&mut self, of: TraceKey, is_internal: bool, step: Step, now: Now) {
         let (stream, ..) = of;
         let own = stream.origin == self.did || stream.destination == self.did;
-        let shelf = match (own, by_itself) {
-            (_, true) => &mut self.stories.by_themselves,
+        let buffer = match (own, is_internal) {
+            (_, true) => &mut self.stories.internal,
             (true, false) => &mut self.stories.own,
             (false, false) => &mut self.stories.carried,
         };
-        if shelf.add(of, step, now.wall_ms) {
+        if buffer.add(of, step, now.wall_ms) {
             let forgotten = &mut self.counters.stories_forgotten;
             *forgotten = forgotten.saturating_add(1);
         }
@@ -264,8 +260,8 @@ impl Peer {
 
     /// Whether a transaction was signed here recently and has not been in a lane yet.
     pub(crate) fn is_unsent(&self, digest: &TransactionDigest) -> bool {
-        let shelves = [&self.stories.own, &self.stories.by_themselves];
-        let story = shelves.iter().find_map(|shelf| shelf.stories.get(digest));
+        let buffers = [&self.stories.own, &self.stories.internal];
+        let story = buffers.iter().find_map(|buffer| buffer.stories.get(digest));
         story.is_some_and(|story| {
             let mut steps = story.steps.iter().map(|(_, step)| step);
             matches!(steps.next(), Some(Step::Signed))
@@ -275,9 +271,9 @@ impl Peer {
 
     /// Records a step of a transaction that already has a trace.
     pub(crate) fn note_later(&mut self, digest: TransactionDigest, step: Step, now: Now) {
-        let by_itself = &self.stories.by_themselves.stories;
+        let is_internal = &self.stories.internal.stories;
         let story = self.stories.own.stories.get(&digest);
-        let story = story.or_else(|| by_itself.get(&digest));
+        let story = story.or_else(|| is_internal.get(&digest));
         if let Some(of) = story.map(|it| (it.stream, it.sequence, it.digest)) {
             self.note_step(of, step, now);
         }
@@ -285,22 +281,29 @@ impl Peer {
 
     /// Records a step of a send. The ids of the node's own protocols begin at [`OWN_IDS`].
     pub(crate) fn note_send(&mut self, id: SendId, receipt: &Receipt, step: Step, now: Now) {
-        let by_itself = id.0 >= OWN_IDS && id != FORWARDED && !self.queue_port.carries_message(id);
+        let is_internal =
+            id.0 >= OWN_IDS && id != FORWARDED && !self.queue_port.carries_message(id);
         let control = receipt.stream.class == Class::Control;
-        self.note_on_shelf(named_in(receipt), by_itself || control, step, now);
+        self.note_in_buffer(trace_key_in(receipt), is_internal || control, step, now);
     }
 
     /// Records that a verified payload arrived over a link.
-    pub(crate) fn note_came(&mut self, from: Did, payload: &Verified<Payload>, now: Now) {
+    pub(crate) fn note_received(&mut self, from: Did, payload: &Verified<Payload>, now: Now) {
         let made = HOP_BUDGET_MAX.saturating_sub(payload.relay().hop_budget);
         let hops = made.saturating_add(1);
         let control = payload.stream().class == Class::Control;
-        let by_itself = control || self.is_own_matter(payload) || self.is_delivery_control(payload);
-        self.note_on_shelf(named(payload), by_itself, Step::Came { from, hops }, now);
+        let is_internal =
+            control || self.is_mail_protocol(payload) || self.is_delivery_control(payload);
+        self.note_in_buffer(
+            trace_key(payload),
+            is_internal,
+            Step::Came { from, hops },
+            now,
+        );
     }
 
     /// Records that a message was dispatched in this slot.
-    pub(crate) fn note_place(&mut self, place: PlaceId, of: Named, now: Now) {
+    pub(crate) fn note_dispatched(&mut self, place: PlaceId, of: TraceKey, now: Now) {
         self.stories.places.insert(place, of);
         self.note_step(of, Step::HandedOver, now);
     }
@@ -319,7 +322,7 @@ mod tests {
 
     use super::*;
 
-    fn named(number: u64) -> Named {
+    fn trace_key(number: u64) -> TraceKey {
         let stream = StreamKey {
             network: NetworkId(1),
             origin: Did([1; 20]),
@@ -332,29 +335,29 @@ mod tests {
     }
 
     #[test]
-    fn a_full_shelf_forgets_the_story_that_began_first_and_says_so() {
-        let mut shelf = Shelf::default();
+    fn a_full_buffer_evicts_the_oldest_trace() {
+        let mut buffer = TraceBuffer::default();
         let max = u64::try_from(STORIES_MAX).unwrap();
         for number in 0..max {
-            assert!(!shelf.add(named(number), Step::Signed, number));
+            assert!(!buffer.add(trace_key(number), Step::Signed, number));
         }
         // A step of an existing trace evicts nothing.
-        assert!(!shelf.add(named(0), Step::Taken, max));
-        assert!(shelf.add(named(max), Step::Signed, max));
-        assert!(!shelf.stories.contains_key(&named(0).2));
-        assert!(shelf.stories.contains_key(&named(1).2));
-        assert_eq!(shelf.stories.len(), STORIES_MAX);
-        assert_eq!(shelf.stories.len(), shelf.order.len());
+        assert!(!buffer.add(trace_key(0), Step::Taken, max));
+        assert!(buffer.add(trace_key(max), Step::Signed, max));
+        assert!(!buffer.stories.contains_key(&trace_key(0).2));
+        assert!(buffer.stories.contains_key(&trace_key(1).2));
+        assert_eq!(buffer.stories.len(), STORIES_MAX);
+        assert_eq!(buffer.stories.len(), buffer.order.len());
     }
 
     #[test]
-    fn a_long_story_keeps_its_first_steps_and_the_latest() {
-        let mut shelf = Shelf::default();
+    fn a_long_trace_keeps_its_first_and_latest_steps() {
+        let mut buffer = TraceBuffer::default();
         let steps = u64::try_from(STORY_STEPS_MAX).unwrap() + 10;
         for at_ms in 0..steps {
-            shelf.add(named(1), Step::OfferedAgain, at_ms);
+            buffer.add(trace_key(1), Step::OfferedAgain, at_ms);
         }
-        let story = &shelf.stories[&named(1).2];
+        let story = &buffer.stories[&trace_key(1).2];
         assert_eq!((story.steps.len(), story.left_out), (STORY_STEPS_MAX, 10));
         let at = |it: Option<&(u64, Step)>| it.map(|it| it.0);
         assert_eq!(at(story.steps.first()), Some(0));
@@ -362,8 +365,8 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_names_what_is_from_or_to_an_account() {
-        let (stream, sequence, digest) = named(7);
+    fn a_sequence_query_matches_either_end() {
+        let (stream, sequence, digest) = trace_key(7);
         for (of, is) in [
             (StoryOf::Sequence(Did([1; 20]), 7, None), true),
             (StoryOf::Sequence(Did([2; 20]), 7, None), true),

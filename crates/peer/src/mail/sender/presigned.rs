@@ -28,7 +28,7 @@ impl Peer {
         });
         let sender = &self.mail.sender;
         let twice = receipt.as_ref().is_some_and(|it| {
-            sender.sending.contains_key(&it.digest) || sender.remembering.contains_key(&it.digest)
+            sender.sending.contains_key(&it.digest) || sender.recording.contains_key(&it.digest)
         });
         if let Some(refused) = self
             .cannot_hold()
@@ -42,7 +42,11 @@ impl Peer {
             return self.offer_again(id, &signed, None, now);
         };
         self.mail.sender.holdable.insert(id);
-        if live && self.way(receipt.stream.destination, (None, None)).is_some() {
+        if live
+            && self
+                .route_own(receipt.stream.destination, (None, None))
+                .is_some()
+        {
             return self.offer_again(id, &signed, None, now);
         }
         let digest = receipt.digest;
@@ -73,7 +77,7 @@ mod tests {
     use crate::mail::fixture::{NOW, mail, peer, signer};
 
     #[test]
-    fn a_second_deposit_accepts_the_receipt_of_an_earlier_holder_and_of_no_stranger() {
+    fn a_second_deposit_accepts_only_known_holders() {
         let held = Mail::hold(mail(3, 1), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS).unwrap();
         let (proof, stream) = (held.hold_proof(), held.payload().stream());
         let (digest, destination) = (proof.digest(), stream.destination);
@@ -96,9 +100,9 @@ mod tests {
             };
             peer.mail.sender.asked.insert(SendId(1));
             peer.note_mail_sent(SendId(1), &Ok(receipt));
-            peer.give(digest, &[Did([6; 20])], NOW);
+            peer.deposit_with(digest, &[Did([6; 20])], NOW);
             peer.handle_receipt(proof.clone(), NOW);
-            peer.end_giving(digest, NOW);
+            peer.end_deposit(digest, NOW);
             assert_eq!(peer.mail.counters.held, accepted);
         }
     }

@@ -7,7 +7,7 @@ use overlane_core::identity::Signer;
 use overlane_core::mail::{HoldProof, Mail};
 use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::Outcome;
-use overlane_relay::log::Peer as Bringer;
+use overlane_relay::log::Peer as LogPeer;
 
 use crate::mail::ledger::HeldElsewhere;
 
@@ -19,7 +19,7 @@ pub enum Job {
         /// The sender's payload frame, not verified.
         payload: Vec<u8>,
         /// The depositor.
-        by: Bringer,
+        by: LogPeer,
         /// The claimed recipient, not verified.
         owner: Did,
         /// The holders of that account's inbox, according to the ring.
@@ -30,14 +30,14 @@ pub enum Job {
     /// Handle a log frame.
     Log {
         /// The sender.
-        by: Bringer,
+        by: LogPeer,
         /// The frame.
         frame: Vec<u8>,
     },
     /// Handle an inbox frame.
     Frame {
         /// The sender.
-        by: Bringer,
+        by: LogPeer,
         /// The frame.
         frame: Vec<u8>,
     },

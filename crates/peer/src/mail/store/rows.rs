@@ -6,13 +6,13 @@ use overlane_core::TransactionDigest;
 use overlane_relay::inbox::{Drain, Inboxes, InboxesError};
 use overlane_relay::log::{LogStore, LogsError};
 
-use crate::mail::ledger::Book;
+use crate::mail::ledger::Ledger;
 
 /// The key prefix of taken mail, with when it was taken. It sorts after the inboxes' rows.
 pub(super) const TAKEN_ROWS: u8 = 0x83;
 
 /// The key prefix of ledger entries.
-pub(super) const BOOK_ROWS: u8 = 0x84;
+pub(super) const LEDGER_ROWS: u8 = 0x84;
 
 /// Loads the mail that was taken before this start into the drain. Returns the keys of the rows
 /// that are malformed or that it has no room for.
@@ -38,18 +38,18 @@ pub(super) fn read_taken<S: LogStore>(
     Ok(over)
 }
 
-pub(super) fn read_book<S: LogStore>(
+pub(super) fn read_ledger<S: LogStore>(
     inboxes: &mut Inboxes<S>,
-) -> Result<Book, InboxesError<S::Error>> {
-    let rows = inboxes.logs().store().rows(&[BOOK_ROWS]);
-    let mut book = Book::default();
+) -> Result<Ledger, InboxesError<S::Error>> {
+    let rows = inboxes.logs().store().rows(&[LEDGER_ROWS]);
+    let mut ledger = Ledger::default();
     for (name, row) in rows.map_err(LogsError::Store)? {
-        if !digest_of(&name).is_some_and(|digest| book.read(digest, &row)) {
+        if !digest_of(&name).is_some_and(|digest| ledger.read(digest, &row)) {
             tracing::warn!("cannot decode the record of a held mail; it is no longer tracked");
             inboxes.logs().put_row(name, None);
         }
     }
-    Ok(book)
+    Ok(ledger)
 }
 
 pub(super) fn key(kind: u8, digest: TransactionDigest) -> Vec<u8> {

@@ -23,7 +23,7 @@ fn announced(chain: &[Did]) -> bool {
     };
     let held = told(Job::Deposit {
         payload: mail(1, 3).to_frame(|_| false),
-        by: Bringer {
+        by: LogPeer {
             account: account(1).did(),
             slot: 1,
         },
@@ -47,7 +47,7 @@ fn announced(chain: &[Did]) -> bool {
 /// A node in a partitioned ring accepted mail. The inbox's holders never knew it and accept nothing
 /// from it, so it notifies the owner.
 #[test]
-fn who_holds_mail_beside_the_chain_tells_its_owner() {
+fn a_holder_outside_the_chain_notifies_the_owner() {
     let other = account(4).did();
     assert!(announced(&[other]));
     // The owner asks the holders that the ring names anyway.
@@ -86,7 +86,7 @@ fn handed_on(policy: HoldsOf) -> (Vec<Told>, u64) {
             asked: Vec::new(),
         },
         Job::Log {
-            by: Bringer {
+            by: LogPeer {
                 account: other,
                 slot: 2,
             },
@@ -106,7 +106,7 @@ fn handed_on(policy: HoldsOf) -> (Vec<Told>, u64) {
 
 /// The policy also sees handed-off mail. The other holder gets the refusal, and keeps the mail.
 #[test]
-fn mail_that_is_handed_on_is_held_if_the_policy_lets_it() {
+fn the_policy_applies_to_handoffs() {
     let other = account(4).did();
     let said = |told: &[Told], refused: bool| {
         told.iter().any(|it| match it {
@@ -141,7 +141,7 @@ fn reads_for_one_more(inboxes: u32, tells_all: bool) -> u64 {
             asked: Vec::new(),
         };
         let before = keeper.inboxes().logs().store().reads;
-        keeper.tells_holdings = tells_all;
+        keeper.reports_holdings = tells_all;
         keeper.handle(Work {
             job,
             now_ms: NOW.wall_ms,
@@ -158,7 +158,7 @@ fn reads_for_one_more(inboxes: u32, tells_all: bool) -> u64 {
 }
 
 #[test]
-fn law_mail_for_one_more_costs_the_same_however_many_are_away() {
+fn law_one_more_inbox_has_constant_cost() {
     // More inboxes than the account cache holds.
     let (some, more) = (1_100, 2_200);
     assert_eq!(
@@ -171,7 +171,7 @@ fn law_mail_for_one_more_costs_the_same_however_many_are_away() {
 }
 
 #[test]
-fn mail_that_its_store_fails_to_keep_is_refused_by_name_and_all_that_comes_behind_it() {
+fn a_failed_store_refuses_every_deposit() {
     let (own, owner, from) = (account(2).did(), account(3).did(), account(1).did());
     let mut store = MemoryLogs::default();
     store.fail_at = Some((1, false));
@@ -180,7 +180,7 @@ fn mail_that_its_store_fails_to_keep_is_refused_by_name_and_all_that_comes_behin
         keeper.handle(Work {
             job: Job::Deposit {
                 payload: mail(1, 3).to_frame(|_| false),
-                by: Bringer {
+                by: LogPeer {
                     account: from,
                     slot: 1,
                 },
@@ -216,7 +216,7 @@ fn refused_with(frame: Vec<u8>, now_ms: u64) -> &'static str {
     keeper.handle(Work {
         job: Job::Deposit {
             payload: frame,
-            by: Bringer {
+            by: LogPeer {
                 account: by,
                 slot: 1,
             },
@@ -241,7 +241,7 @@ fn refused_with(frame: Vec<u8>, now_ms: u64) -> &'static str {
 }
 
 #[test]
-fn mail_that_is_no_mail_is_refused_by_name_to_who_brought_it() {
+fn invalid_mail_is_refused_with_a_code() {
     let owner = account(3).did();
     let frame = |payload: Payload| payload.verify(&AT).unwrap().to_frame(|_| false);
     let now_ms = NOW.wall_ms;

@@ -131,7 +131,7 @@ impl Peer {
     }
 
     /// Whether this leaf may link to one more node. Half of its slots stay free for gateways.
-    pub(in crate::ring) fn leaf_has_place_for(&self, peer: Did) -> bool {
+    pub(in crate::ring) fn leaf_has_slot_for(&self, peer: Did) -> bool {
         self.ring.leaf.as_ref().is_some_and(|leaf| {
             leaf.links.contains(peer) || leaf.links.count() < self.ring.leaves_max()
         })
@@ -258,7 +258,7 @@ impl Peer {
         // Outside ring messages, only a leaf asks for replies through a waypoint.
         let wanted = payload.relay().reply_via.is_some()
             && self.links.to(origin).is_none()
-            && self.leaf_has_place_for(origin)
+            && self.leaf_has_slot_for(origin)
             && self.accepts(origin).is_ok()
             && !self.was_refused_by(origin, now);
         let Some(leaf) = self.ring.leaf.as_mut().filter(|_| wanted) else {

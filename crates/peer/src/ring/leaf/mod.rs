@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use overlane_core::ring::{LeafMessage, RequestId, Ring, RingAnswer, RingError};
 use overlane_core::{Coded, Did, Fault};
 
-use super::RingPart;
+use super::RingState;
 use crate::{Effect, LinkId, Now, Peer};
 
 use links::LeafLinks;
@@ -140,7 +140,7 @@ fn reply_of(result: &Result<RingAnswer, RingError>) -> Option<LeafMessage> {
     }
 }
 
-impl RingPart {
+impl RingState {
     /// Whether `peer` is linked and one end of that link is a leaf.
     pub(super) fn is_off_ring_link(&self, peer: Did) -> bool {
         match &self.leaf {

@@ -9,7 +9,7 @@ use overlane_core::Did;
 use overlane_core::ring::{LeafMessage, RequestId, RingMessage, is_owned};
 use overlane_core::transaction::{HOP_BUDGET_MAX, RelayFields};
 
-use super::{LeafRefusal, RingPart};
+use super::{LeafRefusal, RingState};
 use crate::{LinkId, Now, Peer};
 
 /// How long a registration lasts unless the leaf renews it.
@@ -87,7 +87,7 @@ impl Serving {
     }
 }
 
-impl RingPart {
+impl RingState {
     /// The limit on linked leaves: half of the link limit.
     pub(in crate::ring) fn leaves_max(&self) -> usize {
         self.links_max / 2
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn registrations_are_bounded_and_a_full_table_still_renews() {
         let (own, gateway) = (Did([0; 20]), Did([255; 20]));
-        let mut part = RingPart::new(own, 0);
+        let mut part = RingState::new(own, 0);
         part.ring = Some(Ring::new(own, RingConfig::new(1), 0));
         for number in 0..LEAF_ROUTES_MAX {
             assert!(part.register_leaf(did(number), gateway, NOW).is_ok());
