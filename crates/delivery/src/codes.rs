@@ -4,6 +4,23 @@ use overlane_core::catalogue::{DISK_OR_DAMAGE, Entry, START, entry};
 
 pub const ENTRIES: &[Entry] = &[
     entry(
+        "app/forbidden",
+        "The request uses an application's token or handle, and reaches beyond that application's \
+         messages. Nothing was changed.",
+        "use the application's own namespaces, or the node's socket or `api.token` for anything else",
+    ),
+    entry(
+        "app/invalid",
+        "The application's name, budget or list of senders is not valid, its namespaces overlap \
+         another's, or the node already has 32 applications.",
+        "the error names the cause; `{overlane} app list` shows the declared applications",
+    ),
+    entry(
+        "app/unknown",
+        "No application of this name is declared on this node.",
+        "check the name with `{overlane} app list`, or declare it with `{overlane} app add NAME`",
+    ),
+    entry(
         "delivery/bad_file_name",
         "The message's file name is empty, too long, or a path.",
         "give the name alone, without directories",
@@ -106,8 +123,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "delivery/refused",
-        "The destination does not accept messages from this account. It accepts only its contacts, or has blocked the account.",
-        "ask its operator to add your DID (`{overlane} id`) as a contact, then send the message again",
+        "The destination does not accept messages from this account. It accepts only its contacts, has blocked the account, or does not list it for this application.",
+        "ask its operator to add your DID (`{overlane} id`) as a contact or an allowed sender, then send the message again",
     ),
     entry(
         "delivery/retransmitting",

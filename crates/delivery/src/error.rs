@@ -126,6 +126,28 @@ pub enum DeliveryError {
         /// The namespace.
         namespace: String,
     },
+    /// An application cannot be declared like this.
+    #[error("{cause}")]
+    BadApp {
+        /// What is wrong, and the remedy.
+        cause: String,
+    },
+    /// No application has this name.
+    #[error("no application is named {name:?}: `overlane app list` shows the declared ones")]
+    UnknownApp {
+        /// The name.
+        name: String,
+    },
+    /// The request is confined to an application, and reaches beyond it.
+    #[error(
+        "the application {app:?} may not {action}: it reaches only its messages in {app} and below {app}."
+    )]
+    Forbidden {
+        /// The application.
+        app: String,
+        /// What it tried.
+        action: String,
+    },
     /// The node has shut down.
     #[error("the node has shut down")]
     Closed,
@@ -158,6 +180,9 @@ impl Coded for DeliveryError {
             Self::NotPending { .. } => "delivery/not_pending",
             Self::NotRetryable { .. } => "delivery/not_retryable",
             Self::RoutedToSql { .. } => "delivery/routed_to_sql",
+            Self::BadApp { .. } => "app/invalid",
+            Self::UnknownApp { .. } => "app/unknown",
+            Self::Forbidden { .. } => "app/forbidden",
             Self::Closed => "node/closed",
         }
     }

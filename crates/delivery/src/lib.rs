@@ -10,6 +10,7 @@
 //! message enters its queue once and in order, however many transactions carried it.
 
 mod accounts;
+mod apps;
 mod clock;
 mod codec;
 #[doc(hidden)]
@@ -30,6 +31,9 @@ mod skip;
 mod stats;
 pub mod wire;
 
+pub use apps::{
+    APP_SENDERS_MAX, APPS_MAX, App, AppDepth, AppRequest, AppStats, Grant, TokenHash, matches,
+};
 pub use error::DeliveryError;
 pub use id::MessageId;
 pub use lease::{LeaseToken, Nack, Outlook};

@@ -32,8 +32,9 @@ pub const RECORD_OVERHEAD_BYTES: usize = 28;
 /// Conversations on each side. Incoming ones are shared among the links that introduce them.
 pub const CONVERSATIONS_MAX: usize = 65_536;
 
-/// Incoming conversations of one sender. A sender starts another when its outbox is new or restored.
-pub const EPOCHS_MAX: usize = 64;
+/// Incoming conversations of one sender. It has one for each application, and starts new ones when
+/// its outbox is new or restored.
+pub const EPOCHS_MAX: usize = 160;
 
 /// How long an idle conversation is kept: until no copy of its messages can still arrive.
 pub const CONVERSATION_IDLE_MS: u64 = TTL_MAX_MS + MAIL_LIFE_MAX_MS + DAY_MS;

@@ -1,6 +1,8 @@
 //! Both queues over one store: gathers inputs, commits once, then releases the outputs.
 
-use std::collections::{BTreeSet, VecDeque};
+mod apps;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::mem::take;
 
@@ -10,6 +12,7 @@ use overlane_core::store::StoreError;
 use overlane_core::{Did, TransactionDigest};
 
 use crate::accounts;
+use crate::apps::{Apps, Grant};
 use crate::clock::Clock;
 use crate::codec::Field;
 use crate::outbox::{Operation, Outbox};
@@ -70,6 +73,7 @@ pub(crate) struct Context {
     /// The nodes that have a link to this one.
     pub(crate) linked: BTreeSet<Did>,
     pub(crate) limits: QueueLimits,
+    pub(crate) apps: Apps,
     pub(crate) counters: QueueCounters,
     /// Bytes charged to the outbox's budget.
     pub(crate) outbox_bytes: u64,
@@ -136,6 +140,8 @@ pub struct Queues {
     /// Accepted together at the flush, so that they share pages.
     sends: Vec<(RequestId, Did, Vec<NewMessage>)>,
     unanswered: BTreeSet<RequestId>,
+    /// The unanswered requests that are confined to an application.
+    confined: BTreeMap<RequestId, Grant>,
     /// This round's arrivals that their senders retransmit.
     retransmittable: Vec<u64>,
     /// When the first of the current links came up.
@@ -210,6 +216,7 @@ impl Queues {
         let mut cx = Context {
             clock: crate::outbox::open_clock(&mut rows, &heads, now)?,
             expired_bytes: rows.get(&Table::ExpiredBytes.key(&[]))?.unwrap_or_default(),
+            apps: Apps::open(&mut rows)?,
             rows,
             own,
             now,
@@ -229,12 +236,13 @@ impl Queues {
         cx.clock.save_with_commit(&mut cx.rows);
         cx.rows.commit()?;
         Ok(Self {
-            peak_bytes: cx.outbox_bytes + cx.expired_bytes + queue.bytes(),
+            peak_bytes: cx.outbox_bytes + cx.expired_bytes + queue.bytes(&cx),
             cx,
             outbox,
             queue,
             sends: Vec::new(),
             unanswered: BTreeSet::new(),
+            confined: BTreeMap::new(),
             retransmittable: Vec::new(),
             linked_ms: 0,
             stopping: Vec::new(),
@@ -495,12 +503,12 @@ impl Queues {
             Request::Status(message, until) => outbox.status(cx, id, message, until)?.map(one),
             Request::Cancel(message) => Some(one(outbox.cancel(cx, message)?)),
             Request::CancelAll(to) => {
-                outbox.begin_bulk(id, to, Operation::Cancel);
+                outbox.begin_bulk(id, to, None, Operation::Cancel);
                 None
             }
             Request::Retry(message) => Some(one(outbox.retry(cx, message)?)),
             Request::RetryAll { to, unconfirmed } => {
-                outbox.begin_bulk(id, to, Operation::Retry(unconfirmed));
+                outbox.begin_bulk(id, to, None, Operation::Retry(unconfirmed));
                 None
             }
             Request::MailAcks => {
@@ -512,9 +520,13 @@ impl Queues {
                 failed,
                 after,
                 limit,
-            } => Some(Response::Statuses(
-                outbox.list(cx, to, failed, after, limit)?,
-            )),
+            } => Some(Response::Statuses(outbox.list(
+                cx,
+                (to, None),
+                failed,
+                after,
+                limit,
+            )?)),
             Request::Receive {
                 consumer,
                 filter,
@@ -569,6 +581,8 @@ impl Queues {
                 Some(Response::Done)
             }
             Request::Stats => Some(Response::Stats(self.read_stats()?)),
+            Request::App(request) => Some(self.serve_app(request)?),
+            Request::As(grant, request) => self.serve_as(id, grant, *request)?,
         })
     }
 
@@ -580,11 +594,9 @@ impl Queues {
         let oldest_age_ms = self.queue.oldest_age_ms(&mut self.cx)?;
         let mut stats = self.stats();
         stats.queue.oldest_age_ms = oldest_age_ms;
-        let (room, queue) = (self.cx.rows.room(), stats.queue);
-        stats.disk_full = room < crate::BUNDLE_BYTES as u64
+        stats.disk_full = self.cx.rows.room() < crate::BUNDLE_BYTES as u64
             || self.outbox.lacks_disk(&mut self.cx)
-            || !stats.blocked_senders.is_empty()
-                && room < queue.budget_bytes.saturating_sub(queue.bytes);
+            || self.queue.lacks_disk(&mut self.cx);
         Ok(stats)
     }
 
@@ -596,6 +608,7 @@ impl Queues {
         };
         self.outbox.report(&self.cx, &mut stats);
         self.queue.report(&self.cx, &mut stats);
+        self.report_apps(&mut stats);
         Box::new(stats)
     }
 
@@ -611,6 +624,7 @@ impl Queues {
         for output in self.cx.staged.drain(..) {
             if let Output::Response(id, _) = &output {
                 self.unanswered.remove(id);
+                self.confined.remove(id);
             }
             self.outputs.push_back(output);
         }
@@ -692,7 +706,7 @@ impl Queues {
     }
 
     fn bytes(&self) -> u64 {
-        self.cx.outbox_bytes + self.cx.expired_bytes + self.queue.bytes()
+        self.cx.outbox_bytes + self.cx.expired_bytes + self.queue.bytes(&self.cx)
     }
 
     fn compact_at_ms(&self) -> Option<u64> {

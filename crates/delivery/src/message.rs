@@ -27,8 +27,8 @@ pub struct NewMessage {
     pub namespace: String,
     /// The name to save the body under: one path component of at most 255 bytes.
     pub file_name: Option<String>,
-    /// The idempotency key. Keys are scoped to the destination. A repeat returns the first message,
-    /// unless that [never arrives](SendState::never_arrives): then it is sent.
+    /// The idempotency key. Keys are scoped to the destination and the application. A repeat returns
+    /// the first message, unless that [never arrives](SendState::never_arrives): then it is sent.
     pub key: Option<String>,
     /// How long the message is retransmitted.
     pub ttl_ms: u64,
@@ -281,7 +281,7 @@ impl QueuedMessage {
 pub struct Filter {
     /// Only this sender's.
     pub from: Option<Did>,
-    /// Only those in this namespace.
+    /// Only those in this namespace. `tele.*` selects `tele` and every namespace below `tele.`.
     pub namespace: Option<String>,
     /// Only those that waited while this node was offline.
     pub mail: bool,
@@ -292,7 +292,7 @@ pub struct Filter {
     pub at_most_once: bool,
     /// Not these senders'.
     pub except_senders: BTreeSet<Did>,
-    /// Not those in these namespaces.
+    /// Not those that these namespace filters select.
     pub except_namespaces: Vec<String>,
     /// Also those behind a message of their sender and namespace that waits for a retry.
     pub unordered: bool,
@@ -310,7 +310,7 @@ impl Filter {
     }
 
     pub(crate) fn selects_namespace(&self, namespace: &[u8]) -> bool {
-        let is_in = |name: &String| namespace == name.as_bytes();
+        let is_in = |name: &String| crate::matches(name, namespace);
         self.namespace.as_ref().is_none_or(is_in) && !self.except_namespaces.iter().any(is_in)
     }
 }

@@ -22,6 +22,8 @@ pub struct QueueLosses {
     pub outgoing: Option<u64>,
     /// Whether offsets or idempotency keys that prevent duplicates may be gone.
     pub may_duplicate: bool,
+    /// Whether declarations of applications may be gone.
+    pub may_lack_apps: bool,
 }
 
 impl QueueLosses {
@@ -53,6 +55,12 @@ impl QueueLosses {
                     .to_owned(),
             );
         }
+        if self.may_lack_apps {
+            notes.push(
+                "An application may be gone, with its token and its list of senders. See `app list`."
+                    .to_owned(),
+            );
+        }
         notes
     }
 }
@@ -71,11 +79,15 @@ pub fn repair(
     let mut rows = Rows::new(store);
     let (received, parked) = queue::repair(&mut rows, lost)?;
     let outgoing = outbox::repair(&mut rows, own, lost, now)?;
+    let last_app = Table::LastApp.key(&[]);
+    let may_lack_apps = lost_in(Table::App, &[], lost)
+        && (rows.get::<u64>(&last_app)?.is_some() || lost(&last_app, &last_app));
     rows.commit()?;
     Ok(QueueLosses {
         received,
         parked,
         outgoing,
+        may_lack_apps,
         may_duplicate: [Table::Incoming, Table::Key]
             .iter()
             .any(|it| lost_in(*it, &[], lost)),

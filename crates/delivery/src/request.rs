@@ -125,6 +125,10 @@ pub enum Request {
     /// `Done` once holders have them or have refused them, and a node that has only just linked has
     /// had time to hand off the mail that it holds for itself.
     MailAcks,
+    /// Add, remove or find an application.
+    App(crate::AppRequest),
+    /// A request that reaches only one application's messages.
+    As(crate::Grant, Box<Request>),
 }
 
 /// The messages that a request for a whole destination found.
@@ -153,6 +157,8 @@ pub enum Response {
     Tally(Tally),
     /// What a consumer is waiting for.
     Outlook(Outlook),
+    /// Declarations of applications.
+    Apps(Vec<crate::App>),
     /// No data.
     Done,
 }

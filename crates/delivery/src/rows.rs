@@ -43,6 +43,11 @@ pub(crate) enum Table {
     Owed = 24,
     Refused = 25,
     Account = 26,
+    App = 35,
+    LastApp = 36,
+    AppTotals = 37,
+    AppUsage = 38,
+    Scope = 39,
     Retry = 30,
     Reason = 31,
 }

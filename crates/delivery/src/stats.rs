@@ -80,6 +80,10 @@ pub struct QueueStats {
     pub parked: u64,
     /// Senders that are held back because their share is full.
     pub blocked_senders: Vec<Did>,
+    /// Those of them that are held back in undeclared namespaces.
+    pub blocked_undeclared: Vec<Did>,
+    /// The applications, by name. The depths and budgets above include theirs.
+    pub apps: Vec<crate::AppStats>,
     /// Whether a lack of disk space, and not a budget, holds senders back or would refuse a send.
     pub disk_full: bool,
     /// Incoming conversations.

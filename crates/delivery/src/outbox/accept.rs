@@ -1,13 +1,13 @@
 //! Accepts messages into the outbox: validation, idempotency keys and the budget.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use overlane_core::Did;
 
-use super::{Outbox, expired};
+use super::{Outbox, expired, keys};
 use crate::codec::record;
 use crate::machine::Context;
-use crate::rows::Table;
 use crate::wire::{check_file_name, check_namespace, label, message_cost};
 use crate::{
     BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES, MessageId, NewMessage, REMEMBERED_MS, SendState,
@@ -18,7 +18,7 @@ record! {
     /// What an idempotency key stands for.
     pub(super) struct Keyed {
         pub(super) id: MessageId,
-        hash: [u8; 32],
+        pub(super) hash: [u8; 32],
     }
 }
 
@@ -79,12 +79,27 @@ impl Outbox {
         let plans = self.plan(cx, to, &messages)?;
         let planned = messages.iter().zip(&plans);
         let new = planned.filter(|(_, plan)| matches!(plan, Plan::New(_) | Plan::Replace(_)));
-        let costs = new.map(|(it, _)| message_cost(label(it).len(), it.body.len()));
-        self.check_room(cx, to, costs.clone().count(), costs.sum())?;
-        let conversation = self.current(cx, to, capable)?;
+        let costs = new.map(|(it, _)| {
+            (
+                it.namespace.as_str(),
+                message_cost(label(it).len(), it.body.len()),
+            )
+        });
+        self.check_room(cx, to, costs)?;
+        let mut conversations = BTreeMap::new();
+        for message in &messages {
+            let app = cx.apps.number_of(message.namespace.as_bytes());
+            if let Entry::Vacant(entry) = conversations.entry(app) {
+                entry.insert(self.current(cx, to, app, capable)?);
+            }
+        }
         let (mut statuses, mut keys) = (Vec::<SendStatus>::with_capacity(plans.len()), Vec::new());
         let mut replaced = Vec::new();
         for (message, plan) in messages.into_iter().zip(plans) {
+            let id = conversations.get(&cx.apps.number_of(message.namespace.as_bytes()));
+            let conversation = id.and_then(|id| self.conversations.get_mut(id));
+            let conversation = conversation.ok_or(DeliveryError::TooManyDestinations)?;
+            conversation.tx.hurry();
             let earlier = match plan {
                 Plan::Repeat(status) => Some(*status),
                 Plan::Twin(index) => statuses.get(index).cloned(),
@@ -119,7 +134,6 @@ impl Outbox {
         }
         cx.rows.expire_at(cx.clock.after(REMEMBERED_MS), keys);
         expired::note_retries(cx, replaced.into_iter());
-        conversation.tx.hurry();
         Ok(statuses)
     }
 
@@ -148,12 +162,9 @@ impl Outbox {
             let Some(key) = &message.key else {
                 return Ok(Plan::New(None));
             };
-            let (row, hash) = (
-                Table::Key.key(&[&to.0, key.as_bytes()].concat()),
-                content_hash(message),
-            );
-            let stored = cx.rows.get::<Keyed>(&row)?;
-            let &mut (first, first_hash) = seen.entry(key.clone()).or_insert((index, hash));
+            let hash = content_hash(message);
+            let (row, stored) = keys::find(cx, (to, key.as_str()), &message.namespace, hash)?;
+            let &mut (first, first_hash) = seen.entry(row.clone()).or_insert((index, hash));
             if first_hash != hash || stored.as_ref().is_some_and(|it| it.hash != hash) {
                 return Err(DeliveryError::KeyReused { key: key.clone() });
             }

@@ -2,11 +2,15 @@
 //!
 //! Any destination may fill the budget up to a reserve. The first half of the reserve is for
 //! destinations that have little pending, and the second half only for those that are online. So any
-//! number of dead destinations leaves room for a live one.
+//! number of dead destinations leaves room for a live one. Each application has a budget of its own,
+//! and all share the disk by the same rule.
+
+use std::collections::BTreeMap;
 
 use overlane_core::Did;
 
 use super::Outbox;
+use crate::apps::UNDECLARED;
 use crate::machine::Context;
 use crate::{Action, DeliveryError};
 
@@ -58,28 +62,58 @@ impl Outbox {
         self.answered.insert(from, cx.after(ONLINE_MS));
     }
 
-    /// Checks that `messages` new messages of `needed_bytes` in all fit.
-    pub(super) fn check_room(
+    /// Checks that new messages fit. Each is given as its namespace and its cost.
+    pub(super) fn check_room<'a>(
         &mut self,
         cx: &mut Context,
         to: Did,
-        messages: usize,
-        needed_bytes: u64,
+        messages: impl Iterator<Item = (&'a str, u64)>,
     ) -> Result<(), DeliveryError> {
-        let (used_bytes, budget_bytes) = (cx.outbox_bytes, cx.limits.outbox_bytes);
+        let mut by_app = BTreeMap::<u64, (usize, u64)>::new();
+        for (namespace, cost) in messages {
+            let needs = by_app
+                .entry(cx.apps.number_of(namespace.as_bytes()))
+                .or_default();
+            *needs = (needs.0 + 1, needs.1 + cost);
+        }
+        // Expired bodies are evicted to make room.
+        let mut room_bytes = cx.rows.room().saturating_add(cx.expired_bytes);
+        for (app, needs) in by_app {
+            self.check_budget(cx, (to, app), needs, room_bytes)?;
+            room_bytes = room_bytes.saturating_sub(needs.1);
+        }
+        Ok(())
+    }
+
+    fn check_budget(
+        &mut self,
+        cx: &mut Context,
+        (to, app): (Did, u64),
+        (messages, needed_bytes): (usize, u64),
+        room_bytes: u64,
+    ) -> Result<(), DeliveryError> {
+        let used_bytes = cx.apps.outbox_bytes(app, cx.outbox_bytes);
+        let budget_bytes = cx.outbox_budget(app);
         let answered = self.answered.get(&to) > Some(&cx.now.steady_ms);
+        let own = self.to(to).filter(|it| {
+            let declared = it.scope.app.as_ref().and_then(|name| cx.apps.named(name));
+            declared.map_or(UNDECLARED, |it| it.number) == app
+        });
         let claim = Claim {
             used: used_bytes,
-            own: self.to(to).map(|it| it.progress().bytes).sum(),
+            own: own.map(|it| it.progress().bytes).sum(),
             needed: needed_bytes,
             online: answered || cx.linked.contains(&to),
             single: messages == 1,
         };
-        // Expired bodies are evicted to make room.
-        let room_bytes = cx.rows.room().saturating_add(cx.expired_bytes);
-        let disk_bytes = used_bytes.saturating_add(room_bytes);
-        let in_budget = needed_bytes == 0 || claim.fits(budget_bytes);
-        if in_budget && (needed_bytes == 0 || claim.fits(disk_bytes.min(budget_bytes))) {
+        let on_disk = Claim {
+            used: cx.outbox_bytes,
+            ..claim
+        };
+        let in_budget = claim.fits(budget_bytes);
+        let has_disk = room_bytes >= budget_bytes.saturating_sub(used_bytes)
+            || on_disk.fits(cx.outbox_bytes.saturating_add(room_bytes));
+        if in_budget && has_disk {
             return Ok(());
         }
         if !claim.online && claim.own == 0 {

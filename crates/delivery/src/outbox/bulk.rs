@@ -33,8 +33,16 @@ pub(super) struct Bulk {
 }
 
 impl Outbox {
-    pub(crate) fn begin_bulk(&mut self, request: RequestId, to: Did, operation: Operation) {
-        let left = self.to(to).map(|it| (it.id, it.progress().next)).collect();
+    /// With `app`, the request covers only that application's messages.
+    pub(crate) fn begin_bulk(
+        &mut self,
+        request: RequestId,
+        to: Did,
+        app: Option<&[u8]>,
+        operation: Operation,
+    ) {
+        let covered = self.to(to).filter(|it| app.is_none() || it.is_for(app));
+        let left = covered.map(|it| (it.id, it.progress().next)).collect();
         self.bulk.push_back(Bulk {
             request,
             to,

@@ -9,8 +9,9 @@ use std::ops::Range;
 use overlane_core::{Did, TransactionDigest};
 
 use super::expired;
+use super::order::Scope;
 use super::singles::Stranger;
-use super::transmit::{NO_ANSWER, OFFLINE, Transmitter};
+use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Transmitter};
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::Context;
@@ -107,6 +108,11 @@ pub(super) struct Conversation {
     pub(super) head: Head,
     /// Whether `head` must be written.
     pub(super) changed: bool,
+    pub(super) scope: Scope,
+    /// The first conversation that it follows has no message of its order below this offset.
+    pub(super) searched_to: u64,
+    /// The problem of the conversation that it waits for.
+    pub(super) behind: Option<&'static str>,
     pub(super) tx: Transmitter,
     pub(super) stranger: Stranger,
     /// Whether the destination has a link to this node.
@@ -128,6 +134,9 @@ impl Conversation {
             tx: Transmitter::resuming(&head.progress),
             head,
             changed: false,
+            scope: Scope::default(),
+            searched_to: 0,
+            behind: None,
             stranger: Stranger::default(),
             linked: false,
             in_doubt: false,
@@ -184,6 +193,7 @@ impl Conversation {
             self.head.progress.next += 1;
             self.head.progress.bytes += record.cost() as u64;
             cx.outbox_bytes += record.cost() as u64;
+            (cx.apps).charge_outbox(self.scope.app.as_ref(), record.cost() as u64, 0);
             let empty = Page {
                 accepted,
                 expires,
@@ -298,6 +308,7 @@ impl Conversation {
         oldest: bool,
     ) -> Stored {
         let bytes = records.iter().map(Record::cost).sum::<usize>() as u64;
+        cx.apps.charge_outbox(self.scope.app.as_ref(), 0, bytes);
         let firsts = records.iter().filter(|record| record.part == 0);
         let offsets: Vec<u64> = firsts.map(|record| record.offset).collect();
         let (progress, messages) = (self.progress_mut(), offsets.len() as u64);
@@ -355,7 +366,9 @@ impl Conversation {
 
     /// Answers the queries whose message is now held, or waits for a known reason.
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
-        let stalled = self.tx.is_stalled() || self.progress().diverged;
+        let stalled = self.tx.is_stalled()
+            || self.progress().diverged
+            || self.behind.is_some_and(|it| it != RETRANSMITTING);
         if !stalled && self.progress().deposits.is_empty() && self.stranger.bundle.is_none() {
             return Ok(());
         }
@@ -395,6 +408,7 @@ impl Conversation {
     pub(super) fn problem(&self) -> Option<&'static str> {
         match self.tx.problem {
             _ if self.progress().diverged => Some("delivery/diverged"),
+            _ if self.behind.is_some() => self.behind,
             _ if self.in_doubt => Some("delivery/clock_unconfirmed"),
             Some(OFFLINE) if self.linked => Some(NO_ANSWER),
             problem => problem,

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::Outbox;
 use super::conversation::Page;
+use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::id::ConversationId;
 use crate::machine::Context;
@@ -60,7 +61,8 @@ pub(super) fn evict(cx: &mut Context, key: &[u8]) -> Stored {
 
 /// Evicts rows until the rest fits the budget and takes no more disk space than it leaves free.
 pub(super) fn trim(cx: &mut Context) -> Stored {
-    while cx.expired_bytes > cx.limits.outbox_bytes.saturating_sub(cx.outbox_bytes)
+    let used = cx.apps.outbox_bytes(UNDECLARED, cx.outbox_bytes);
+    while cx.expired_bytes > cx.limits.outbox_bytes.saturating_sub(used)
         || (cx.expired_bytes > 0 && cx.expired_bytes > cx.rows.room())
     {
         match cx.rows.first_key(Table::Expired)? {

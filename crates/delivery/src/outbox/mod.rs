@@ -6,6 +6,8 @@ mod budget;
 mod bulk;
 mod conversation;
 mod expired;
+mod keys;
+mod order;
 mod pace;
 mod repair;
 mod restored;
@@ -23,7 +25,7 @@ use crate::clock::{Clock, Step};
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::Context;
 use crate::rows::{Rows, Stored, Table, position};
-use crate::wire::{Ack, Flow, POSITION_END};
+use crate::wire::{Ack, Flow};
 use crate::{
     BATCH_MAX, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, DeliveryError, Depth, DestinationStats,
     Input, MessageId, QueueStats, REMEMBERED_MS, RequestId, SendState, SendStatus, Source, Until,
@@ -31,14 +33,16 @@ use crate::{
 use accept::Keyed;
 use bulk::Bulk;
 pub(crate) use bulk::Operation;
-use conversation::{Conversation, Ended, Head, Page, Progress};
+use conversation::{Conversation, Ended, Head, Page};
 pub(crate) use repair::repair;
 pub(crate) use transmit::REDEPOSIT;
 
 #[derive(Default)]
 struct Destination {
-    /// Oldest first. Only the oldest with pending messages transmits, which keeps the order.
+    /// Oldest first.
     conversations: Vec<ConversationId>,
+    /// The conversation that last sent a single transaction.
+    last_turn: Option<ConversationId>,
     due_ms: Option<u64>,
 }
 
@@ -80,6 +84,10 @@ impl Outbox {
             cx.outbox_bytes += head.progress.bytes;
             let mut conversation = Conversation::new(cx.own, head);
             conversation.load_stranger(cx, restored)?;
+            let scope = cx.rows.get(&Table::Scope.key(&conversation.id))?;
+            conversation.scope = scope.unwrap_or_default();
+            let bytes = conversation.progress().bytes;
+            (cx.apps).charge_outbox(conversation.scope.app.as_ref(), bytes, 0);
             outbox.insert(conversation);
         }
         Ok(outbox)
@@ -113,7 +121,8 @@ impl Outbox {
 
     /// Whether a message to a node is pending.
     pub(crate) fn has_pending(&self, to: Did) -> bool {
-        self.active(to).is_some()
+        self.to(to)
+            .any(|it| it.progress().messages > 0 && !it.progress().diverged)
     }
 
     /// Whether a message is pending for a node that has no link to this one.
@@ -128,50 +137,15 @@ impl Outbox {
         Some(conversation)
     }
 
-    /// The conversation that transmits to a destination.
-    fn active(&self, to: Did) -> Option<ConversationId> {
-        let mut all = self.to(to);
-        all.find(|it| it.progress().messages > 0 && !it.progress().diverged)
-            .map(|it| it.id)
-    }
-
-    /// The conversation that new messages to a destination join.
-    fn current(
-        &mut self,
-        cx: &mut Context,
-        to: Did,
-        capable: bool,
-    ) -> Result<&mut Conversation, DeliveryError> {
-        let last = self.to(to).next_back();
-        let usable = |it: &Progress| !it.diverged && it.sent.max(it.next) < POSITION_END / 2;
-        let id = match last {
-            Some(last) if usable(last.progress()) => last.id,
-            _ => {
-                let capable = capable || last.is_some_and(|it| it.progress().capable);
-                let head = Head {
-                    to,
-                    epoch: cx.random() % POSITION_END,
-                    generation: last.map_or(0, |it| it.head.generation + 1),
-                    progress: Progress {
-                        capable,
-                        ..Progress::default()
-                    },
-                };
-                if self.conversations.len() >= CONVERSATIONS_MAX {
-                    self.evict_idle(cx)?;
-                }
-                self.insert(Conversation::new(cx.own, head))
-            }
-        };
-        self.touch(id).ok_or(DeliveryError::TooManyDestinations)
-    }
-
-    fn evict_idle(&mut self, cx: &mut Context) -> Result<(), DeliveryError> {
+    /// Keeps the conversations with `to`, which a request is about to use.
+    fn evict_idle(&mut self, cx: &mut Context, to: Did) -> Result<(), DeliveryError> {
         self.conversations.retain(|id, it| {
             let idle_ms = cx.clock.since_ms(it.progress().since);
-            let stays = it.progress().messages > 0 || idle_ms <= CONVERSATION_IDLE_MS;
+            let stays =
+                it.progress().messages > 0 || idle_ms <= CONVERSATION_IDLE_MS || it.head.to == to;
             if !stays {
                 cx.rows.delete(Table::Outgoing.key(id));
+                cx.rows.delete(Table::Scope.key(id));
             }
             stays
         });
@@ -252,7 +226,7 @@ impl Outbox {
     pub(crate) fn list(
         &self,
         cx: &mut Context,
-        to: Option<Did>,
+        (to, app): (Option<Did>, Option<&[u8]>),
         failed: bool,
         after: Option<MessageId>,
         limit: usize,
@@ -261,7 +235,10 @@ impl Outbox {
         let later = self
             .conversations
             .range(after.map(|id| id.conversation).unwrap_or_default()..);
-        for (id, conversation) in later.filter(|(_, it)| to.is_none_or(|to| to == it.head.to)) {
+        let selected = later.filter(|(_, it)| {
+            to.is_none_or(|to| to == it.head.to) && (app.is_none() || it.is_for(app))
+        });
+        for (id, conversation) in selected {
             let mut from = after
                 .filter(|it| it.conversation == *id)
                 .map_or(0, |it| it.offset.saturating_add(1));
@@ -358,8 +335,12 @@ impl Outbox {
             | Input::MailEnded { to, .. } => to,
             Input::Arrival(_) | Input::Refused(_) | Input::Key(_) => return Ok(()),
         };
-        let active = self.active(to).and_then(|id| self.touch(id));
-        active.map_or(Ok(()), |conversation| conversation.handle(cx, input))
+        for id in self.active(to) {
+            if let Some(conversation) = self.touch(id) {
+                conversation.handle(cx, input)?;
+            }
+        }
+        Ok(())
     }
 
     /// The timer of these rows fired.
@@ -436,62 +417,59 @@ impl Outbox {
         self.touched.extend(due.map(|(_, to)| to));
         let waiting = self.timers.len();
         for to in take(&mut self.touched) {
-            self.release_stuck(cx, to)?;
-            let active = self.active(to).filter(|_| !self.is_cancelling(to));
-            let Some(destination) = self.destinations.get_mut(&to) else {
-                continue;
-            };
-            if let Some(due_ms) = destination.due_ms.take() {
-                self.timers.remove(&(due_ms, to));
-            }
-            let mut skips = Vec::new();
-            for id in &destination.conversations {
-                let Some(conversation) = self.conversations.get_mut(id) else {
-                    continue;
-                };
-                conversation.seal(cx);
-                conversation.linked = cx.linked.contains(&to);
-                if active == Some(*id) {
-                    conversation.tx.waiting_destinations = waiting;
-                    conversation.tx.skips = take(&mut skips);
-                    conversation.transmit(cx)?;
-                    if conversation.progress().messages == 0 {
-                        // The next conversation takes over.
-                        self.touched.insert(to);
-                    }
-                    destination.due_ms = conversation.tx.next_due_ms();
-                } else if conversation.progress().messages == 0 {
-                    conversation.tx.reset(&conversation.head.progress);
-                    conversation.in_doubt = false;
-                    skips.extend(conversation.skip());
-                }
-                conversation.save_stranger(cx);
-                conversation.answer_settled(cx)?;
-                for request in conversation.answered.drain(..) {
-                    self.waiting.remove(&request);
-                }
-                if take(&mut conversation.changed) {
-                    cx.rows.put(Table::Outgoing.key(id), &conversation.head);
-                }
-            }
-            self.timers
-                .extend(destination.due_ms.map(|due_ms| (due_ms, to)));
+            self.advance_to(cx, to, waiting)?;
         }
         Ok(())
     }
 
-    /// Ends messages that only wait for an older node's receipt, if they hold back a newer conversation.
-    fn release_stuck(&mut self, cx: &mut Context, to: Did) -> Stored {
-        let mut pending = self.to(to).filter(|it| it.progress().messages > 0);
-        let blocking = pending
-            .next()
-            .map(|it| it.id)
-            .filter(|_| pending.next().is_some());
-        drop(pending);
-        match blocking.and_then(|id| self.conversations.get_mut(&id)) {
-            Some(conversation) => conversation.give_up_receipts(cx),
-            None => Ok(()),
+    fn advance_to(&mut self, cx: &mut Context, to: Did, waiting: usize) -> Stored {
+        let ids: Vec<_> = self.to(to).map(|it| it.id).collect();
+        for id in &ids {
+            if let Some(conversation) = self.conversations.get_mut(id) {
+                conversation.seal(cx);
+                (conversation.linked, conversation.behind) = (cx.linked.contains(&to), None);
+            }
         }
+        self.release_stuck(cx, to)?;
+        self.release_followers(cx, to)?;
+        let (mut active, mut skips) = (self.active(to), Vec::new());
+        if self.is_cancelling(to) {
+            active.clear();
+        }
+        for id in &ids {
+            let Some(conversation) = self.conversations.get_mut(id) else {
+                continue;
+            };
+            if active.contains(id) {
+                conversation.tx.waiting_destinations = waiting;
+                conversation.tx.skips.clone_from(&skips);
+            } else if conversation.progress().messages == 0 {
+                conversation.tx.reset(&conversation.head.progress);
+                conversation.in_doubt = false;
+                skips.extend(conversation.skip());
+            }
+        }
+        let due_ms = self.transmit(cx, to, active)?;
+        for id in &ids {
+            let Some(conversation) = self.conversations.get_mut(id) else {
+                continue;
+            };
+            conversation.save_stranger(cx);
+            conversation.answer_settled(cx)?;
+            for request in conversation.answered.drain(..) {
+                self.waiting.remove(&request);
+            }
+            if take(&mut conversation.changed) {
+                cx.rows.put(Table::Outgoing.key(id), &conversation.head);
+            }
+        }
+        if let Some(destination) = self.destinations.get_mut(&to) {
+            if let Some(old_ms) = std::mem::replace(&mut destination.due_ms, due_ms) {
+                self.timers.remove(&(old_ms, to));
+            }
+            self.timers.extend(due_ms.map(|due_ms| (due_ms, to)));
+        }
+        Ok(())
     }
 
     pub(crate) fn due_ms(&self, cx: &Context) -> Option<u64> {
@@ -503,12 +481,13 @@ impl Outbox {
 
     pub(crate) fn report(&self, cx: &Context, stats: &mut QueueStats) {
         let pending = self.destinations.keys().filter_map(|&to| {
-            let oldest = self.to(to).find(|it| it.progress().messages > 0)?;
+            let pending = || self.to(to).filter(|it| it.progress().messages > 0);
+            let ages = pending().map(|it| cx.clock.since_ms(it.progress().since));
             Some(DestinationStats {
                 to,
                 messages: self.to(to).map(|it| it.progress().messages).sum(),
-                oldest_age_ms: cx.clock.since_ms(oldest.progress().since),
-                problem: oldest.problem(),
+                oldest_age_ms: ages.max()?,
+                problem: pending().find_map(Conversation::problem),
             })
         });
         stats.destinations = pending.collect();

@@ -15,6 +15,10 @@ const LIMIT_MIN_BYTES: usize = 2 * BUNDLE_BYTES;
 /// A bundle that takes longer than this has mostly waited in queues, so less is put in flight.
 const QUEUED_MS: u64 = 5_000;
 
+/// The same on a path that applications share, where a message of one waits behind the bundles of
+/// another. It counts from the quickest round trip.
+const SHARED_QUEUED_MS: u64 = 200;
+
 /// The slowest path that is not taken for a silent one, in bytes a millisecond.
 const RATE_MIN: u64 = 1;
 
@@ -30,6 +34,9 @@ pub(super) struct Window {
     flights: VecDeque<Flight>,
     limit: usize,
     limit_bytes: usize,
+    /// Whether other applications may need the path.
+    pub(super) shared: bool,
+    quickest_ms: u64,
 }
 
 impl Default for Window {
@@ -38,6 +45,8 @@ impl Default for Window {
             flights: VecDeque::new(),
             limit: WINDOW_MAX,
             limit_bytes: LIMIT_MIN_BYTES,
+            shared: false,
+            quickest_ms: u64::MAX,
         }
     }
 }
@@ -81,9 +90,15 @@ impl Window {
         while self.flights.front().is_some_and(|it| it.end <= end)
             && let Some(flight) = self.flights.pop_front()
         {
-            let limit_bytes = match now_ms.saturating_sub(flight.sent_ms) > QUEUED_MS {
-                true => self.limit_bytes.saturating_sub(flight.bytes / 2),
-                false => self.limit_bytes + 2 * flight.bytes,
+            let elapsed_ms = now_ms.saturating_sub(flight.sent_ms);
+            self.quickest_ms = self.quickest_ms.min(elapsed_ms);
+            let shared_ms = u64::from(self.shared) * (elapsed_ms - self.quickest_ms);
+            let limit_bytes = if elapsed_ms > QUEUED_MS || shared_ms > SHARED_QUEUED_MS {
+                self.limit_bytes.saturating_sub(flight.bytes / 2)
+            } else if shared_ms > SHARED_QUEUED_MS / 4 {
+                self.limit_bytes + flight.bytes / 4
+            } else {
+                self.limit_bytes + 2 * flight.bytes
             };
             self.limit_bytes = limit_bytes.clamp(LIMIT_MIN_BYTES, WINDOW_MAX * BUNDLE_BYTES);
         }

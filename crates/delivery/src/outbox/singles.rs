@@ -17,7 +17,7 @@ use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
 use super::conversation::{Conversation, Deposit};
-use super::transmit::{ANSWER_MS, DEPOSITS_MAX, Mode, OFFLINE, Span, problem_of};
+use super::transmit::{ANSWER_MS, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table, corrupt};
@@ -122,6 +122,12 @@ impl Conversation {
         }
     }
 
+    /// Whether it has a single transaction in progress, or one that it must offer again.
+    pub(super) fn needs_turn(&self) -> bool {
+        let singles = &self.tx.singles;
+        singles.busy.is_some() || (singles.cautious && self.tx.mode != Mode::Open)
+    }
+
     /// The destination has acknowledged, so it deduplicates by offset.
     pub(super) fn become_capable(&mut self) {
         let stranger = take(&mut self.stranger);
@@ -212,7 +218,7 @@ impl Conversation {
         // Only a bundle carries a file name, and an older node takes none.
         let fits = bytes <= MAIL_BUNDLE_BYTES && (file_name.is_none() || self.is_older(cx)?);
         let misdated = cx.linked.is_empty() && cx.clock.is_behind();
-        let holdable = fits && !misdated && self.progress().deposits.len() < DEPOSITS_MAX;
+        let holdable = fits && !misdated && self.may_deposit();
         self.tx.singles.needs_bundle |= !fits;
         // After a restore, a message without a transaction may have had one since the backup. It is
         // signed all the same: nothing could tell, and a duplicate does less harm than a loss.

@@ -45,7 +45,13 @@ const PROBE_SPACING_MS: u64 = 100;
 pub(crate) const REDEPOSIT: Backoff = Backoff::new(5_000, 900_000);
 
 /// Mails of one conversation with holders at once.
-pub(super) const DEPOSITS_MAX: usize = 256;
+const DEPOSITS_MAX: usize = 256;
+
+/// What a holder keeps for one destination by default. On a node with applications, a conversation
+/// takes at most as many of these as it leaves free for the others.
+const SHARED_DEPOSITS: usize = 64;
+
+pub(super) const RETRANSMITTING: &str = "delivery/retransmitting";
 
 /// For a linked destination that is silent, no more than this is mailed. The line may only be slow,
 /// and the mail would share it.
@@ -104,6 +110,8 @@ pub(super) struct Transmitter {
     pub(super) asked: Vec<Asked>,
     /// What the destination must skip in earlier epochs before it takes this one's messages.
     pub(super) skips: Vec<Skip>,
+    /// The destination's mails in other conversations, if this node has applications.
+    pub(super) other_deposits: Option<usize>,
     /// The one bundle that is being deposited, and its token.
     pub(super) mailing: Option<(u64, Span)>,
     pub(super) deposit_at_ms: Option<u64>,
@@ -265,6 +273,7 @@ impl Conversation {
     }
 
     fn fill_window(&mut self, cx: &mut Context) -> Stored {
+        self.tx.window.shared = !cx.apps.declared.is_empty();
         while self.tx.window.has_room()
             && let Some((bundle, span)) = self.bundle(cx, self.tx.cursor, BUNDLE_BYTES)?
         {
@@ -289,12 +298,19 @@ impl Conversation {
             return Ok(());
         }
         self.tx.delayed_to = self.progress().next;
-        let deposits = &self.progress().deposits;
-        if deposits.len() >= DEPOSITS_MAX {
+        if !self.may_deposit() {
             return Ok(());
         }
-        let from = deposits.last().map_or(0, |last| last.end);
+        let from = self.progress().deposits.last().map_or(0, |last| last.end);
         self.mail_bundle(cx, from.max(self.tx.expected))
+    }
+
+    pub(super) fn may_deposit(&self) -> bool {
+        let own = self.progress().deposits.len();
+        match self.tx.other_deposits {
+            Some(others) => own == 0 || 2 * own + others < SHARED_DEPOSITS,
+            None => own < DEPOSITS_MAX,
+        }
     }
 
     /// Deposits the pending records from offset `from` on, as many as one mail holds.
@@ -474,7 +490,7 @@ impl Conversation {
         } else if resumes {
             let lost = tx.window.restart(ack.next);
             tx.retries = tx.retries.saturating_add(lost.into());
-            tx.problem = lost.then_some("delivery/retransmitting");
+            tx.problem = lost.then_some(RETRANSMITTING);
             (tx.mode, tx.cursor, tx.first_nonce, tx.due_ms) = (Mode::Open, cursor, None, None);
         } else if tx.mode == Mode::Blocked || (tx.mode == Mode::Open && ack.flow == Flow::Gap) {
             tx.due_ms = Some(tx.probed_ms + PROBE_SPACING_MS);

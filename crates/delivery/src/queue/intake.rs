@@ -1,5 +1,6 @@
 //! Stores arriving messages once and in order, and acknowledges them.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
@@ -8,8 +9,10 @@ use overlane_core::Did;
 use overlane_core::replay::{MAIL_LIFE_MAX_MS, RIPE_MS};
 
 use super::ReceiveQueue;
-use super::pages::{Pages, delete_parts, is_large};
+use super::apps::{Move, namespace};
+use super::pages::{Pages, Room, delete_parts, is_large};
 use super::refusals::Refusals;
+use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::{Context, UNTRACKED};
@@ -24,8 +27,12 @@ use crate::{
 /// When space is short, a large message that has stalled this long must start again.
 const PARTIAL_IDLE_MS: u64 = 3_600_000;
 
-/// The same once its sender transmits in another epoch, as it does after a restore.
+/// The same once its sender uses its namespace in another epoch, as it does after a restore.
 const SUPERSEDED_IDLE_MS: u64 = 5_000;
+
+/// The same if another epoch of its sender waits for the room. The two may belong to different
+/// applications, so this is longer than a window of bundles takes on the slowest line.
+const DISPLACED_IDLE_MS: u64 = 300_000;
 
 /// The least time between two searches for idle state.
 const SWEEP_EVERY_MS: u64 = 60_000;
@@ -73,6 +80,7 @@ impl Incoming {
         delete_parts(cx, self.id(cx), first.offset..self.next);
         self.next = first.offset;
         self.promise_room(cx);
+        pages.move_partial(cx, self.from, &first, Move::Back)?;
         pages.charge(cx, self.from, 0, first.message_cost())
     }
 }
@@ -85,8 +93,8 @@ pub(super) struct Intake {
     conversations: BTreeMap<Key, Incoming>,
     /// Conversations by the peer that introduced them.
     introduced: BTreeMap<Did, usize>,
-    /// Conversations that wait for this many bytes.
-    blocked: BTreeMap<Key, u64>,
+    /// Conversations that wait for room: in which application, and how many bytes.
+    blocked: BTreeMap<Key, (u64, u64)>,
     /// Conversations whose latest bundle came out of order.
     gaps: BTreeSet<Key>,
     /// This round's acknowledgements, each with its introducer and the nonce to echo.
@@ -138,6 +146,12 @@ impl Intake {
             .chain(self.held.keys())
             .copied()
             .collect()
+    }
+
+    /// The first record of each incomplete message, and its sender.
+    pub(super) fn partials(&self) -> impl Iterator<Item = (Did, &Record)> {
+        let all = self.conversations.values();
+        all.filter_map(|it| Some((it.from, it.partial.as_ref()?)))
     }
 
     /// An introducer may hold as many conversations as it leaves free.
@@ -199,6 +213,11 @@ impl ReceiveQueue {
             MessageId::of_transaction(digest),
             Table::Mail.key(&digest.0),
         );
+        if !cx.allows(source.from, &arrival.namespace) {
+            cx.apps.count_refusal(&arrival.namespace);
+            cx.act(Action::Release(arrival.ticket));
+            return Ok(());
+        }
         // Mail is fetched again if the node crashes before it leaves custody.
         let fetched = source.mail.is_some() && cx.rows.get::<bool>(&mail_key)?.is_some();
         let new = !fetched && self.pages.find(cx, id)?.is_none();
@@ -268,16 +287,24 @@ impl ReceiveQueue {
     }
 
     /// Drops the incomplete messages in a sender's other epochs. They would keep its share of the queue.
-    fn drop_superseded(&mut self, cx: &mut Context, from: Did, epoch: u64) -> Stored {
+    /// `current` is the namespace that the sender is transmitting in, if that is known.
+    fn drop_superseded(
+        &mut self,
+        cx: &mut Context,
+        (from, epoch): Key,
+        current: Option<&[u8]>,
+    ) -> Stored {
         for (key, incoming) in self
             .intake
             .conversations
             .range_mut((from, 0)..=(from, u64::MAX))
         {
-            if key.1 != epoch
-                && incoming.partial.is_some()
-                && cx.clock.since_ms(incoming.active) > SUPERSEDED_IDLE_MS
-            {
+            let limit_ms = match (&incoming.partial, current) {
+                (Some(first), Some(current)) if namespace(first) == current => SUPERSEDED_IDLE_MS,
+                (Some(_), None) => DISPLACED_IDLE_MS,
+                _ => continue,
+            };
+            if key.1 != epoch && cx.clock.since_ms(incoming.active) > limit_ms {
                 incoming.drop_partial(cx, &mut self.pages)?;
                 cx.rows.put(Table::Incoming.key(&incoming.id(cx)), incoming);
             }
@@ -293,8 +320,8 @@ impl ReceiveQueue {
         bundle: Bundle,
     ) -> Stored {
         let (from, via, epoch) = (arrival.source.from, arrival.via, bundle.epoch);
-        if arrival.source.mail.is_none() {
-            self.drop_superseded(cx, from, epoch)?;
+        if let (None, Some(first)) = (arrival.source.mail, bundle.records.first()) {
+            self.drop_superseded(cx, (from, epoch), Some(namespace(first)))?;
         }
         let (key, intake) = ((from, epoch), &mut self.intake);
         if let Some(last) = intake.refusals.last(key) {
@@ -308,6 +335,7 @@ impl ReceiveQueue {
         }
         intake.owed.entry(key).or_insert((via, None));
         intake.begin(cx, key, via);
+        let has_siblings = intake.epochs(from) > 1;
         let Some(incoming) = intake.conversations.get_mut(&key) else {
             return Ok(());
         };
@@ -324,14 +352,12 @@ impl ReceiveQueue {
             tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
         }
         let before = incoming.next;
-        let taken = take_records(cx, &mut self.pages, incoming, bundle.records)?;
+        let taken = take_records(cx, &mut self.pages, incoming, bundle.records, has_siblings)?;
         if incoming.next > before {
             intake.gaps.remove(&key);
             intake.blocked.remove(&key);
         }
-        intake
-            .blocked
-            .extend(taken.needed_bytes.map(|bytes| (key, bytes)));
+        intake.blocked.extend(taken.needed.map(|it| (key, it)));
         incoming.active = cx.clock.now();
         incoming.promise_room(cx);
         let id = incoming.id(cx);
@@ -349,6 +375,12 @@ impl ReceiveQueue {
                 arrival,
                 source.mail.is_some() && !taken.messages.is_empty(),
             );
+        }
+        if let Some(Denied { last, more }) = taken.denied {
+            self.intake.blocked.remove(&key);
+            self.intake.gaps.extend(more.then_some(key));
+            (self.intake.refusals).note(cx, key, last, source.mail.is_some());
+            self.send_refusal(cx, arrival, key, last);
         }
         self.pages.append(cx, id, source, taken.messages)
     }
@@ -389,21 +421,49 @@ impl ReceiveQueue {
         cx.send(key.0, UNTRACKED, &refusal, route);
     }
 
+    /// The senders that wait for room in an application, or in the undeclared namespaces.
+    pub(crate) fn blocked_in(&self, app: u64) -> Vec<Did> {
+        let blocked = self.intake.blocked.iter().filter(|(_, it)| it.0 == app);
+        let held = self.intake.held.keys().filter(|_| app == UNDECLARED);
+        let senders: BTreeSet<_> = blocked.map(|(key, _)| &key.0).chain(held).collect();
+        senders.into_iter().copied().collect()
+    }
+
+    /// Lets every blocked sender try again, because the budgets have changed.
+    pub(crate) fn retry_blocked(&mut self) {
+        let blocked = self.intake.blocked.values_mut();
+        blocked.for_each(|it| *it = (UNDECLARED, 0));
+        self.pages.freed = true;
+    }
+
     /// Resumes the senders that have room again.
     pub(super) fn unblock(&mut self, cx: &mut Context) -> Stored {
+        for key in self.intake.blocked.keys().copied().collect::<Vec<_>>() {
+            self.drop_superseded(cx, key, None)?;
+        }
+        if self.pages.totals_changed {
+            self.pages.write(cx)?;
+        }
         let intake = &mut self.intake;
-        for (key, bytes) in take(&mut intake.blocked) {
+        for (key, (app, bytes)) in take(&mut intake.blocked) {
             // Zero stands for a part of a message that is charged already.
             let fits = match bytes {
                 0 => cx.rows.room_with_promised() >= PART_BYTES as u64,
-                bytes => self.pages.room(cx, key.0)?.take(bytes),
+                bytes => {
+                    let (id, has_siblings) = (
+                        conversation_id(key.0, cx.own, key.1),
+                        intake.epochs(key.0) > 1,
+                    );
+                    Share::new(self.pages.room_in(cx, key.0, app)?, has_siblings)
+                        .take(cx, id, bytes)?
+                }
             };
             if fits {
                 // What was refused is missing, so the sender must go back.
                 intake.gaps.insert(key);
                 intake.owed.entry(key).or_insert((key.0, None));
             } else {
-                intake.blocked.insert(key, bytes);
+                intake.blocked.insert(key, (app, bytes));
             }
         }
         for (from, tickets) in take(&mut intake.held) {
@@ -473,8 +533,47 @@ struct Taken {
     messages: Vec<Record>,
     /// Whether every record of the bundle is stored.
     all: bool,
-    /// The space that the next message waits for.
-    needed_bytes: Option<u64>,
+    /// The application that the next message waits for room in, and for how many bytes.
+    needed: Option<(u64, u64)>,
+    denied: Option<Denied>,
+}
+
+/// The next messages of a bundle, whose applications do not allow their sender.
+struct Denied {
+    /// The offset of their last record.
+    last: u64,
+    /// Whether other records follow, which the sender must transmit again.
+    more: bool,
+}
+
+/// A sender's share of a budget, as one of its conversations may use it.
+struct Share {
+    room: Room,
+    /// Whether another conversation of the sender may be what fills it.
+    contested: bool,
+}
+
+impl Share {
+    fn new(room: Room, has_siblings: bool) -> Self {
+        let contested = has_siblings && room.own > 0;
+        Self { room, contested }
+    }
+
+    /// A conversation with no message in the queue may go on until its sender holds twice what it
+    /// leaves free. So an application that only its sender has declared passes another's backlog.
+    fn take(&mut self, cx: &mut Context, id: ConversationId, bytes: u64) -> Stored<bool> {
+        if self.room.take(bytes) {
+            return Ok(true);
+        }
+        let Room { own, free } = &mut self.room;
+        let fits = self.contested
+            && (free.checked_sub(bytes)).is_some_and(|left| *own + bytes <= left.saturating_mul(2))
+            && cx.rows.seek::<u64>(Table::Index, &id, 0)?.is_none();
+        if fits {
+            (*own, *free) = (*own + bytes, *free - bytes);
+        }
+        Ok(fits)
+    }
 }
 
 fn take_records(
@@ -482,10 +581,12 @@ fn take_records(
     pages: &mut Pages,
     incoming: &mut Incoming,
     records: Vec<Record>,
+    has_siblings: bool,
 ) -> Stored<Taken> {
-    let (id, mut room, mut charged) = (incoming.id(cx), pages.room(cx, incoming.from)?, 0);
-    let (mut messages, mut needed_bytes, mut missing) = (Vec::new(), None, records.len());
-    for record in records {
+    let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
+    let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
+    let (mut shares, mut denied, mut records) = (BTreeMap::new(), None, records.into_iter());
+    while let Some(record) = records.next() {
         if record.offset < incoming.next {
             cx.counters.duplicates += u64::from(record.part == 0);
             missing -= usize::from(record.offset >= incoming.skipped_to);
@@ -495,22 +596,36 @@ fn take_records(
             if incoming.partial.is_some() {
                 pages.charge(cx, incoming.from, take(&mut charged), 0)?;
                 incoming.drop_partial(cx, pages)?;
-                room = pages.room(cx, incoming.from)?;
+                shares.clear();
             }
             if record.offset > incoming.next {
                 (incoming.next, incoming.skipped_to) = (record.offset, record.offset);
             }
-            let cost = record.message_cost();
-            if cost > cx.limits.queue_bytes || incoming.rejected == Some(record.offset) {
+            if !cx.allows(from, namespace(&record)) {
+                denied = Some(deny(cx, from, &record, records.as_slice()));
+                break;
+            }
+            let (app, cost) = (cx.apps.number_of(namespace(&record)), record.message_cost());
+            if cost > cx.queue_budget(app) || incoming.rejected == Some(record.offset) {
                 incoming.rejected = Some(record.offset);
                 break;
             }
-            if !room.take(cost) {
-                needed_bytes = Some(cost);
+            let share = match shares.entry(app) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    entry.insert(Share::new(pages.room_in(cx, from, app)?, has_siblings))
+                }
+            };
+            if !share.take(cx, id, cost)? {
+                needed = Some((app, cost));
                 break;
             }
             charged += cost;
             incoming.partial = is_large(&record).then(|| without_body(&record));
+            if incoming.partial.is_some() {
+                pages.charge(cx, from, take(&mut charged), 0)?;
+                pages.move_partial(cx, from, &record, Move::ToApp)?;
+            }
         } else {
             let begun = incoming
                 .partial
@@ -522,7 +637,7 @@ fn take_records(
                 break;
             }
             if cx.rows.room_with_promised() < record.body.len() as u64 {
-                needed_bytes = Some(0);
+                needed = Some((cx.apps.number_of(namespace(&record)), 0));
                 break;
             }
         }
@@ -536,10 +651,33 @@ fn take_records(
             messages.push(record);
         }
     }
-    pages.charge(cx, incoming.from, charged, 0)?;
+    pages.charge(cx, from, charged, 0)?;
+    for complete in messages.iter().filter(|it| is_large(it)) {
+        // Its page is charged for it from now on.
+        pages.move_partial(cx, from, complete, Move::Back)?;
+    }
     Ok(Taken {
         messages,
         all: missing == 0,
-        needed_bytes,
+        needed,
+        denied,
     })
+}
+
+fn deny(cx: &mut Context, from: Did, first: &Record, rest: &[Record]) -> Denied {
+    let mut denied = Denied {
+        last: first.offset,
+        more: false,
+    };
+    for record in std::iter::once(first).chain(rest) {
+        if cx.allows(from, namespace(record)) {
+            denied.more = true;
+            break;
+        }
+        denied.last = record.offset;
+        if record.part == 0 {
+            cx.apps.count_refusal(namespace(record));
+        }
+    }
+    denied
 }

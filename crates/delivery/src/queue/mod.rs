@@ -1,6 +1,7 @@
 //! The receive queue: one durable FIFO for live messages and mail. A message leaves it only when a
 //! consumer acknowledges it.
 
+mod apps;
 mod consume;
 mod cursor;
 mod intake;
@@ -54,12 +55,14 @@ impl ReceiveQueue {
             retries: Retries::open(cx)?,
             singles: Singles::default(),
             high_water_bytes: 0,
-            recheck_ms: None,
+            // A count may have been interrupted.
+            recheck_ms: (!cx.apps.declared.is_empty()).then_some(0),
         })
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
-        self.pages.totals.bytes
+    pub(crate) fn bytes(&self, cx: &Context) -> u64 {
+        let apps = cx.apps.declared.iter();
+        self.pages.totals.bytes + apps.map(|it| it.totals.bytes).sum::<u64>()
     }
 
     pub(crate) fn unread(&self) -> (u64, u64) {
@@ -73,7 +76,8 @@ impl ReceiveQueue {
 
     /// Ends a round: serves consumers, writes, and answers senders.
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
-        self.high_water_bytes = self.high_water_bytes.max(self.bytes());
+        self.high_water_bytes = self.high_water_bytes.max(self.bytes(cx));
+        let counting = self.count_backlog(cx)?;
         self.store_waiting(cx)?;
         self.serve(cx)?;
         self.pages.write(cx)?;
@@ -84,6 +88,9 @@ impl ReceiveQueue {
         self.update_allowance(cx);
         if self.intake.holds_back() || self.singles.is_waiting() {
             self.recheck_ms.get_or_insert(cx.after(RECHECK_MS));
+        }
+        if counting {
+            self.recheck_ms = Some(0);
         }
         self.acknowledge(cx)
     }
@@ -111,8 +118,8 @@ impl ReceiveQueue {
     pub(crate) fn report(&self, cx: &Context, stats: &mut QueueStats) {
         stats.queue = Depth {
             messages: self.pages.totals.messages,
-            bytes: self.bytes(),
-            high_water_bytes: self.high_water_bytes.max(self.bytes()),
+            bytes: self.bytes(cx),
+            high_water_bytes: self.high_water_bytes.max(self.bytes(cx)),
             budget_bytes: cx.limits.queue_bytes,
             oldest_age_ms: 0,
         };

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use overlane_core::Did;
 
+use super::apps::Move;
 use super::marks::{Mark, Run, from_runs, to_runs};
 use super::retries::Lane;
 use crate::codec::record;
@@ -35,6 +36,7 @@ record! {
         pub(super) messages: u64,
         pub(super) mails: u64,
         pub(super) parked: u64,
+        /// Bytes that are charged to no application.
         pub(super) bytes: u64,
         /// Messages below this number came back from a backup.
         pub(super) restored_to: u64,
@@ -258,10 +260,12 @@ impl Pages {
         cx.rows.put(Table::QueuePage.number(last), &row);
         cx.rows
             .put(Table::Index.at(&conversation, last_offset), &last);
+        let page = Page::new(last, row, Vec::new());
+        let shares = page.shares(&cx.apps);
         if self.cache.len() < CACHED_MAX {
-            self.cache.insert(last, Page::new(last, row, Vec::new()));
+            self.cache.insert(last, page);
         }
-        Ok(())
+        self.move_shares(cx, shares, Move::ToApp)
     }
 
     /// The page with message `number`, or else the next page.
@@ -326,6 +330,7 @@ impl Pages {
         for last in done {
             self.delete(cx, last)?;
         }
+        cx.apps.write_totals(&mut cx.rows);
         if std::mem::take(&mut self.totals_changed) {
             cx.rows.put(Table::Totals.key(&[]), &self.totals);
         }
@@ -336,6 +341,8 @@ impl Pages {
         let Some(page) = self.cache.remove(&last) else {
             return Ok(());
         };
+        let shares = page.shares(&cx.apps);
+        self.move_shares(cx, shares, Move::Back)?;
         let records = page.entries.iter().map(|(record, _)| record);
         for record in records.clone().filter(|record| is_large(record)) {
             delete_parts(cx, page.conversation, record.offset..record.end());
@@ -357,8 +364,8 @@ impl Pages {
 
 /// A sender's share of the budget.
 pub(super) struct Room {
-    own: u64,
-    free: u64,
+    pub(super) own: u64,
+    pub(super) free: u64,
 }
 
 impl Room {

@@ -27,7 +27,12 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
     let mut unused_marks: BTreeSet<_> = rows.keys(Table::Marks)?.into_iter().collect();
     unused_marks.extend(rows.keys(Table::Retry)?);
     unused_marks.extend(rows.keys(Table::Reason)?);
-    for table in [Table::Index, Table::Parked, Table::Usage] {
+    // Everything is charged as undeclared. The next start moves it to its application again.
+    let of_apps = [Table::AppTotals, Table::AppUsage];
+    for table in [Table::Index, Table::Parked, Table::Usage]
+        .into_iter()
+        .chain(of_apps)
+    {
         rows.keys(table)?
             .into_iter()
             .for_each(|key| rows.delete(key));

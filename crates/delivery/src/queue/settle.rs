@@ -135,6 +135,9 @@ impl ReceiveQueue {
             failures,
             ..
         } = *mark;
+        if acked {
+            page.count_ack(&mut cx.apps, number);
+        }
         if had_failed && failures == 0 {
             cx.rows.delete(Table::Reason.number(number));
         }

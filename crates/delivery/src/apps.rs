@@ -1,0 +1,366 @@
+//! Applications: namespaces with an order, budgets, idempotency keys and senders of their own.
+//!
+//! A declaration is local to its node. The sender's gives the application a conversation of its own
+//! with each destination, and the destination's gives it a budget in the receive queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use overlane_core::Did;
+
+use crate::codec::record;
+use crate::rows::{Rows, Stored, Table};
+use crate::wire::check_namespace;
+use crate::{DeliveryError, EPOCHS_MAX};
+
+/// Applications on one node.
+pub const APPS_MAX: usize = 32;
+
+/// The allowed senders of one application.
+pub const APP_SENDERS_MAX: usize = 4_096;
+
+// Each application takes an epoch at every destination, and another after each restore.
+const _: () = assert!(4 * (APPS_MAX + 1) <= EPOCHS_MAX);
+
+/// Whether `namespace` is `name` or lies below `name.`.
+pub(crate) fn owns(name: &[u8], namespace: &[u8]) -> bool {
+    let rest = namespace.strip_prefix(name);
+    rest.is_some_and(|rest| rest.first().is_none_or(|byte| *byte == b'.'))
+}
+
+/// Whether a filter selects a namespace. `tele.*` selects `tele` and every namespace below `tele.`.
+/// Any other filter selects only itself.
+pub fn matches(filter: &str, namespace: impl AsRef<[u8]>) -> bool {
+    match filter.strip_suffix(".*") {
+        Some(name) => owns(name.as_bytes(), namespace.as_ref()),
+        None => filter.as_bytes() == namespace.as_ref(),
+    }
+}
+
+/// The declaration of an application.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct App {
+    /// It owns this namespace and those below `NAME.`.
+    pub name: String,
+    /// Its budget in the outbox. By default it is as large as the node's.
+    pub outbox_bytes: Option<u64>,
+    /// Its budget in the receive queue. By default it is as large as the node's.
+    pub queue_bytes: Option<u64>,
+    /// The other nodes that may send to it. If this is empty, any node may.
+    pub senders: BTreeSet<Did>,
+}
+
+impl App {
+    /// An application with default budgets that accepts any sender.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            outbox_bytes: None,
+            queue_bytes: None,
+            senders: BTreeSet::new(),
+        }
+    }
+
+    fn validate(&self) -> Result<(), DeliveryError> {
+        check_namespace(self.name.as_bytes())?;
+        let is_odd = |it: char| it == '*' || it.is_whitespace() || it.is_control();
+        if self.name.split('.').any(str::is_empty) || self.name.contains(is_odd) {
+            return Err(invalid(format!(
+                "{:?} cannot name an application: use a namespace such as billing or com.example.shop, without spaces or *",
+                self.name
+            )));
+        }
+        if [self.outbox_bytes, self.queue_bytes].contains(&Some(0)) {
+            return Err(invalid(
+                "a budget of 0 bytes holds no message: omit it for the default",
+            ));
+        }
+        if self.senders.len() > APP_SENDERS_MAX {
+            return Err(invalid(format!(
+                "an application can list at most {APP_SENDERS_MAX} senders: use a private overlay instead"
+            )));
+        }
+        Ok(())
+    }
+}
+
+fn invalid(cause: impl Into<String>) -> DeliveryError {
+    DeliveryError::BadApp {
+        cause: cause.into(),
+    }
+}
+
+/// The hash of an application's API token. The token itself is never stored.
+pub type TokenHash = [u8; 32];
+
+/// A request about declarations. It is answered with `Apps`.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum AppRequest {
+    /// Declare an application with this token. If it exists, it keeps its token and takes the new
+    /// settings, and the answer has the old ones.
+    Add(App, TokenHash),
+    /// Replace an application's token.
+    SetToken(String, TokenHash),
+    /// Remove a declaration. Its messages stay in both queues.
+    Remove(String),
+    /// Find the application with this token, if there is one.
+    Authenticate(TokenHash),
+}
+
+/// The application that a request is confined to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Grant {
+    /// Its name.
+    pub app: String,
+    /// If set, the grant ends when the application's token is replaced.
+    pub token: Option<TokenHash>,
+}
+
+impl Grant {
+    /// A grant for this application.
+    pub fn new(app: impl Into<String>, token: Option<TokenHash>) -> Self {
+        let app = app.into();
+        Self { app, token }
+    }
+}
+
+/// How full an application's part of a queue is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AppDepth {
+    /// Messages in it.
+    pub messages: u64,
+    /// Bytes charged to its budget.
+    pub bytes: u64,
+    /// Its budget.
+    pub budget_bytes: u64,
+}
+
+/// The state of one application.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AppStats {
+    /// Its declaration.
+    pub app: App,
+    /// The pending messages that were sent since it was declared.
+    pub outbox: AppDepth,
+    /// Why its pending messages wait, as an error code.
+    pub problem: Option<&'static str>,
+    /// Its unacknowledged messages in the receive queue.
+    pub queue: AppDepth,
+    /// Senders that are held back because their share of its budget is full.
+    pub blocked_senders: Vec<Did>,
+    /// Messages from senders that it does not allow, since the node started.
+    pub refused: u64,
+}
+
+record! {
+    struct AppRow {
+        number: u64,
+        name: Bytes,
+        token: TokenHash,
+        outbox_bytes: Option<u64>,
+        queue_bytes: Option<u64>,
+        senders: Vec<Did>,
+    }
+}
+
+record! {
+    /// What an application holds in the receive queue.
+    #[derive(Default)]
+    pub(crate) struct AppTotals {
+        pub(crate) messages: u64,
+        pub(crate) bytes: u64,
+        /// Pages from this message number on are still charged as undeclared.
+        pub(crate) counted_to: u64,
+    }
+}
+
+/// Stands for the undeclared namespaces where an application's number is expected.
+pub(crate) const UNDECLARED: u64 = 0;
+
+pub(crate) struct Declared {
+    /// Differs from that of every earlier declaration.
+    pub(crate) number: u64,
+    pub(crate) app: App,
+    pub(crate) token: TokenHash,
+    pub(crate) totals: AppTotals,
+    /// Whether `totals` must be written.
+    pub(crate) changed: bool,
+    pub(crate) refused: u64,
+}
+
+impl Declared {
+    fn new(number: u64, app: App, token: TokenHash, totals: AppTotals) -> Self {
+        Self {
+            number,
+            app,
+            token,
+            totals,
+            changed: false,
+            refused: 0,
+        }
+    }
+
+    pub(crate) fn name(&self) -> &[u8] {
+        self.app.name.as_bytes()
+    }
+
+    pub(crate) fn save(&self, rows: &mut Rows) {
+        let row = AppRow {
+            number: self.number,
+            name: Bytes::copy_from_slice(self.name()),
+            token: self.token,
+            outbox_bytes: self.app.outbox_bytes,
+            queue_bytes: self.app.queue_bytes,
+            senders: self.app.senders.iter().copied().collect(),
+        };
+        rows.put(Table::App.number(self.number), &row);
+    }
+}
+
+/// The declared applications. None lies below another.
+pub(crate) struct Apps {
+    pub(crate) declared: Vec<Declared>,
+    /// The number of the latest declaration, even if it was removed.
+    last_number: u64,
+    /// Pending bytes in the conversations of each application, removed ones included.
+    outbox_bytes: BTreeMap<Bytes, u64>,
+}
+
+impl Apps {
+    pub(crate) fn open(rows: &mut Rows) -> Stored<Self> {
+        let mut apps = Self {
+            declared: Vec::new(),
+            last_number: rows.get(&Table::LastApp.key(&[]))?.unwrap_or_default(),
+            outbox_bytes: BTreeMap::new(),
+        };
+        for row in rows.all::<AppRow>(Table::App)? {
+            let app = App {
+                name: String::from_utf8_lossy(&row.name).into_owned(),
+                outbox_bytes: row.outbox_bytes,
+                queue_bytes: row.queue_bytes,
+                senders: row.senders.into_iter().collect(),
+            };
+            let totals = rows.get(&Table::AppTotals.number(row.number))?;
+            apps.last_number = apps.last_number.max(row.number);
+            let declared = Declared::new(row.number, app, row.token, totals.unwrap_or_default());
+            apps.declared.push(declared);
+        }
+        Ok(apps)
+    }
+
+    /// Returns the settings that it replaces.
+    pub(crate) fn add(
+        &mut self,
+        rows: &mut Rows,
+        app: App,
+        token: TokenHash,
+    ) -> Result<Option<App>, DeliveryError> {
+        app.validate()?;
+        if let Ok(declared) = self.named_mut(&app.name) {
+            let old = std::mem::replace(&mut declared.app, app);
+            declared.save(rows);
+            return Ok(Some(old));
+        }
+        let name = app.name.as_bytes();
+        let overlaps = |it: &&Declared| owns(it.name(), name) || owns(name, it.name());
+        if let Some(other) = self.declared.iter().find(overlaps) {
+            return Err(invalid(format!(
+                "the namespaces of {:?} overlap those of the application {:?}: choose another name, or remove that one",
+                app.name, other.app.name
+            )));
+        }
+        if self.declared.len() >= APPS_MAX {
+            return Err(invalid(format!(
+                "a node has at most {APPS_MAX} applications: remove one"
+            )));
+        }
+        self.last_number += 1;
+        rows.put(Table::LastApp.key(&[]), &self.last_number);
+        let declared = Declared::new(self.last_number, app, token, AppTotals::default());
+        declared.save(rows);
+        self.declared.push(declared);
+        Ok(None)
+    }
+
+    pub(crate) fn remove(&mut self, rows: &mut Rows, number: u64) {
+        rows.delete(Table::App.number(number));
+        rows.delete(Table::AppTotals.number(number));
+        self.declared.retain(|it| it.number != number);
+    }
+
+    pub(crate) fn were_used(&self) -> bool {
+        self.last_number > UNDECLARED
+    }
+
+    pub(crate) fn owner(&self, namespace: &[u8]) -> Option<&Declared> {
+        self.declared.iter().find(|it| owns(it.name(), namespace))
+    }
+
+    /// The number of a namespace's application, or [`UNDECLARED`].
+    pub(crate) fn number_of(&self, namespace: &[u8]) -> u64 {
+        self.owner(namespace).map_or(UNDECLARED, |it| it.number)
+    }
+
+    pub(crate) fn get(&self, number: u64) -> Option<&Declared> {
+        self.declared.iter().find(|it| it.number == number)
+    }
+
+    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut Declared> {
+        self.declared.iter_mut().find(|it| it.number == number)
+    }
+
+    pub(crate) fn named(&self, name: &[u8]) -> Option<&Declared> {
+        self.declared.iter().find(|it| it.name() == name)
+    }
+
+    pub(crate) fn named_mut(&mut self, name: &str) -> Result<&mut Declared, DeliveryError> {
+        let found = self.declared.iter_mut().find(|it| it.app.name == name);
+        found.ok_or_else(|| DeliveryError::UnknownApp {
+            name: name.chars().take(64).collect(),
+        })
+    }
+
+    /// Whether another node may send in a namespace.
+    pub(crate) fn allows(&self, from: Did, namespace: &[u8]) -> bool {
+        let senders = self.owner(namespace).map(|it| &it.app.senders);
+        senders.is_none_or(|it| it.is_empty() || it.contains(&from))
+    }
+
+    pub(crate) fn count_refusal(&mut self, namespace: &[u8]) {
+        if let Some(declared) = self.get_mut(self.number_of(namespace)) {
+            declared.refused += 1;
+        }
+    }
+
+    /// Accounts for pending bytes in a conversation of the application `name`.
+    pub(crate) fn charge_outbox(&mut self, name: Option<&Bytes>, added: u64, removed: u64) {
+        if let Some(name) = name {
+            let bytes = self.outbox_bytes.remove(name).unwrap_or_default();
+            let bytes = (bytes + added).saturating_sub(removed);
+            self.outbox_bytes
+                .extend((bytes > 0).then(|| (name.clone(), bytes)));
+        }
+    }
+
+    /// The bytes charged to an application's outbox budget. `total` is that of the whole outbox.
+    pub(crate) fn outbox_bytes(&self, number: u64, total: u64) -> u64 {
+        let of = |it: &Declared| self.outbox_bytes.get(it.name()).map_or(0, |bytes| *bytes);
+        match self.get(number) {
+            Some(declared) => of(declared),
+            None => total.saturating_sub(self.declared.iter().map(of).sum()),
+        }
+    }
+
+    pub(crate) fn write_totals(&mut self, rows: &mut Rows) {
+        for declared in &mut self.declared {
+            if std::mem::take(&mut declared.changed) {
+                rows.put(Table::AppTotals.number(declared.number), &declared.totals);
+            }
+        }
+    }
+}

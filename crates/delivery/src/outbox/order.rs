@@ -1,0 +1,286 @@
+//! Which conversation a message joins, and which conversations may transmit.
+//!
+//! Each application has its own conversations with a destination, and the undeclared namespaces
+//! share theirs. Invariant: a conversation transmits only when no earlier message of its order is
+//! pending in another one. That happens after a restore, and when an application is added or removed.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use overlane_core::Did;
+
+use super::Outbox;
+use super::conversation::{Conversation, Head, Progress};
+use crate::apps::owns;
+use crate::codec::record;
+use crate::id::ConversationId;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::{POSITION_END, Record, split_label};
+use crate::{CONVERSATIONS_MAX, DeliveryError, MessageId};
+
+/// Pages that a conversation searches in one round for the messages that it must follow.
+const ROUND_PAGES_MAX: usize = 32;
+
+record! {
+    /// Whose messages a conversation carries. The default is not stored.
+    #[derive(Default, PartialEq, Eq)]
+    pub(super) struct Scope {
+        /// The application's name. `None` for undeclared namespaces.
+        pub(super) app: Option<Bytes>,
+        /// The number of the declaration that `after` was found for.
+        declaration: u64,
+        /// Conversations of other scopes that may have earlier messages of this one's order.
+        after: Vec<ConversationId>,
+    }
+}
+
+impl Conversation {
+    pub(super) fn is_for(&self, app: Option<&[u8]>) -> bool {
+        self.scope.app.as_deref() == app
+    }
+
+    /// Whether it has messages that can still be delivered.
+    fn is_live(&self) -> bool {
+        self.progress().messages > 0 && !self.progress().diverged
+    }
+
+    /// Whether it may have to wait for a conversation that is older, or of another scope.
+    fn follows(&self, other: &Self) -> bool {
+        self.scope.after.contains(&other.id)
+            || (self.scope.app == other.scope.app && self.head.generation > other.head.generation)
+    }
+
+    fn set_scope(&mut self, cx: &mut Context, change: impl FnOnce(&mut Scope)) {
+        change(&mut self.scope);
+        (self.searched_to, self.changed) = (0, true);
+        match self.scope == Scope::default() {
+            true => cx.rows.delete(Table::Scope.key(&self.id)),
+            false => cx.rows.put(Table::Scope.key(&self.id), &self.scope),
+        }
+    }
+}
+
+impl Outbox {
+    /// The application that sent a message.
+    pub(crate) fn app_of(&self, id: MessageId) -> Option<&[u8]> {
+        let conversation = self.conversations.get(&id.conversation)?;
+        conversation.scope.app.as_deref()
+    }
+
+    /// How many messages of an application are pending, and why they wait.
+    pub(crate) fn backlog_of(&self, app: &[u8]) -> (u64, Option<&'static str>) {
+        let all = self.conversations.values();
+        let mut own = all.filter(|it| it.is_for(Some(app)) && it.progress().messages > 0);
+        let messages = own.clone().map(|it| it.progress().messages).sum();
+        (messages, own.find_map(Conversation::problem))
+    }
+
+    /// The conversations that may transmit to a destination: at most one of each scope.
+    pub(super) fn active(&self, to: Did) -> Vec<ConversationId> {
+        let mut scopes = BTreeSet::new();
+        let live = self.to(to).filter(|it| it.is_live());
+        live.filter(|it| scopes.insert(it.scope.app.as_deref()) && it.scope.after.is_empty())
+            .map(|it| it.id)
+            .collect()
+    }
+
+    /// The conversation that new messages of an application, or of the undeclared namespaces, join.
+    pub(super) fn current(
+        &mut self,
+        cx: &mut Context,
+        to: Did,
+        declaration: u64,
+        capable: bool,
+    ) -> Result<ConversationId, DeliveryError> {
+        let app = (cx.apps.get(declaration)).map(|it| Bytes::copy_from_slice(it.name()));
+        let is_declared = |name: &Bytes| cx.apps.named(name).is_some();
+        let others = self.to(to).filter(|it| {
+            it.is_live() && it.scope.app != app && !it.scope.app.as_ref().is_some_and(is_declared)
+        });
+        let after: Vec<_> = others.map(|it| it.id).collect();
+        let usable = |it: &Progress| !it.diverged && it.sent.max(it.next) < POSITION_END / 2;
+        let last = self.to(to).rfind(|it| it.scope.app == app);
+        // No other conversation takes an application's messages while it stays declared.
+        let knows_order = |it: &Scope| match app {
+            Some(_) => it.declaration == declaration,
+            None => it.after == after,
+        };
+        let reused = last.filter(|it| usable(it.progress())).and_then(|it| {
+            let (idle, known) = (!it.is_live(), knows_order(&it.scope));
+            let covered = after.iter().all(|id| it.scope.after.contains(id));
+            (idle || known || covered).then_some((it.id, idle, known))
+        });
+        let (id, idle, known) = match reused {
+            Some(reused) => reused,
+            None => (self.begin(cx, to, capable)?, true, false),
+        };
+        if idle {
+            // The messages that it takes now are later than those that followed its earlier ones.
+            let followers = self.to(to).filter(|it| it.scope.after.contains(&id));
+            for follower in followers.map(|it| it.id).collect::<Vec<_>>() {
+                self.stop_following(cx, follower, id);
+            }
+        }
+        if let Some(conversation) = self.touch(id).filter(|_| !known) {
+            let after = match idle {
+                true => after,
+                false => conversation.scope.after.clone(),
+            };
+            let new = Scope {
+                app,
+                declaration,
+                after,
+            };
+            if new != conversation.scope {
+                conversation.set_scope(cx, |scope| *scope = new);
+            }
+        }
+        Ok(id)
+    }
+
+    fn begin(
+        &mut self,
+        cx: &mut Context,
+        to: Did,
+        capable: bool,
+    ) -> Result<ConversationId, DeliveryError> {
+        let head = Head {
+            to,
+            epoch: cx.random() % POSITION_END,
+            generation: self
+                .to(to)
+                .next_back()
+                .map_or(0, |it| it.head.generation + 1),
+            progress: Progress {
+                capable: capable || self.to(to).any(|it| it.progress().capable),
+                ..Progress::default()
+            },
+        };
+        if self.conversations.len() >= CONVERSATIONS_MAX {
+            self.evict_idle(cx, to)?;
+        }
+        Ok(self.insert(Conversation::new(cx.own, head)))
+    }
+
+    fn stop_following(&mut self, cx: &mut Context, id: ConversationId, earlier: ConversationId) {
+        if let Some(conversation) = self.conversations.get_mut(&id) {
+            conversation.set_scope(cx, |scope| scope.after.retain(|it| *it != earlier));
+        }
+    }
+
+    /// Lets the conversations to a destination go whose earlier messages in other scopes have ended.
+    pub(super) fn release_followers(&mut self, cx: &mut Context, to: Did) -> Stored {
+        let followers = self
+            .to(to)
+            .filter(|it| it.is_live() && !it.scope.after.is_empty());
+        for id in followers.map(|it| it.id).collect::<Vec<_>>() {
+            self.release_follower(cx, id)?;
+        }
+        Ok(())
+    }
+
+    fn release_follower(&mut self, cx: &mut Context, id: ConversationId) -> Stored {
+        for _ in 0..ROUND_PAGES_MAX {
+            let Some(follower) = self.conversations.get(&id) else {
+                return Ok(());
+            };
+            let Some(&earlier_id) = follower.scope.after.first() else {
+                return Ok(());
+            };
+            let earlier = self.conversations.get(&earlier_id);
+            let page = match earlier.filter(|it| it.is_live()) {
+                Some(earlier) => earlier.page(cx, follower.searched_to)?,
+                None => None,
+            };
+            let Some((last, page)) = page else {
+                self.stop_following(cx, id, earlier_id);
+                continue;
+            };
+            let app = follower.scope.app.as_deref();
+            let precedes =
+                |it: &Record| app.is_none_or(|app| owns(app, split_label(&it.namespace).0));
+            let (waits, problem) = (
+                page.records.iter().any(precedes),
+                earlier.and_then(Conversation::problem),
+            );
+            if let Some(follower) = self.conversations.get_mut(&id) {
+                follower.behind = problem.filter(|_| waits);
+                if waits {
+                    return Ok(());
+                }
+                follower.searched_to = last + 1;
+            }
+        }
+        // The search goes on in the next round.
+        self.touch(id);
+        Ok(())
+    }
+
+    /// Ends messages that only wait for an older node's receipt, if they hold back another conversation.
+    pub(super) fn release_stuck(&mut self, cx: &mut Context, to: Did) -> Stored {
+        let is_pending = |it: &&Conversation| it.progress().messages > 0;
+        let blocking = self.to(to).filter(is_pending).filter(|it| {
+            let mut pending = self.to(to).filter(is_pending);
+            !it.progress().capable && pending.any(|other| other.follows(it))
+        });
+        for id in blocking.map(|it| it.id).collect::<Vec<_>>() {
+            if let Some(conversation) = self.conversations.get_mut(&id) {
+                conversation.give_up_receipts(cx)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the `active` conversations transmit, and returns when the first is due again.
+    ///
+    /// Those without acknowledgements take turns. Their destination recognises a repeated transaction
+    /// only within its replay window, so no conversation may run ahead of one that is retrying.
+    pub(super) fn transmit(
+        &mut self,
+        cx: &mut Context,
+        to: Did,
+        mut active: Vec<ConversationId>,
+    ) -> Stored<Option<u64>> {
+        let last = self.destinations.get(&to).and_then(|it| it.last_turn);
+        if let Some(index) = active.iter().position(|id| Some(*id) == last) {
+            active.rotate_left(index + 1);
+        }
+        let has_turn = |it: &&Conversation| active.contains(&it.id) && it.needs_turn();
+        let mut turn = self.to(to).find(has_turn).map(|it| (it.id, it.problem()));
+        let deposits: usize = self.to(to).map(|it| it.progress().deposits.len()).sum();
+        let (mut due_ms, mut waited) = (None, false);
+        for id in active {
+            let Some(conversation) = self.conversations.get_mut(&id) else {
+                continue;
+            };
+            let capable = conversation.progress().capable;
+            let other_turn = turn.filter(|it| !capable && it.0 != id);
+            conversation.behind = other_turn.and_then(|it| it.1);
+            if other_turn.is_some() {
+                waited = true;
+                continue;
+            }
+            let others = deposits.saturating_sub(conversation.progress().deposits.len());
+            conversation.tx.other_deposits = (!cx.apps.declared.is_empty()).then_some(others);
+            conversation.transmit(cx)?;
+            if !capable {
+                turn = (conversation.needs_turn()).then(|| (id, conversation.problem()));
+            }
+            if conversation.progress().messages == 0 {
+                // The next conversation takes over.
+                self.touched.insert(to);
+            }
+            due_ms = due_ms
+                .into_iter()
+                .chain(conversation.tx.next_due_ms())
+                .min();
+        }
+        match (turn, self.destinations.get_mut(&to)) {
+            (Some((id, _)), Some(destination)) => destination.last_turn = Some(id),
+            _ if waited => _ = self.touched.insert(to),
+            _ => {}
+        }
+        Ok(due_ms)
+    }
+}
