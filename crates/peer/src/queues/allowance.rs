@@ -46,14 +46,15 @@ impl Peer {
     /// Whether the first message of a lane, which is for this node, may be admitted.
     pub(crate) fn head_fits(&mut self, lane: InboundLane, now: Now) -> Fit {
         let ((peer, class), allowance) = (lane, &self.queue_port.allowance);
-        let (Some(Ok(payload)), Some(allowance)) = (self.arrivals.head(lane), allowance) else {
+        let (Some(Ok(payload)), Some(allowance)) = (self.inbound.arrivals.head(lane), allowance)
+        else {
             return Fit::Yes;
         };
         // A lane that waits for a dispatch slot has passed this check, and must keep its head.
-        if self.dispatch.is_waiting(class, peer) {
+        if self.inbound.dispatch.is_waiting(class, peer) {
             return Fit::Yes;
         }
-        let fit = self.fits(payload, self.dispatch.holds(class, peer));
+        let fit = self.fits(payload, self.inbound.dispatch.holds(class, peer));
         let bytes = slot_bytes(payload);
         if payload.origin() != peer || allowance.is_too_large(bytes) {
             return fit;
