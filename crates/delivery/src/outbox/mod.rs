@@ -333,7 +333,9 @@ impl Outbox {
             | Input::Result(to, ..)
             | Input::Confirmed(to, _)
             | Input::MailEnded { to, .. } => to,
-            Input::Arrival(_) | Input::Refused(_) | Input::Key(_) => return Ok(()),
+            Input::Arrival(_) | Input::Refused(_) | Input::Key(_) | Input::LinkAck(..) => {
+                return Ok(());
+            }
         };
         for id in self.active(to) {
             if let Some(conversation) = self.touch(id) {
