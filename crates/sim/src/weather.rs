@@ -33,6 +33,9 @@ pub(super) const DELIVER_WITHIN_MS: u64 = 90_000;
 /// is asked for it then.
 const KEEPERS_WITHIN_MS: u64 = 5 * 60_000;
 
+/// The time for members to answer a read. The delivery stages can use up the limits above.
+const READ_MS: u64 = 10_000;
+
 /// How long a node may have something on its way that comes again and again.
 const SETTLED_WITHIN_MS: u64 = 30_000;
 
@@ -326,6 +329,8 @@ impl World<'_> {
                     return;
                 }
                 self.read_groups();
+                let has_read =
+                    self.now_ms >= *self.first_read_ms.get_or_insert(self.now_ms) + READ_MS;
                 let (owed, lack) = (self.mail_owed(), self.groups_lack());
                 let undelivered = self.checks.undelivered() + self.sent_later;
                 let delivered = undelivered == 0 && owed == 0 && lack.is_none();
@@ -335,7 +340,7 @@ impl World<'_> {
                 };
                 if for_ms >= DELIVER_WITHIN_MS / 3 && delivered && self.all_settled().is_ok() {
                     self.phase = Phase::Over;
-                } else if for_ms > within_ms {
+                } else if for_ms > within_ms && has_read {
                     if let Some(words) = lack {
                         self.broke(GroupWatch::law_of_lacks(), words);
                     }

@@ -192,6 +192,8 @@ pub(super) struct World<'t> {
     /// When every link was back, and how long after the last fault that was.
     pub(super) healed_ms: Option<u64>,
     pub(super) healed_after_ms: Option<u64>,
+    /// When members were first asked to read their groups for the final check.
+    pub(super) first_read_ms: Option<u64>,
     /// What a mutant without a receiver window dispatches again.
     pub(super) named: BTreeMap<(StreamKey, u64), TransactionDigest>,
     /// Delegations that nodes signed under.
@@ -247,6 +249,7 @@ impl<'t> World<'t> {
             clocks_wrong: false,
             healed_ms: None,
             healed_after_ms: None,
+            first_read_ms: None,
             named: BTreeMap::new(),
             shown: BTreeMap::new(),
             congested: BTreeMap::new(),
