@@ -5,7 +5,8 @@
 //! suites.
 //!
 //! [`RefsStore`] keeps a node's references in an embedded database, and [`LogsStore`] its logs and
-//! mail. `docs/store-format.md` specifies every store's format.
+//! mail. [`QueuesStore`] puts an append-only log in front of one. `docs/store-format.md` specifies
+//! every store's format.
 
 mod admin;
 mod database;
@@ -40,7 +41,7 @@ pub use logs::{
     LOGS_WARMED_BYTES, LogIndex, LogsStore, NAME_LEAF_RECORDS, RECENT_NAMES_MAX,
 };
 pub use marked::{MARKER_LOG_MAX_BYTES, MarkedStore, MarkerFile};
-pub use queues::{QUEUES_CACHE_BYTES, QueuesStore};
+pub use queues::{QUEUE_LOG_SEGMENTS, QUEUES_CACHE_BYTES, QueuesStore};
 pub use refs::{REFS_CACHE_BYTES, RefsStore};
 
 /// Opens the store of this kind in a folder of the real file system, creating it if there is none.

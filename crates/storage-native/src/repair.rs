@@ -9,9 +9,10 @@ use overlane_relay::refs::store::Store as _;
 use redb::TableDefinition;
 
 use crate::database::pages::{self, CORRECTION_MAX_BYTES, Damage, Gap};
-use crate::database::{CLEAN_FILE, Check, DATABASE_FILE, Database, Form, version_of};
+use crate::database::{CLEAN_FILE, Check, DATABASE_FILE, Database, Form, stored_version};
 use crate::folder::KIND_FILE;
-use crate::vfs::{OpenMode, Vfs, failed, read_whole};
+use crate::journal::segment;
+use crate::vfs::{OpenMode, Vfs, failed};
 use crate::{LogsStore, QueuesStore, RefsStore, logs, queues, refs};
 
 /// Salvaged rows that share a transaction.
@@ -30,11 +31,20 @@ pub enum DatabaseKind {
 }
 
 impl DatabaseKind {
+    /// The format of a new store.
     fn form(self) -> Form {
         match self {
             Self::Logs => logs::FORM,
             Self::References => refs::FORM,
             Self::Queues => queues::FORM,
+        }
+    }
+
+    /// The format in which the store in this folder is read.
+    fn form_in(self, vfs: &dyn Vfs, path: &Path) -> Form {
+        match self {
+            Self::Queues => queues::form_in(vfs, path),
+            _ => self.form(),
         }
     }
 
@@ -44,21 +54,22 @@ impl DatabaseKind {
     }
 }
 
-/// Verifies every page of the database in `path`, and the indexes of its logs.
+/// Verifies every page of the database in `path`, the indexes of its logs, and the queues' log.
 ///
 /// Damage is recorded in the folder, so that a later open fails at once.
 ///
 /// # Errors
 /// [`StoreError::Damaged`], or whatever else prevents the store from opening.
 pub fn verify(vfs: Arc<dyn Vfs>, path: &Path, kind: DatabaseKind) -> Result<(), StoreError> {
-    let database = Database::open_checking(vfs, path, kind.form(), Check::Always)?;
+    let form = kind.form_in(vfs.as_ref(), path);
+    let database = Database::open_checking(vfs, path, form, Check::Always)?;
     match kind {
         DatabaseKind::Logs => {
             let mut store = LogsStore::of(database)?;
             store.logs()?.iter().try_for_each(|log| store.verify(log))
         }
         DatabaseKind::References => RefsStore(database).rows().map(drop),
-        DatabaseKind::Queues => QueuesStore::of(database).verify(),
+        DatabaseKind::Queues => QueuesStore::verify(database),
     }
 }
 
@@ -91,6 +102,11 @@ impl Salvaged {
         self.damage.gaps.is_empty()
     }
 
+    /// Whether whole commits are lost, so that some rows may have older values, as in a backup.
+    pub fn may_be_outdated(&self) -> bool {
+        self.damage.outdated
+    }
+
     /// Whether a row with a key in `from..=to` may be among the lost ones.
     pub fn may_have_lost(&self, from: &[u8], to: &[u8]) -> bool {
         self.damage.gaps.iter().any(|gap| gap.overlaps(from, to))
@@ -109,11 +125,16 @@ pub fn salvage(
     to: &Path,
     kind: DatabaseKind,
 ) -> Result<Salvaged, StoreError> {
-    refuse_later_format(vfs.as_ref(), from, kind.form())?;
+    refuse_later_format(vfs.as_ref(), from, kind.form_in(vfs.as_ref(), from))?;
     let mut copy = Database::open(Arc::clone(&vfs), to, kind.form())?;
     let path = from.join(DATABASE_FILE);
     let (mut batch, mut batch_bytes, mut rows) = (Vec::new(), 0, 0);
+    let mut log_position = None;
     let visit = |table: &str, key: &[u8], value: &[u8]| {
+        if kind == DatabaseKind::Queues && table == queues::LOG_TABLE {
+            log_position = Some(value.to_vec());
+            return Ok(());
+        }
         rows += 1;
         batch_bytes += key.len() + value.len();
         batch.push((table.to_owned(), key.to_vec(), value.to_vec()));
@@ -123,7 +144,7 @@ pub fn salvage(
         batch_bytes = 0;
         insert(&mut copy, &std::mem::take(&mut batch))
     };
-    let damage = match vfs.open(&path, OpenMode::Read) {
+    let mut damage = match vfs.open(&path, OpenMode::Read) {
         Ok(mut file) => {
             let wanted = |table: &str| kind.is_data(table);
             pages::walk(file.as_mut(), &path, CORRECTION_MAX_BYTES, wanted, visit)?
@@ -137,6 +158,9 @@ pub fn salvage(
     insert(&mut copy, &batch)?;
     if kind == DatabaseKind::Logs {
         copy.write(logs::rebuild_indexes)?;
+    } else if kind == DatabaseKind::Queues {
+        let position = log_position.as_deref();
+        rows = queues::salvage_log(vfs.as_ref(), from, position, &mut copy, &mut damage)?;
     }
     Ok(Salvaged { rows, damage })
 }
@@ -145,8 +169,13 @@ pub fn salvage(
 /// After a crash, `to` holds either its old database or the whole new one.
 ///
 /// # Errors
-/// A file cannot be moved or removed.
+/// A file cannot be moved or removed, or the store in `from` lacked the room to end its log.
 pub fn install(vfs: &dyn Vfs, from: &Path, to: &Path) -> Result<(), StoreError> {
+    let segment = from.join(segment::file_name(0));
+    if vfs.open(&segment, OpenMode::Read).is_ok() {
+        let path = from.display().to_string();
+        return Err(StoreError::Full { path });
+    }
     let flush = || vfs.flush_folder(to).map_err(failed("flush", to));
     let marker = to.join(CLEAN_FILE);
     match vfs.remove(&marker) {
@@ -178,9 +207,7 @@ fn insert(database: &mut Database, rows: &[(String, Vec<u8>, Vec<u8>)]) -> Resul
 
 /// A later format may hold rows that a copy would drop or misread.
 fn refuse_later_format(vfs: &dyn Vfs, path: &Path, form: Form) -> Result<(), StoreError> {
-    let text = read_whole(vfs, &path.join(KIND_FILE), 256).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    let version = text.split_once('\n').and_then(|it| version_of(it.1));
+    let version = stored_version(vfs, path);
     let Some(version) = version.filter(|version| *version > form.rows) else {
         return Ok(());
     };

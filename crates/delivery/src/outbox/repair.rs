@@ -77,6 +77,9 @@ fn repair_conversation(
     survivors.retain(|start, (records, end)| *start + *records == *end);
 
     let progress = &mut head.progress;
+    // The head can be older than its pages if commits of the store's log are lost.
+    let ends = survivors.values().map(|(_, end)| *end);
+    progress.next = ends.fold(progress.next, u64::max);
     let mut unaccounted: BTreeSet<u64> = (progress.low..progress.next).collect();
     progress.messages = survivors.len() as u64;
     progress.low = survivors

@@ -119,11 +119,7 @@ fn a_corrupt_body_is_an_error_even_after_a_clean_stop() {
 #[test]
 fn disk_space_returns_after_acknowledgements() {
     let (mut pair, disks) = (Pair::strangers(), [Disk::new(), Disk::new()]);
-    let sizes = || {
-        disks
-            .each_ref()
-            .map(|disk| disk.image().file(Path::new(FILE)).unwrap().len())
-    };
+    let sizes = || disks.each_ref().map(Disk::bytes);
     reopen(&mut pair.a, &disks[0]);
     reopen(&mut pair.b, &disks[1]);
     pair.send((0..4).map(|_| vec![7; 1 << 20]));

@@ -11,7 +11,7 @@ mod writer;
 use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use overlane_core::identity::CLOCK_SKEW_MS;
@@ -62,12 +62,19 @@ const FORM: u32 = 1;
 
 /// Pauses writes to the stores of a running node during a backup.
 #[derive(Debug, Clone, Default)]
-pub struct Stillness(Arc<RwLock<Option<Arc<HomeLock>>>>);
+pub struct Stillness {
+    calls: Arc<RwLock<Option<Arc<HomeLock>>>>,
+    /// Held by the queue store's checkpoints. A call may wait for one, so a backup takes it second.
+    pub(super) checkpoints: Arc<Mutex<()>>,
+}
 
 impl Stillness {
     /// Keeps the home locked until the last store that it wraps has closed.
     pub(super) fn holding(lock: Arc<HomeLock>) -> Self {
-        Self(Arc::new(RwLock::new(Some(lock))))
+        Self {
+            calls: Arc::new(RwLock::new(Some(lock))),
+            checkpoints: Arc::default(),
+        }
     }
 
     /// Wraps a store so that its writes wait for a backup.
@@ -80,7 +87,7 @@ impl Stillness {
 
     /// Stores write concurrently; only a backup excludes them.
     pub(super) fn hold(&self) -> RwLockReadGuard<'_, Option<Arc<HomeLock>>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.calls.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -390,7 +397,9 @@ pub fn snapshot(
         Err(HomeError::KeyOwner { .. }) if owner.is_some() => None,
         key => Some(key?.0.did().to_string()),
     };
-    let _paused = still.0.write().unwrap_or_else(PoisonError::into_inner);
+    let _paused = still.calls.write().unwrap_or_else(PoisonError::into_inner);
+    let checkpoints = still.checkpoints.lock();
+    let _checkpoints = checkpoints.unwrap_or_else(PoisonError::into_inner);
     let (did, taken_ms) = (did.as_deref(), wall_ms());
     sink(Piece::Begin { did, taken_ms })?;
     COPIED

@@ -14,7 +14,7 @@
 //!   contacts.json      0600  contact names and blocks
 //!   neighbours         0600  neighbour addresses from the last run
 //!   inbox/                   mail held for offline nodes, in an embedded database
-//!   queues/                  the outbox and the receive queue, in an embedded database
+//!   queues/                  the outbox and the receive queue: a log and an embedded database
 //!   references/              stored references, in an embedded database
 //!   replay/                  the authoritative replay store; never deleted by the node
 //!   replay.marker            detects a replay store that was lost or rolled back

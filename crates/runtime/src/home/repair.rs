@@ -14,7 +14,7 @@ use overlane_peer::refs::{References, limits};
 use overlane_relay::refs::store::Store as _;
 use overlane_storage_native::repair::{self, DatabaseKind, Salvaged};
 use overlane_storage_native::vfs::{MeteredVfs, RealVfs, Vfs};
-use overlane_storage_native::{LogsStore, QueuesStore, RefsStore};
+use overlane_storage_native::{LogsStore, QUEUE_LOG_SEGMENTS, QueuesStore, RefsStore};
 use serde::Serialize;
 
 use super::queue_stats::DryRun;
@@ -205,6 +205,14 @@ impl Databases {
                 let queues = Box::new(QueuesStore::open(path)?);
                 let lost = |from: &[u8], to: &[u8]| salvaged.may_have_lost(from, to);
                 notes.extend(overlane_delivery::repair(queues, self.own, &lost, now)?.describe());
+                if salvaged.may_be_outdated() {
+                    overlane_delivery::mark_restored(&mut QueuesStore::open(path)?)?;
+                    notes.push(
+                        "Recent commits may be lost, as after a restore: acknowledged or cancelled \
+                         messages may be delivered again with the same ids."
+                            .to_owned(),
+                    );
+                }
             }
             StoreName::Replay => {}
         }
@@ -217,8 +225,9 @@ impl Databases {
         let kept = parent.join(format!("{}-{}", store.name(), Clock::wall_ms()));
         files::private_dir(&parent)?;
         files::private_dir(&kept)?;
-        for name in ["database", "kind"] {
-            let (from, to) = (path.join(name), kept.join(name));
+        let segments = (0..QUEUE_LOG_SEGMENTS).map(|index| format!("segment-{index}"));
+        for name in segments.chain(["database", "kind"].map(str::to_owned)) {
+            let (from, to) = (path.join(&name), kept.join(&name));
             if files::exists(&from)? && fs::hard_link(&from, &to).is_err() {
                 let copied = fs::copy(&from, &to).and_then(|_| fs::File::open(&to)?.sync_all());
                 copied.map_err(HomeError::io("copy", &from))?;

@@ -1,6 +1,7 @@
 //! The five stores of a home, and how a node opens them.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_storage_native::repair::DatabaseKind;
@@ -100,7 +101,9 @@ impl Home {
                 Ok(opens(still.keep(home.open_groups()?)))
             }),
             queues: self.opener(StoreName::Queues, still, |home, still| {
-                Ok(Box::new(still.keep(home.open_queues()?)) as _)
+                let pause = Arc::clone(&still.checkpoints);
+                let store = home.open_queues()?.with_background_checkpoints(pause);
+                Ok(Box::new(still.keep(store)) as _)
             }),
         }
     }

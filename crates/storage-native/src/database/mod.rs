@@ -49,7 +49,8 @@ use redb::{ReadTransaction, ReadableDatabase as _, WriteTransaction};
 
 use crate::folder::Folder;
 use backend::Backend;
-pub(crate) use open::{Check, version_of};
+pub(crate) use open::{Check, stored_version};
+pub(crate) use reclaim::SHORT_BYTES;
 use sums::Clean;
 use upkeep::Upkeep;
 
@@ -179,6 +180,19 @@ impl Database {
             sums: self.file.take_sums()?,
         };
         self.folder.replace(CLEAN_FILE, &clean.encode())
+    }
+
+    pub(crate) fn folder(&self) -> &Folder {
+        &self.folder
+    }
+
+    /// Durably changes its format version to that of `form`, which must need no migration.
+    pub(crate) fn relabel(&mut self, form: Form) -> Result<(), StoreError> {
+        if self.form.rows != form.rows {
+            self.folder.mark_kind(form.kind, &form.settings())?;
+            self.form = form;
+        }
+        Ok(())
     }
 
     /// The free space of its volume, if that is known.

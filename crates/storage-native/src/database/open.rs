@@ -187,8 +187,14 @@ pub(super) fn builder(form: Form, checks: bool) -> redb::Builder {
     builder
 }
 
+/// The format version of the database in this folder, if its `kind` file has one.
+pub(crate) fn stored_version(vfs: &dyn Vfs, path: &Path) -> Option<u32> {
+    let text = read_whole(vfs, &path.join(KIND_FILE), 256).ok()?;
+    version_of(String::from_utf8_lossy(&text).split_once('\n')?.1)
+}
+
 /// The format version in the settings of a `kind` file.
-pub(crate) fn version_of(settings: &str) -> Option<u32> {
+fn version_of(settings: &str) -> Option<u32> {
     settings
         .strip_prefix("rows ")?
         .strip_suffix('\n')?

@@ -43,6 +43,21 @@ pub(crate) struct Gap {
 }
 
 impl Gap {
+    /// The gap of one row.
+    pub(crate) fn of_key(table: &str, key: &[u8]) -> Self {
+        let after = key
+            .split_last()
+            .map(|(last, rest)| match last.checked_sub(1) {
+                Some(lower) => [rest, &[lower][..], &[u8::MAX; 64][..]].concat(),
+                None => rest.to_vec(),
+            });
+        Self {
+            table: Some(table.to_owned()),
+            after,
+            last: Some(key.to_vec()),
+        }
+    }
+
     /// Whether it overlaps the keys `from..=to`.
     pub(crate) fn overlaps(&self, from: &[u8], to: &[u8]) -> bool {
         self.after.as_deref().is_none_or(|after| after < to)
@@ -58,6 +73,8 @@ pub(crate) struct Damage {
     pub(crate) lost_rows: u64,
     /// Pages with one flipped bit, which were read correctly.
     pub(crate) corrected_pages: u64,
+    /// Whether whole commits of a log are lost, so that older values may have come back.
+    pub(crate) outdated: bool,
 }
 
 type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), StoreError>;
@@ -199,27 +216,39 @@ impl Walker<'_> {
         if is_valid(bytes) {
             return true;
         }
-        let flip = |bytes: &mut [u8], bit: usize| {
-            if let Some(byte) = bytes.get_mut(bit / 8) {
-                *byte ^= 1 << (bit % 8);
-            }
-        };
-        let bits = suspect.min(bytes.len()) * 8;
-        // One huge page must not use up the budget of all others.
-        if bits as u64 * suspect as u64 > self.correction_bytes {
-            return false;
-        }
-        for bit in 0..bits {
-            self.correction_bytes -= suspect as u64;
-            flip(bytes, bit);
-            if is_valid(bytes) {
-                self.damage.corrected_pages += 1;
-                return true;
-            }
-            flip(bytes, bit);
-        }
-        false
+        let corrected = correct(bytes, suspect, &mut self.correction_bytes, is_valid);
+        self.damage.corrected_pages += u64::from(corrected);
+        corrected
     }
+}
+
+/// Makes `bytes` valid by flipping one bit of the first `suspect` bytes, if that is possible within
+/// the budget of bytes to hash.
+pub(crate) fn correct(
+    bytes: &mut [u8],
+    suspect: usize,
+    budget_bytes: &mut u64,
+    is_valid: impl Fn(&[u8]) -> bool,
+) -> bool {
+    let flip = |bytes: &mut [u8], bit: usize| {
+        if let Some(byte) = bytes.get_mut(bit / 8) {
+            *byte ^= 1 << (bit % 8);
+        }
+    };
+    let bits = suspect.min(bytes.len()) * 8;
+    // One huge page must not use up the budget of all others.
+    if bits as u64 * suspect as u64 > *budget_bytes {
+        return false;
+    }
+    for bit in 0..bits {
+        *budget_bytes -= suspect as u64;
+        flip(bytes, bit);
+        if is_valid(bytes) {
+            return true;
+        }
+        flip(bytes, bit);
+    }
+    false
 }
 
 fn field<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {

@@ -20,7 +20,7 @@ use super::{Database, Form};
 use crate::folder::Folder;
 
 /// A volume with less free space is short: it may lack room for a message of the largest size.
-const SHORT_BYTES: u64 = 128 << 20;
+pub(crate) const SHORT_BYTES: u64 = 128 << 20;
 
 /// Up to half of the free pages, and at most this much, stay allocated for the next commits.
 const KEPT_MAX_BYTES: u64 = 256 << 10;

@@ -15,7 +15,7 @@ mod admin;
 mod bad;
 mod cell;
 mod checkpoint;
-mod fields;
+pub(crate) mod fields;
 mod frame;
 mod load;
 #[cfg(any(test, feature = "testkit"))]
@@ -23,7 +23,7 @@ mod locate;
 mod make;
 mod open;
 mod recover;
-mod segment;
+pub(crate) mod segment;
 mod snapshot;
 mod stage;
 mod table;

@@ -2,6 +2,8 @@
 //!
 //! A full disk is then detected at creation instead of during an admission, and later flushes
 //! change no file metadata. A segment is reused once a durable snapshot covers all its frames.
+//!
+//! The queue log's segments start empty instead, and are zero-filled a little ahead of its frames.
 
 use std::path::PathBuf;
 
@@ -17,17 +19,38 @@ pub(super) const SEGMENT_PREFIX: &str = "segment-";
 /// How many zeros are written at a time.
 const STEP_BYTES: usize = 1024 * 1024;
 
+/// A growing segment doubles, by at least and at most this much.
+const GROWTH_MIN_BYTES: usize = 32 * 1024;
+const GROWTH_MAX_BYTES: usize = 512 * 1024;
+
 #[derive(Debug)]
 struct Segment {
     path: PathBuf,
     file: Box<dyn VfsFile>,
     /// The highest number of a needed frame in it. It is free once a snapshot covers that.
     last_number: u64,
+    /// The block after that frame.
+    end_block: usize,
+    file_bytes: usize,
+}
+
+impl Segment {
+    fn open(folder: &Folder, index: usize) -> Result<Self, StoreError> {
+        let path = folder.path.join(file_name(index));
+        let file = folder.vfs.open(&path, OpenMode::Direct);
+        Ok(Self {
+            file: file.map_err(failed("open", &path))?,
+            path,
+            last_number: 0,
+            end_block: 0,
+            file_bytes: 0,
+        })
+    }
 }
 
 /// The segments of an open store.
 #[derive(Debug)]
-pub(super) struct Segments {
+pub(crate) struct Segments {
     list: Vec<Segment>,
     blocks: usize,
     active: usize,
@@ -36,12 +59,12 @@ pub(super) struct Segments {
 
 /// A segment's contents, and the blocks that could not be read.
 #[derive(Debug)]
-pub(super) struct SegmentBytes {
-    pub(super) bytes: Vec<u8>,
-    pub(super) unreadable: Vec<usize>,
+pub(crate) struct SegmentBytes {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) unreadable: Vec<usize>,
 }
 
-pub(super) fn file_name(index: usize) -> String {
+pub(crate) fn file_name(index: usize) -> String {
     format!("{SEGMENT_PREFIX}{index}")
 }
 
@@ -91,15 +114,7 @@ impl Segments {
                 });
             }
             read(index, bytes);
-            let file = folder
-                .vfs
-                .open(&path, OpenMode::Direct)
-                .map_err(failed("open", &path))?;
-            list.push(Segment {
-                path,
-                file,
-                last_number: 0,
-            });
+            list.push(Segment::open(folder, index)?);
         }
         Ok(Self {
             list,
@@ -109,7 +124,7 @@ impl Segments {
         })
     }
 
-    pub(super) fn blocks(&self) -> usize {
+    pub(crate) fn blocks(&self) -> usize {
         self.blocks
     }
 
@@ -129,12 +144,12 @@ impl Segments {
         }
     }
 
-    pub(super) fn has_room(&self, blocks: usize) -> bool {
+    pub(crate) fn has_room(&self, blocks: usize) -> bool {
         self.at_block.saturating_add(blocks) <= self.blocks
     }
 
     /// The number of segments that are free, given a snapshot up to frame `covered`.
-    pub(super) fn free(&self, covered: u64) -> usize {
+    pub(crate) fn free(&self, covered: u64) -> usize {
         self.list
             .iter()
             .enumerate()
@@ -148,7 +163,7 @@ impl Segments {
     }
 
     /// Switches to the first free segment. Returns `false` if there is none.
-    pub(super) fn turn(&mut self, covered: u64) -> bool {
+    pub(crate) fn turn(&mut self, covered: u64) -> bool {
         let free = self
             .list
             .iter()
@@ -175,13 +190,23 @@ impl Segments {
     }
 
     /// Appends a frame and makes it durable.
-    pub(super) fn append(&mut self, frame: &[u8], number: u64) -> Result<(), StoreError> {
-        let offset = self.at_block.saturating_mul(BLOCK_BYTES) as u64;
+    pub(crate) fn append(&mut self, frame: &[u8], number: u64) -> Result<(), StoreError> {
+        self.append_padded(frame, frame.len().div_ceil(BLOCK_BYTES), number)
+    }
+
+    /// The same for a frame of this many blocks that zeros may follow.
+    pub(crate) fn append_padded(
+        &mut self,
+        frame: &[u8],
+        blocks: usize,
+        number: u64,
+    ) -> Result<(), StoreError> {
+        let offset = self.at_block.saturating_mul(BLOCK_BYTES);
         let Some(segment) = self.list.get_mut(self.active) else {
             return Ok(());
         };
         segment.last_number = number;
-        write_all_at(segment.file.as_mut(), frame, offset)
+        write_all_at(segment.file.as_mut(), frame, offset as u64)
             .map_err(failed("write", &segment.path))?;
         if !broken!(NoFrameFlush) {
             let mut flushed = segment.file.flush();
@@ -190,15 +215,94 @@ impl Segments {
             }
             flushed.map_err(failed("flush", &segment.path))?;
         }
-        self.at_block = self
-            .at_block
-            .saturating_add(frame.len().div_ceil(BLOCK_BYTES));
+        self.at_block = self.at_block.saturating_add(blocks);
+        segment.end_block = self.at_block;
+        segment.file_bytes = segment.file_bytes.max(offset.saturating_add(frame.len()));
         Ok(())
     }
 }
 
+/// For segments that grow.
+impl Segments {
+    /// Opens segments of any length, which may grow to `blocks`.
+    pub(crate) fn open_growing(
+        folder: &Folder,
+        count: usize,
+        blocks: usize,
+    ) -> Result<Self, StoreError> {
+        let mut list = Vec::with_capacity(count);
+        for index in 0..count {
+            let mut segment = Segment::open(folder, index)?;
+            let length = segment.file.length();
+            segment.file_bytes = length.map_err(failed("measure", &segment.path))? as usize;
+            list.push(segment);
+        }
+        Ok(Self {
+            list,
+            blocks,
+            active: 0,
+            at_block: blocks,
+        })
+    }
+
+    /// Continues at this block of a segment, which holds the frames up to `number`.
+    pub(crate) fn resume(&mut self, index: usize, block: usize, number: u64) {
+        if let Some(segment) = self.list.get_mut(index) {
+            (segment.last_number, segment.end_block) = (number, block);
+            (self.active, self.at_block) = (index, block);
+        }
+    }
+
+    /// Makes the next frame turn to a free segment.
+    pub(crate) fn end(&mut self) {
+        self.at_block = self.blocks;
+    }
+
+    /// The last frame of the oldest segment that is not covered.
+    pub(crate) fn oldest(&self, covered: u64) -> Option<u64> {
+        let numbers = self.list.iter().map(|segment| segment.last_number);
+        numbers.filter(|number| *number > covered).min()
+    }
+
+    /// How many zeros to write after the next frame. A flush that extends a file takes about twice
+    /// as long, which matters only for small frames.
+    pub(crate) fn zeros_after(&self, frame_bytes: usize) -> usize {
+        let file_bytes = self.list.get(self.active).map_or(0, |it| it.file_bytes);
+        let end = self.at_block * BLOCK_BYTES + frame_bytes;
+        if end <= file_bytes || frame_bytes > GROWTH_MAX_BYTES / 4 {
+            return 0;
+        }
+        let left = (self.blocks * BLOCK_BYTES).saturating_sub(end);
+        end.clamp(GROWTH_MIN_BYTES, GROWTH_MAX_BYTES).min(left)
+    }
+
+    /// Empties the segments that are covered, and cuts off the others after their last frame.
+    pub(crate) fn trim(&mut self, covered: u64) -> Result<(), StoreError> {
+        for (index, segment) in self.list.iter_mut().enumerate() {
+            if segment.last_number <= covered {
+                segment.end_block = 0;
+                if index == self.active {
+                    self.at_block = self.blocks;
+                }
+            }
+            let bytes = segment.end_block * BLOCK_BYTES;
+            if bytes < segment.file_bytes {
+                let resized = segment.file.resize(bytes as u64);
+                resized.map_err(failed("resize", &segment.path))?;
+                segment.file_bytes = bytes;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether every segment's file is empty.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.list.iter().all(|segment| segment.file_bytes == 0)
+    }
+}
+
 /// Reads a whole segment. If that fails, reads block by block and zeroes the unreadable ones.
-fn read_segment(file: &mut dyn VfsFile, blocks: usize) -> SegmentBytes {
+pub(crate) fn read_segment(file: &mut dyn VfsFile, blocks: usize) -> SegmentBytes {
     let length = blocks.saturating_mul(BLOCK_BYTES);
     let mut bytes = vec![0; length];
     if let Ok(read) = read_full_at(file, &mut bytes, 0) {

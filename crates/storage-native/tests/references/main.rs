@@ -10,5 +10,6 @@ mod failing;
 mod files;
 mod kill;
 mod node;
+mod queue_log;
 mod script;
 mod space;

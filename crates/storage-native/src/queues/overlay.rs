@@ -1,0 +1,89 @@
+//! The rows that the log has changed and the database does not have yet.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::Included;
+use std::sync::Arc;
+
+use super::log::Position;
+
+/// What a row costs in memory beyond its key and value.
+const ROW_OVERHEAD_BYTES: usize = 160;
+
+/// A key and its new value. `None` deletes the row.
+pub(super) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// The changes of a checkpoint.
+pub(super) type Batch = Vec<(Vec<u8>, Option<Arc<[u8]>>)>;
+
+pub(super) fn bytes_of((key, value): Change<'_>) -> usize {
+    key.len() + value.map_or(0, <[u8]>::len)
+}
+
+struct Entry {
+    /// The frame that changed it last.
+    frame: u64,
+    value: Option<Arc<[u8]>>,
+}
+
+impl Entry {
+    /// A checkpoint takes the values that no later frame has replaced, and every deletion.
+    fn is_due(&self, position: Position) -> bool {
+        self.frame <= position.covered || (self.value.is_none() && self.frame <= position.reached)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Overlay {
+    rows: BTreeMap<Vec<u8>, Entry>,
+    bytes: usize,
+}
+
+impl Overlay {
+    /// The size of its keys and values.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes + self.rows.len() * ROW_OVERHEAD_BYTES
+    }
+
+    pub(super) fn apply<'a>(&mut self, frame: u64, changes: impl Iterator<Item = Change<'a>>) {
+        for (key, value) in changes {
+            self.bytes += bytes_of((key, value));
+            let value = value.map(Arc::from);
+            if let Some(old) = self.rows.insert(key.to_vec(), Entry { frame, value }) {
+                self.bytes -= bytes_of((key, old.value.as_deref()));
+            }
+        }
+    }
+
+    /// Whether the database's row with this key is out of date.
+    pub(super) fn hides(&self, key: &[u8]) -> bool {
+        self.rows.contains_key(key)
+    }
+
+    /// The first row in `from..=to` that is not deleted. `from` must not exceed `to`.
+    pub(super) fn first(&self, from: &[u8], to: &[u8]) -> Option<(&[u8], &[u8])> {
+        let mut rows = self.rows.range::<[u8], _>((Included(from), Included(to)));
+        rows.find_map(|(key, entry)| Some((&key[..], entry.value.as_deref()?)))
+    }
+
+    pub(super) fn changes(&self) -> impl Iterator<Item = Change<'_>> {
+        let rows = self.rows.iter();
+        rows.map(|(key, entry)| (&key[..], entry.value.as_deref()))
+    }
+
+    /// What a checkpoint to `position` must write.
+    pub(super) fn due(&self, position: Position) -> Batch {
+        let due = self.rows.iter().filter(|(_, entry)| entry.is_due(position));
+        due.map(|(key, entry)| (key.clone(), entry.value.clone()))
+            .collect()
+    }
+
+    /// Forgets what that checkpoint has written, unless it has changed since.
+    pub(super) fn release(&mut self, position: Position) {
+        self.rows.retain(|_, entry| !entry.is_due(position));
+        self.bytes = self.changes().map(bytes_of).sum();
+    }
+}

@@ -1,0 +1,119 @@
+//! Applies what is left of a log to the salvaged copy of its database.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use overlane_core::store::StoreError;
+use redb::ReadableTableMetadata as _;
+
+use super::frame::{self, Frame, LogId};
+use super::log::{self, Position, SEGMENTS};
+use super::table::{self, ROWS, ROWS_TABLE};
+use crate::database::Database;
+use crate::database::pages::{CORRECTION_MAX_BYTES, Damage, Gap, correct};
+use crate::journal::segment::SegmentBytes;
+use crate::vfs::{DIRECT_BYTES, Vfs};
+
+/// Applies the log in `folder` to `copy`, adds its losses to `damage`, and returns the number of rows
+/// in `copy`. `position` is the database's row about the log, if it has one that reads.
+pub(crate) fn salvage_log(
+    vfs: &dyn Vfs,
+    folder: &Path,
+    position: Option<&[u8]>,
+    copy: &mut Database,
+    damage: &mut Damage,
+) -> Result<u64, StoreError> {
+    let elsewhere = |gap: &Gap| gap.table.as_deref() != Some(ROWS_TABLE);
+    if position.is_some() || damage.gaps.iter().any(elsewhere) {
+        let segments = (0..SEGMENTS).map(|index| log::read(vfs, folder, index));
+        let segments = segments.collect::<Result<Vec<_>, _>>()?;
+        let mut segments: Vec<_> = segments.into_iter().flatten().collect();
+        let stored = position.and_then(Position::decode);
+        let guessed = stored.is_none().then(|| guess(&segments)).flatten();
+        // A missing segment may have held the newest frames.
+        if guessed.is_some() || (position.is_some() && segments.len() < SEGMENTS) {
+            lose_commits(damage);
+        }
+        if let Some(position) = stored.or(guessed) {
+            damage.corrected_pages += correct_frames(&mut segments, position.id);
+            replay(&segments, position, copy, damage)?;
+        }
+    }
+    copy.read(|transaction| Ok(transaction.open_table(ROWS)?.len()?))
+}
+
+/// Records that commits are lost without a trace of their keys.
+fn lose_commits(damage: &mut Damage) {
+    damage.gaps.push(Gap::default());
+    damage.outdated = true;
+}
+
+/// A position from which the newest consecutive frames follow. Only the first block of a segment is
+/// sure not to hold a message's body.
+fn guess(segments: &[SegmentBytes]) -> Option<Position> {
+    let id = segments.iter().find_map(|segment| {
+        frame::id_of(&segment.bytes).filter(|id| Frame::parse(&segment.bytes, *id).is_some())
+    })?;
+    let frames = log::scan(segments, id);
+    let reached = *frames.keys().next_back()?;
+    let covered = (0..reached).rfind(|number| !frames.contains_key(number))?;
+    Some(Position {
+        id,
+        covered,
+        reached,
+    })
+}
+
+/// Corrects single flipped bits, and returns their number.
+fn correct_frames(segments: &mut [SegmentBytes], id: LogId) -> u64 {
+    let (mut budget_bytes, mut corrected) = (CORRECTION_MAX_BYTES, 0);
+    let is_near = |found| (u128::from_be_bytes(found) ^ u128::from_be_bytes(id)).count_ones() <= 1;
+    let is_valid = |bytes: &[u8]| Frame::parse(bytes, id).is_some();
+    for segment in segments {
+        for at in (0..segment.bytes.len()).step_by(DIRECT_BYTES) {
+            let bytes = segment.bytes.get_mut(at..).unwrap_or_default();
+            if frame::id_of(bytes).is_some_and(is_near) && !is_valid(bytes) {
+                let suspect = frame::claimed_bytes(bytes).unwrap_or_default();
+                let suspect = suspect.max(DIRECT_BYTES);
+                corrected += u64::from(correct(bytes, suspect, &mut budget_bytes, is_valid));
+            }
+        }
+    }
+    corrected
+}
+
+fn replay(
+    segments: &[SegmentBytes],
+    position: Position,
+    copy: &mut Database,
+    damage: &mut Damage,
+) -> Result<(), StoreError> {
+    // Each key's last value, and whether that is lost.
+    let mut rows = BTreeMap::<&[u8], (Option<&[u8]>, bool)>::new();
+    let mut last = position.covered;
+    for (number, found) in log::scan(segments, position.id) {
+        if number <= last {
+            continue;
+        }
+        if number - last > 2 {
+            lose_commits(damage);
+        }
+        if number - last > 1 {
+            // The older values of these rows must not come back.
+            let lost = frame::entries(found.frame.previous_keys);
+            rows.extend(lost.map(|(key, bytes)| (key, (None, bytes.is_some()))));
+        }
+        let changes = found.frame.changes();
+        rows.extend(changes.map(|(key, value)| (key, (value, false))));
+        last = number;
+    }
+    if last < position.reached {
+        lose_commits(damage);
+    }
+    for (key, _) in rows.iter().filter(|(_, (_, lost))| *lost) {
+        damage.gaps.push(Gap::of_key(ROWS_TABLE, key));
+        damage.lost_rows += 1;
+    }
+    let changes = rows.into_iter().map(|(key, (value, _))| (key, value));
+    table::write(copy, changes, None)
+}
