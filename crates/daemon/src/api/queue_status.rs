@@ -46,6 +46,9 @@ pub struct DeliveryReport {
     pub queue: DepthReport,
     /// Messages that consumers are processing.
     pub leased: u64,
+    /// Messages that wait for a retry. Later ones of their sender and namespace may wait behind them.
+    #[serde(default)]
+    pub retrying: u64,
     /// Messages that are parked after repeated failures.
     pub parked: u64,
     /// Senders that wait because their share of the receive queue is full.
@@ -141,6 +144,7 @@ impl From<QueueStats> for DeliveryReport {
             destinations: destinations.collect(),
             queue: stats.queue.into(),
             leased: stats.leased,
+            retrying: stats.retrying,
             parked: stats.parked,
             blocked_senders: stats.blocked_senders.iter().map(Did::to_string).collect(),
             disk_full: stats.disk_full,

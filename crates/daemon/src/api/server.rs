@@ -146,8 +146,11 @@ impl LocalApi {
         let _ = self.daemon.renewal.set(renewal);
     }
 
-    /// Stops accepting requests, ends streaming responses, and waits for the other responses.
+    /// Lets open consumers settle their messages. Then stops accepting requests, ends streaming
+    /// responses, and waits for the other responses.
     pub async fn shutdown(mut self) {
+        let drained = self.daemon.consumers.drain();
+        let _ = tokio::time::timeout(super::state::consumers::DRAIN_WITHIN, drained).await;
         self.stop.send_replace(true);
         if tokio::time::timeout(STOP_WITHIN, &mut self.server)
             .await

@@ -23,7 +23,7 @@ use overlane_node::input::parse_duration;
 pub(super) use bench::Bench;
 pub(super) use contacts::Contact;
 use delivery::RECV_HELP;
-pub(super) use delivery::{Outbox, Queue, Recv, Selection};
+pub(super) use delivery::{Nack, Outbox, Queue, Recv, Selection};
 pub(super) use groups::{Groups, Post};
 pub(super) use keys::{Init, Key, Lock};
 pub(super) use members::{Invite, Member};
@@ -191,6 +191,9 @@ pub(super) enum Command {
         #[arg(value_name = "ID")]
         ids: Vec<String>,
     },
+    /// Return leased messages to the queue for a retry
+    #[command(after_help = "Example: overlane nack LEASE --delay 5m --reason \"rate limited\"")]
+    Nack(Nack),
     /// Verify delivery receipts
     #[command(
         subcommand,

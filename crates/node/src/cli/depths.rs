@@ -91,6 +91,9 @@ pub(super) fn summary(report: &DeliveryReport) -> Text {
             report.leased, report.parked
         ));
     }
+    if report.retrying > 0 {
+        text.line(format_args!("  {} waiting for a retry", report.retrying));
+    }
     if report.disk_full {
         text.line("  the disk is full or nearly full, so new messages wait");
     }

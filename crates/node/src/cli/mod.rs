@@ -163,6 +163,7 @@ fn run(
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),
         Command::Recv(args) => delivery::recv(&home, &args, &output),
+        Command::Nack(args) => delivery::nack(&home, &args, &output),
         Command::Ack { ids } => delivery::ack(&home, &ids, &output),
         Command::Outbox(args) => delivery::outbox(&home, &args, &output),
         Command::Queue(args) => delivery::queue(&home, &args, &output),

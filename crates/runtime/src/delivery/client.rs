@@ -46,7 +46,7 @@ macro_rules! from_response {
     )*};
 }
 
-from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally);
+from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Outlook: overlane_delivery::Outlook);
 
 impl FromResponse for () {
     fn from_response(response: Response) -> Option<Self> {

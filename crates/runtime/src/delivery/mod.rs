@@ -18,11 +18,12 @@ pub(crate) use client::QueueClient;
 pub(crate) use handover::{HandOver, Handed};
 pub use outbox::{Outbox, SendHandle};
 pub use overlane_delivery::{
-    BATCH_MAX, BATCH_MAX_BYTES, BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DeliveryError,
-    Depth, DestinationStats, Disposition, Filter, Hold, KEY_MAX_BYTES, LEASES_MAX, MailInfo,
-    MessageId, MessageInfo, NewMessage, QueueCounters, QueueLimits, QueueStats, QueueStore,
-    QueuedMessage, REFUSED, REMEMBERED_MS, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS,
-    TTL_MAX_MS, Tally, Until, mark_restored,
+    BATCH_MAX, BATCH_MAX_BYTES, BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DELAY_MAX_MS,
+    DeliveryError, Depth, DestinationStats, Disposition, Filter, Hold, KEY_MAX_BYTES, LEASES_MAX,
+    LeaseToken, MailInfo, MessageId, MessageInfo, Nack, NewMessage, Outlook, QueueCounters,
+    QueueLimits, QueueStats, QueueStore, QueuedMessage, REASON_MAX_BYTES, REFUSED, REMEMBERED_MS,
+    RETRIES_MAX, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until,
+    mark_restored,
 };
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};
@@ -38,7 +39,7 @@ impl crate::NodeBuilder {
         self
     }
 
-    /// Sets the budgets of both queues, and when a failing message is parked.
+    /// Sets the budgets of both queues, and when a failing message is retried or parked.
     pub fn queue_limits(mut self, limits: QueueLimits) -> Self {
         self.queue_limits = limits;
         self

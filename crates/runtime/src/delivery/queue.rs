@@ -1,7 +1,10 @@
 //! Inspecting the receive queue, and settling its messages by id.
 
+use std::time::Duration;
+
 use overlane_delivery::{
-    DeliveryError, Disposition, Filter, MessageId, QueueStats, QueuedMessage, Request,
+    DeliveryError, Disposition, Filter, LeaseToken, MessageId, Nack, QueueStats, QueuedMessage,
+    Request,
 };
 
 use super::QueueClient;
@@ -41,7 +44,36 @@ impl ReceiveQueue {
         self.0.ask(Request::Settle(ids, how, None))
     }
 
-    /// The oldest messages that wait for a consumer, without their bodies.
+    /// Returns leased messages for a retry. Resolves to the ids whose lease had already ended.
+    pub fn nack(
+        &self,
+        leases: Vec<LeaseToken>,
+        nack: Nack,
+    ) -> impl Future<Output = Result<Vec<MessageId>, DeliveryError>> + Send + Unpin + use<> {
+        self.0.ask(Request::Nack(leases, nack))
+    }
+
+    /// Lets timed leases end this long from now. Resolves to the ids whose lease had already ended.
+    pub fn extend(
+        &self,
+        leases: Vec<LeaseToken>,
+        lease: Duration,
+    ) -> impl Future<Output = Result<Vec<MessageId>, DeliveryError>> + Send + Unpin + use<> {
+        let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
+        self.0.ask(Request::Extend(leases, lease_ms))
+    }
+
+    /// An unacknowledged message in any state, with its whole body if `body` is set. Nothing is leased.
+    pub async fn get(
+        &self,
+        id: MessageId,
+        body: bool,
+    ) -> Result<Option<QueuedMessage>, DeliveryError> {
+        let only = |mut messages: Vec<QueuedMessage>| messages.pop();
+        self.0.ask_with(Request::Inspect { id, body }, only).await
+    }
+
+    /// The oldest messages that wait for a consumer or a retry, without their bodies.
     pub async fn waiting(
         &self,
         filter: Filter,
@@ -64,6 +96,15 @@ impl ReceiveQueue {
         limit: usize,
     ) -> Result<Vec<QueuedMessage>, DeliveryError> {
         self.0.ask(Request::Peek(filter, limit)).await
+    }
+
+    /// Like [`peek`](Self::peek), for parked messages.
+    pub async fn peek_parked(
+        &self,
+        filter: Filter,
+        limit: usize,
+    ) -> Result<Vec<QueuedMessage>, DeliveryError> {
+        self.0.ask(Request::PeekParked(filter, limit)).await
     }
 
     /// The oldest parked messages, without their bodies.

@@ -4,13 +4,15 @@ use std::future::poll_fn;
 use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::Stream;
 use overlane_core::Did;
 use overlane_delivery::{
-    ConsumerId, DeliveryError, Disposition, Filter, MessageId, QueuedMessage, Request,
+    ConsumerId, DeliveryError, Disposition, Filter, MessageId, Nack, Outlook, QueuedMessage,
+    Request,
 };
 
 use super::client::{Pending, QueueClient, Unread};
@@ -23,7 +25,8 @@ impl Node {
         let consumer = Arc::new(Consumer {
             id: client.new_consumer(),
             client,
-            timed: false,
+            keeps_leases: AtomicBool::new(false),
+            failed: AtomicBool::new(false),
         });
         Receiver {
             pending: None,
@@ -42,12 +45,14 @@ impl Node {
 struct Consumer {
     id: ConsumerId,
     client: QueueClient,
-    timed: bool,
+    keeps_leases: AtomicBool,
+    /// A message has failed since the last one was handed out.
+    failed: AtomicBool,
 }
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        if !self.timed {
+        if !*self.keeps_leases.get_mut() {
             self.client.post(Request::Close(self.id), None);
         }
     }
@@ -89,8 +94,27 @@ impl Receiver {
         self
     }
 
-    /// Leases this many messages at a time. More is faster, but a message that fails then comes
-    /// again after the others of its batch. The default is 1.
+    /// The filter of later requests.
+    pub fn filter_mut(&mut self) -> &mut Filter {
+        &mut self.filter
+    }
+
+    /// Goes on with a sender's later messages while one waits for a retry.
+    #[must_use]
+    pub fn unordered(mut self) -> Self {
+        self.filter.unordered = true;
+        self
+    }
+
+    /// Waits while this many messages are leased and not settled.
+    #[must_use]
+    pub fn max_unacked(mut self, messages: usize) -> Self {
+        self.filter.max_unacked = Some(messages.max(1));
+        self
+    }
+
+    /// Leases this many messages at a time, which is faster. When one fails, the rest return to the
+    /// queue to keep their order. The default is 1.
     #[must_use]
     pub fn prefetch(mut self, messages: usize) -> Self {
         self.prefetch = messages;
@@ -108,7 +132,7 @@ impl Receiver {
             &self.unread,
             Arc::get_mut(&mut self.consumer),
         ) {
-            consumer.timed = true;
+            *consumer.keeps_leases.get_mut() = true;
         }
         self
     }
@@ -141,6 +165,26 @@ impl Receiver {
             .flat_map(|it| &mut it.messages)
             .take(limit)
             .collect())
+    }
+
+    /// How many messages it holds, and when its next retry is due. The request is submitted at once.
+    pub fn outlook(
+        &self,
+    ) -> impl Future<Output = Result<Outlook, DeliveryError>> + Send + Unpin + use<> {
+        let (client, mut filter) = (&self.consumer.client, self.filter.clone());
+        filter.except_namespaces.extend_from_slice(client.in_sql());
+        client.ask(Request::Outlook(self.consumer.id, filter))
+    }
+
+    /// Stops waiting, and returns the prefetched messages to the queue without counting an attempt.
+    pub fn pause(&mut self) {
+        (self.pending, self.unread) = (None, None);
+    }
+
+    /// Lets its leases last until they are settled or the node stops, so that dropping it during a
+    /// shutdown counts no failure.
+    pub fn keep_leases(&self) {
+        self.consumer.keeps_leases.store(true, Ordering::Relaxed);
     }
 
     fn poll_fill(
@@ -178,6 +222,9 @@ impl Receiver {
     }
 
     fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Received, DeliveryError>> {
+        if self.consumer.failed.swap(false, Ordering::Relaxed) && !self.filter.unordered {
+            self.unread = None;
+        }
         loop {
             ready!(self.poll_fill(cx, self.prefetch, true))?;
             if let Some(message) = self.unread.as_mut().and_then(|it| it.messages.next()) {
@@ -206,7 +253,7 @@ impl Stream for Receiver {
 }
 
 /// A leased message. Dropping it without [`ack`](Self::ack) counts as a failure: the message comes
-/// again, and is parked if it keeps failing.
+/// again with backoff, and is parked if it keeps failing.
 #[derive(Debug)]
 pub struct Received {
     message: QueuedMessage,
@@ -222,6 +269,31 @@ impl Received {
         self.consumer
             .client
             .ask_with(self.request(Disposition::Ack), |_: Vec<MessageId>| ())
+    }
+
+    /// Returns the message for a retry, like [`ack`](Self::ack) at once. Resolves to `false` if its
+    /// lease had already ended, in which case nothing changes.
+    pub fn nack(
+        mut self,
+        nack: Nack,
+    ) -> impl Future<Output = Result<bool, DeliveryError>> + Send + Unpin + use<> {
+        self.settled = true;
+        self.consumer.failed.store(true, Ordering::Relaxed);
+        self.ask_applied(Request::Nack(vec![self.message.lease], nack))
+    }
+
+    /// Lets a timed lease end this long from now. Resolves to `false` if it had already ended.
+    pub fn extend(
+        &self,
+        lease: Duration,
+    ) -> impl Future<Output = Result<bool, DeliveryError>> + Send + Unpin + use<> {
+        let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
+        self.ask_applied(Request::Extend(vec![self.message.lease], lease_ms))
+    }
+
+    fn ask_applied(&self, request: Request) -> Pending<bool> {
+        let applied = |missed: Vec<MessageId>| missed.is_empty();
+        self.consumer.client.ask_with(request, applied)
     }
 
     fn request(&self, how: Disposition) -> Request {
@@ -240,9 +312,9 @@ impl Deref for Received {
 impl Drop for Received {
     fn drop(&mut self) {
         if !self.settled {
-            self.consumer
-                .client
-                .post(self.request(Disposition::Fail), None);
+            self.consumer.failed.store(true, Ordering::Relaxed);
+            let nack = Request::Nack(vec![self.message.lease], Nack::default());
+            self.consumer.client.post(nack, None);
         }
     }
 }

@@ -71,6 +71,13 @@ pub(super) fn count(name: &str, value: usize) -> Result<usize, ApiError> {
     }
 }
 
+pub(super) fn lease_time(Period(lease): Period) -> Result<std::time::Duration, ApiError> {
+    match lease.as_millis() {
+        0 => Err(bad_request("the lease must be at least 1ms")),
+        _ => Ok(lease),
+    }
+}
+
 pub(super) fn filter(
     daemon: &Daemon,
     from: Option<&str>,

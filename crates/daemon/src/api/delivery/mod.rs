@@ -8,6 +8,7 @@ mod input;
 pub(super) mod keyed;
 mod outbox;
 mod queue;
+mod settle;
 mod types;
 mod waiting;
 
@@ -33,10 +34,12 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(outbox::retry_message))
         .routes(routes!(outbox::show_message, outbox::cancel_message))
         .routes(routes!(consumers::open_consumer))
+        .routes(routes!(consumers::stop_consumer))
         .routes(routes!(queue::receive))
-        .routes(routes!(queue::ack))
-        .routes(routes!(queue::nack))
+        .routes(routes!(settle::ack))
+        .routes(routes!(settle::nack))
+        .routes(routes!(settle::extend_leases))
         .routes(routes!(queue::list_queue))
-        .routes(routes!(queue::retry))
+        .routes(routes!(settle::retry))
         .layer(DefaultBodyLimit::max(input::REQUEST_MAX_BYTES))
 }

@@ -1,28 +1,30 @@
-//! Leases, settles and lists the messages of the receive queue.
+//! Leases and lists the messages of the receive queue.
 
+use std::collections::HashMap;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
-use overlane_runtime::delivery::{Disposition, MessageId, QueuedMessage, Receiver};
+use overlane_runtime::delivery::{Outlook, QueuedMessage, Receiver};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
-use super::input::{Batch, LISTED_DEFAULT, batch_of, count, filter, json};
-use super::types::{MessageList, ReceivedMessage, Settled};
+use super::input::{LISTED_DEFAULT, count, filter, lease_time};
+use super::types::{MessageList, ReceivedMessage};
 use crate::api::client::ESCAPED;
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params, Period, RawBody, bad_request, is_json};
+use crate::api::extract::{Answer, Params, Period, RawBody, bad_request};
 use crate::api::json::Json;
 use crate::api::report;
 use crate::api::state::{Daemon, Shared};
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(5);
 
-const LEASE_DEFAULT: Duration = Duration::from_secs(30);
+pub(super) const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -41,10 +43,15 @@ pub(super) struct ReceiveParams {
     from: Option<String>,
     /// Only messages in this namespace.
     namespace: Option<String>,
-    /// A consumer from `/v1/consumer`, instead of `lease`, `from` and `namespace`.
+    /// Go on with a sender's later messages while one waits for a retry.
+    unordered: Option<bool>,
+    /// A consumer from `/v1/consumer`, instead of `lease`, `from`, `namespace` and `unordered`.
     consumer: Option<String>,
+    /// With `consumer`: lease nothing while it holds this many messages.
+    #[param(value_type = Option<usize>, minimum = 1)]
+    max_unacked: Option<NonZeroUsize>,
     /// Respond with the body of one message, and describe it in the headers `Overlane-Id`,
-    /// `Overlane-From`, `Overlane-Attempt` and `Overlane-Namespace` (percent-encoded).
+    /// `Overlane-Lease`, `Overlane-From`, `Overlane-Attempt` and `Overlane-Namespace` (percent-encoded).
     raw: Option<bool>,
     /// Include the transaction that carried each message. This is slower.
     transaction: Option<bool>,
@@ -77,34 +84,65 @@ pub(super) async fn receive(
         ));
     }
     let wait = params.wait.map_or(WAIT_DEFAULT, |it| it.0);
-    let leased = match (params.consumer, params.lease, params.from, params.namespace) {
-        (Some(name), None, None, None) => {
+    let options = (
+        params.lease,
+        params.from,
+        params.namespace,
+        params.unordered,
+    );
+    let (leased, outlook) = match (params.consumer, options) {
+        (Some(name), (None, None, None, None)) => {
             let consumer = daemon.consumers.get(&name)?;
-            poll(&daemon, &mut *consumer.lock().await, max, wait).await?
+            let mut receiver = consumer.receiver.lock().await;
+            receiver.filter_mut().max_unacked = params.max_unacked.map(|it| it.get());
+            let mut stopped = consumer.stopped.subscribe();
+            let polled = tokio::select! {
+                biased;
+                _ = stopped.wait_for(|stopped| *stopped) => None,
+                polled = poll(&daemon, &mut receiver, max, wait) => Some(polled),
+            };
+            match polled {
+                Some(Ok((leased, None))) if params.max_unacked.is_some() => {
+                    (leased, Some(receiver.outlook().await?))
+                }
+                Some(polled) => polled?,
+                None => {
+                    receiver.pause();
+                    // This is answered after a batch in flight, which is then back in the queue.
+                    let outlook = receiver.outlook().await?;
+                    daemon.consumers.get(&name)?;
+                    (Vec::new(), Some(outlook))
+                }
+            }
         }
-        (Some(_), ..) => {
+        (Some(_), _) => {
             return Err(bad_request(
-                "a consumer has its own filter and leases: remove lease, from and namespace",
+                "a consumer has its own filter and leases: remove lease, from, namespace and unordered",
             ));
         }
-        (None, lease, from, namespace) => {
-            let lease = lease.map_or(LEASE_DEFAULT, |it| it.0);
-            if lease.as_millis() == 0 {
-                return Err(bad_request("the lease must be at least 1ms"));
-            }
-            let receiver =
-                daemon
-                    .node
-                    .receiver()
-                    .filter(filter(&daemon, from.as_deref(), namespace)?);
-            poll(&daemon, &mut receiver.lease(lease), max, wait).await?
+        (None, _) if params.max_unacked.is_some() => {
+            return Err(bad_request(
+                "max_unacked counts a consumer's leases: open one with GET /v1/consumer",
+            ));
+        }
+        (None, (lease, from, namespace, unordered)) => {
+            let lease = lease.map_or(Ok(LEASE_DEFAULT), lease_time)?;
+            let mut filter = filter(&daemon, from.as_deref(), namespace)?;
+            filter.unordered = unordered == Some(true);
+            let mut receiver = daemon.node.receiver().filter(filter).lease(lease);
+            poll(&daemon, &mut receiver, max, wait).await?
         }
     };
     if raw {
         return Ok(raw_response(leased.first()));
     }
+    let retry_in_ms = outlook
+        .filter(|_| leased.is_empty())
+        .and_then(|it| it.retry_in_ms);
+    let unacked = params.max_unacked.and(outlook).map(|it| it.unacked as u64);
     let mut messages = describe(&daemon, &leased);
     for (message, queued) in messages.iter_mut().zip(leased) {
+        message.lease = Some(queued.lease.to_string());
         let delivery = (params.transaction == Some(true)).then(|| queued.to_delivery());
         match (delivery, queued.text()) {
             (Some(Ok(delivery)), _) => {
@@ -114,25 +152,37 @@ pub(super) async fn receive(
             (_, None) => message.hex = Some(HEXLOWER.encode(&queued.body)),
         }
     }
-    Ok(Json(MessageList { messages }).into_response())
+    let leased = MessageList {
+        messages,
+        retry_in_ms,
+        unacked,
+    };
+    Ok(Json(leased).into_response())
 }
 
+/// Leases messages, or else says what they wait for.
 async fn poll(
     daemon: &Daemon,
     receiver: &mut Receiver,
     max: usize,
     wait: Duration,
-) -> Result<Vec<QueuedMessage>, ApiError> {
+) -> Result<(Vec<QueuedMessage>, Option<Outlook>), ApiError> {
     if !wait.is_zero()
         && let Some(messages) = daemon.within(wait, receiver.batch(max, true)).await
     {
-        return Ok(messages?);
+        return Ok((messages?, None));
     }
     if *daemon.stopping.borrow() {
         return Err(ApiError::Stopping);
     }
+    // Asked first, so that a retry that comes due meanwhile is in one of the two answers.
+    let outlook = receiver.outlook();
     // This ends the waiting request, and keeps a slow disk from looking like an empty queue.
-    Ok(receiver.batch(max, false).await?)
+    let messages = receiver.batch(max, false).await?;
+    match messages.is_empty() {
+        true => Ok((messages, Some(outlook.await?))),
+        false => Ok((messages, None)),
+    }
 }
 
 fn raw_response(message: Option<&QueuedMessage>) -> Response {
@@ -141,6 +191,7 @@ fn raw_response(message: Option<&QueuedMessage>) -> Response {
     };
     let headers = [
         ("overlane-id", message.id.to_string()),
+        ("overlane-lease", message.lease.to_string()),
         ("overlane-from", message.from.to_string()),
         ("overlane-attempt", message.attempt.to_string()),
         (
@@ -164,6 +215,11 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
             namespace: message.namespace().to_owned(),
             file_name: message.file_name().map(str::to_owned),
             attempt: message.attempt,
+            lease: None,
+            failures: Some(message.failures).filter(|it| *it > 0),
+            reason: message.reason.clone(),
+            retry_in_ms: message.retry_in_ms,
+            parked: message.parked,
             bytes: message.bytes,
             received_ms: message.source.received_ms,
             sealed: message.source.sealed,
@@ -175,99 +231,16 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
     described
 }
 
-/// Message ids in JSON. As text, they are separated by whitespace.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct MessageIds {
-    /// At most 8,192.
-    #[schema(value_type = Vec<String>)]
-    ids: Batch<String>,
-}
-
-async fn settle(
-    daemon: &Daemon,
-    headers: &HeaderMap,
-    body: RawBody,
-    how: Disposition,
-) -> Answer<Settled> {
-    let body = body?;
-    let parse = |id: &str| Ok(id.parse::<MessageId>()?);
-    let ids = match body.trim_ascii() {
-        [] => return Err(bad_request("the request body must list the message ids")),
-        body if is_json(headers) || body.starts_with(b"{") => {
-            batch_of(json::<MessageIds>(body)?.ids.0.iter().map(|id| parse(id)))?
-        }
-        body => batch_of(
-            str::from_utf8(body)
-                .map_err(bad_request)?
-                .split_ascii_whitespace()
-                .map(parse),
-        )?,
-    };
-    let named = ids.len();
-    let unknown = daemon.node.queue().settle(ids, how).await?;
-    Ok(Json(Settled {
-        settled: (named - unknown.len()) as u64,
-        unknown: unknown.iter().map(MessageId::to_string).collect(),
-    }))
-}
-
-/// Acknowledges messages, which deletes them from the queue.
-#[utoipa::path(post, path = "/v1/ack",
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
-    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
-pub(super) async fn ack(
-    State(daemon): Shared,
-    headers: HeaderMap,
-    body: RawBody,
-) -> Answer<Settled> {
-    settle(&daemon, &headers, body, Disposition::Ack).await
-}
-
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct NackParams {
-    /// The messages were not looked at, so the attempt does not count.
-    unread: Option<bool>,
-}
-
-/// Returns leased messages to the queue. A message that keeps failing is parked.
-#[utoipa::path(post, path = "/v1/nack", params(NackParams),
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
-    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
-pub(super) async fn nack(
-    State(daemon): Shared,
-    params: Params<NackParams>,
-    headers: HeaderMap,
-    body: RawBody,
-) -> Answer<Settled> {
-    let how = match params?.unread {
-        Some(true) => Disposition::Unread,
-        _ => Disposition::Fail,
-    };
-    settle(&daemon, &headers, body, how).await
-}
-
-/// Returns parked messages to the queue.
-#[utoipa::path(post, path = "/v1/queue/retry",
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
-    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
-pub(super) async fn retry(
-    State(daemon): Shared,
-    headers: HeaderMap,
-    body: RawBody,
-) -> Answer<Settled> {
-    settle(&daemon, &headers, body, Disposition::Retry).await
-}
-
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ListParams {
     /// List the parked messages instead.
     parked: Option<bool>,
-    /// Include UTF-8 bodies of up to 30 KiB, and list at most 136 messages. Ignored with `parked`.
+    /// Only the message with this id, in any state. With `text`, it has its whole body.
+    id: Option<String>,
+    /// Include UTF-8 bodies of up to 30 KiB, and list at most 136 messages. With `parked`, the first
+    /// 136 have their bodies, binary ones in `hex`.
     text: Option<bool>,
     /// Only this sender's messages.
     from: Option<String>,
@@ -278,9 +251,9 @@ pub(super) struct ListParams {
     limit: Option<usize>,
 }
 
-/// Lists the oldest messages that wait for a consumer.
+/// Lists the oldest messages that wait for a consumer or a retry.
 #[utoipa::path(get, path = "/v1/queue", params(ListParams),
-    responses((status = 200, description = "messages without bodies", body = MessageList), Refused))]
+    responses((status = 200, description = "the messages", body = MessageList), Refused))]
 pub(super) async fn list_queue(
     State(daemon): Shared,
     params: Params<ListParams>,
@@ -288,15 +261,33 @@ pub(super) async fn list_queue(
     let Query(params) = params?;
     let filter = filter(&daemon, params.from.as_deref(), params.namespace)?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
-    let listed = match params.parked {
-        Some(true) => daemon.node.queue().parked(filter, limit).await?,
-        _ if params.text == Some(true) => daemon.node.queue().peek(filter, limit).await?,
-        _ => daemon.node.queue().waiting(filter, limit).await?,
+    let (queue, bodies) = (daemon.node.queue(), params.text == Some(true));
+    let listed = match (&params.id, params.parked == Some(true)) {
+        (Some(id), _) => Vec::from_iter(queue.get(id.parse()?, bodies).await?),
+        (None, true) if bodies => {
+            let peeked = queue.peek_parked(filter.clone(), limit).await?;
+            let mut peeked: HashMap<_, _> = peeked.into_iter().map(|it| (it.id, it)).collect();
+            let parked = queue.parked(filter, limit).await?.into_iter();
+            parked
+                .map(|it| peeked.remove(&it.id).unwrap_or(it))
+                .collect()
+        }
+        (None, true) => queue.parked(filter, limit).await?,
+        (None, false) if bodies => queue.peek(filter, limit).await?,
+        (None, false) => queue.waiting(filter, limit).await?,
     };
     let mut messages = describe(&daemon, &listed);
     for (message, queued) in messages.iter_mut().zip(&listed) {
-        let whole = params.text == Some(true) && queued.body.len() as u64 == queued.bytes;
-        message.text = queued.text().filter(|_| whole).map(str::to_owned);
+        if bodies && queued.body.len() as u64 == queued.bytes {
+            message.text = queued.text().map(str::to_owned);
+            if message.text.is_none() && (queued.parked || params.id.is_some()) {
+                message.hex = Some(HEXLOWER.encode(&queued.body));
+            }
+        }
     }
-    Ok(Json(MessageList { messages }))
+    Ok(Json(MessageList {
+        messages,
+        retry_in_ms: None,
+        unacked: None,
+    }))
 }

@@ -132,13 +132,29 @@ pub struct ReceivedMessage {
     pub file_name: Option<String>,
     /// How often it was handed to a consumer.
     pub attempt: u32,
+    /// Names this attempt, and works wherever `id` does. A nack or an extension with it cannot
+    /// affect a later lease. Absent in listings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease: Option<String>,
+    /// How many attempts have failed, if any has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failures: Option<u32>,
+    /// The last reason that was given for a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// In listings, the milliseconds until its retry if it waits for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_in_ms: Option<u64>,
+    /// Whether it is parked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub parked: bool,
     /// The size of the body.
     pub bytes: u64,
     /// When it arrived, in Unix milliseconds.
     pub received_ms: u64,
     /// Whether it was encrypted end to end.
     pub sealed: bool,
-    /// The body, if it is UTF-8. Listings have no bodies.
+    /// The body, if it is UTF-8. Listings have bodies only on request.
     pub text: Option<String>,
     /// The body in hexadecimal, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -167,15 +183,21 @@ impl ReceivedMessage {
 pub struct MessageList {
     /// Oldest first.
     pub messages: Vec<ReceivedMessage>,
+    /// If nothing was leased, the milliseconds until the next retry that the request selects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_in_ms: Option<u64>,
+    /// With `max_unacked`, how many messages the consumer holds, these included.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unacked: Option<u64>,
 }
 
-/// The durable result of an ack, a nack or a retry.
+/// The durable result of an ack, a nack, an extension or a retry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Settled {
     /// The number of messages that it applied to.
     pub settled: u64,
-    /// Ids that are not in the queue (ack), not leased (nack) or not parked (retry).
+    /// Ids that are not in the queue (ack), no longer leased (nack, extend) or not parked (retry).
     pub unknown: Vec<String>,
 }
 

@@ -2,13 +2,33 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use overlane_runtime::delivery::Receiver;
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use crate::api::error::ApiError;
 
-pub(in crate::api) type Consumer = tokio::sync::Mutex<Receiver>;
+/// How long a shutdown waits for consumers to settle what they hold.
+pub(in crate::api) const DRAIN_WITHIN: Duration = Duration::from_secs(5);
+
+const DRAIN_CHECK: Duration = Duration::from_millis(20);
+
+pub(in crate::api) struct Consumer {
+    pub(in crate::api) receiver: tokio::sync::Mutex<Receiver>,
+    /// Once set, it leases nothing more.
+    pub(in crate::api) stopped: watch::Sender<bool>,
+}
+
+impl Consumer {
+    pub(in crate::api) fn new(receiver: Receiver) -> Self {
+        Self {
+            receiver: receiver.into(),
+            stopped: watch::Sender::new(false),
+        }
+    }
+}
 
 /// The open consumers. Their connections own them.
 #[derive(Default)]
@@ -17,6 +37,7 @@ pub(in crate::api) struct Consumers(Mutex<Registry>);
 #[derive(Default)]
 struct Registry {
     opened: u64,
+    draining: bool,
     by_name: HashMap<String, Weak<Consumer>>,
 }
 
@@ -36,10 +57,37 @@ impl Consumers {
 
     pub(in crate::api) fn get(&self, name: &str) -> Result<Arc<Consumer>, ApiError> {
         let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if registry.draining {
+            return Err(ApiError::Stopping);
+        }
         registry
             .by_name
             .get(name)
             .and_then(Weak::upgrade)
             .ok_or(ApiError::NoSuchConsumer)
+    }
+
+    /// Before a shutdown, lets consumers finish the messages that they hold. Those that they do not
+    /// finish in time count as no failure.
+    pub(in crate::api) async fn drain(&self) {
+        let open: Vec<_> = {
+            let mut registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            registry.draining = true;
+            registry.by_name.values().cloned().collect()
+        };
+        for consumer in open.iter().filter_map(Weak::upgrade) {
+            consumer.stopped.send_replace(true);
+            consumer.receiver.lock().await.keep_leases();
+        }
+        for consumer in open {
+            while let Some(consumer) = consumer.upgrade() {
+                let outlook = consumer.receiver.lock().await.outlook();
+                drop(consumer);
+                if !outlook.await.is_ok_and(|it| it.unacked > 0) {
+                    break;
+                }
+                sleep(DRAIN_CHECK).await;
+            }
+        }
     }
 }

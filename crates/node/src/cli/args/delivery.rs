@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, value_parser};
-use overlane_node::delivery::BATCH_MAX;
+use overlane_node::delivery::{BATCH_MAX, LEASES_MAX};
 use overlane_node::input::parse_duration;
 
 pub(super) const RECV_HELP: &str = "\
@@ -14,6 +14,7 @@ Example: overlane recv                            print messages until Ctrl-C
          overlane recv --save downloads           one file per message
          overlane recv --no-ack --count 1 --json  later: overlane ack ID
 
+SIGTERM lets the current message finish.
 Exit code 1 if --timeout came before --count or --exec parked a message, 5 if the node stops.";
 
 /// Selects messages of the receive queue.
@@ -33,6 +34,8 @@ pub(in crate::cli) struct Recv {
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub(in crate::cli) count: Option<u64>,
     /// Stop after this long without a message, such as 5s; 0 reads only what is queued
+    ///
+    /// It also waits for retries that are due within 5 minutes.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) timeout: Option<Duration>,
     #[command(flatten)]
@@ -46,13 +49,36 @@ pub(in crate::cli) struct Recv {
     /// With --no-ack, redeliver a message that is not acknowledged in this time [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "no_ack")]
     pub(in crate::cli) lease: Option<Duration>,
+    /// With --no-ack, print no more while this many are unacknowledged [default: in a pipe and
+    /// without --count, as many as the reader keeps up with]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=LEASES_MAX as u64), requires = "no_ack")]
+    pub(in crate::cli) prefetch: Option<u64>,
+    /// Go on with a sender's later messages while one waits for a retry
+    #[arg(long)]
+    pub(in crate::cli) unordered: bool,
     /// Run this shell command with each body on its standard input, and acknowledge on exit code 0
     ///
-    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_FROM, OVERLANE_FROM_NAME, OVERLANE_NAMESPACE, OVERLANE_FILE_NAME and
+    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_LEASE, OVERLANE_FROM, OVERLANE_FROM_NAME, OVERLANE_NAMESPACE, OVERLANE_FILE_NAME and
     /// OVERLANE_ATTEMPT.
     /// A failed message is retried with backoff, and parked if it keeps failing.
-    #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "save"], value_parser = shell_command)]
+    #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "prefetch", "save"], value_parser = shell_command)]
     pub(in crate::cli) exec: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Nack {
+    /// The `lease` of each message, or its id [default: from standard input]
+    #[arg(value_name = "LEASE")]
+    pub(in crate::cli) leases: Vec<String>,
+    /// Retry after this time instead of with backoff
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub(in crate::cli) delay: Option<Duration>,
+    /// Why it failed, for `overlane queue list`
+    #[arg(long, value_name = "TEXT")]
+    pub(in crate::cli) reason: Option<String>,
+    /// Count neither the attempt nor a failure
+    #[arg(long, conflicts_with = "reason")]
+    pub(in crate::cli) unread: bool,
 }
 
 fn shell_command(text: &str) -> Result<String, &'static str> {
@@ -132,7 +158,23 @@ pub(in crate::cli) enum Queue {
         #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u64).range(1..=BATCH_MAX as u64))]
         limit: u64,
     },
-    /// Return parked messages to the queue
+    /// Print a message's body without taking it, and its state on standard error
+    #[command(after_help = "Example: overlane queue show ID >body")]
+    Show {
+        /// An id from `overlane queue list`
+        id: String,
+    },
+    /// Extend the leases of messages from `recv --no-ack`
+    #[command(after_help = "Example: overlane queue extend LEASE --lease 5m")]
+    Extend {
+        /// The `lease` of each message, or its id
+        #[arg(value_name = "LEASE", required = true)]
+        leases: Vec<String>,
+        /// The leases end this long from now [default: 30s]
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        lease: Option<Duration>,
+    },
+    /// Return parked messages to the queue, or end their wait for a retry
     #[command(after_help = "Example: overlane queue retry --all")]
     Retry {
         /// The messages

@@ -1,49 +1,137 @@
 //! Leases and settles messages for `recv`, `watch` and `inbox take`.
 
-use std::time::Duration;
+use std::pin::pin;
+use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
 use overlane_node::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
 use overlane_node::api::{Call, Client, ClientError, Connection, Lines, TakenMessage};
+use overlane_node::delivery::BATCH_MAX;
 
+use super::prefetch::Window;
+use super::stop::Stop;
 use super::{failed, notice};
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, span};
 
 /// The length of one long poll, for a reader without a timeout.
 const POLL: Duration = Duration::from_secs(3_600);
 
+/// A timeout is prolonged for a retry that is due within this time.
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(300);
+
 pub(in crate::cli) struct Consumer {
-    receive: Call,
-    polls: Connection,
+    pub(super) polls: Polls,
     settlements: Connection,
-    /// The node ends the leases when this stream closes. Timed leases have none.
-    _stream: Option<Lines>,
+    /// The node ends untimed leases when this stream closes.
+    _stream: Lines,
+}
+
+/// The requests that lease messages.
+pub(super) struct Polls {
+    client: Client,
+    name: String,
+    receive: Call,
+    connection: Connection,
+    waits_for_retries: bool,
+    pub(super) stop: Stop,
+    pub(super) window: Option<Window>,
+}
+
+impl Polls {
+    /// A stop ends the wait on the node. Hanging up instead could lose a response, and the message
+    /// in it would count as failed.
+    async fn send(&mut self, call: Call) -> Result<MessageList, ClientError> {
+        let mut response = pin!(self.connection.send(call));
+        tokio::select! {
+            leased = &mut response => return leased,
+            () = self.stop.requested() => {}
+        }
+        let stop = Call::post("/v1/consumer/stop").param("consumer", &self.name);
+        let _: ConsumerOpened = self.client.connection().send(stop).await?;
+        response.await
+    }
+
+    async fn next(
+        &mut self,
+        max: u64,
+        timeout: Option<Duration>,
+    ) -> Result<Vec<ReceivedMessage>, Failure> {
+        let (mut since, mut patience) = (Instant::now(), timeout);
+        while !self.stop.is_requested() {
+            let left = patience.map_or(POLL, |it| it.saturating_sub(since.elapsed()));
+            let (mut call, mut wait) = (self.receive.clone().param("max", max), left);
+            if let Some(window) = &mut self.window {
+                let extend = Call::post("/v1/extend").duration("lease", window.lease);
+                for leases in window.due_extensions().chunks(BATCH_MAX) {
+                    let call = extend.clone().body(leases.join("\n"));
+                    let _: Settled = self.connection.send(call).await.map_err(interrupted)?;
+                }
+                call = call.param("max_unacked", window.size);
+                wait = match window.wait_max() {
+                    Some(most) if window.is_full() => most,
+                    most => left.min(most.unwrap_or(left)),
+                };
+            }
+            let leased = self
+                .send(call.duration("wait", wait))
+                .await
+                .map_err(interrupted)?;
+            if let (Some(window), Some(unacked)) = (&mut self.window, leased.unacked) {
+                let was_full = unacked >= window.size;
+                window.update(unacked, leased.messages.len() as u64);
+                if was_full && leased.messages.is_empty() {
+                    if !window.stall(timeout) {
+                        break;
+                    }
+                    since = Instant::now();
+                    continue;
+                }
+            }
+            if !leased.messages.is_empty() {
+                return Ok(leased.messages);
+            }
+            if patience.is_some() && wait >= left {
+                let retry = leased.retry_in_ms.filter(|_| self.waits_for_retries);
+                match retry.map(Duration::from_millis) {
+                    Some(retry) if retry <= RETRY_WAIT_MAX => {
+                        (since, patience) = (Instant::now(), Some(retry));
+                    }
+                    _ => {
+                        if let Some(retry_in_ms) = retry {
+                            notice(format_args!("the next retry is in {}", span(retry_in_ms)));
+                        }
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(Vec::new())
+    }
 }
 
 impl Consumer {
-    /// A consumer whose leases end with this process.
+    /// A consumer with these parameters of `/v1/consumer`.
     pub(super) async fn open(
         client: &Client,
-        filter: impl FnOnce(Call) -> Call,
+        params: impl FnOnce(Call) -> Call,
     ) -> Result<Self, Failure> {
-        let open = filter(Call::get("/v1/consumer"));
+        let open = params(Call::get("/v1/consumer"));
         let mut stream = client.lines(open.target()).await.map_err(failed)?;
         let opened: Option<ConsumerOpened> = stream.next().await.map_err(interrupted)?;
         let name = opened.ok_or_else(stopped)?.consumer;
         Ok(Self {
-            _stream: Some(stream),
-            ..Self::new(client, |call| call.param("consumer", name))
-        })
-    }
-
-    /// A consumer with these parameters of `/v1/receive`. By default its leases are timed.
-    pub(super) fn new(client: &Client, params: impl FnOnce(Call) -> Call) -> Self {
-        Self {
-            receive: params(Call::post("/v1/receive")),
-            polls: client.connection(),
+            polls: Polls {
+                client: client.clone(),
+                receive: Call::post("/v1/receive").param("consumer", &name),
+                name,
+                connection: client.connection(),
+                waits_for_retries: true,
+                stop: Stop::default(),
+                window: None,
+            },
             settlements: client.connection(),
-            _stream: None,
-        }
+            _stream: stream,
+        })
     }
 
     /// A consumer for [`show_next`](Self::show_next), which never gets a message twice.
@@ -53,48 +141,47 @@ impl Consumer {
     ) -> Result<Self, Failure> {
         let mut consumer =
             Self::open(client, |call| filter(call).param("at_most_once", true)).await?;
-        consumer.receive = consumer.receive.param("transaction", true);
+        consumer.polls.receive = consumer.polls.receive.param("transaction", true);
+        consumer.polls.waits_for_retries = false;
         Ok(consumer)
     }
 
-    /// Leases up to `max` messages; none after the timeout. Acknowledges `done` meanwhile, so that
-    /// both can share one commit.
+    /// Leases up to `max` messages; none after the timeout or a stop. Acknowledges `done` meanwhile,
+    /// so that both can share one commit.
     pub(super) async fn next(
         &mut self,
         done: &[ReceivedMessage],
         max: u64,
         timeout: Option<Duration>,
     ) -> Result<Vec<ReceivedMessage>, Failure> {
-        let call = self
-            .receive
-            .clone()
-            .param("max", max)
-            .duration("wait", timeout.unwrap_or(POLL));
-        let poll = async {
-            loop {
-                let leased: MessageList =
-                    self.polls.send(call.clone()).await.map_err(interrupted)?;
-                if timeout.is_some() || !leased.messages.is_empty() {
-                    return Ok(leased.messages);
-                }
-            }
-        };
-        let ((), messages) =
-            tokio::try_join!(settle(&mut self.settlements, "/v1/ack", done), poll)?;
+        // A poll that fails must not cancel the acknowledgement.
+        let poll = async { Ok::<_, Failure>(self.polls.next(max, timeout).await) };
+        let ack = settle(&mut self.settlements, Call::post("/v1/ack"), done);
+        let ((), messages) = tokio::try_join!(ack, poll)?;
+        let messages = messages?;
+        if self.polls.stop.is_requested() {
+            return self.unread(&messages).await.map(|()| Vec::new());
+        }
         Ok(messages)
     }
 
     pub(super) async fn ack(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
-        settle(&mut self.settlements, "/v1/ack", messages).await
+        settle(&mut self.settlements, Call::post("/v1/ack"), messages).await
     }
 
-    pub(super) async fn fail(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
-        settle(&mut self.settlements, "/v1/nack", messages).await
+    pub(super) async fn fail(
+        &mut self,
+        messages: &[ReceivedMessage],
+        reason: &str,
+    ) -> Result<(), Failure> {
+        let call = Call::post("/v1/nack").param("reason", reason);
+        settle(&mut self.settlements, call, messages).await
     }
 
     /// Returns messages that nobody saw.
     pub(super) async fn unread(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
-        settle(&mut self.settlements, "/v1/nack?unread=true", messages).await
+        let call = Call::post("/v1/nack?unread=true");
+        settle(&mut self.settlements, call, messages).await
     }
 
     /// Passes the next message and its transaction to `show`, and acknowledges it if that succeeds. Returns
@@ -110,7 +197,8 @@ impl Consumer {
                     "the stored signatures of {} are corrupt; `overlane recv` still reads it",
                     message.id
                 ));
-                self.fail(&[message]).await?;
+                self.fail(&[message], "its stored signatures are corrupt")
+                    .await?;
                 continue;
             };
             return match show(&message, *transaction) {
@@ -122,17 +210,19 @@ impl Consumer {
     }
 }
 
+/// The lease token of a leased message.
+pub(super) fn lease(message: &ReceivedMessage) -> &str {
+    message.lease.as_deref().unwrap_or(&message.id)
+}
+
 async fn settle(
     connection: &mut Connection,
-    path: &str,
+    call: Call,
     messages: &[ReceivedMessage],
 ) -> Result<(), Failure> {
     if !messages.is_empty() {
-        let ids: String = messages.iter().flat_map(|it| [&it.id, "\n"]).collect();
-        let _: Settled = connection
-            .send(Call::post(path).body(ids))
-            .await
-            .map_err(interrupted)?;
+        let ids: String = messages.iter().flat_map(|it| [lease(it), "\n"]).collect();
+        let _: Settled = connection.send(call.body(ids)).await.map_err(interrupted)?;
     }
     Ok(())
 }

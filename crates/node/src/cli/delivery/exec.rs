@@ -3,22 +3,18 @@
 use std::io::{self, Seek, Write};
 use std::process::{Command, ExitStatus};
 use std::slice;
-use std::time::Duration;
 
-use overlane_core::{Backoff, Fault};
+use overlane_core::Fault;
 use overlane_node::api::delivery::{MessageList, ReceivedMessage};
 use overlane_node::api::{Call, Client};
-use overlane_node::delivery::BATCH_MAX;
 use overlane_node::home::Home;
 
+use super::consumer::lease;
 use super::recv::body;
 use super::save::safe_name;
 use super::{Consumer, failed, notice};
 use crate::cli::args::Recv;
-use crate::cli::output::{Done, Failure, Output};
-
-/// The pause after a failed attempt.
-const RETRY: Backoff = Backoff::new(200, 5_000);
+use crate::cli::output::{Done, Failure, Output, span};
 
 /// The shell's exit codes for a command that is not executable or not found.
 const NOT_RUN: [Option<i32>; 2] = [Some(126), Some(127)];
@@ -45,15 +41,21 @@ pub(super) async fn consume(
                     output.answer(&message, |_| String::new())?;
                 }
             }
+            Ok(status) if consumer.polls.stop.excuses_failure().await => {
+                notice(format_args!(
+                    "{id} was interrupted ({status}) and stays in the queue"
+                ));
+                consumer.unread(leased).await?;
+            }
             Ok(status) => {
-                notice(format_args!("attempt {attempt} of {id} failed ({status})"));
-                // Holding the lease keeps other consumers from using up the attempts meanwhile.
-                tokio::time::sleep(Duration::from_millis(
-                    RETRY.delay_ms(attempt.saturating_sub(1)),
-                ))
-                .await;
-                consumer.fail(leased).await?;
-                if is_parked(home, &message).await? {
+                consumer.fail(leased, &status.to_string()).await?;
+                let state = state_of(home, id).await?;
+                let retry = state.as_ref().and_then(|it| it.retry_in_ms);
+                let retry = retry.map_or_else(String::new, |ms| format!("; retry in {}", span(ms)));
+                notice(format_args!(
+                    "attempt {attempt} of {id} failed ({status}){retry}"
+                ));
+                if state.is_some_and(|it| it.parked) {
                     notice(format_args!(
                         "parked {id}; to try again: {} queue retry {id}",
                         output.overlane
@@ -78,6 +80,7 @@ fn run(home: &Home, command: &str, message: &ReceivedMessage) -> Result<ExitStat
         Command::new("/bin/sh")
             .args(["-c", command])
             .env("OVERLANE_MESSAGE_ID", &message.id)
+            .env("OVERLANE_LEASE", lease(message))
             .env(
                 "OVERLANE_FILE_NAME",
                 safe_name(message.file_name.as_deref().unwrap_or_default()),
@@ -104,10 +107,8 @@ fn run(home: &Home, command: &str, message: &ReceivedMessage) -> Result<ExitStat
     Err(Failure::new("cli/exec", Fault::Usage, message))
 }
 
-async fn is_parked(home: &Home, message: &ReceivedMessage) -> Result<bool, Failure> {
-    let call = Call::get("/v1/queue?parked=true")
-        .param("from", &message.from)
-        .param("limit", BATCH_MAX);
-    let parked: MessageList = Client::of(home).get(call.target()).await.map_err(failed)?;
-    Ok(parked.messages.iter().any(|it| it.id == message.id))
+async fn state_of(home: &Home, id: &str) -> Result<Option<ReceivedMessage>, Failure> {
+    let call = Call::get("/v1/queue").param("id", id);
+    let mut listed: MessageList = Client::of(home).get(call.target()).await.map_err(failed)?;
+    Ok(listed.messages.pop())
 }

@@ -5,11 +5,13 @@ mod exclusion;
 mod exec;
 mod lines;
 mod outbox;
+mod prefetch;
 mod queue;
 mod recv;
 mod save;
 mod send;
 mod stdin;
+mod stop;
 
 use overlane_node::api::{Call, ClientError};
 
@@ -20,7 +22,7 @@ pub(super) use consumer::{Consumer, interrupted, stopped};
 pub(super) use exclusion::exclusion;
 pub(super) use lines::send_lines;
 pub(super) use outbox::outbox;
-pub(super) use queue::{ack, queue};
+pub(super) use queue::{ack, nack, queue};
 pub(super) use recv::{recv, require_printable};
 pub(super) use save::{SaveDir, sync_parent};
 pub(super) use send::send_durably;

@@ -1,31 +1,36 @@
-//! `ack` and `queue list | retry`.
+//! `ack`, `nack` and `queue`.
 
 use std::io::{self, IsTerminal};
 
 use overlane_core::Fault;
 use overlane_node::api::delivery::{MessageList, ReceivedMessage, Settled};
 use overlane_node::api::{Call, Client, Connection, counted, instant};
-use overlane_node::delivery::{BATCH_MAX, MessageId};
+use overlane_node::delivery::{BATCH_MAX, MessageId, REASON_MAX_BYTES};
 use overlane_node::home::Home;
 
 use super::stdin::StdinLines;
 use super::{failed, notice};
-use crate::cli::args::Queue;
+use crate::cli::args::{Nack, Queue};
 use crate::cli::ask;
-use crate::cli::output::{Done, Failure, Output, Text};
+use crate::cli::output::{Done, Failure, Output, Text, span};
+
+const LEASE_ENDED: &str = "no longer leased";
+
+/// Characters of a body in a listing.
+const PREVIEW_CHARS: usize = 80;
 
 /// Sends ids to one route, and adds up the results.
 struct Settlement {
     connection: Connection,
-    path: &'static str,
+    call: Call,
     total: Settled,
 }
 
 impl Settlement {
-    fn new(home: &Home, path: &'static str) -> Self {
+    fn new(home: &Home, call: Call) -> Self {
         Self {
             connection: Client::of(home).connection(),
-            path,
+            call,
             total: Settled::default(),
         }
     }
@@ -37,7 +42,7 @@ impl Settlement {
         let mut ids = ids.split_whitespace().peekable();
         while ids.peek().is_some() {
             let batch: Vec<_> = ids.by_ref().take(BATCH_MAX).collect();
-            let call = Call::post(self.path).body(batch.join("\n"));
+            let call = self.call.clone().body(batch.join("\n"));
             let settled: Settled = self.connection.send(call).await.map_err(failed)?;
             self.total.settled += settled.settled;
             self.total.unknown.extend(settled.unknown);
@@ -60,6 +65,25 @@ impl Settlement {
 }
 
 pub(in crate::cli) fn ack(home: &Home, ids: &[String], output: &Output) -> Result<Done, Failure> {
+    let unknown = "not in the queue (already acknowledged, or never received)";
+    settle(home, Call::post("/v1/ack"), ids)?.report("acknowledged", unknown, output)
+}
+
+pub(in crate::cli) fn nack(home: &Home, args: &Nack, output: &Output) -> Result<Done, Failure> {
+    let call = Call::post("/v1/nack")
+        .param("unread", args.unread)
+        .duration("delay", args.delay)
+        .optional(
+            "reason",
+            args.reason
+                .as_deref()
+                .map(|it| prefix(it, REASON_MAX_BYTES)),
+        );
+    settle(home, call, &args.leases)?.report("returned", LEASE_ENDED, output)
+}
+
+/// Sends these ids, or else those on the standard input.
+fn settle(home: &Home, call: Call, ids: &[String]) -> Result<Settlement, Failure> {
     if ids.is_empty() && io::stdin().is_terminal() {
         return Err(Failure::new(
             "cli/usage",
@@ -67,7 +91,7 @@ pub(in crate::cli) fn ack(home: &Home, ids: &[String], output: &Output) -> Resul
             "name the message ids, or pipe them in",
         ));
     }
-    let mut acks = Settlement::new(home, "/v1/ack");
+    let mut acks = Settlement::new(home, call);
     ask(async {
         if !ids.is_empty() && ids != ["-"] {
             return acks.add(&ids.join(" ")).await;
@@ -81,11 +105,7 @@ pub(in crate::cli) fn ack(home: &Home, ids: &[String], output: &Output) -> Resul
         }
         Ok(())
     })?;
-    acks.report(
-        "acknowledged",
-        "not in the queue (already acknowledged, or never received)",
-        output,
-    )
+    Ok(acks)
 }
 
 pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Result<Done, Failure> {
@@ -105,6 +125,7 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
             } => {
                 let call = Call::get("/v1/queue")
                     .param("parked", parked)
+                    .param("text", parked)
                     .param("limit", limit);
                 let listed = list(selection.apply(call)).await?;
                 output.answer(&listed, |listed| {
@@ -131,8 +152,25 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 }
                 Ok(Done::Yes)
             }
+            Queue::Show { id } => {
+                let call = Call::get("/v1/queue?text=true").param("id", id);
+                let Some(message) = list(call).await?.messages.pop() else {
+                    let message = format!("{id} is not in the queue");
+                    return Err(Failure::new("cli/not_in_queue", Fault::Usage, message));
+                };
+                if !output.json {
+                    notice(state(&message));
+                }
+                super::recv::print_one(message, output).map(|()| Done::Yes)
+            }
+            Queue::Extend { leases, lease } => {
+                let call = Call::post("/v1/extend").duration("lease", *lease);
+                let mut extensions = Settlement::new(home, call);
+                extensions.add(&leases.join(" ")).await?;
+                extensions.report("extended", LEASE_ENDED, output)
+            }
             Queue::Retry { ids, all } => {
-                let mut retries = Settlement::new(home, "/v1/queue/retry");
+                let mut retries = Settlement::new(home, Call::post("/v1/queue/retry"));
                 retries.add(&ids.join(" ")).await?;
                 let mut more = *all;
                 while more {
@@ -148,8 +186,23 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
     })
 }
 
+fn prefix(text: &str, chars: usize) -> String {
+    text.chars().take(chars).collect()
+}
+
 fn row(message: &ReceivedMessage) -> String {
-    format!(
+    let (mark, body) = match (&message.text, &message.hex) {
+        (Some(text), _) => ("", text),
+        (_, Some(hex)) => ("0x", hex),
+        _ => return state(message),
+    };
+    let start = prefix(body, PREVIEW_CHARS);
+    let more = if start.len() < body.len() { "…" } else { "" };
+    format!("{}  body: {mark}{start}{more}", state(message))
+}
+
+fn state(message: &ReceivedMessage) -> String {
+    let mut row = format!(
         "{}  from {}  {}  {}  {}  {}",
         message.id,
         message.from,
@@ -157,5 +210,12 @@ fn row(message: &ReceivedMessage) -> String {
         counted(message.bytes, "byte"),
         counted(message.attempt, "attempt"),
         instant(message.received_ms)
-    )
+    );
+    if let Some(retry_in_ms) = message.retry_in_ms {
+        row += &format!("  retry in {}", span(retry_in_ms));
+    }
+    if let Some(reason) = &message.reason {
+        row += &format!("  reason: {reason:?}");
+    }
+    row
 }

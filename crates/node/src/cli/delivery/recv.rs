@@ -12,16 +12,21 @@ use overlane_node::home::Home;
 use overlane_node::logs::{escape_json, escape_line};
 use serde::Serialize;
 
+use super::consumer::lease;
+use super::prefetch::{Window, has_reader};
+use super::stop::Stop;
 use super::{Consumer, SaveDir, exec};
 use crate::cli::args::Recv;
-use crate::cli::ask;
 use crate::cli::output::{Done, Failure, Output};
+use crate::cli::{ask, no_runtime};
 
 /// Batches grow while they are written within this time. A slow reader thus leases few messages,
 /// and leaves the rest to other consumers.
 const BATCH_TIME: Duration = Duration::from_millis(100);
 
 const FIRST_BATCH: u64 = 16;
+
+const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 
 /// A write of this size to a pipe is atomic, so a kill does not tear a short line.
 const WRITE_BYTES: usize = 4_096;
@@ -37,17 +42,36 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         terminal: io::stdout().is_terminal(),
     };
     let client = Client::of(home);
-    ask(async {
-        let filter = |call| args.selection.apply(call);
-        let consumer = match args.no_ack {
-            true => Consumer::new(&client, |call| filter(call).duration("lease", args.lease)),
-            false => Consumer::open(&client, filter).await?,
+    let stop = Stop::catch(args.exec.is_some()).map_err(no_runtime)?;
+    let done = ask(async {
+        let lease = args.no_ack.then(|| args.lease.unwrap_or(LEASE_DEFAULT));
+        let params = |call| {
+            let call = args.selection.apply(call).duration("lease", lease);
+            call.optional("unordered", args.unordered.then_some(true))
         };
+        let mut consumer = Consumer::open(&client, params).await?;
+        consumer.polls.stop = stop.clone();
+        if args.prefetch.is_some() || (args.count.is_none() && has_reader()) {
+            consumer.polls.window = lease.map(|it| Window::new(args.prefetch, it, args.timeout));
+        }
         match &args.exec {
             Some(command) => exec::consume(home, consumer, command, args, output).await,
             None => consume(consumer, &printer, args).await,
         }
-    })
+    })?;
+    stop.exit_if_interrupted();
+    Ok(done)
+}
+
+/// Prints a message as `recv` does.
+pub(super) fn print_one(message: ReceivedMessage, output: &Output) -> Result<(), Failure> {
+    let printer = Printer {
+        save: None,
+        json: output.json,
+        with_id: false,
+        terminal: io::stdout().is_terminal(),
+    };
+    printer.print(&mut [message], &mut 0, &mut Vec::new())
 }
 
 async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Result<Done, Failure> {
@@ -60,9 +84,12 @@ async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Resu
         if messages.is_empty() {
             return Ok(args.count.map_or(Done::Yes, |_| Done::No));
         }
-        let (started, mut written) = (Instant::now(), 0);
-        let printed = printer.print(&mut messages, &mut written);
+        let (started, mut written, mut sizes) = (Instant::now(), 0, Vec::new());
+        let printed = printer.print(&mut messages, &mut written, &mut sizes);
         let unread = messages.split_off(written);
+        if let Some(window) = &mut consumer.polls.window {
+            window.wrote(messages.iter().map(|it| lease(it).to_owned()).zip(sizes));
+        }
         if args.no_ack {
             messages.clear();
         }
@@ -95,8 +122,14 @@ struct Saved<'m> {
 }
 
 impl Printer {
-    /// Counts the messages that are written whole in `written`, also when it fails.
-    fn print(&self, messages: &mut [ReceivedMessage], written: &mut usize) -> Result<(), Failure> {
+    /// Counts the messages that are written whole in `written`, also when it fails. `sizes` gets
+    /// the length of each line.
+    fn print(
+        &self,
+        messages: &mut [ReceivedMessage],
+        written: &mut usize,
+        sizes: &mut Vec<u64>,
+    ) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         let mut flush = |buffer: &mut Vec<u8>, count| {
             let result = out.write_all(buffer).and_then(|()| out.flush());
@@ -112,6 +145,7 @@ impl Printer {
                 flush(&mut buffer, index)?;
             }
             rendered?;
+            sizes.push(line.len() as u64);
             buffer.append(&mut line);
         }
         flush(&mut buffer, messages.len())

@@ -177,6 +177,13 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
     if reaches(queue, QUEUE_WARNING_PERCENT) {
         let meaning = "the receive queue is filling up; one sender may use at most half of it";
         step.but(Finding::Warning, meaning, make_room(report, overlane))
+    } else if report.retrying > 0 {
+        let meaning = format!(
+            "{} will be retried after a delay; later ones of the same sender and namespace wait too",
+            counted(report.retrying, "message")
+        );
+        let next = format!("`{overlane} queue list` shows why; `queue retry ID` retries at once");
+        step.but(Finding::Warning, meaning, next)
     } else if queue.oldest_age_ms >= UNREAD_WARNING_MS && queue.messages > report.parked {
         let meaning = "a message has waited for over an hour; check that a consumer runs";
         step.but(Finding::Warning, meaning, format!("{overlane} queue list"))

@@ -101,7 +101,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "cli/not_in_queue",
-        "An id names no queued message, or no parked one. The other ids were processed.",
+        "An id names no queued message, no parked one, or a lease that has ended. The other ids were processed.",
         "check the id with `{overlane} queue list`, with or without --parked; an acknowledged message needs nothing more",
     ),
     entry(

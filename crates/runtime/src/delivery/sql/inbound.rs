@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use overlane_core::Did;
 use overlane_core::store::StoreError;
-use overlane_delivery::{ConsumerId, DeliveryError, Disposition, Filter, MessageId, Request};
+use overlane_delivery::{ConsumerId, DeliveryError, Disposition, Filter, MessageId, Nack, Request};
 use overlane_storage_postgres::Cause;
 use overlane_storage_postgres::application::MessageTable;
 use tokio::runtime::Runtime;
@@ -109,10 +109,10 @@ fn blame(link: &Link, namespace: &str, leased: &mut Unread, error: &StoreError) 
     let (id, bytes) = (message.id, message.bytes);
     if bytes >= SUSPECT_MIN_BYTES && (Cause::Unreachable.of(error) || Cause::Failed.of(error)) {
         let what = format!("the database did not take message {id} of {bytes} bytes: {error}");
+        let fail = Request::Nack(vec![id.into()], Nack::because(&what));
         link.health
             .refused(namespace, Warning::NotStored.about(what));
         leased.messages.next();
-        let fail = Request::Settle(vec![id], Disposition::Fail, None);
         link.queues.post(fail, None);
     }
 }

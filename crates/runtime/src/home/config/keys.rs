@@ -70,6 +70,7 @@ pub(super) enum Key {
     OutboxMaxBytes,
     QueueMaxBytes,
     QueueMaxFailures,
+    QueueRetry,
     InboxMails,
     InboxLifetime,
     InboxHold,
@@ -408,6 +409,14 @@ pub const KEYS: &[KeySpec] = &[
         unit: "attempts",
         what: "A received message is parked after this many failed attempts to process it. `overlane \
                queue retry` returns it to the queue.",
+    },
+    KeySpec {
+        key: Key::QueueRetry,
+        name: "queue.retry_ms",
+        kind: Kind::Number(0, 3_600_000),
+        unit: "milliseconds",
+        what: "The delay before a failed message is retried. Further retries wait 4, 16 and then 60 \
+               times as long.",
     },
     KeySpec {
         key: Key::InboxMails,

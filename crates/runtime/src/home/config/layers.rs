@@ -20,6 +20,7 @@ const NO_KEYS: &[&str] = &[
     "OVERLANE_FROM",
     "OVERLANE_FROM_NAME",
     "OVERLANE_MESSAGE_ID",
+    "OVERLANE_LEASE",
     "OVERLANE_NAMESPACE",
 ];
 

@@ -99,6 +99,7 @@ pub(super) fn set(
         Key::QueueMaxFailures => {
             extended.queues.failures_max = u32::try_from(number(spec, value)?).unwrap_or(u32::MAX)
         }
+        Key::QueueRetry => extended.queues.retry_ms = number(spec, value)?,
         Key::InboxMails => config.inbox_mails = number(spec, value)?,
         Key::InboxLifetime => extended.inbox_lifetime_ms = number(spec, value)?,
         Key::QuotaDirectMessages => {
@@ -196,6 +197,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::OutboxMaxBytes => number(extended.queues.outbox_bytes),
         Key::QueueMaxBytes => number(extended.queues.queue_bytes),
         Key::QueueMaxFailures => number(extended.queues.failures_max.into()),
+        Key::QueueRetry => number(extended.queues.retry_ms),
         Key::InboxMails => number(*inbox_mails),
         Key::InboxLifetime => number(extended.inbox_lifetime_ms),
         Key::QuotaDirectMessages => quota::write_rate(extended.quotas.direct.messages_per_s),

@@ -1,0 +1,176 @@
+//! Acknowledges, returns and retries received messages, and extends their leases.
+
+use axum::extract::{Query, State};
+use axum::http::HeaderMap;
+use overlane_runtime::delivery::{DELAY_MAX_MS, Disposition, LeaseToken, MessageId, Nack};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use utoipa::{IntoParams, ToSchema};
+
+use super::input::{Batch, batch_of, json, lease_time};
+use super::types::Settled;
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Answer, Params, Period, RawBody, bad_request, is_json};
+use crate::api::json::Json;
+use crate::api::state::{Daemon, Shared};
+
+/// Message ids or lease tokens in JSON. As text, they are separated by whitespace.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct MessageIds {
+    /// At most 8,192.
+    #[schema(value_type = Vec<String>)]
+    ids: Batch<String>,
+}
+
+/// The ids or tokens in a body, and the whole body if it is structured.
+fn read_ids<T: DeserializeOwned>(
+    headers: &HeaderMap,
+    body: RawBody,
+    ids: impl FnOnce(&T) -> &Batch<String>,
+) -> Result<(Vec<LeaseToken>, Option<T>), ApiError> {
+    let body = body?;
+    let parse = |id: &str| Ok(id.parse::<LeaseToken>()?);
+    match body.trim_ascii() {
+        [] => Err(bad_request("the request body must list the message ids")),
+        body if is_json(headers) || body.starts_with(b"{") => {
+            let body = json::<T>(body)?;
+            let tokens = batch_of(ids(&body).0.iter().map(|id| parse(id)))?;
+            Ok((tokens, Some(body)))
+        }
+        body => {
+            let words = str::from_utf8(body).map_err(bad_request)?;
+            Ok((batch_of(words.split_ascii_whitespace().map(parse))?, None))
+        }
+    }
+}
+
+fn settled(named: usize, unknown: &[MessageId]) -> Json<Settled> {
+    Json(Settled {
+        settled: (named - unknown.len()) as u64,
+        unknown: unknown.iter().map(MessageId::to_string).collect(),
+    })
+}
+
+async fn settle(
+    daemon: &Daemon,
+    headers: &HeaderMap,
+    body: RawBody,
+    how: Disposition,
+) -> Answer<Settled> {
+    let (tokens, _) = read_ids::<MessageIds>(headers, body, |it| &it.ids)?;
+    let ids = tokens.iter().map(|it| it.id()).collect();
+    let unknown = daemon.node.queue().settle(ids, how).await?;
+    Ok(settled(tokens.len(), &unknown))
+}
+
+/// Acknowledges messages, which deletes them from the queue.
+#[utoipa::path(post, path = "/v1/ack",
+    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
+    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
+pub(super) async fn ack(
+    State(daemon): Shared,
+    headers: HeaderMap,
+    body: RawBody,
+) -> Answer<Settled> {
+    settle(&daemon, &headers, body, Disposition::Ack).await
+}
+
+/// Returns parked messages to the queue, or ends their wait for a retry.
+#[utoipa::path(post, path = "/v1/queue/retry",
+    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
+    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
+pub(super) async fn retry(
+    State(daemon): Shared,
+    headers: HeaderMap,
+    body: RawBody,
+) -> Answer<Settled> {
+    settle(&daemon, &headers, body, Disposition::Retry).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct NackParams {
+    /// The messages were not processed, so neither the attempt nor a failure counts.
+    unread: Option<bool>,
+    /// Retry after this time, at most 30 days, instead of with backoff.
+    #[param(value_type = Option<String>)]
+    delay: Option<Period>,
+    /// Why they failed. The first 1,000 bytes are kept with each message.
+    reason: Option<String>,
+}
+
+/// A nack in JSON. Its options are those of the query, and replace them.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct NackRequest {
+    /// At most 8,192 lease tokens or ids.
+    #[schema(value_type = Vec<String>)]
+    ids: Batch<String>,
+    /// Retry after this time.
+    #[schema(value_type = Option<String>)]
+    delay: Option<Period>,
+    /// Why they failed.
+    reason: Option<String>,
+}
+
+/// Returns leased messages for a retry with backoff. A message that keeps failing is parked. Name
+/// each by its `lease`: an id ends whichever lease the message has by now.
+#[utoipa::path(post, path = "/v1/nack", params(NackParams),
+    request_body(content((String = "text/plain"), (NackRequest = "application/json"))),
+    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
+pub(super) async fn nack(
+    State(daemon): Shared,
+    params: Params<NackParams>,
+    headers: HeaderMap,
+    body: RawBody,
+) -> Answer<Settled> {
+    let Query(params) = params?;
+    let (tokens, body) = read_ids::<NackRequest>(&headers, body, |it| &it.ids)?;
+    let (delay, reason) = body.map_or((None, None), |it| (it.delay, it.reason));
+    let mut nack = Nack::default();
+    (nack.unread, nack.reason) = (params.unread == Some(true), reason.or(params.reason));
+    if let Some(Period(delay)) = delay.or(params.delay) {
+        nack = nack.delay(delay);
+    }
+    if nack.delay_ms > Some(DELAY_MAX_MS) {
+        return Err(bad_request("the delay must be at most 30 days"));
+    }
+    if nack.unread && nack.reason.is_some() {
+        return Err(bad_request(
+            "an unread message has not failed: remove reason or unread",
+        ));
+    }
+    let named = tokens.len();
+    let unknown = daemon.node.queue().nack(tokens, nack).await?;
+    Ok(settled(named, &unknown))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ExtendParams {
+    /// The leases end this long from now. The default is `30s`.
+    #[param(value_type = Option<String>)]
+    lease: Option<Period>,
+}
+
+/// Extends timed leases. One that has already ended is listed as unknown.
+#[utoipa::path(post, path = "/v1/extend", params(ExtendParams),
+    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
+    responses((status = 200, description = "the result", body = Settled), Refused))]
+pub(super) async fn extend_leases(
+    State(daemon): Shared,
+    params: Params<ExtendParams>,
+    headers: HeaderMap,
+    body: RawBody,
+) -> Answer<Settled> {
+    let lease = params?
+        .lease
+        .map_or(Ok(super::queue::LEASE_DEFAULT), lease_time)?;
+    let (tokens, _) = read_ids::<MessageIds>(&headers, body, |it| &it.ids)?;
+    let named = tokens.len();
+    let unknown = daemon.node.queue().extend(tokens, lease).await?;
+    Ok(settled(named, &unknown))
+}
