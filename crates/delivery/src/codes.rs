@@ -26,6 +26,11 @@ pub const ENTRIES: &[Entry] = &[
         "give the name alone, without directories",
     ),
     entry(
+        "delivery/bad_header",
+        "A header is malformed or repeated, or the headers exceed 1 KiB. Nothing was sent.",
+        "write NAME=VALUE with a name as in HTTP, and put large values in the body",
+    ),
+    entry(
         "delivery/bad_id",
         "The text is not a message id.",
         "copy the whole id from the output of `send`, `recv --json`, `{overlane} outbox list` or \
@@ -175,6 +180,51 @@ pub const ENTRIES: &[Entry] = &[
          message was lost",
     ),
     entry("node/closed", "The node has shut down.", START),
+    entry(
+        "request/bad_timeout",
+        "The timeout is zero or longer than an hour. Nothing was sent.",
+        "choose a time in that range, or send a message and let the answer be another",
+    ),
+    entry(
+        "request/busy",
+        "Too many requests wait, at this node or at the destination. No consumer got this one.",
+        "retry with backoff, or add consumers",
+    ),
+    entry(
+        "request/no_consumer",
+        "The destination is online, but no program receives this namespace. It deleted the request.",
+        "check the namespace, and run `{overlane} recv --exec CMD --reply` there",
+    ),
+    entry(
+        "request/not_waiting",
+        "The message has expired, was answered already, or is not a request. No reply was sent.",
+        "reply only to requests, and give slow ones a longer timeout",
+    ),
+    entry(
+        "request/offline",
+        "The destination did not acknowledge the request, which is withdrawn. A copy may have arrived.",
+        "run `{overlane} doctor peer DID`; to wait for an offline node, use `{overlane} send`",
+    ),
+    entry(
+        "request/repeated",
+        "A request with this idempotency key was already sent. Its reply is not kept.",
+        "use a new key if the request may run again",
+    ),
+    entry(
+        "request/timed_out",
+        "No reply came in time. A consumer may have processed the request; none gets it from now on.",
+        "raise `--timeout`, or check the consumers and the queue of the destination",
+    ),
+    entry(
+        "request/too_large",
+        "The request exceeds the budget of the destination's receive queue.",
+        "send less, or raise `queue.max_bytes` there",
+    ),
+    entry(
+        "request/unsupported",
+        "The destination runs a release older than 0.3.0. It did not get the request.",
+        "upgrade it, or use `{overlane} send`",
+    ),
     entry(
         "send/reserved_namespace",
         "The namespace is reserved for the node's own protocols.",

@@ -66,7 +66,7 @@ pub enum DeliveryError {
     /// The namespace is reserved.
     #[error("\"sealed\" and namespaces that start with \"overlane/\" are reserved: choose another")]
     ReservedNamespace,
-    /// The destination is this node.
+    /// Not returned any more: a node can send to itself.
     #[error("the destination is this node itself: name another node")]
     ToItself,
     /// The time to live is out of range.
@@ -148,6 +148,17 @@ pub enum DeliveryError {
         /// What it tried.
         action: String,
     },
+    /// A header is malformed, or the headers are too large.
+    #[error("the header {name:?} cannot be sent: {reason}")]
+    BadHeader {
+        /// The start of its name.
+        name: String,
+        /// What is wrong.
+        reason: &'static str,
+    },
+    /// A request got no reply, or a reply has no request.
+    #[error(transparent)]
+    Request(#[from] RequestError),
     /// The node has shut down.
     #[error("the node has shut down")]
     Closed,
@@ -183,6 +194,8 @@ impl Coded for DeliveryError {
             Self::BadApp { .. } => "app/invalid",
             Self::UnknownApp { .. } => "app/unknown",
             Self::Forbidden { .. } => "app/forbidden",
+            Self::BadHeader { .. } => "delivery/bad_header",
+            Self::Request(error) => error.code(),
             Self::Closed => "node/closed",
         }
     }
@@ -196,7 +209,79 @@ impl Coded for DeliveryError {
             | Self::DiskFull { .. }
             | Self::TooManyDestinations
             | Self::TooLarge { .. } => Fault::RefusedByBound,
+            Self::Request(error) => error.fault(),
             _ => Fault::Usage,
+        }
+    }
+}
+
+/// Why a request got no reply, or why a reply was not sent.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// The destination did not acknowledge the request. It is withdrawn, but a copy may have arrived.
+    #[error("the destination is offline: it did not acknowledge the request")]
+    Offline,
+    /// The destination deleted the request unread.
+    #[error("the destination has no consumer for the namespace {namespace:?}")]
+    NoConsumer {
+        /// The request's namespace.
+        namespace: String,
+    },
+    /// The destination stored the request, and a consumer may have processed it.
+    #[error("the request timed out: it was delivered, but no reply came")]
+    TimedOut,
+    /// The destination is online but did not store the request in time. It has the code of
+    /// [`TimedOut`](Self::TimedOut).
+    #[error("the request timed out before it was delivered ({problem})")]
+    Undelivered {
+        /// Why it waited, as an error code.
+        problem: &'static str,
+    },
+    /// The destination is older than 0.3.0.
+    #[error("the destination runs a release older than 0.3.0, which cannot reply")]
+    Unsupported,
+    /// The destination does not accept this sender.
+    #[error("the destination does not accept requests from this account")]
+    Refused,
+    /// The request exceeds the destination's whole budget.
+    #[error("the request is larger than the destination's receive queue")]
+    TooLarge,
+    /// Too many requests wait, here or at the destination.
+    #[error("too many requests are waiting for a reply: retry later")]
+    Busy,
+    /// The timeout is out of range.
+    #[error("a request's timeout must be between 1 millisecond and 1 hour")]
+    BadTimeout,
+    /// The idempotency key names an earlier request.
+    #[error("a request with this idempotency key was already sent, and replies are not kept")]
+    Repeated,
+    /// The message has expired, has been answered, or is not a request.
+    #[error("nobody waits for a reply to {0}: it has expired, was answered, or is not a request")]
+    NotWaiting(MessageId),
+}
+
+impl Coded for RequestError {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Offline => "request/offline",
+            Self::NoConsumer { .. } => "request/no_consumer",
+            Self::TimedOut | Self::Undelivered { .. } => "request/timed_out",
+            Self::Unsupported => "request/unsupported",
+            Self::Refused => crate::REFUSED,
+            Self::TooLarge => "request/too_large",
+            Self::Busy => "request/busy",
+            Self::BadTimeout => "request/bad_timeout",
+            Self::Repeated => "request/repeated",
+            Self::NotWaiting(_) => "request/not_waiting",
+        }
+    }
+
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Offline => Fault::Unreachable,
+            Self::BadTimeout | Self::Repeated => Fault::Usage,
+            _ => Fault::RefusedByBound,
         }
     }
 }

@@ -16,7 +16,9 @@ mod codec;
 #[doc(hidden)]
 pub mod codes;
 mod error;
+mod features;
 mod id;
+mod label;
 mod lease;
 mod limits;
 mod machine;
@@ -34,14 +36,15 @@ pub mod wire;
 pub use apps::{
     APP_SENDERS_MAX, APPS_MAX, App, AppDepth, AppRequest, AppStats, Grant, TokenHash, matches,
 };
-pub use error::DeliveryError;
+pub use error::{DeliveryError, RequestError};
 pub use id::MessageId;
+pub use label::{Headers, check_headers};
 pub use lease::{LeaseToken, Nack, Outlook};
 pub use limits::*;
 pub use machine::{Output, Queues, mark_restored};
 pub use message::{
-    Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, REFUSED, SendState,
-    SendStatus, Source,
+    Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, REFUSED, Reply,
+    SendState, SendStatus, Source,
 };
 pub use overlane_core::store::queue::{Changes, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};

@@ -22,6 +22,19 @@ pub const REMEMBERED_MS: u64 = 7 * DAY_MS;
 /// The longest idempotency key.
 pub const KEY_MAX_BYTES: usize = 256;
 
+/// The names and values of a message's headers, with 8 bytes more for each. With this many, a part
+/// of any message still fits in a mail.
+pub const HEADERS_MAX_BYTES: usize = 1_024;
+
+/// The longest time that a request waits for its reply.
+pub const REQUEST_TIMEOUT_MAX_MS: u64 = 3_600_000;
+
+/// Requests of this node that wait for a reply at once.
+pub const CALLS_MAX: usize = 4_096;
+
+/// Requests in the receive queue at once. Further ones are answered as busy.
+pub const REQUESTS_MAX: usize = 16_384;
+
 /// Larger bodies travel and are stored in parts of this size, each with an offset of its own. Part
 /// of the wire protocol.
 pub const PART_BYTES: usize = 30 * 1024;
@@ -70,7 +83,9 @@ pub(crate) const BUNDLE_BYTES: usize = DATA_MAX_BYTES - ENVELOPE_BYTES;
 /// The records of one bundle that travels as mail.
 pub(crate) const MAIL_BUNDLE_BYTES: usize = MAIL_DATA_MAX_BYTES - ENVELOPE_BYTES;
 
-const _: () = assert!(PART_BYTES + ENVELOPE_BYTES <= MAIL_BUNDLE_BYTES);
+const _: () = assert!(
+    PART_BYTES + RECORD_OVERHEAD_BYTES + crate::label::LABEL_MAX_BYTES <= MAIL_BUNDLE_BYTES
+);
 
 /// The limits that an operator sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

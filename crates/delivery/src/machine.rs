@@ -1,11 +1,13 @@
 //! Both queues over one store: gathers inputs, commits once, then releases the outputs.
 
 mod apps;
+mod calls;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::mem::take;
 
+use bytes::Bytes;
 use overlane_core::identity::{AccountKey, CLOCK_SKEW_MS};
 use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
 use overlane_core::store::StoreError;
@@ -15,6 +17,8 @@ use crate::accounts;
 use crate::apps::{Apps, Grant};
 use crate::clock::Clock;
 use crate::codec::Field;
+use crate::features::{self, Report};
+use crate::label::Answer;
 use crate::outbox::{Operation, Outbox};
 use crate::queue::ReceiveQueue;
 use crate::rows::{Rows, Stored, Table};
@@ -23,6 +27,7 @@ use crate::{
     Action, Arrival, DeliveryError, Input, NewMessage, QueueCounters, QueueLimits, QueueStats,
     QueueStore, Request, RequestId, Response, Route,
 };
+use calls::{Job, LOOPBACK};
 
 /// The version of the rows, whichever store holds them. Version 2 only adds to version 1.
 const ROWS_VERSION: u64 = 2;
@@ -85,11 +90,19 @@ pub(crate) struct Context {
     last_token: u64,
     /// Outputs that wait for the next commit.
     staged: Vec<Output>,
+    /// Frames that this node has sent to itself.
+    loopback: Vec<Bytes>,
 }
 
 impl Context {
     pub(crate) fn act(&mut self, action: Action) {
-        self.staged.push(Output::Action(action));
+        match action {
+            Action::Send { to, frame, .. } if to == self.own => self.loopback.push(frame),
+            Action::Stored {
+                ticket: LOOPBACK, ..
+            } => {}
+            action => self.staged.push(Output::Action(action)),
+        }
     }
 
     pub(crate) fn send(&mut self, to: Did, token: u64, frame: &Frame, route: Route) {
@@ -139,6 +152,7 @@ pub struct Queues {
     queue: ReceiveQueue,
     /// Accepted together at the flush, so that they share pages.
     sends: Vec<(RequestId, Did, Vec<NewMessage>)>,
+    jobs: Vec<(RequestId, Job)>,
     unanswered: BTreeSet<RequestId>,
     /// The unanswered requests that are confined to an application.
     confined: BTreeMap<RequestId, Grant>,
@@ -228,9 +242,10 @@ impl Queues {
             random: blake3::Hasher::new_keyed(&seed).finalize_xof(),
             last_token: UNTRACKED,
             staged: Vec::new(),
+            loopback: Vec::new(),
         };
         // Tokens are also probe nonces, which must differ from those of an earlier process.
-        cx.last_token = cx.random() >> 32;
+        cx.last_token = (features::OWN << features::NONCE_SHIFT) | (cx.random() >> 32);
         let outbox = Outbox::open(&mut cx, heads, restored)?;
         let queue = ReceiveQueue::open(&mut cx, restored)?;
         cx.clock.save_with_commit(&mut cx.rows);
@@ -241,6 +256,7 @@ impl Queues {
             outbox,
             queue,
             sends: Vec::new(),
+            jobs: Vec::new(),
             unanswered: BTreeSet::new(),
             confined: BTreeMap::new(),
             retransmittable: Vec::new(),
@@ -304,7 +320,7 @@ impl Queues {
         &mut self,
         id: crate::MessageId,
         index: u64,
-    ) -> Result<Option<bytes::Bytes>, StoreError> {
+    ) -> Result<Option<Bytes>, StoreError> {
         let offset = id.offset.saturating_add(index);
         self.cx.rows.get(&Table::Part.at(&id.conversation, offset))
     }
@@ -422,7 +438,8 @@ impl Queues {
             return self.queue.handle_single(cx, arrival);
         };
         self.retransmittable.push(arrival.ticket);
-        match frame {
+        let report = Report::decode(&arrival.body).filter(|_| frame.is_none());
+        match frame.or(report.as_ref().map(|it| Frame::Ack(it.ack))) {
             Some(Frame::Bundle(Bundle { epoch, .. }) | Frame::Probe(Probe { epoch, .. }))
                 if self.failure.is_some() =>
             {
@@ -437,10 +454,13 @@ impl Queues {
             }
             _ if self.failure.is_some() => {}
             Some(Frame::Bundle(bundle)) if arrival.source.sealed => {
-                self.queue.store_bundle(cx, &arrival, bundle)?
+                for reply in self.queue.take_bundle(cx, &arrival, bundle)? {
+                    self.outbox.handle_reply(cx, from, &reply);
+                }
             }
             Some(Frame::Probe(probe)) => self.queue.handle_probe(&arrival, probe),
             Some(Frame::Ack(ack)) => {
+                self.outbox.learn(cx, &arrival.source, &ack, report)?;
                 self.outbox.handle_ack(cx, &arrival.source, ack)?;
                 if arrival.source.sealed {
                     // Unless it is confirmed, it is also mailed.
@@ -500,6 +520,19 @@ impl Queues {
                 self.sends.push((id, to, messages));
                 None
             }
+            Request::Call(to, message) => {
+                self.defer(id, Job::Call(to, message));
+                None
+            }
+            Request::Reply(to, message) => {
+                self.defer(id, Job::Reply((to, Answer::Consumer), message));
+                None
+            }
+            Request::Decline(to) => {
+                let empty = NewMessage::new(Bytes::new());
+                self.defer(id, Job::Reply((to, Answer::NoConsumer), empty));
+                None
+            }
             Request::Status(message, until) => outbox.status(cx, id, message, until)?.map(one),
             Request::Cancel(message) => Some(one(outbox.cancel(cx, message)?)),
             Request::CancelAll(to) => {
@@ -529,11 +562,16 @@ impl Queues {
             )?)),
             Request::Receive {
                 consumer,
-                filter,
+                mut filter,
                 limit,
                 lease_ms,
                 wait,
             } => {
+                if filter.at_most_once {
+                    // Such readers return transactions, and a message to oneself has none.
+                    filter.except_senders.insert(cx.own);
+                }
+                queue.requests.note_consumer(cx, consumer, &filter);
                 queue.receive(crate::queue::Demand {
                     id,
                     consumer,
@@ -659,13 +697,16 @@ impl Queues {
             // Each round's expiries are committed, which bounds the changes in memory.
             self.commit_at_ms = Some(0);
         }
+        self.outbox.check_calls(&mut self.cx)?;
         for (id, to, messages) in take(&mut self.sends) {
             let accepted = self
                 .outbox
                 .accept(&mut self.cx, to, messages, self.queue.knows(to));
             self.stage(id, accepted.map(Response::Statuses))?;
         }
+        self.run_jobs()?;
         self.outbox.advance(&mut self.cx)?;
+        self.loop_back()?;
         if self
             .stop_at_ms()
             .is_some_and(|at_ms| at_ms <= self.cx.now.steady_ms)
@@ -674,7 +715,12 @@ impl Queues {
                 self.queue.mailed_acks.finish(id);
             }
         }
+        let staged = self.cx.staged.len();
         self.queue.advance(&mut self.cx)?;
+        self.hand_over_requests(staged);
+        if self.loop_back()? {
+            self.outbox.advance(&mut self.cx)?;
+        }
         self.peak_bytes = self.peak_bytes.max(self.bytes());
         let now_ms = self.cx.now.steady_ms;
         if self.cx.rows.is_urgent()
@@ -742,6 +788,7 @@ impl Queues {
                 .push_back(Output::Response(id, Err(error.clone().into())));
         }
         self.sends.clear();
+        self.jobs.clear();
         self.failure = Some(error);
     }
 
@@ -759,6 +806,8 @@ impl Queues {
             timer,
             self.outbox.due_ms(cx),
             self.queue.due_ms(),
+            self.queue.requests.due_ms(cx),
+            (!cx.loopback.is_empty()).then_some(cx.now.steady_ms),
             self.stop_at_ms(),
             self.commit_at_ms.or(self.compact_at_ms()),
         ];

@@ -11,7 +11,7 @@ use overlane_core::transaction::{Message, Namespace, Payload, VerifyError};
 use overlane_core::{Class, Did, TransactionDigest};
 
 use crate::codec::{numbered, record};
-use crate::wire::split_label;
+use crate::label::{Extension, Headers, Role, split_label};
 use crate::{LeaseToken, MessageId, TTL_DEFAULT_MS};
 
 /// The error code of a message whose destination does not accept its sender.
@@ -34,6 +34,10 @@ pub struct NewMessage {
     pub ttl_ms: u64,
     /// Never bundle it with other messages, so that it has its own digest and can get a receipt.
     pub alone: bool,
+    /// Sealed with the body. A destination older than 0.3.0 gets only the body: see
+    /// [`SendStatus::headers_dropped`].
+    pub headers: Headers,
+    pub(crate) role: Role,
 }
 
 impl NewMessage {
@@ -46,8 +50,22 @@ impl NewMessage {
             key: None,
             ttl_ms: TTL_DEFAULT_MS,
             alone: false,
+            headers: Headers::new(),
+            role: Role::Message,
         }
     }
+}
+
+/// The answer to a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reply {
+    /// The request's id.
+    pub id: MessageId,
+    /// The body.
+    pub body: Bytes,
+    /// The headers.
+    pub headers: Headers,
 }
 
 numbered! {
@@ -158,6 +176,10 @@ pub struct SendStatus {
     pub info: Option<MessageInfo>,
     /// The new message that this one was sent again as, in answers to queries.
     pub retried_as: Option<MessageId>,
+    /// Whether the destination gets the body without its headers, as one older than 0.3.0 does.
+    pub headers_dropped: bool,
+    /// Whether that is still unknown, because the destination has not answered.
+    pub headers_in_doubt: bool,
 }
 
 /// Details of a pending message.
@@ -236,6 +258,8 @@ pub struct QueuedMessage {
     pub body: Bytes,
     /// How it arrived.
     pub source: Arc<Source>,
+    /// For a leased request, how long its sender still waited when the lease began.
+    pub timeout_ms: Option<u64>,
     pub(crate) namespace: Bytes,
 }
 
@@ -251,6 +275,22 @@ impl QueuedMessage {
         str::from_utf8(split_label(&self.namespace).1?).ok()
     }
 
+    /// The headers.
+    pub fn headers(&self) -> Headers {
+        Extension::of(&self.namespace).headers()
+    }
+
+    /// The value of a header, whatever the case of its name.
+    pub fn header(&self, name: &str) -> Option<String> {
+        let mut headers = self.headers().into_iter();
+        headers.find_map(|it| it.0.eq_ignore_ascii_case(name).then_some(it.1))
+    }
+
+    /// Whether its sender waits for a reply.
+    pub fn is_request(&self) -> bool {
+        Extension::of(&self.namespace).role() == Role::Request
+    }
+
     /// The body, if it is UTF-8.
     pub fn text(&self) -> Option<&str> {
         str::from_utf8(&self.body).ok()
@@ -259,7 +299,7 @@ impl QueuedMessage {
     /// The message with the admitted transaction that carried it. This checks the signatures again.
     ///
     /// # Errors
-    /// The stored proofs are corrupt.
+    /// The stored proofs are corrupt, or the node sent the message to itself, without a transaction.
     pub fn to_delivery(&self) -> Result<Admitted<Verified<Payload>>, VerifyError> {
         let body = &self.body;
         let message = match self.source.class {

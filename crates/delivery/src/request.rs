@@ -45,6 +45,13 @@ pub enum Disposition {
 pub enum Request {
     /// Accept all of these messages to one destination, or none. Answered with `Statuses`.
     Send(Did, Vec<NewMessage>),
+    /// Send a request, whose time to live is its timeout. Answered with `Reply`.
+    Call(Did, NewMessage),
+    /// Answer a request with this message's body and headers, and acknowledge the request in the
+    /// same commit. Answered with `Statuses`.
+    Reply(MessageId, NewMessage),
+    /// Delete a request, and tell its sender that it has no consumer. Answered with `Statuses`.
+    Decline(MessageId),
     /// Query a sent message. Answered with `Statuses`.
     Status(MessageId, Until),
     /// Stop retransmitting a message. Answered with `Statuses`.
@@ -159,6 +166,8 @@ pub enum Response {
     Outlook(Outlook),
     /// Declarations of applications.
     Apps(Vec<crate::App>),
+    /// The answer to a request.
+    Reply(crate::Reply),
     /// No data.
     Done,
 }

@@ -50,6 +50,10 @@ pub(crate) enum Table {
     Scope = 39,
     Retry = 30,
     Reason = 31,
+    Features = 40,
+    Stripped = 41,
+    Intact = 42,
+    Request = 43,
 }
 
 impl Table {

@@ -6,7 +6,8 @@ use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
 use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
-use crate::{BODY_MAX_BYTES, DeliveryError, NewMessage, PART_BYTES, RECORD_OVERHEAD_BYTES};
+pub(crate) use crate::label::{label, split_label};
+use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
 
 /// The version that every frame starts with.
 pub const VERSION: u64 = 1;
@@ -27,7 +28,8 @@ record! {
         pub part: u32,
         /// The size of the whole body.
         pub total_bytes: u32,
-        /// The message's namespace, and for a file the byte `0xff` and its name, both in UTF-8.
+        /// The message's namespace; for a file the byte `0xff` and its name; and for a message with
+        /// headers, a request or a reply, the byte `0xfe` and an extension.
         pub namespace: Bytes,
         /// This part of the body.
         pub body: Bytes,
@@ -58,31 +60,12 @@ pub(crate) fn check_namespace(namespace: &[u8]) -> Result<(), DeliveryError> {
 /// The longest file name of a message, in bytes.
 pub const FILE_NAME_MAX_BYTES: usize = 255;
 
-/// Precedes the file name in a record's namespace field. It never occurs in UTF-8.
-const FILE_NAME_MARK: u8 = 0xff;
-
 /// Checks that a name is a single path component.
 pub(crate) fn check_file_name(name: &[u8]) -> Result<(), DeliveryError> {
     let valid = name.len() <= FILE_NAME_MAX_BYTES
         && str::from_utf8(name)
             .is_ok_and(|it| !matches!(it, "" | "." | "..") && !it.contains(['/', '\0']));
     valid.then_some(()).ok_or(DeliveryError::BadFileName)
-}
-
-/// The namespace field of a message's records.
-pub(crate) fn label(message: &NewMessage) -> Bytes {
-    let mut label = message.namespace.clone().into_bytes();
-    if let Some(name) = &message.file_name {
-        label.push(FILE_NAME_MARK);
-        label.extend(name.as_bytes());
-    }
-    label.into()
-}
-
-/// The namespace and the file name in such a field.
-pub(crate) fn split_label(label: &[u8]) -> (&[u8], Option<&[u8]>) {
-    let mut parts = label.splitn(2, |byte| *byte == FILE_NAME_MARK);
-    (parts.next().unwrap_or_default(), parts.next())
 }
 
 impl Record {
@@ -132,6 +115,7 @@ impl Record {
             && self.body.len() == (total - self.part as usize * PART_BYTES).min(PART_BYTES)
             && check_namespace(namespace).is_ok()
             && file_name.is_none_or(|name| check_file_name(name).is_ok())
+            && self.has_valid_extension()
     }
 }
 

@@ -125,6 +125,12 @@ impl Queues {
                     grant.check_namespace(&message.namespace)?;
                 }
             }
+            Request::Call(_, message) => grant.check_namespace(&message.namespace)?,
+            Request::Reply(to, _) | Request::Decline(to) => {
+                if !self.queue.is_owned(&mut self.cx, *to, &grant.app)? {
+                    return Err(crate::RequestError::NotWaiting(*to).into());
+                }
+            }
             Request::Status(message, _) | Request::Cancel(message) | Request::Retry(message) => {
                 if self.outbox.app_of(*message) != app {
                     return Err(DeliveryError::Unknown(*message));

@@ -51,12 +51,20 @@ fn validate(message: &NewMessage) -> Result<(), DeliveryError> {
     if let Some(name) = &message.file_name {
         check_file_name(name.as_bytes())?;
     }
+    crate::check_headers(&message.headers)?;
     check_namespace(message.namespace.as_bytes())
 }
 
 fn content_hash(message: &NewMessage) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
-    // Neither byte occurs in UTF-8, so they separate the fields.
+    // None of these bytes occurs in UTF-8, so they separate the fields.
+    if message.role == crate::label::Role::Request {
+        hasher.update(&[0xfb]);
+    }
+    for (name, value) in &message.headers {
+        hasher.update(name.as_bytes()).update(&[0xfc]);
+        hasher.update(value.as_bytes()).update(&[0xfd]);
+    }
     if let Some(name) = &message.file_name {
         hasher.update(name.as_bytes()).update(&[0xfe]);
     }
@@ -73,9 +81,7 @@ impl Outbox {
         messages: Vec<NewMessage>,
         capable: bool,
     ) -> Result<Vec<SendStatus>, DeliveryError> {
-        if to == cx.own {
-            return Err(DeliveryError::ToItself);
-        }
+        let capable = capable || to == cx.own;
         let plans = self.plan(cx, to, &messages)?;
         let planned = messages.iter().zip(&plans);
         let new = planned.filter(|(_, plan)| matches!(plan, Plan::New(_) | Plan::Replace(_)));

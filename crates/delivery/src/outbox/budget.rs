@@ -62,6 +62,11 @@ impl Outbox {
         self.answered.insert(from, cx.after(ONLINE_MS));
     }
 
+    /// Whether a destination has answered after this monotonic time.
+    pub(super) fn has_answered(&self, to: Did, since_ms: u64) -> bool {
+        self.answered.get(&to) > Some(&(since_ms + ONLINE_MS))
+    }
+
     /// Checks that new messages fit. Each is given as its namespace and its cost.
     pub(super) fn check_room<'a>(
         &mut self,
@@ -103,7 +108,7 @@ impl Outbox {
             used: used_bytes,
             own: own.map(|it| it.progress().bytes).sum(),
             needed: needed_bytes,
-            online: answered || cx.linked.contains(&to),
+            online: answered || to == cx.own || cx.linked.contains(&to),
             single: messages == 1,
         };
         let on_disk = Claim {

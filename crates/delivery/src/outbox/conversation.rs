@@ -13,7 +13,9 @@ use super::order::Scope;
 use super::singles::Stranger;
 use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Transmitter};
 use crate::codec::record;
+use crate::features;
 use crate::id::{ConversationId, conversation_id};
+use crate::label::Role;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Record, label, split_label};
@@ -117,6 +119,10 @@ pub(super) struct Conversation {
     pub(super) stranger: Stranger,
     /// Whether the destination has a link to this node.
     pub(super) linked: bool,
+    /// Whether the destination is this node.
+    pub(super) local: bool,
+    /// What the destination supports, if it has answered a probe.
+    pub(super) features: Option<u64>,
     /// Whether its oldest message has expired if the wall clock is right.
     pub(super) in_doubt: bool,
     /// The page that this round is filling, and its size.
@@ -132,6 +138,8 @@ impl Conversation {
         Self {
             id: conversation_id(own, head.to, head.epoch),
             tx: Transmitter::resuming(&head.progress),
+            local: head.to == own,
+            features: (head.to == own).then_some(features::OWN),
             head,
             changed: false,
             scope: Scope::default(),
@@ -174,6 +182,10 @@ impl Conversation {
     pub(super) fn append(&mut self, cx: &mut Context, message: NewMessage) -> u64 {
         let (accepted, alone) = (cx.clock.now(), message.alone);
         let expires = cx.clock.after(message.ttl_ms);
+        if matches!(message.role, Role::Reply(..)) {
+            // Its request has shown that.
+            self.set_features(cx, self.features.unwrap_or(0) | features::EXTENSIONS);
+        }
         if self.progress().messages == 0 {
             // It may have emptied in this round, and an empty conversation receives no results.
             self.tx.reset(&self.head.progress);
@@ -327,7 +339,7 @@ impl Conversation {
             if alone && let Some(carrier) = cx.rows.get(&Table::Carrier.at(&self.id, first))? {
                 cx.act(Action::Delivered(carrier));
             }
-        } else {
+        } else if !records.iter().all(Record::is_call) {
             cx.counters.undelivered += messages;
             let id = MessageId::new(self.id, first);
             tracing::warn!(to = %self.head.to, first = %id, messages, %state, "messages ended without confirmed delivery");
@@ -340,7 +352,7 @@ impl Conversation {
             let status = if alone {
                 self.with_carrier(cx, offset, state)?
             } else {
-                self.status(offset, state)
+                self.with_headers(cx, self.status(offset, state))?
             };
             self.answer(cx, request, status);
         }
@@ -430,6 +442,8 @@ impl Conversation {
             carrier: None,
             info: None,
             retried_as: None,
+            headers_dropped: false,
+            headers_in_doubt: false,
         }
     }
 
@@ -447,7 +461,7 @@ impl Conversation {
         Ok(SendStatus {
             carrier,
             retried_as,
-            ..self.status(offset, state)
+            ..self.with_headers(cx, self.status(offset, state))?
         })
     }
 

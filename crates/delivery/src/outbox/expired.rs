@@ -37,7 +37,11 @@ fn account(cx: &mut Context, added: u64, removed: u64) {
 }
 
 /// Keeps the records of a page that has ended, if its state allows a retry.
-pub(super) fn keep(cx: &mut Context, id: ConversationId, state: SendState, page: Page) {
+pub(super) fn keep(cx: &mut Context, id: ConversationId, state: SendState, mut page: Page) {
+    // Nobody waits for a request or a reply that has expired.
+    if state != SendState::Delivered {
+        page.records.retain(|record| !record.is_call());
+    }
     let retryable = matches!(
         state,
         SendState::Expired | SendState::ExpiredUnconfirmed | SendState::Unconfirmed
@@ -122,6 +126,7 @@ fn assemble(
         file_name: file_name.map(text),
         ttl_ms: page.expires.saturating_sub(page.accepted),
         alone: page.alone,
+        headers: crate::label::Extension::of(&first.namespace).headers(),
         ..NewMessage::new(body)
     }))
 }

@@ -4,8 +4,10 @@
 mod accept;
 mod budget;
 mod bulk;
+mod calls;
 mod conversation;
 mod expired;
+mod headers;
 mod keys;
 mod order;
 mod pace;
@@ -33,6 +35,7 @@ use crate::{
 use accept::Keyed;
 use bulk::Bulk;
 pub(crate) use bulk::Operation;
+use calls::Calls;
 use conversation::{Conversation, Ended, Head, Page};
 pub(crate) use repair::repair;
 pub(crate) use transmit::REDEPOSIT;
@@ -54,6 +57,7 @@ pub(crate) struct Outbox {
     /// Destinations that this round has touched.
     touched: BTreeSet<Did>,
     waiting: BTreeMap<RequestId, MessageId>,
+    calls: Calls,
     bulk: VecDeque<Bulk>,
     /// Until when the destinations that have answered count as online.
     answered: BTreeMap<Did, u64>,
@@ -84,6 +88,8 @@ impl Outbox {
             cx.outbox_bytes += head.progress.bytes;
             let mut conversation = Conversation::new(cx.own, head);
             conversation.load_stranger(cx, restored)?;
+            let features = cx.rows.get(&Table::Features.key(&conversation.id))?;
+            conversation.features = conversation.features.or(features);
             let scope = cx.rows.get(&Table::Scope.key(&conversation.id))?;
             conversation.scope = scope.unwrap_or_default();
             let bytes = conversation.progress().bytes;
@@ -128,7 +134,7 @@ impl Outbox {
     /// Whether a message is pending for a node that has no link to this one.
     pub(crate) fn needs_holders(&self, cx: &Context) -> bool {
         let mut all = self.conversations.values();
-        all.any(|it| it.progress().messages > 0 && !cx.linked.contains(&it.head.to))
+        all.any(|it| it.progress().messages > 0 && !it.local && !cx.linked.contains(&it.head.to))
     }
 
     fn touch(&mut self, id: ConversationId) -> Option<&mut Conversation> {
@@ -145,6 +151,7 @@ impl Outbox {
                 it.progress().messages > 0 || idle_ms <= CONVERSATION_IDLE_MS || it.head.to == to;
             if !stays {
                 cx.rows.delete(Table::Outgoing.key(id));
+                cx.rows.delete(Table::Features.key(id));
                 cx.rows.delete(Table::Scope.key(id));
             }
             stays
@@ -197,7 +204,7 @@ impl Outbox {
             let conversation = self.conversations.get_mut(&id.conversation)?;
             conversation.waiters.remove(&(id.offset, request))
         });
-        waiter.is_some()
+        waiter.is_some() || self.abandon_call(request)
     }
 
     pub(crate) fn cancel(
@@ -478,7 +485,8 @@ impl Outbox {
         if !self.bulk.is_empty() || !self.touched.is_empty() {
             return Some(cx.now.steady_ms);
         }
-        self.timers.first().map(|(at_ms, _)| *at_ms)
+        let timer = self.timers.first().map(|(at_ms, _)| *at_ms);
+        timer.into_iter().chain(self.calls.due_ms).min()
     }
 
     pub(crate) fn report(&self, cx: &Context, stats: &mut QueueStats) {

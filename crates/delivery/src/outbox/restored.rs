@@ -23,7 +23,8 @@ pub(super) struct Asked {
 
 impl Conversation {
     pub(super) fn is_restored(&self) -> bool {
-        self.progress().sent == u64::MAX
+        // A backup has both ends of a node's conversation with itself.
+        self.progress().sent == u64::MAX && !self.local
     }
 
     /// `None` unless its last messages ended without an acknowledgement.

@@ -19,10 +19,10 @@ use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 use super::conversation::{Conversation, Deposit};
 use super::transmit::{ANSWER_MS, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
-use crate::machine::Context;
+use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table, corrupt};
-use crate::wire::{Position, Record, split_label};
-use crate::{Action, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, SendState};
+use crate::wire::{Frame, Position, Record, split_label};
+use crate::{Action, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, PART_BYTES, Route, SendState};
 
 /// A node that answers a ping but not a probe within this time gets single transactions.
 const GRACE_MS: u64 = 1_500;
@@ -70,6 +70,12 @@ pub(super) struct Singles {
     unconfirmed: (u64, u32),
     /// Whether a message waits that only a bundle can bring to an offline destination.
     needs_bundle: bool,
+    /// A message with headers can wait as mail if the current ping fails.
+    mails_if_absent: bool,
+    /// That ping has failed.
+    absent: bool,
+    /// Whether `busy` is a twin on its way to the holders.
+    twin: bool,
 }
 
 /// What is known of the mail to a destination that has never acknowledged anything.
@@ -164,11 +170,12 @@ impl Conversation {
         }
         match self.tx.mode {
             Mode::Probing if due && self.tx.singles.online => self.tx.mode = Mode::Open,
-            Mode::Probing if due => self.single_failed(cx, OFFLINE),
+            Mode::Probing if due => self.ping_failed(cx),
             _ if due => {
                 // Start over: a mail may have been lost, and the destination may be back.
                 (self.tx.mode, self.tx.cursor, self.tx.singles.online) = (Mode::Open, 0, false);
                 (self.tx.probed_ms, self.tx.singles.needs_bundle) = (cx.now.steady_ms, false);
+                self.tx.singles.absent = false;
                 cx.act(Action::Ping(self.head.to));
             }
             _ => {}
@@ -216,13 +223,22 @@ impl Conversation {
         let (online, cautious) = (self.tx.singles.online, self.tx.singles.cautious);
         let (namespace, file_name) = split_label(&record.namespace);
         // Only a bundle carries a file name, and an older node takes none.
-        let fits = bytes <= MAIL_BUNDLE_BYTES && (file_name.is_none() || self.is_older(cx)?);
+        let fits = bytes <= MAIL_BUNDLE_BYTES
+            && (bytes <= PART_BYTES || !record.is_extended())
+            && (file_name.is_none() || self.is_older(cx)?);
         let misdated = cx.linked.is_empty() && cx.clock.is_behind();
         let holdable = fits && !misdated && self.may_deposit();
         self.tx.singles.needs_bundle |= !fits;
+        let signed = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))?;
+        if record.is_extended()
+            && (signed.as_ref()).is_none_or(|it| it.is_valid_at(cx.now.wall_ms))
+            && !self.prepare_stripped(cx, record, holdable)?
+        {
+            return Ok(());
+        }
         // After a restore, a message without a transaction may have had one since the backup. It is
         // signed all the same: nothing could tell, and a duplicate does less harm than a loss.
-        let action = match cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))? {
+        let action = match signed {
             Some(signed) if signed.is_valid_at(cx.now.wall_ms) => {
                 if cautious {
                     cx.act(Action::AskReceipt(to, signed.carrier));
@@ -270,6 +286,58 @@ impl Conversation {
         Ok(())
     }
 
+    /// Whether a message with an extension may now leave without it. The destination first has the
+    /// chance to show that it accepts one, or else gets a twin. A request ends instead.
+    fn prepare_stripped(
+        &mut self,
+        cx: &mut Context,
+        record: &Record,
+        holdable: bool,
+    ) -> Stored<bool> {
+        let (to, first, online) = (self.head.to, record.offset, self.tx.singles.online);
+        let holdable = holdable && !record.is_call();
+        if !(online || (holdable && self.tx.singles.absent)) {
+            cx.act(Action::Ping(to));
+            (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(ANSWER_MS)));
+            self.tx.singles.mails_if_absent = holdable;
+            return Ok(false);
+        }
+        let (older, answer_ms) = (self.is_older(cx)?, self.tx.probed_ms + ANSWER_MS);
+        if record.is_call() {
+            match older || answer_ms <= cx.now.steady_ms {
+                true => self.finish_one(cx, first, SendState::Rejected)?,
+                false => (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(answer_ms)),
+            }
+            return Ok(false);
+        }
+        if first >= self.tx.twinned_to
+            && !(online && older)
+            && let Some((twin, span)) =
+                self.bundle(cx, first, MAIL_BUNDLE_BYTES, |it| !it.is_call())?
+        {
+            if !online {
+                let token = cx.token();
+                cx.send(to, token, &Frame::Bundle(twin), Route::Mail);
+                (self.tx.singles.busy, self.tx.singles.twin) = (Some((token, span)), true);
+                return Ok(false);
+            }
+            // The answer to the probe may only be slow.
+            cx.send(to, UNTRACKED, &Frame::Bundle(twin), Route::Live);
+            self.tx.twinned_to = span.end;
+        }
+        self.strip(cx, &mut [record.clone()])?;
+        Ok(true)
+    }
+
+    fn ping_failed(&mut self, cx: &Context) {
+        if take(&mut self.tx.singles.mails_if_absent) {
+            (self.tx.mode, self.tx.due_ms, self.tx.singles.absent) = (Mode::Open, None, true);
+            self.tx.singles.online = false;
+        } else {
+            self.single_failed(cx, OFFLINE);
+        }
+    }
+
     /// Asks a destination that is online for the receipt of the oldest message.
     fn ask_again(&self, cx: &mut Context, offset: u64) -> Stored {
         if self.tx.singles.answers > 0
@@ -297,6 +365,9 @@ impl Conversation {
     }
 
     pub(super) fn handle_single(&mut self, cx: &mut Context, input: &Input) -> Stored {
+        if matches!(input, Input::Linked(_) | Input::Online(_)) {
+            (self.tx.singles.absent, self.tx.singles.mails_if_absent) = (false, false);
+        }
         let answers = &mut self.tx.singles.answers;
         match input {
             Input::Online(_) => *answers = answers.saturating_add(1),
@@ -312,9 +383,7 @@ impl Conversation {
                 (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(GRACE_MS)));
             }
             Input::Linked(_) | Input::Online(_) => self.probe(cx),
-            Input::Unreachable(_) if self.tx.mode == Mode::Probing => {
-                self.single_failed(cx, OFFLINE)
-            }
+            Input::Unreachable(_) if self.tx.mode == Mode::Probing => self.ping_failed(cx),
             Input::MailEnded {
                 to,
                 digest,
@@ -333,7 +402,11 @@ impl Conversation {
             }
             Input::Result(_, token, ref outcome) => {
                 if let Some((_, span)) = self.tx.singles.busy.take_if(|busy| busy.0 == token) {
-                    self.handle_single_result(cx, span, outcome)?;
+                    match (take(&mut self.tx.singles.twin), outcome) {
+                        (true, Outcome::Held(..)) => self.tx.twinned_to = span.end,
+                        (true, _) => self.single_failed(cx, OFFLINE),
+                        (false, _) => self.handle_single_result(cx, span, outcome)?,
+                    }
                 }
             }
             _ => {}

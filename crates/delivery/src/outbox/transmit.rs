@@ -13,13 +13,12 @@ use super::conversation::{Conversation, Deposit, Progress};
 use super::pace::Window;
 use super::restored::Asked;
 use super::singles::Singles;
+use crate::label::Deadline;
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
 use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
-use crate::{
-    BUNDLE_BYTES, Carrier, Hold, Input, MAIL_BUNDLE_BYTES, Outcome, REMEMBERED_MS, Route, SendState,
-};
+use crate::{BUNDLE_BYTES, Carrier, Hold, Input, Outcome, REMEMBERED_MS, Route, SendState};
 
 /// Silence before a probe, and between probes.
 const PROBE: Backoff = Backoff::new(1_000, 30_000);
@@ -114,6 +113,11 @@ pub(super) struct Transmitter {
     pub(super) other_deposits: Option<usize>,
     /// The one bundle that is being deposited, and its token.
     pub(super) mailing: Option<(u64, Span)>,
+    /// Whether that bundle is a twin, and the end of the twins that holders keep.
+    mailing_twin: bool,
+    pub(super) twinned_to: u64,
+    /// Whether a probe was answered since messages became pending.
+    pub(super) features_checked: bool,
     pub(super) deposit_at_ms: Option<u64>,
     deposit_retries: u32,
     pub(super) singles: Singles,
@@ -192,7 +196,7 @@ impl Transmitter {
     }
 
     /// Starts the wait for the answer to a probe, or starts it again.
-    fn await_answer(&mut self, cx: &Context) {
+    pub(super) fn await_answer(&mut self, cx: &Context) {
         self.mode = Mode::Probing;
         self.deadline_ms = cx.after(ANSWER_MS + self.window.transfer_ms());
         self.due_ms = Some(self.deadline_ms.min(cx.after(REPROBE_MS)));
@@ -275,10 +279,10 @@ impl Conversation {
     fn fill_window(&mut self, cx: &mut Context) -> Stored {
         self.tx.window.shared = !cx.apps.declared.is_empty();
         while self.tx.window.has_room()
-            && let Some((bundle, span)) = self.bundle(cx, self.tx.cursor, BUNDLE_BYTES)?
+            && let Some((bundle, span)) = self.live_bundle(cx)?
         {
             let (token, mut route) = (cx.token(), Route::Live);
-            if span.alone.is_some() || self.is_restored() {
+            if (span.alone.is_some() && !self.local) || self.is_restored() {
                 self.tx.receiptable.insert(token, span);
                 route = Route::Receiptable;
             }
@@ -320,22 +324,24 @@ impl Conversation {
         if self.tx.mailing.is_none()
             && self.tx.deposit_at_ms.is_none()
             && !misdated
-            && let Some((bundle, span)) = self.bundle(cx, from, MAIL_BUNDLE_BYTES)?
+            && let Some((bundle, span, twin)) = self.mailable_bundle(cx, from)?
         {
             let token = cx.token();
-            self.tx.mailing = Some((token, span));
+            (self.tx.mailing, self.tx.mailing_twin) = (Some((token, span)), twin);
             self.send_skips(cx, &bundle, Route::Mail);
             cx.send(self.head.to, token, &Frame::Bundle(bundle), Route::Mail);
         }
         Ok(())
     }
 
-    /// The pending records from offset `from` that fit in `room` bytes. Marks them as sent.
-    fn bundle(
+    /// The pending records from offset `from` that fit in `room` bytes, up to the first that is not
+    /// admitted. Marks them as sent.
+    pub(super) fn bundle(
         &mut self,
         cx: &mut Context,
         mut from: u64,
         mut room: usize,
+        admits: impl Fn(&Record) -> bool,
     ) -> Stored<Option<(Bundle, Span)>> {
         let mut limit = u64::MAX;
         if self.is_restored() {
@@ -359,10 +365,14 @@ impl Conversation {
             if !records.is_empty() && (page.alone || !whole) {
                 break;
             }
-            for record in page.records {
-                let Some(left) = room.checked_sub(record.cost()) else {
+            for mut record in page.records {
+                let Some(left) = room.checked_sub(record.cost()).filter(|_| admits(&record)) else {
                     break;
                 };
+                record.set_deadline(Deadline {
+                    left_ms: cx.clock.until_ms(page.expires),
+                    sent_ms: cx.now.wall_ms,
+                });
                 (room, end) = (left, record.offset + 1);
                 alone = (page.alone && record.is_last()).then(|| record.start());
                 records.push(record);
@@ -382,7 +392,7 @@ impl Conversation {
             epoch: self.head.epoch,
             from: if from <= self.progress().low { 0 } else { from },
             acked: self.progress().acked,
-            delayed: first < self.tx.delayed_to,
+            delayed: first < self.tx.delayed_to && !self.local,
             records,
         };
         Ok(Some((bundle, Span { first, end, alone })))
@@ -392,12 +402,13 @@ impl Conversation {
     /// ones must be deposited again too.
     fn drop_deposit(&mut self, lost: impl Fn(&Deposit) -> bool) -> bool {
         if self.stranger.bundle.take_if(|it| lost(it)).is_some() {
-            self.stranger.changed = true;
+            (self.stranger.changed, self.tx.twinned_to) = (true, 0);
             return true;
         }
         let Some(index) = self.progress().deposits.iter().position(lost) else {
             return false;
         };
+        self.tx.twinned_to = 0;
         let progress = self.progress_mut();
         if progress.capable {
             progress.deposits.truncate(index);
@@ -514,6 +525,7 @@ impl Conversation {
             && let Some((_, span)) = self.tx.mailing.take_if(|it| it.0 == *token)
         {
             match outcome {
+                Outcome::Held(..) if self.tx.mailing_twin => self.tx.twinned_to = span.end,
                 Outcome::Held(carrier, holds) => self.note_mailed(cx, span, *carrier, holds),
                 _ => self.tx.defer_deposit(cx),
             }

@@ -61,6 +61,12 @@ impl Consumers {
         self.searching.then_some(0).or(self.expiry_ms)
     }
 
+    /// The consumers that wait for a message or hold one.
+    pub(super) fn active(&self) -> std::collections::BTreeSet<ConsumerId> {
+        let waiting = self.demands.iter().map(|it| it.consumer);
+        waiting.chain(self.unacked.keys().copied()).collect()
+    }
+
     fn unacked(&self, consumer: ConsumerId) -> usize {
         self.unacked.get(&consumer).copied().unwrap_or_default()
     }

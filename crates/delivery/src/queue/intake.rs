@@ -15,6 +15,7 @@ use super::refusals::Refusals;
 use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
+use crate::label::Role;
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
@@ -128,6 +129,11 @@ impl Intake {
         self.conversations
             .range((from, 0)..=(from, u64::MAX))
             .count()
+    }
+
+    /// The offset that a conversation expects.
+    pub(super) fn next(&self, key: Key) -> u64 {
+        self.conversations.get(&key).map_or(0, |it| it.next)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -326,7 +332,7 @@ impl ReceiveQueue {
         let (key, intake) = ((from, epoch), &mut self.intake);
         if let Some(last) = intake.refusals.last(key) {
             // Its sender may have reported these messages as rejected.
-            let next = intake.conversations.get(&key).map_or(0, |it| it.next);
+            let next = intake.next(key);
             let refused = |it: &Record| it.offset >= next && it.start() <= last;
             if bundle.records.iter().any(refused) {
                 self.send_refusal(cx, arrival, key, last);
@@ -484,11 +490,11 @@ impl ReceiveQueue {
         for (key, (via, echo)) in take(&mut intake.owed) {
             let ack = intake.ack(key, via, echo);
             refused |= matches!(ack.flow, Flow::Full | Flow::TooManyConversations);
-            cx.send(key.0, UNTRACKED, &Frame::Ack(ack), Route::Control);
+            self.intact.send(cx, key.0, UNTRACKED, ack, Route::Control);
         }
         for (key, token, route) in self.mailed_acks.take_due(cx) {
             let ack = intake.ack(key, key.0, None);
-            cx.send(key.0, token, &Frame::Ack(ack), route);
+            self.intact.send(cx, key.0, token, ack, route);
         }
         if refused && intake.sweep_at_ms <= cx.now.steady_ms {
             intake.sweep_at_ms = cx.after(SWEEP_EVERY_MS);
@@ -592,7 +598,9 @@ fn take_records(
             missing -= usize::from(record.offset >= incoming.skipped_to);
             continue;
         }
-        if record.part == 0 {
+        // A reply goes to the call that waits for it, so it needs no room.
+        let reply = matches!(record.role(), Role::Reply(..));
+        if record.part == 0 || reply {
             if incoming.partial.is_some() {
                 pages.charge(cx, incoming.from, take(&mut charged), 0)?;
                 incoming.drop_partial(cx, pages)?;
@@ -600,6 +608,10 @@ fn take_records(
             }
             if record.offset > incoming.next {
                 (incoming.next, incoming.skipped_to) = (record.offset, record.offset);
+            }
+            if reply {
+                (incoming.next, missing) = (incoming.next + 1, missing - 1);
+                continue;
             }
             if !cx.allows(from, namespace(&record)) {
                 denied = Some(deny(cx, from, &record, records.as_slice()));

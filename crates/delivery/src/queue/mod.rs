@@ -4,6 +4,7 @@
 mod apps;
 mod consume;
 mod cursor;
+mod extended;
 mod intake;
 mod list;
 mod mailed_acks;
@@ -11,6 +12,7 @@ mod marks;
 mod pages;
 mod refusals;
 mod repair;
+mod requests;
 mod retries;
 mod settle;
 mod singles;
@@ -22,10 +24,12 @@ use crate::rows::Stored;
 use crate::{Depth, QueueStats};
 use consume::Consumers;
 pub(crate) use consume::Demand;
+use extended::Intact;
 use intake::Intake;
 use mailed_acks::MailedAcks;
 use pages::Pages;
 pub(crate) use repair::repair;
+use requests::Requests;
 use retries::Retries;
 pub use singles::Allowance;
 use singles::Singles;
@@ -37,6 +41,8 @@ pub(crate) struct ReceiveQueue {
     pub(crate) mailed_acks: MailedAcks,
     pages: Pages,
     intake: Intake,
+    intact: Intact,
+    pub(crate) requests: Requests,
     consumers: Consumers,
     retries: Retries,
     pub(crate) singles: Singles,
@@ -47,10 +53,13 @@ pub(crate) struct ReceiveQueue {
 
 impl ReceiveQueue {
     pub(crate) fn open(cx: &mut Context, restored: bool) -> Stored<Self> {
+        let intake = Intake::open(cx)?;
         Ok(Self {
             mailed_acks: MailedAcks::open(cx)?,
             pages: Pages::open(cx, restored)?,
-            intake: Intake::open(cx)?,
+            intact: Intact::open(cx, &intake)?,
+            intake,
+            requests: Requests::open(cx, restored)?,
             consumers: Consumers::default(),
             retries: Retries::open(cx)?,
             singles: Singles::default(),

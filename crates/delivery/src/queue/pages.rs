@@ -116,6 +116,7 @@ impl Page {
             bytes: record.total_bytes.into(),
             body,
             source: Arc::clone(&self.source),
+            timeout_ms: None,
             namespace: record.namespace.clone(),
         }
     }

@@ -23,6 +23,8 @@ record! {
         due_ms: u64,
         /// Bounds the wait if the wall clock is set back.
         delay_ms: u64,
+        /// Whether later messages of its lane wait. They do not for a request.
+        holds: bool,
     }
 }
 
@@ -39,26 +41,37 @@ impl Retries {
         let mut retries = Self::default();
         for row in cx.rows.all::<RetryRow>(Table::Retry)? {
             let left_ms = row.due_ms.saturating_sub(cx.now.wall_ms).min(row.delay_ms);
-            retries.index(row.number, row.lane, cx.after(left_ms));
+            retries.index(row, cx.after(left_ms));
         }
         Ok(retries)
     }
 
-    fn index(&mut self, number: u64, lane: Lane, due_ms: u64) {
+    fn index(&mut self, row: RetryRow, due_ms: u64) {
+        let (number, lane) = (row.number, row.lane);
         self.by_due.insert((due_ms, number));
-        self.by_lane.entry(lane.clone()).or_default().insert(number);
+        if row.holds {
+            self.by_lane.entry(lane.clone()).or_default().insert(number);
+        }
         self.by_number.insert(number, (lane, due_ms));
     }
 
-    pub(super) fn insert(&mut self, cx: &mut Context, number: u64, lane: Lane, delay_ms: u64) {
+    pub(super) fn insert(
+        &mut self,
+        cx: &mut Context,
+        number: u64,
+        lane: Lane,
+        delay_ms: u64,
+        holds: bool,
+    ) {
         let row = RetryRow {
             number,
             lane,
             due_ms: cx.now.wall_ms.saturating_add(delay_ms),
             delay_ms,
+            holds,
         };
         cx.rows.put(Table::Retry.number(number), &row);
-        self.index(number, row.lane, cx.after(delay_ms));
+        self.index(row, cx.after(delay_ms));
     }
 
     /// Whether the message was waiting.

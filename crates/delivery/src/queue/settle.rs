@@ -159,8 +159,9 @@ impl ReceiveQueue {
         } else if parked {
             tracing::warn!(%id, "a message is parked after repeated failures");
         } else if let Some(lane) = waits_in {
+            let holds = !self.requests.contains(id);
             self.retries
-                .insert(cx, number, lane, delay_ms.min(DELAY_MAX_MS));
+                .insert(cx, number, lane, delay_ms.min(DELAY_MAX_MS), holds);
         } else {
             self.offer_again(cx, number)?;
         }

@@ -8,9 +8,11 @@
 )]
 
 mod bounded;
+mod calls;
 mod clocks;
 mod consumers;
 mod crash;
+mod headers;
 mod hostile;
 mod isolation;
 mod node;

@@ -72,9 +72,21 @@ pub(crate) fn arrival(from: Did, body: Bytes) -> Arrival {
     }
 }
 
+/// The plain acknowledgement in a report, or any other frame unchanged.
+fn without_report(frame: &Bytes) -> Bytes {
+    let Some(fields) = frame.strip_prefix(b"\x83\x01\x18\x28\x83") else {
+        return frame.clone();
+    };
+    let ack = |end| Bytes::from([&b"\x83\x01\x01"[..], &fields[..end]].concat());
+    let mut acks = (0..fields.len()).map(ack);
+    acks.find(|it| wire::Frame::decode(it).is_ok()).unwrap()
+}
+
 pub(crate) struct Node {
     /// Whether it refuses every sender.
     pub(crate) refuses: bool,
+    /// Set if it acts as release 0.2.0: how many frames it could not have read.
+    pub(crate) unreadable: Option<u64>,
     pub(crate) did: Did,
     pub(crate) store: Memory,
     pub(crate) limits: QueueLimits,
@@ -106,6 +118,7 @@ impl Node {
             responses: BTreeMap::new(),
             count: 0,
             refuses: false,
+            unreadable: None,
         }
     }
 
@@ -145,7 +158,12 @@ impl Node {
         self.queues.flush(self.now);
         while let Some(output) = self.queues.poll_output() {
             match output {
-                Output::Action(action) => self.actions.push(action),
+                Output::Action(mut action) => {
+                    if let (Action::Send { frame, .. }, Some(_)) = (&mut action, self.unreadable) {
+                        *frame = without_report(frame);
+                    }
+                    self.actions.push(action);
+                }
                 Output::Response(id, response) => {
                     assert!(self.responses.insert(id, response).is_none())
                 }
@@ -176,6 +194,13 @@ impl Node {
     }
 
     pub(crate) fn arrive(&mut self, arrival: Arrival) {
+        if let Some(count) = &mut self.unreadable
+            && let Ok(wire::Frame::Bundle(bundle)) = wire::Frame::decode(&arrival.body)
+            && bundle.records.iter().any(|it| it.namespace.contains(&0xfe))
+        {
+            *count += 1;
+            return;
+        }
         let is_message = arrival.namespace != DELIVERY_NAMESPACE
             || matches!(
                 wire::Frame::decode(&arrival.body),

@@ -1,0 +1,162 @@
+//! Sends headers only to a destination that accepts them, and remembers where they were dropped.
+//!
+//! A destination that is online is asked first. For an offline one whose features are unknown, each
+//! mail has a *twin* that goes ahead of it with the headers. An older node discards the twin. A newer
+//! one stores it, discards the stripped copy as a duplicate, and reports the offsets as intact.
+//! Requests and replies are never stripped.
+
+use super::Outbox;
+use super::conversation::Conversation;
+use super::transmit::Span;
+use crate::features::{EXTENSIONS, Report, is_asked};
+use crate::id::conversation_id;
+use crate::label::Role;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::{Ack, Bundle, Record};
+use crate::{
+    BUNDLE_BYTES, MAIL_BUNDLE_BYTES, REMEMBERED_MS, SendState, SendStatus, Source, TTL_MAX_MS,
+};
+
+impl Outbox {
+    /// Notes what an acknowledgement says about its sender, before it takes effect.
+    pub(crate) fn learn(
+        &mut self,
+        cx: &mut Context,
+        source: &Source,
+        ack: &Ack,
+        report: Option<Report>,
+    ) -> Stored {
+        let Some(conversation) = self.touch(conversation_id(cx.own, source.from, ack.epoch)) else {
+            return Ok(());
+        };
+        conversation.tx.features_checked |= is_asked(ack);
+        let Some(report) = report else {
+            if is_asked(ack) {
+                conversation.set_features(cx, 0);
+            }
+            return Ok(());
+        };
+        conversation.set_features(cx, report.features);
+        let mut intact = report.intact.into_iter();
+        intact.try_for_each(|(first, end)| conversation.note_intact(cx, first, end))
+    }
+}
+
+impl Conversation {
+    pub(super) fn accepts_extensions(&self) -> bool {
+        self.features.is_some_and(|it| it & EXTENSIONS != 0)
+    }
+
+    pub(super) fn set_features(&mut self, cx: &mut Context, features: u64) {
+        if self.features.replace(features) != Some(features) {
+            let key = Table::Features.key(&self.id);
+            cx.rows.lazily(|rows| rows.put(key, &features));
+        }
+    }
+
+    /// The next bundle for a destination that is online.
+    pub(super) fn live_bundle(&mut self, cx: &mut Context) -> Stored<Option<(Bundle, Span)>> {
+        let (from, checked) = (self.tx.cursor, self.tx.features_checked);
+        if self.accepts_extensions() {
+            return self.bundle(cx, from, BUNDLE_BYTES, |_| true);
+        }
+        loop {
+            let admits = |it: &Record| !it.is_extended() || (checked && !it.is_call());
+            if let Some((mut bundle, span)) = self.bundle(cx, from, BUNDLE_BYTES, admits)? {
+                self.strip(cx, &mut bundle.records)?;
+                return Ok(Some((bundle, span)));
+            }
+            match self.record(cx, from)?.filter(|it| !admits(it)) {
+                Some(call) if checked => self.finish_one(cx, call.start(), SendState::Rejected)?,
+                // Even an older destination may have been upgraded since its last answer.
+                Some(_) => {
+                    self.probe(cx);
+                    self.tx.await_answer(cx);
+                    return Ok(None);
+                }
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// The next bundle for the holders, and whether it is a twin. A request is never mailed, and a
+    /// reply only if later messages wait behind it.
+    pub(super) fn mailable_bundle(
+        &mut self,
+        cx: &mut Context,
+        from: u64,
+    ) -> Stored<Option<(Bundle, Span, bool)>> {
+        let (accepts, twinned_to) = (self.accepts_extensions(), self.tx.twinned_to);
+        let first = self.record(cx, from)?;
+        let twinned = first.is_some_and(|it| it.offset < twinned_to);
+        let admits = |it: &Record| match it.role() {
+            Role::Message => !twinned || it.offset < twinned_to,
+            Role::Request => false,
+            Role::Reply(..) => accepts,
+        };
+        let Some((mut bundle, span)) = self.bundle(cx, from, MAIL_BUNDLE_BYTES, admits)? else {
+            return Ok(None);
+        };
+        let records = &mut bundle.records;
+        if span.end >= self.progress().next && records.iter().all(Record::is_call) {
+            return Ok(None);
+        }
+        let twin = self.features.is_none() && !twinned && records.iter().any(Record::is_extended);
+        if !accepts && !twin {
+            self.strip(cx, records)?;
+        }
+        Ok(Some((bundle, span, twin)))
+    }
+
+    /// Removes the headers of records that are about to leave, and records whose they were.
+    pub(super) fn strip(&self, cx: &mut Context, records: &mut [Record]) -> Stored {
+        let mut offsets = Vec::new();
+        for record in records.iter_mut().filter(|it| it.is_extended()) {
+            offsets.extend((record.part == 0).then_some(record.offset));
+            record.strip();
+        }
+        // Messages leave in order, so earlier rows cover everything up to their last offset.
+        while let Some(&first) = offsets.first()
+            && let Some((last, _)) = cx.rows.seek::<Vec<u64>>(Table::Stripped, &self.id, first)?
+        {
+            offsets.retain(|offset| *offset > last);
+        }
+        if let Some(&last) = offsets.last() {
+            let until = cx.clock.after(TTL_MAX_MS + REMEMBERED_MS);
+            let key = Table::Stripped.at(&self.id, last);
+            cx.rows.put_until(key, &offsets, until);
+        }
+        Ok(())
+    }
+
+    /// The destination stored these offsets with their headers.
+    fn note_intact(&self, cx: &mut Context, first: u64, end: u64) -> Stored {
+        let mut from = first;
+        while from < end
+            && let Some((last, mut offsets)) =
+                cx.rows.seek::<Vec<u64>>(Table::Stripped, &self.id, from)?
+        {
+            offsets.retain(|offset| !(first..end).contains(offset));
+            match offsets.is_empty() {
+                true => cx.rows.delete(Table::Stripped.at(&self.id, last)),
+                false => cx.rows.put(Table::Stripped.at(&self.id, last), &offsets),
+            }
+            from = last + 1;
+        }
+        Ok(())
+    }
+
+    /// Adds to a status what became of the message's headers.
+    pub(super) fn with_headers(&self, cx: &mut Context, mut it: SendStatus) -> Stored<SendStatus> {
+        let offset = it.id.offset;
+        let row = cx
+            .rows
+            .seek::<Vec<u64>>(Table::Stripped, &self.id, offset)?;
+        if !it.state.never_arrives() && row.is_some_and(|row| row.1.contains(&offset)) {
+            it.headers_dropped = it.state == SendState::Delivered || self.features == Some(0);
+            it.headers_in_doubt = !it.headers_dropped;
+        }
+        Ok(it)
+    }
+}

@@ -1,0 +1,108 @@
+//! Takes in bundles whose records have headers, or are requests or replies.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Did;
+
+use super::ReceiveQueue;
+use super::intake::Intake;
+use crate::features::{INTACT_MAX, OWN, Report, is_asked};
+use crate::id::conversation_id;
+use crate::label::Role;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::{Ack, Bundle, Frame, Record};
+use crate::{Action, Arrival, Route};
+
+/// A sender and its epoch.
+type Key = (Did, u64);
+
+type Ranges = Vec<(u64, u64)>;
+
+fn row(cx: &Context, (from, epoch): Key) -> Vec<u8> {
+    Table::Intact.key(&conversation_id(from, cx.own, epoch))
+}
+
+/// The offsets that were stored with their headers, until their sender has an acknowledgement. It may
+/// have sent stripped copies too, and learns from these which ones counted.
+#[derive(Default)]
+pub(super) struct Intact(BTreeMap<Key, Ranges>);
+
+impl Intact {
+    pub(super) fn open(cx: &mut Context, intake: &Intake) -> Stored<Self> {
+        let mut intact = Self::default();
+        for (key, ranges) in cx.rows.all::<(Key, Ranges)>(Table::Intact)? {
+            match intake.next(key) {
+                0 => cx.rows.delete(row(cx, key)),
+                _ => _ = intact.0.insert(key, ranges),
+            }
+        }
+        Ok(intact)
+    }
+
+    fn update(&mut self, cx: &mut Context, key: Key, acked: u64, added: Option<(u64, u64)>) {
+        let mut ranges = self.0.remove(&key).unwrap_or_default();
+        let before = ranges.clone();
+        ranges.retain(|it| it.1 > acked);
+        match (ranges.last_mut(), added) {
+            (Some(last), Some((first, end))) if last.1 == first => last.1 = end,
+            _ => ranges.extend(added),
+        }
+        ranges.drain(..ranges.len().saturating_sub(INTACT_MAX));
+        match (ranges == before, ranges.is_empty()) {
+            (true, _) => {}
+            (false, true) => cx.rows.delete(row(cx, key)),
+            (false, false) => cx.rows.put(row(cx, key), &(key, ranges.clone())),
+        }
+        self.0.extend((!ranges.is_empty()).then_some((key, ranges)));
+    }
+
+    /// Sends an acknowledgement, as a report if its sender has shown that it reads one.
+    pub(super) fn send(&self, cx: &mut Context, to: Did, token: u64, ack: Ack, route: Route) {
+        let intact = self.0.get(&(to, ack.epoch)).cloned().unwrap_or_default();
+        if intact.is_empty() && !is_asked(&ack) {
+            return cx.send(to, token, &Frame::Ack(ack), route);
+        }
+        let report = Report {
+            ack,
+            features: OWN,
+            intact,
+        };
+        cx.act(Action::Send {
+            to,
+            token,
+            frame: report.encode(),
+            route,
+        });
+    }
+}
+
+impl ReceiveQueue {
+    /// Stores a bundle, and returns the new records of replies, which are not stored.
+    pub(crate) fn take_bundle(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        mut bundle: Bundle,
+    ) -> Stored<Vec<Record>> {
+        let (key, acked) = ((arrival.source.from, bundle.epoch), bundle.acked);
+        let first = self.intake.next(key);
+        let is_new = |it: &&Record| it.offset >= first && it.is_extended();
+        let mut new: Vec<_> = bundle.records.iter().filter(is_new).cloned().collect();
+        if bundle.from <= first && self.requests.doubts(cx, key, &new) {
+            // A gap makes the sender transmit again what is still pending.
+            bundle.from = u64::MAX;
+        }
+        self.store_bundle(cx, arrival, bundle)?;
+        let end = self.intake.next(key);
+        new.retain(|it| it.offset < end);
+        let first = new.iter().find(|it| !it.is_call()).map(|it| it.offset);
+        self.intact
+            .update(cx, key, acked, first.map(|it| (it, end)));
+        for record in &new {
+            self.requests.add(cx, key, record);
+        }
+        new.retain(|it| matches!(it.role(), Role::Reply(..)));
+        Ok(new)
+    }
+}

@@ -1,0 +1,268 @@
+//! Requests and replies, and messages from a node to itself.
+
+use bytes::Bytes;
+use overlane_core::{Coded, Did};
+use overlane_delivery::*;
+
+use crate::node::{Node, texts};
+use crate::pair::{A, B, Pair};
+
+fn call_to(node: &mut Node, to: Did, body: impl Into<Bytes>, timeout_ms: u64) -> RequestId {
+    let mut message = NewMessage::new(body);
+    message.ttl_ms = timeout_ms;
+    node.submit(Request::Call(to, message))
+}
+
+fn call(pair: &mut Pair, body: &'static str) -> RequestId {
+    call_to(&mut pair.a, B, body, 5_000)
+}
+
+fn take(node: &mut Node) -> Vec<QueuedMessage> {
+    node.lease(1, &Filter::default(), 10)
+}
+
+fn reply(node: &mut Node, to: &QueuedMessage, body: impl Into<Bytes>) -> Result<(), &'static str> {
+    let replied = node.ask(Request::Reply(to.id, NewMessage::new(body)));
+    replied.map(drop).map_err(|error| error.code())
+}
+
+/// The reply's body, or the error's code.
+fn result(node: &mut Node, call: RequestId) -> Result<Bytes, &'static str> {
+    match node.responses.remove(&call).unwrap() {
+        Ok(Response::Reply(reply)) => Ok(reply.body),
+        other => Err(other.unwrap_err().code()),
+    }
+}
+
+fn assert_empty(pair: &mut Pair) {
+    for stats in [pair.a.stats(), pair.b.stats()] {
+        let left = (stats.queue.bytes, stats.outbox.bytes, stats.expired_bytes);
+        assert_eq!((left, stats.counters.undelivered), ((0, 0, 0), 0));
+    }
+}
+
+/// Runs until the requests so far are in the queue, and leases them.
+fn deliver(pair: &mut Pair) -> Vec<QueuedMessage> {
+    (0..8).for_each(|_| pair.step());
+    take(&mut pair.b)
+}
+
+#[test]
+fn concurrent_calls_get_their_own_replies() {
+    let mut pair = Pair::strangers();
+    let calls = ["one", "two"].map(|body| call(&mut pair, body));
+    let requests = deliver(&mut pair);
+    assert!(requests[0].is_request() && requests[0].timeout_ms <= Some(5_000));
+    reply(&mut pair.b, &requests[1], vec![2; 100_000]).unwrap();
+    reply(&mut pair.b, &requests[0], "1").unwrap();
+    let again = reply(&mut pair.b, &requests[0], "1");
+    assert_eq!(again, Err("request/not_waiting"));
+    pair.run(1);
+    let results = calls.map(|it| result(&mut pair.a, it).unwrap());
+    assert_eq!(results, [Bytes::from("1"), vec![2; 100_000].into()]);
+    assert_empty(&mut pair);
+}
+
+#[test]
+fn law_the_reply_and_the_ack_commit_together() {
+    for commits in [false, true] {
+        let mut pair = Pair::acquainted();
+        let call = call(&mut pair, "job");
+        let request = deliver(&mut pair).remove(0);
+        pair.b.store.0.lock().unwrap().full = !commits;
+        assert_eq!(reply(&mut pair.b, &request, "first").is_ok(), commits);
+        pair.b.store.0.lock().unwrap().full = false;
+        pair.b.restart();
+        let again = take(&mut pair.b);
+        assert_eq!(again.len(), usize::from(!commits));
+        for request in &again {
+            reply(&mut pair.b, request, "second").unwrap();
+        }
+        pair.run(2);
+        let expected = if commits { "first" } else { "second" };
+        assert_eq!(result(&mut pair.a, call).unwrap(), expected);
+    }
+}
+
+#[test]
+fn each_failure_has_its_own_error_and_leaves_nothing_behind() {
+    type Prepare = fn(&mut Pair);
+    let cases: [(Prepare, _); 5] = [
+        (|it| it.link(false), "request/offline"),
+        (|_| {}, "request/no_consumer"),
+        (|it| it.b.refuses = true, REFUSED),
+        (|it| it.b.unreadable = Some(0), "request/unsupported"),
+        (
+            |it| {
+                *it = Pair::strangers();
+                it.old_node = Some(Vec::new());
+            },
+            "request/unsupported",
+        ),
+    ];
+    for (prepare, code) in cases {
+        let mut pair = Pair::acquainted();
+        prepare(&mut pair);
+        let call = call_to(&mut pair.a, B, "x", 60_000);
+        pair.run(4);
+        assert_eq!(result(&mut pair.a, call), Err(code));
+        assert!(pair.mails.values().all(Vec::is_empty), "{code}");
+        assert_eq!(pair.old_node.iter().flatten().count(), 0);
+        assert_empty(&mut pair);
+    }
+}
+
+#[test]
+fn law_an_expired_request_is_never_handed_over() {
+    type Disturb = fn(&mut Node);
+    let disturbances: [Disturb; 4] = [
+        |_| {},
+        Node::restart,
+        |it| it.now.wall_ms -= 7_200_000,
+        |it| it.restore(it.backup()),
+    ];
+    for disturb in disturbances {
+        let mut pair = Pair::acquainted();
+        pair.send(["keeps the consumer busy"]);
+        let busy = deliver(&mut pair);
+        let call = call(&mut pair, "late");
+        pair.run(2);
+        disturb(&mut pair.b);
+        pair.run(4);
+        assert_eq!(result(&mut pair.a, call), Err("request/timed_out"));
+        pair.b.settle(&busy, Disposition::Ack);
+        assert_eq!(take(&mut pair.b).len(), 0);
+        assert_empty(&mut pair);
+    }
+}
+
+#[test]
+fn a_request_that_expired_in_transit_is_discarded_and_skew_is_not_transit() {
+    let mut pair = Pair::acquainted();
+    let first = call(&mut pair, "first");
+    let request = deliver(&mut pair).remove(0);
+    reply(&mut pair.b, &request, "").unwrap();
+    pair.run(1);
+    result(&mut pair.a, first).unwrap();
+
+    pair.rate = Some(0);
+    for _ in 0..2 {
+        let call = call_to(&mut pair.a, B, "stale", 1_000);
+        pair.run(2);
+        assert_eq!(result(&mut pair.a, call), Err("request/offline"));
+    }
+    pair.rate = Some(1 << 20);
+    assert_eq!(deliver(&mut pair).len(), 0);
+
+    for skew_ms in [60_000, -120_000] {
+        pair.b.now.wall_ms = pair.b.now.wall_ms.saturating_add_signed(skew_ms);
+        let call = call(&mut pair, "fresh");
+        let request = deliver(&mut pair).remove(0);
+        assert!((4_000..5_000).contains(&request.timeout_ms.unwrap()));
+        reply(&mut pair.b, &request, "ok").unwrap();
+        pair.run(1);
+        assert_eq!(result(&mut pair.a, call).unwrap(), "ok");
+    }
+}
+
+#[test]
+fn a_late_reply_is_discarded_and_never_mailed() {
+    for online in [true, false] {
+        let mut pair = Pair::acquainted();
+        call(&mut pair, "x");
+        let request = deliver(&mut pair).remove(0);
+        pair.a.restart();
+        pair.link(online);
+        reply(&mut pair.b, &request, "late").unwrap();
+        pair.run(7);
+        assert!(pair.mails.values().all(Vec::is_empty));
+        assert_empty(&mut pair);
+    }
+}
+
+#[test]
+fn a_reply_needs_no_room_and_a_request_names_a_full_queue() {
+    let mut pair = Pair::acquainted();
+    pair.a.limits.queue_bytes = 1;
+    pair.a.restart();
+    let first = call(&mut pair, "x");
+    let request = deliver(&mut pair).remove(0);
+    reply(&mut pair.b, &request, "fits").unwrap();
+    pair.run(1);
+    assert_eq!(result(&mut pair.a, first).unwrap(), "fits");
+
+    pair.b.limits.queue_bytes = 20_000;
+    pair.b.restart();
+    pair.send([vec![0; 9_000], vec![0; 9_000]]);
+    let second = call(&mut pair, "y");
+    pair.run(6);
+    let problem = "delivery/receiver_full";
+    let error = pair.a.responses.remove(&second).unwrap().unwrap_err();
+    assert_eq!(error, RequestError::Undelivered { problem }.into());
+}
+
+#[test]
+fn a_failed_request_does_not_hold_back_the_next() {
+    let mut pair = Pair::acquainted();
+    pair.b.limits.retry_ms = 60_000;
+    pair.b.restart();
+    call(&mut pair, "poison");
+    let poison = deliver(&mut pair);
+    pair.b.settle(&poison, Disposition::Fail);
+    call(&mut pair, "next");
+    assert_eq!(texts(&deliver(&mut pair)), ["next"]);
+}
+
+#[test]
+fn calls_and_queued_requests_are_bounded() {
+    let mut node = Node::new(A, QueueLimits::default());
+    for timeout_ms in [0, REQUEST_TIMEOUT_MAX_MS + 1] {
+        let call = call_to(&mut node, B, "x", timeout_ms);
+        assert_eq!(result(&mut node, call), Err("request/bad_timeout"));
+    }
+    // A restart ends the calls and leaves their requests in the queue.
+    let mut message = NewMessage::new("");
+    message.ttl_ms = 60_000;
+    for round in 0..(REQUESTS_MAX / CALLS_MAX) as u64 {
+        for number in 0..CALLS_MAX as u64 {
+            let id = RequestId(((round + 1) << 32) + number);
+            (node.queues).request(id, Request::Call(A, message.clone()), node.now);
+        }
+        let call = call_to(&mut node, A, "x", 1_000);
+        assert_eq!(result(&mut node, call), Err("request/busy"));
+        node.pass(20);
+        node.restart();
+    }
+    assert_eq!(node.stats().queue.messages, REQUESTS_MAX as u64);
+    let call = call_to(&mut node, A, "x", 1_000);
+    node.pass(300);
+    assert_eq!(result(&mut node, call), Err("request/busy"));
+}
+
+#[test]
+fn a_node_sends_to_itself_without_a_transport() {
+    let mut limits = QueueLimits::default();
+    limits.queue_bytes = 400_000;
+    let mut node = Node::new(A, limits);
+    let bodies: Vec<_> = (0..5).map(|it| vec![it; 150_000]).collect();
+    let messages = bodies.iter().cloned().map(NewMessage::new).collect();
+    let sent = node.statuses(Request::Send(A, messages)).unwrap();
+    assert_eq!(node.status(sent[0].id).state, SendState::Delivered);
+    let waiting = node.status(sent[4].id).problem;
+    assert_eq!(waiting, Some("delivery/receiver_full"));
+    node.restore(node.backup());
+    let mut got = Vec::new();
+    for _ in 0..20 {
+        node.pass(500);
+        got.extend(node.drain().into_iter().map(|it| (it.id, it.body.to_vec())));
+    }
+    assert!(got.into_iter().eq(sent.iter().map(|it| it.id).zip(bodies)));
+    assert_eq!(node.status(sent[4].id).state, SendState::Delivered);
+
+    let call = call_to(&mut node, A, "ping", 1_000);
+    let request = take(&mut node).remove(0);
+    reply(&mut node, &request, "pong").unwrap();
+    assert_eq!(result(&mut node, call).unwrap(), "pong");
+    let traced = |it: &Action| matches!(it, Action::Consumed(..));
+    assert!(node.actions.iter().all(traced), "{:?}", node.actions);
+}
