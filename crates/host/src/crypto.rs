@@ -24,7 +24,33 @@ pub enum JobResult {
     Sealed(SealTicket, SealResult),
 }
 
+/// The most data in a job that takes no longer than a signature check or two.
+const SMALL_BYTES: usize = 16 * 1024;
+
+/// How long a [`Job`] takes, for a driver that chooses where it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cost {
+    /// Less than handing it to another thread.
+    Trivial,
+    /// A few curve operations: about as long as the way to another thread and back.
+    Small,
+    /// It grows with the message.
+    Large,
+}
+
 impl Job {
+    /// How long it takes.
+    pub fn cost(&self) -> Cost {
+        match self {
+            Self::Verify(_, job) if job.data_bytes() <= SMALL_BYTES => Cost::Small,
+            Self::Seal(_, job) if job.data_bytes() <= SMALL_BYTES => match job.is_symmetric() {
+                true => Cost::Trivial,
+                false => Cost::Small,
+            },
+            _ => Cost::Large,
+        }
+    }
+
     /// Runs it on this thread. [`VerifyJob::run_batch`] is faster for several frames.
     pub fn run(self) -> JobResult {
         match self {

@@ -30,7 +30,7 @@ use overlane_core::{Class, Did};
 use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
 use overlane_peer::{LinkId, Now, Peer};
 
-pub use crypto::{Job, JobResult};
+pub use crypto::{Cost, Job, JobResult};
 pub use output::{LinkCommand, Notice, Output};
 pub use services::{Report, StoreInput, feed_groups};
 

@@ -260,7 +260,7 @@ impl Peer {
     /// dispatch slot do not count, because they are not admitted yet.
     pub fn is_settled(&self) -> bool {
         let staged = self.engine.pending() == 0 && self.staged.is_empty();
-        let sent = self.outbound.pending() == 0 && self.effects.is_empty();
+        let sent = self.outbound.is_empty() && self.effects.is_empty();
         let parts = SUBSYSTEMS.iter().all(|it| it.is_settled(self));
         staged && sent && self.sealing.is_settled() && parts
     }

@@ -1,7 +1,7 @@
 //! Bulk data that a call asks for and that needs no store.
 //!
 //! The answer to a call is written to disk at both ends. Data that can be read again, such as a shared
-//! file, travels as blocks instead: plain transactions on the direct link, which are lost if the link
+//! file, travels as blocks instead: link frames or plain transactions on the direct link, which are lost if the link
 //! ends. The call names a random [`BlockId`], and its caller asks again for what is missing.
 
 use overlane_core::transaction::{Data, Message, Namespace};
@@ -32,12 +32,17 @@ impl<'a> Block<'a> {
         Some(Self { id, index, bytes })
     }
 
+    /// The body that [`read`](Self::read) reads.
+    pub fn to_body(self) -> Vec<u8> {
+        [&self.id[..], &[self.index], self.bytes].concat()
+    }
+
     /// The data of its transaction; `None` if it is too large for one.
     #[doc(hidden)]
     pub fn to_data(self) -> Option<Data> {
         let message = Message::Application {
             namespace: Namespace::new(BLOCKS_NAMESPACE).ok()?,
-            body: &[&self.id[..], &[self.index], self.bytes].concat(),
+            body: &self.to_body(),
         };
         Data::parse(to_vec(&message)).ok()
     }

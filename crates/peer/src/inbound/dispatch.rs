@@ -79,6 +79,11 @@ impl Dispatch {
         false
     }
 
+    /// Takes a slot without bytes if one is free, and never waits for one.
+    pub(crate) fn try_slot(&mut self, class: Class, peer: Did) -> bool {
+        self.of(class).shares.take(peer, 0)
+    }
+
     /// Takes a slot for the first waiting lane that is within its share, and returns that lane.
     pub(crate) fn next_turn(&mut self, class: Class) -> Option<(Did, u64)> {
         let slots = self.of(class);

@@ -14,10 +14,11 @@ use overlane_core::lane::chunks::{Chunks, ChunksOf};
 use overlane_core::replay::{self, Forked, Introducer, Outcome};
 use overlane_core::transaction::{Accepted, ForkEvidence, Payload, VerifyError};
 use overlane_core::wire::cbor::from_slice;
+use overlane_core::wire::link_frame::LinkFrame;
 use overlane_core::{Class, Coded, Did};
 
 use crate::counters::count;
-use crate::links::Link;
+use crate::links::{Link, LinkTable};
 use crate::queues::Fit;
 use crate::services::{Inbound, Stage};
 use crate::trace::{Step, trace_key};
@@ -68,6 +69,14 @@ pub(crate) enum Subject {
 }
 
 impl VerifyJob {
+    /// The size of the data that it hashes.
+    pub fn data_bytes(&self) -> usize {
+        match &self.subject {
+            Subject::Frame(payload) => payload.transaction().data().as_bytes().len(),
+            Subject::Whole(bytes, _) => bytes.len(),
+        }
+    }
+
     /// Verifies the payload. The peer admits only payloads that pass.
     ///
     /// # Errors
@@ -126,8 +135,16 @@ impl Peer {
         if state.is_cut() {
             return self.refuse(link, lane, Refusal::LinkCut);
         }
-        match read(state, self.did, class, frame) {
-            Ok(payload) => {
+        let read = match LinkFrame::parse(frame) {
+            Some(frame) => self.take_link_frame(link, frame).map(|()| None),
+            None => read((state, &self.links), self.did, class, frame).map(Some),
+        };
+        match read {
+            Ok(None) => {
+                self.inbound.arrivals.push_handled(lane, link);
+                self.credit_handled(lane);
+            }
+            Ok(Some(payload)) => {
                 let ticket = self.inbound.arrivals.push_working(lane, link);
                 let job = VerifyJob {
                     subject: Subject::Frame(Box::new(payload)),
@@ -220,7 +237,11 @@ impl Peer {
     /// ones go to the engine while their class has a free dispatch slot.
     pub(crate) fn pump_lane(&mut self, lane: InboundLane, now: Now) {
         let (peer, class) = lane;
-        while let Some(arrival) = self.inbound.arrivals.head(lane) {
+        loop {
+            self.credit_handled(lane);
+            let Some(arrival) = self.inbound.arrivals.head(lane) else {
+                return;
+            };
             match arrival {
                 Ok(payload) if payload.stream().destination != self.did => {}
                 Ok(payload) if payload.chunk().is_some() => {
@@ -249,6 +270,15 @@ impl Peer {
                 Err(_) => {}
             }
             self.move_head(lane, now);
+        }
+    }
+
+    /// Returns the credit of the link frames at the head of a lane. Credit goes back in lane order.
+    fn credit_handled(&mut self, lane: InboundLane) {
+        while let Some(link) = self.inbound.arrivals.pop_handled(lane) {
+            let class = lane.1;
+            self.effects.push_back(Effect::Taken { link, class });
+            self.retire_link(link);
         }
     }
 
@@ -518,9 +548,15 @@ pub(crate) fn slot_bytes(payload: &Verified<Payload>) -> u64 {
 }
 
 /// Checks a frame's size, decodes it, and runs the checks that need no signature. Delegations that
-/// this link has verified before skip their signature check, but no other check.
-fn read(link: &Link, own: Did, lane: Class, frame: &[u8]) -> Result<Payload, Refusal> {
-    let mut payload = Payload::from_frame_knowing(frame, |digest| link.known(digest))?;
+/// were verified before skip their signature check, but no other check.
+fn read(
+    (link, links): (&Link, &LinkTable),
+    own: Did,
+    lane: Class,
+    frame: &[u8],
+) -> Result<Payload, Refusal> {
+    let known = |digest| link.known(digest).or_else(|| links.forwarded(digest));
+    let mut payload = Payload::from_frame_knowing(frame, known)?;
     let signed = payload.transaction().data().class();
     if signed != lane {
         return Err(Refusal::WrongLane { signed, lane });

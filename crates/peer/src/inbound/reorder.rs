@@ -36,6 +36,8 @@ struct Slot<T> {
 enum State<T> {
     Working(VerifyTicket),
     Ready(T),
+    /// A link frame, of which only the credit is left.
+    Handled,
 }
 
 impl<T> Default for InboundLanes<T> {
@@ -54,6 +56,24 @@ impl<T> InboundLanes<T> {
         let state = State::Ready(outcome);
         let slots = self.lanes.entry(lane).or_default();
         slots.push_back(Slot { link, state });
+    }
+
+    /// A frame of `link` that needs nothing but its credit returned.
+    pub(crate) fn push_handled(&mut self, lane: InboundLane, link: LinkId) {
+        let state = State::Handled;
+        let slots = self.lanes.entry(lane).or_default();
+        slots.push_back(Slot { link, state });
+    }
+
+    /// Takes the lane's first frame out if it is such a frame, and names its link.
+    pub(crate) fn pop_handled(&mut self, lane: InboundLane) -> Option<LinkId> {
+        let slots = self.lanes.get_mut(&lane)?;
+        let is_handled = matches!(slots.front()?.state, State::Handled);
+        let slot = is_handled.then(|| slots.pop_front())??;
+        if slots.is_empty() {
+            self.lanes.remove(&lane);
+        }
+        Some(slot.link)
     }
 
     /// Appends a frame that goes to a worker.
@@ -99,7 +119,7 @@ impl<T> InboundLanes<T> {
     pub(crate) fn head(&self, lane: InboundLane) -> Option<&T> {
         match &self.lanes.get(&lane)?.front()?.state {
             State::Ready(outcome) => Some(outcome),
-            State::Working(_) => None,
+            State::Working(_) | State::Handled => None,
         }
     }
 
@@ -109,7 +129,7 @@ impl<T> InboundLanes<T> {
         let Slot { link, state } = slots.pop_front()?;
         let outcome = match state {
             State::Ready(outcome) => outcome,
-            state @ State::Working(_) => {
+            state @ (State::Working(_) | State::Handled) => {
                 slots.push_front(Slot { link, state });
                 return None;
             }

@@ -1,8 +1,10 @@
 //! The table of admitted links, with the delegations verified on each.
 
+mod delegations;
+mod fast_path;
 mod idle;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_core::Did;
@@ -10,10 +12,16 @@ use overlane_core::identity::{Delegation, DelegationDigest, Verified};
 use overlane_core::replay::{Bucket, QuotaLimits, Slot};
 
 use crate::LinkId;
+use delegations::Delegations;
+use fast_path::FastPath;
 
 /// The number of verified delegations cached per link. The oldest is evicted first, and a miss
 /// costs only two signature checks.
 pub const DELEGATIONS_MAX: usize = 128;
+
+/// The number of forwarded origins' delegations that all links share. Without them, a relay for more
+/// than [`DELEGATIONS_MAX`] origins would double the cost of verifying each of their transactions.
+const FORWARDED_DELEGATIONS_MAX: usize = 8_192;
 
 /// The rate and burst at which a link may forward transactions with an invalid origin proof under a
 /// valid hop proof. An honest relay verifies before it forwards. Each one costs the peer one
@@ -30,6 +38,7 @@ pub const BAD_ORIGINS: QuotaLimits = QuotaLimits {
 pub(crate) struct LinkTable {
     links: BTreeMap<LinkId, Link>,
     ups: u64,
+    forwarded: Delegations<FORWARDED_DELEGATIONS_MAX>,
 }
 
 /// The connection slot of a link.
@@ -58,8 +67,8 @@ pub(crate) struct Link {
     /// The connection slot that new streams on it are charged to.
     pub(crate) slot: Slot,
     bad_origins: Bucket,
-    known: BTreeMap<DelegationDigest, Arc<Verified<Delegation>>>,
-    order: VecDeque<DelegationDigest>,
+    known: Delegations<DELEGATIONS_MAX>,
+    fast: FastPath,
 }
 
 impl LinkTable {
@@ -73,8 +82,8 @@ impl LinkTable {
             order_up: self.ups,
             slot,
             bad_origins: Bucket::full(&BAD_ORIGINS, steady_ms),
-            known: BTreeMap::new(),
-            order: VecDeque::new(),
+            known: Delegations::default(),
+            fast: FastPath::default(),
         };
         self.links.insert(link, state);
     }
@@ -139,8 +148,16 @@ impl LinkTable {
 
     pub(crate) fn remember(&mut self, link: LinkId, delegation: &Arc<Verified<Delegation>>) {
         if let Some(link) = self.links.get_mut(&link) {
-            link.remember(delegation);
+            link.known.insert(delegation);
+            if delegation.did() != link.peer {
+                self.forwarded.insert(delegation);
+            }
         }
+    }
+
+    /// The verified delegation of an origin whose transactions any link has forwarded.
+    pub(crate) fn forwarded(&self, digest: DelegationDigest) -> Option<Arc<Verified<Delegation>>> {
+        self.forwarded.get(digest)
     }
 
     /// Every link that is up and its peer, in the order they came up.
@@ -167,20 +184,6 @@ impl Link {
 
     /// A delegation that was verified on this link.
     pub(crate) fn known(&self, digest: DelegationDigest) -> Option<Arc<Verified<Delegation>>> {
-        self.known.get(&digest).map(Arc::clone)
-    }
-
-    fn remember(&mut self, delegation: &Arc<Verified<Delegation>>) {
-        let digest = delegation.digest();
-        if self.known.contains_key(&digest) {
-            return;
-        }
-        if self.order.len() >= DELEGATIONS_MAX
-            && let Some(earliest) = self.order.pop_front()
-        {
-            self.known.remove(&earliest);
-        }
-        self.order.push_back(digest);
-        self.known.insert(digest, Arc::clone(delegation));
+        self.known.get(digest)
     }
 }

@@ -9,6 +9,7 @@
 //! for the stream's pacing, because the destination charges the message when it is complete.
 
 mod cancel;
+mod link_frames;
 pub(crate) mod pace;
 mod pipeline;
 pub(crate) mod request;
@@ -75,6 +76,7 @@ pub(crate) struct Outbound {
     sign_only: BTreeSet<SendId>,
     streams: BTreeMap<OutKey, OutStream>,
     lanes: BTreeMap<LaneKey, VecDeque<LaneEntry>>,
+    link_frames: BTreeMap<LaneKey, link_frames::Waiting>,
     /// Lanes whose first frame is with the driver.
     with_driver: BTreeSet<LaneKey>,
     /// Lanes that reported being full.
@@ -205,6 +207,16 @@ impl Outbound {
     /// Sends that have no result yet.
     pub(crate) fn pending(&self) -> usize {
         self.pending.0.places()
+    }
+
+    /// Whether no send and no link frame waits.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pending() == 0 && self.link_frames.is_empty()
+    }
+
+    /// Whether a send is signed without being routed.
+    pub(crate) fn is_sign_only(&self, id: SendId) -> bool {
+        self.sign_only.contains(&id)
     }
 
     /// Registers a pending send. Returns `false` if `destination` has used up its share.

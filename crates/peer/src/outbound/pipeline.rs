@@ -90,6 +90,9 @@ impl Peer {
     /// Reports the result of an [`Effect::Send`].
     pub fn handle_lane(&mut self, link: LinkId, class: Class, answer: LaneAnswer, now: Now) {
         let lane = (link, class);
+        if self.link_frame_answered(lane, answer, now) {
+            return;
+        }
         let entry = match self.outbound.answer(lane, answer) {
             Some(Placed::Done(entry)) => *entry,
             Some(Placed::More(..)) | None if self.cancel_head(lane) => {
@@ -107,10 +110,8 @@ impl Peer {
             None => return,
         };
         if answer == LaneAnswer::Gone {
-            self.links.gone(link);
-            if let Some(peer) = self.links.link(link).map(|link| link.peer) {
-                self.ring_links_changed(peer, now);
-            }
+            self.drop_link_frames(lane);
+            self.lane_gone(link, now);
             let mut waiting = self.outbound.drain_lane(lane);
             waiting.push_front(entry);
             self.place_all_elsewhere(link, waiting, now);
@@ -139,6 +140,14 @@ impl Peer {
         }
         self.pump_out_lane(lane, now);
         self.settle(now);
+    }
+
+    /// A link has refused a frame because it is ending.
+    pub(super) fn lane_gone(&mut self, link: LinkId, now: Now) {
+        self.links.gone(link);
+        if let Some(peer) = self.links.link(link).map(|link| link.peer) {
+            self.ring_links_changed(peer, now);
+        }
     }
 
     /// A lane that was full has room again.
@@ -244,6 +253,9 @@ impl Peer {
     /// A link went down. Reroutes the messages queued for it, and fails the unsigned ones to its
     /// peer if no route is left.
     pub(crate) fn abandon_lanes(&mut self, link: LinkId, peer: Did, now: Now) {
+        for class in Class::ALL {
+            self.drop_link_frames((link, class));
+        }
         let lanes = Class::ALL.map(|class| self.outbound.drain_lane((link, class)));
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
         if self.route_own(peer, (None, None)).is_none() {
@@ -509,6 +521,9 @@ impl Peer {
 
     /// Gives the driver the lane's next frame, one at a time.
     pub(crate) fn pump_out_lane(&mut self, lane: LaneKey, now: Now) {
+        if self.pump_link_frames(lane) {
+            return;
+        }
         let (link, class) = lane;
         let frame = match self.outbound.next_frame(lane, now.steady_ms) {
             Some(Next::Frame(frame)) => frame.to_vec(),

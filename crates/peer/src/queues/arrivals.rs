@@ -5,7 +5,7 @@ use overlane_core::identity::Verified;
 use overlane_core::mail::HoldProof;
 use overlane_core::replay::{Custodial, DELIVERY_NAMESPACE, LINK_LOCAL_TAG, Verdict};
 use overlane_core::transaction::{Message, Payload};
-use overlane_core::{Did, TransactionDigest};
+use overlane_core::{Class, Did, TransactionDigest};
 use overlane_delivery::wire::Position;
 use overlane_delivery::{Arrival, Carrier, Input, MailInfo, Source};
 
@@ -221,6 +221,9 @@ impl Peer {
     }
 
     pub(super) fn release_arrival(&mut self, ticket: u64, now: Now) {
+        if let Some(from) = self.queue_port.link_acks.remove(&ticket) {
+            return self.free_slot((from, Class::Control), 0, now);
+        }
         match self.queue_port.tickets.remove(&ticket).map(|it| it.holds) {
             Some(Holds::Slot(lane, bytes)) => self.free_slot(lane, bytes, now),
             Some(Holds::Custody(mail)) => {

@@ -5,6 +5,7 @@
 
 mod allowance;
 mod arrivals;
+mod link_acks;
 mod sends;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,6 +41,8 @@ pub(crate) struct QueuePort {
     inputs: VecDeque<Input>,
     tickets: BTreeMap<u64, Ticket>,
     next_ticket: u64,
+    /// The senders of unreleased acknowledgements that came as link frames, by ticket.
+    link_acks: BTreeMap<u64, Did>,
     /// How many of the tickets are for mail.
     mails: usize,
     /// `None` if the driver passes none on.
@@ -166,7 +169,11 @@ impl Peer {
                 token,
                 frame,
                 route,
-            } => self.send_frame(to, token, &frame, route, now),
+            } => {
+                if route != Route::Control || !self.send_link_ack(to, &frame, now) {
+                    self.send_frame(to, token, &frame, route, now);
+                }
+            }
             Action::Sign {
                 to,
                 token,

@@ -97,6 +97,12 @@ impl Peer {
         }
     }
 
+    /// Whether a linked peer has announced that it does not limit this node.
+    pub(crate) fn has_no_direct_quota(&self, peer: Did) -> bool {
+        let unlimited = limits_of(super::Quota::UNLIMITED.direct_hint());
+        self.quota.announcements.direct.get(&peer) == Some(&unlimited)
+    }
+
     /// The limits that this stream is paced to at present.
     pub(crate) fn pace_limits(&self, (destination, class): OutKey, now: Now) -> PaceLimits {
         let mut limits = PaceLimits::default();

@@ -3,14 +3,16 @@
 use std::fmt;
 use std::sync::Arc;
 
-use overlane_core::seal::{SealContext, SealError, SealingKey, SealingSecret, seal_data};
+use overlane_core::seal::{
+    ContextKey, SealContext, SealError, SealingKey, SealingSecret, seal_data,
+};
 use zeroize::Zeroizing;
 
 use crate::{Delivery, Outgoing};
 
 /// The random seed for sealing one message. It is used once.
 #[derive(Clone)]
-pub struct SealSeed(Zeroizing<[u8; 32]>);
+pub struct SealSeed(pub(crate) Zeroizing<[u8; 32]>);
 
 impl SealSeed {
     /// Wraps these bytes, which must be unpredictable and used for nothing else.
@@ -36,7 +38,10 @@ pub struct SealJob(pub(super) Work);
 #[derive(Debug)]
 pub(super) enum Work {
     Seal(SealingKey, SealContext, Box<Outgoing>),
-    Open(Arc<SealingSecret>, Box<Delivery>),
+    /// Under a link's context.
+    SealReusing(Arc<ContextKey>, Box<Outgoing>),
+    /// With the message's key, if that is known.
+    Open(Arc<SealingSecret>, Option<Arc<ContextKey>>, Box<Delivery>),
 }
 
 /// The result of a [`SealJob`].
@@ -46,7 +51,8 @@ pub struct SealResult(pub(super) Done);
 #[derive(Debug)]
 pub(super) enum Done {
     Sealed(Result<Box<Outgoing>, SealError>),
-    Opened(Result<Box<Delivery>, SealError>),
+    /// With the key of a context that was not known.
+    Opened(Result<(Box<Delivery>, Option<ContextKey>), SealError>),
     Stopped,
 }
 
@@ -55,10 +61,25 @@ impl SealJob {
     pub fn run(self) -> SealResult {
         SealResult(match self.0 {
             Work::Seal(key, context, outgoing) => Done::Sealed(sealed(&key, &context, outgoing)),
-            Work::Open(secret, mut delivery) => {
-                Done::Opened(delivery.open(&secret).map(|()| delivery))
+            Work::SealReusing(key, outgoing) => Done::Sealed(sealed_reusing(&key, outgoing)),
+            Work::Open(secret, key, mut delivery) => {
+                let opened = delivery.open_reusing(&secret, key.as_deref());
+                Done::Opened(opened.map(|key| (delivery, key)))
             }
         })
+    }
+
+    /// The size of the data that it encrypts or decrypts.
+    pub fn data_bytes(&self) -> usize {
+        match &self.0 {
+            Work::Seal(.., it) | Work::SealReusing(_, it) => it.data.as_bytes().len(),
+            Work::Open(.., delivery) => delivery.item().data_bytes(),
+        }
+    }
+
+    /// Whether it has its key already, and so needs no curve arithmetic.
+    pub fn is_symmetric(&self) -> bool {
+        matches!(self.0, Work::SealReusing(..) | Work::Open(_, Some(_), _))
     }
 }
 
@@ -77,6 +98,19 @@ fn sealed(
     if let Some(SealSeed(seed)) = outgoing.seal.take() {
         outgoing.data = seal_data(key, context, &outgoing.data, seed)?;
         // Hashing here spares the node's single task from reading a large message.
+        outgoing.data.hash();
+    }
+    Ok(outgoing)
+}
+
+fn sealed_reusing(
+    key: &ContextKey,
+    mut outgoing: Box<Outgoing>,
+) -> Result<Box<Outgoing>, SealError> {
+    // It was counted without its nonce, and must give back what it took.
+    outgoing.counted_bytes = Some(outgoing.data_bytes());
+    if let Some(SealSeed(seed)) = outgoing.seal.take() {
+        outgoing.data = key.seal(&outgoing.data, &seed)?;
         outgoing.data.hash();
     }
     Ok(outgoing)

@@ -16,7 +16,7 @@ pub(crate) mod session;
 use std::sync::Arc;
 
 use overlane_core::identity::{AccountKey, Verified};
-use overlane_core::seal::{SealContext, SealError, SealingKey, SealingSecret, open};
+use overlane_core::seal::{ContextKey, SealContext, SealError, SealingKey, SealingSecret, open};
 use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Class, Coded, Did};
 
@@ -108,7 +108,13 @@ impl Peer {
         match result.0 {
             Done::Sealed(Ok(outgoing)) => self.sealed(ticket, Ok(outgoing), now),
             Done::Sealed(Err(error)) => self.sealed(ticket, Err(error.into()), now),
-            Done::Opened(opened) => self.opened(ticket, opened.map_err(Refusal::Seal), now),
+            Done::Opened(Ok((delivery, key))) => {
+                if let Some(key) = key {
+                    self.links.keep_opening_key(delivery.item().origin(), key);
+                }
+                self.opened(ticket, Ok(delivery), now);
+            }
+            Done::Opened(Err(error)) => self.opened(ticket, Err(Refusal::Seal(error)), now),
             Done::Stopped => {
                 self.sealed(ticket, Err(SendError::SealerStopped), now);
                 self.opened(ticket, Err(Refusal::VerifierStopped), now);
@@ -141,7 +147,7 @@ impl Peer {
                     for (id, outgoing) in self.sealing.queues.take_for_session(stream) {
                         self.send_in_session(id, outgoing, &key, now);
                     }
-                    self.start_seal_jobs(stream, key);
+                    self.start_seal_jobs(stream, key, now);
                 }
                 None => {
                     if let Err(error) = self.ask_key(destination, now) {
@@ -160,17 +166,27 @@ impl Peer {
         }
     }
 
-    fn start_seal_jobs(&mut self, stream: OutKey, key: SealingKey) {
+    fn start_seal_jobs(&mut self, stream: OutKey, key: SealingKey, now: Now) {
         let context = SealContext {
             network: self.network,
             origin: self.did,
             destination: stream.0,
         };
         let (tickets, effects) = (&mut self.sealing.tickets, &mut self.effects);
-        self.sealing.queues.work(stream, key, |key, outgoing| {
+        self.sealing.queues.work(stream, |id, outgoing| {
             let ticket = SealTicket(*tickets);
             *tickets += 1;
-            let job = SealJob(Work::Seal(key, context, outgoing));
+            // Mail may be opened days later, by whichever release runs then.
+            let may_reuse = !self.outbound.is_sign_only(id)
+                && !self.mail.is_to_be_held(id)
+                && ContextKey::can_seal(&outgoing.data);
+            let seed = outgoing.seal.as_ref().filter(|_| may_reuse);
+            let links = &mut self.links;
+            let reused = seed.and_then(|it| links.sealing_key((key, &context), it, now.steady_ms));
+            let job = SealJob(match reused {
+                Some(key) => Work::SealReusing(key, outgoing),
+                None => Work::Seal(key, context, outgoing),
+            });
             effects.push_back(Effect::Seal { ticket, job });
             ticket
         });
@@ -268,7 +284,9 @@ impl Peer {
         let origin = (payload.origin(), payload.class());
         let secret = self.sealing.secret.as_ref();
         if let Some(secret) = secret.filter(|_| payload.is_sealed()) {
-            let job = SealJob(Work::Open(Arc::clone(secret), Box::new(message)));
+            let key = self.links.opening_key(payload.origin());
+            let key = key.filter(|it| it.opens(&payload.seal_context(), payload.message().body()));
+            let job = SealJob(Work::Open(Arc::clone(secret), key, Box::new(message)));
             let ticket = self.sealing.ticket();
             let place = (link, lane, bytes);
             self.sealing.opening.push_working(origin, place, ticket);

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use overlane_core::seal::SealingKey;
 use overlane_core::{Coded, Did};
 
 use super::job::SealTicket;
@@ -75,15 +74,14 @@ impl SealQueues {
     pub(super) fn work(
         &mut self,
         stream: OutKey,
-        key: SealingKey,
-        mut begin: impl FnMut(SealingKey, Box<Outgoing>) -> SealTicket,
+        mut begin: impl FnMut(SendId, Box<Outgoing>) -> SealTicket,
     ) {
         for waiting in self.queues.get_mut(&stream).into_iter().flatten() {
             // A placeholder that is overwritten at once. No job has this ticket.
             let state = std::mem::replace(&mut waiting.state, State::Working(SealTicket(u64::MAX)));
             waiting.state = match state {
                 State::NoKey(outgoing) => {
-                    let ticket = begin(key, outgoing);
+                    let ticket = begin(waiting.id, outgoing);
                     self.working.insert(ticket, stream);
                     State::Working(ticket)
                 }

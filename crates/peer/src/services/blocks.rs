@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use overlane_core::Did;
 use overlane_core::transaction::Message;
+use overlane_core::wire::bounds::DATA_MAX_BYTES;
+use overlane_core::wire::link_frame::{LINK_FRAME_DATA_MAX_BYTES, LinkFrame};
+use overlane_core::{Class, Did};
 use overlane_policy::membership::Gate;
 
 use super::context::{Context, Service};
@@ -27,10 +29,34 @@ impl Peer {
     #[doc(hidden)]
     pub fn send_block(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
         self.links.to(to)?;
+        if let Some(id) = self.send_in_link_frames(to, block, now) {
+            return Some(id);
+        }
         let data = block.to_data()?;
         let id = Context::<BlockService>::new(self, now).send_direct(to, data);
         self.settle(now);
         Some(id)
+    }
+
+    /// A quota counts only transactions, so a peer that has set one gets no blocks this way.
+    fn send_in_link_frames(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
+        let lane = self.fast_lane(to, Class::Application);
+        let lane = lane.filter(|_| self.has_no_direct_quota(to))?;
+        let body = Some(block.to_body()).filter(|it| it.len() <= DATA_MAX_BYTES)?;
+        let (id, _) = self.next_own_send();
+        let mut pieces = body.chunks(LINK_FRAME_DATA_MAX_BYTES);
+        let last = pieces.next_back()?;
+        for piece in pieces {
+            self.send_link_frame(lane, LinkFrame::BlockPiece(piece), None, now);
+        }
+        self.send_link_frame(lane, LinkFrame::BlockEnd(last), Some(id), now);
+        Some(id)
+    }
+
+    pub(crate) fn report_block(&mut self, event: BlockEvent) {
+        if let Some(events) = &mut self.services.blocks.events {
+            events.push_back(event);
+        }
     }
 
     /// The next event about blocks. Events are dropped until the first call, so a driver either

@@ -256,6 +256,8 @@ impl Driver {
         let mut closing: Option<Closing> = None;
         let mut asked = true;
         loop {
+            let waiting = self.host.queued_frames() + inbox.links.len() + inbox.posted.len();
+            self.workers.begin_turn(waiting > 1);
             self.drain();
             self.teller.look(&self.host);
             if let Some(closing) = &mut closing {
@@ -268,10 +270,10 @@ impl Driver {
             tokio::select! {
                 Some(output) = inbox.stored.recv() => self.handle_stored(output),
                 Some(worked) = inbox.worked.recv() => {
-                    self.host.handle_job(worked, self.clock.now());
+                    self.handle_worked(worked);
                     // What is there already shares the next batch.
                     while let Ok(worked) = inbox.worked.try_recv() {
-                        self.host.handle_job(worked, self.clock.now());
+                        self.handle_worked(worked);
                     }
                 }
                 Some(dropped) = inbox.dropped.recv() => self.handle_dropped(dropped),
@@ -412,6 +414,13 @@ impl Driver {
                     is_leaving: leaving,
                 };
                 self.host.link_up(&new, now);
+                if self
+                    .handles
+                    .get(&link)
+                    .is_some_and(LinkHandle::has_fast_path)
+                {
+                    self.host.handle_fast_path(link);
+                }
                 self.note_neighbours();
             }
             LinkEvent::Frames {
@@ -649,9 +658,14 @@ impl Driver {
 
     /// Decides where a cryptographic job runs.
     fn run_job(&mut self, job: Job) {
-        if let Some(refused) = self.workers.submit(job) {
-            self.host.handle_job(refused.stopped(), self.clock.now());
+        if let Some(result) = self.workers.submit(job) {
+            self.host.handle_job(result, self.clock.now());
         }
+    }
+
+    fn handle_worked(&mut self, result: JobResult) {
+        self.workers.finished();
+        self.host.handle_job(result, self.clock.now());
     }
 
     fn store(&mut self, input: StoreInput) {

@@ -1,14 +1,12 @@
 //! Verification workers: a bounded pool of threads that check signatures, and seal and open messages.
 //!
-//! Strict Ed25519 checks are what an admission costs, and they would hold up an asynchronous
-//! worker. There is a worker a core: the driver and the store's writer sleep most of the time, and a
-//! thread that wakes goes before those that compute. The bench `admissions/whole` measures what that
-//! leaves of the rate that the same cores reach verifying only. Results come back in any order; the peer
-//! puts each lane's back in the order its frames arrived.
+//! There is a worker a core, and each verifies its share of the waiting frames as one batch. Results
+//! come back in any order; the peer restores each lane's. A small job runs on the driver's task
+//! while nothing else is to be done, which saves a lone message two thread switches per job.
 
 use std::{iter, thread};
 
-use overlane_host::{Job, JobResult};
+use overlane_host::{Cost, Job, JobResult};
 use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
 use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, Refusal, VerifyJob};
 use tokio::sync::mpsc::UnboundedSender;
@@ -19,9 +17,18 @@ use super::worker::catch_panic;
 /// to be sealed, every admitted message of the one class that is sealed, to be opened.
 const JOBS_MAX: usize = VERIFY_OUTSTANDING_MAX + PENDING_SENDS_MAX + DISPATCH_QUEUE_MAX;
 
+/// Small jobs that run inline in one turn of the driver: enough to verify and open one message. More
+/// than that are a burst, which the pool does in parallel.
+const INLINE_MAX: usize = 2;
+
 /// The pool. Dropping it ends the workers once the queue is empty.
 pub(crate) struct Workers {
     jobs: async_channel::Sender<Job>,
+    /// Jobs whose results the driver has not taken.
+    outstanding: usize,
+    /// Small jobs that may still run inline in this turn of the driver.
+    inline_left: usize,
+    inline_max: usize,
 }
 
 impl Workers {
@@ -39,19 +46,48 @@ impl Workers {
                 .name(format!("overlane-verify-{worker}"))
                 .spawn(move || run(&queue, &results, cores))?;
         }
-        Ok(Self { jobs })
+        Ok(Self::new(jobs, INLINE_MAX))
+    }
+
+    fn new(jobs: async_channel::Sender<Job>, inline_max: usize) -> Self {
+        Self {
+            jobs,
+            outstanding: 0,
+            inline_left: 0,
+            inline_max,
+        }
     }
 
     /// A pool without workers, and the queue they would take from.
     #[cfg(test)]
     pub(super) fn idle() -> (Self, async_channel::Receiver<Job>) {
         let (jobs, queue) = async_channel::bounded(JOBS_MAX);
-        (Self { jobs }, queue)
+        (Self::new(jobs, 0), queue)
     }
 
-    /// Queues a job. Returns it if the pool has stopped or its queue is full.
-    pub(crate) fn submit(&self, job: Job) -> Option<Job> {
-        self.jobs.try_send(job).err().map(|it| it.into_inner())
+    /// The driver has taken an input. `backlog` says whether more are waiting.
+    pub(crate) fn begin_turn(&mut self, backlog: bool) {
+        self.inline_left = if backlog { 0 } else { self.inline_max };
+    }
+
+    /// Queues a job, or returns its result at once: it was run inline, or the pool has stopped.
+    pub(crate) fn submit(&mut self, job: Job) -> Option<JobResult> {
+        let stopped = job.stopped();
+        match job.cost() {
+            Cost::Trivial => {}
+            Cost::Small if self.outstanding == 0 && self.inline_left > 0 => self.inline_left -= 1,
+            Cost::Small | Cost::Large => {
+                let refused = self.jobs.try_send(job).is_err();
+                self.outstanding += usize::from(!refused);
+                return refused.then_some(stopped);
+            }
+        }
+        Some(catch_panic(|| job.run()).unwrap_or(stopped))
+    }
+
+    /// The driver has taken the result of a queued job.
+    pub(crate) fn finished(&mut self) {
+        self.outstanding = self.outstanding.saturating_sub(1);
     }
 }
 
@@ -105,7 +141,7 @@ mod tests {
         let did = signer.did();
         let mut peer = Peer::new(signer.into(), Some(Scan::default()), NOW);
         peer.handle_link_up(LinkId(1), did, None, NOW);
-        let (workers, queue) = Workers::idle();
+        let (mut workers, queue) = Workers::idle();
         let mut taken = Vec::new();
         let mut refused = Vec::new();
         for _ in 0..=JOBS_MAX {
@@ -134,6 +170,34 @@ mod tests {
             done.push(ticket);
         }
         assert_eq!(done, taken);
+    }
+
+    #[test]
+    fn small_jobs_run_inline_only_while_nothing_else_waits() {
+        let signer = signer(NOW.wall_ms);
+        let frame = frame(&signer, life(NOW.wall_ms));
+        let did = signer.did();
+        let mut peer = Peer::new(signer.into(), Some(Scan::default()), NOW);
+        peer.handle_link_up(LinkId(1), did, None, NOW);
+        let (jobs, _queue) = async_channel::bounded(JOBS_MAX);
+        let mut workers = Workers::new(jobs, INLINE_MAX);
+        let mut runs_inline = |workers: &mut Workers| {
+            peer.handle_frame(LinkId(1), Class::Control, &frame, NOW);
+            let job = iter::from_fn(|| peer.poll_effect()).find_map(|effect| match effect {
+                Effect::Verify { ticket, job } => Some(Job::Verify(ticket, job)),
+                _ => None,
+            });
+            let result = job.and_then(|job| workers.submit(job));
+            matches!(result, Some(JobResult::Verified(_, Ok(_))))
+        };
+        workers.begin_turn(false);
+        let burst = [(); 3].map(|()| runs_inline(&mut workers));
+        assert_eq!(burst, [true, true, false]);
+        for (finished, backlog, inline) in [(0, false, false), (2, true, false), (1, false, true)] {
+            (0..finished).for_each(|_| workers.finished());
+            workers.begin_turn(backlog);
+            assert_eq!(runs_inline(&mut workers), inline);
+        }
     }
 
     #[test]

@@ -1,0 +1,112 @@
+//! The fast path between directly linked nodes that announce it.
+//!
+//! Acknowledgements and file data travel as link frames, and messages are sealed under a reused
+//! HPKE context. Every message still travels in a signed transaction. A peer takes both forms from
+//! any link, and sends them only where they were announced.
+
+use std::sync::Arc;
+
+use overlane_core::Did;
+use overlane_core::seal::{ContextKey, SealContext, SealingKey};
+use overlane_core::transaction::VerifyError;
+use overlane_core::wire::bounds::DATA_MAX_BYTES;
+use overlane_core::wire::cbor::{CborError, Reader};
+use overlane_core::wire::link_frame::LinkFrame;
+
+use super::LinkTable;
+use crate::{BlockEvent, LinkId, Peer, Refusal, SealSeed};
+
+/// How long a sealing context is used. That bounds its random nonces, and what a leaked key opens.
+const CONTEXT_LIFE_MS: u64 = 600_000;
+
+/// One link's state for the fast path.
+#[derive(Debug, Default)]
+pub(super) struct FastPath {
+    announced: bool,
+    /// The key for messages to the peer, the public key that it is for, and when it is replaced.
+    sealing: Option<(Arc<ContextKey>, SealingKey, u64)>,
+    /// The key of the peer's latest context.
+    opening: Option<Arc<ContextKey>>,
+    /// The pieces of a block that has not ended.
+    block: Vec<u8>,
+}
+
+impl LinkTable {
+    /// The link to `peer`, if it announced the fast path.
+    pub(crate) fn fast_to(&self, peer: Did) -> Option<LinkId> {
+        let announced = |link: &LinkId| self.link(*link).is_some_and(|it| it.fast.announced);
+        self.to(peer).filter(announced)
+    }
+
+    /// The key for a message to a linked peer. A new context draws on `seed`.
+    pub(crate) fn sealing_key(
+        &mut self,
+        (recipient, context): (SealingKey, &SealContext),
+        seed: &SealSeed,
+        steady_ms: u64,
+    ) -> Option<Arc<ContextKey>> {
+        let link = self.fast_to(context.destination)?;
+        let sealing = &mut self.links.get_mut(&link)?.fast.sealing;
+        if !matches!(&*sealing, Some((_, to, until_ms)) if *to == recipient && steady_ms < *until_ms)
+        {
+            let key = ContextKey::establish(&recipient, context, &seed.0).ok()?;
+            let until_ms = steady_ms.saturating_add(CONTEXT_LIFE_MS);
+            *sealing = Some((Arc::new(key), recipient, until_ms));
+        }
+        sealing.as_ref().map(|it| Arc::clone(&it.0))
+    }
+
+    pub(crate) fn opening_key(&self, origin: Did) -> Option<Arc<ContextKey>> {
+        self.link(self.to(origin)?)?.fast.opening.clone()
+    }
+
+    /// Keeps the key for an origin's next messages, if that origin is linked.
+    pub(crate) fn keep_opening_key(&mut self, origin: Did, key: ContextKey) {
+        if let Some(link) = self.to(origin).and_then(|it| self.links.get_mut(&it)) {
+            link.fast.opening = Some(Arc::new(key));
+        }
+    }
+}
+
+impl Peer {
+    /// The peer of `link` announced the fast path in its session description. Call it after
+    /// [`handle_link_up`](Self::handle_link_up).
+    pub fn handle_fast_path(&mut self, link: LinkId) {
+        if let Some(link) = self.links.links.get_mut(&link) {
+            link.fast.announced = true;
+        }
+    }
+
+    /// Handles a link frame at once, ahead of the transactions that wait in its lane.
+    pub(crate) fn take_link_frame(
+        &mut self,
+        link: LinkId,
+        frame: Result<LinkFrame<'_>, CborError>,
+    ) -> Result<(), Refusal> {
+        let Some(state) = self.links.links.get_mut(&link) else {
+            return Ok(());
+        };
+        let (peer, block) = (state.peer, &mut state.fast.block);
+        self.policies.member(peer)?;
+        match frame.map_err(VerifyError::from)? {
+            LinkFrame::Ack(ack) => self.take_link_ack(peer, ack)?,
+            LinkFrame::BlockPiece(piece) => append(block, piece)?,
+            LinkFrame::BlockEnd(piece) => {
+                append(block, piece)?;
+                let body = std::mem::take(block).into();
+                self.report_block(BlockEvent::Received(peer, body));
+            }
+            _ => self.counters.unclaimed = self.counters.unclaimed.saturating_add(1),
+        }
+        Ok(())
+    }
+}
+
+fn append(block: &mut Vec<u8>, piece: &[u8]) -> Result<(), VerifyError> {
+    if block.len() + piece.len() > DATA_MAX_BYTES {
+        return Err(Reader::invalid(0, "size of a block").into());
+    }
+    block.reserve_exact(DATA_MAX_BYTES - block.len());
+    block.extend_from_slice(piece);
+    Ok(())
+}
