@@ -2,7 +2,7 @@
 //!
 //! `cargo bench -p overlane-benches --bench admissions`
 //!
-//! Throughput is in admissions (elements) a second. Every row over a table runs on 16,384 receiver
+//! Throughput is in admissions (elements) a second. Every row of a single layer runs on 16,384 receiver
 //! streams, visited in turn: few streams would share records within a batch and flatter any store.
 //! Stores live under the target folder, or in `OVERLANE_BENCH_DIR`; a RAM disk measures nothing.
 
@@ -11,23 +11,24 @@
     reason = "a bench that cannot set up has nothing to measure"
 )]
 
+mod node;
 mod support;
-mod whole;
 
-use std::cell::LazyCell;
 use std::hint::black_box;
 
-use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{
+    BatchSize, BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
+};
+use node::Loaded;
 use overlane_core::TransactionDigest;
 use overlane_core::replay::Window;
 use overlane_core::store::Effect;
 use overlane_core::transaction::Payload;
 use overlane_storage_native::StoreKind;
 use support::{
-    Admissions, Scratch, full_scan, known, known_payloads, name, payload, verify_context,
-    with_bad_hop_signature,
+    Admissions, Scratch, full_scan, known, name, payload, verify_context, with_bad_hop_signature,
 };
-use whole::{Workers, Writer};
+use tokio::runtime::Runtime;
 
 fn observe(c: &mut Criterion) {
     let mut group = c.benchmark_group("admissions/observe");
@@ -110,39 +111,33 @@ fn durable(c: &mut Criterion) {
     }
 }
 
-/// From the signed payload to the disk, for one origin and for many behind one relay.
-fn whole(c: &mut Criterion) {
-    let mut group = c.benchmark_group("admissions/whole");
-    group.sample_size(10);
-    for (suffix, origins) in [("", 1), ("_4096_origins", 4_096)] {
+/// A real node, for one origin and for many, each after its yardstick.
+fn real_node(c: &mut Criterion) {
+    const ROUND: usize = 8_192;
+    let count = |iters: u64| ROUND * iters as usize;
+    let mut group = c.benchmark_group("admissions/node");
+    group.sample_size(10).sampling_mode(SamplingMode::Flat);
+    group.throughput(Throughput::Elements(ROUND as u64));
+    for origins in [1, 4_096] {
+        group.bench_function(BenchmarkId::new("two_strict_checks", origins), |bencher| {
+            bencher.iter_custom(|iters| node::verify_strict(count(iters)));
+        });
         let scratch = Scratch::new();
-        let workers = LazyCell::new(|| Workers::start(known_payloads(origins)));
-        let mut filled = None;
-        for in_flight in [64usize, 512] {
-            group.throughput(Throughput::Elements(in_flight as u64));
-            let rounds = |iters: u64| usize::try_from(iters).unwrap_or(usize::MAX) * in_flight;
-            let id = |name: &str| BenchmarkId::new(format!("{name}{suffix}"), in_flight);
-            group.bench_function(id("verify_only"), |bencher| {
-                bencher.iter_custom(|iters| workers.verify_only(rounds(iters), in_flight));
-            });
-            group.bench_function(id("verify_strict"), |bencher| {
-                bencher.iter_custom(|iters| whole::verify_strict(rounds(iters)));
-            });
-            group.bench_function(id("journal"), |bencher| {
-                let (writer, admissions) = filled.get_or_insert_with(|| {
-                    let (store, admissions) = scratch.filled(StoreKind::Journal);
-                    (
-                        Writer::start(store, &workers),
-                        admissions.of_streams(origins),
-                    )
-                });
-                bencher.iter_custom(|iters| {
-                    workers.admit(writer, admissions, rounds(iters), in_flight)
-                });
-            });
-        }
+        let runtime = or_panic(Runtime::new().map_err(Into::into));
+        let mut loaded = None;
+        group.bench_function(BenchmarkId::new("origins", origins), |bencher| {
+            let home = scratch.path().join("home");
+            let start = || or_panic(runtime.block_on(Loaded::start(&home, origins)));
+            let loaded = loaded.get_or_insert_with(start);
+            bencher.iter_custom(|iters| or_panic(runtime.block_on(loaded.admit(count(iters)))));
+        });
+        runtime.block_on(async { drop(loaded) });
     }
     group.finish();
+}
+
+fn or_panic<T>(result: anyhow::Result<T>) -> T {
+    result.unwrap_or_else(|cause| panic!("{cause:#}"))
 }
 
 /// What a restart does with a full store: 16,384 receiver and 16,384 sender streams, decoded.
@@ -204,6 +199,6 @@ criterion_group!(
     restore,
     verification,
     durable,
-    whole
+    real_node
 );
 criterion_main!(benches);

@@ -1,13 +1,13 @@
 //! Fixtures for the admission benches: a full table, a payload, and a folder on a real disk.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use overlane_benches::full::{self, NETWORK, NOW_MS, digest, stream};
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::replay::record::{Record, RecordId};
 use overlane_core::replay::{
-    Batch, BatchId, Candidate, Engine, EngineConfig, Gather, Introducer, Now, Outcome,
+    Batch, BatchId, Candidate, Engine, EngineConfig, Introducer, Now, Outcome,
     STREAM_CAPACITY,
 };
 use overlane_core::store::{Change, Effect, Found, Scan, StoreError};
@@ -56,10 +56,8 @@ impl Candidate for Item {
 /// Admissions that visit all streams in turn.
 pub(crate) struct Admissions {
     engine: Engine<Item>,
-    gather: Gather,
     now: Now,
     turn: u64,
-    streams: u64,
 }
 
 impl Admissions {
@@ -85,17 +83,9 @@ impl Admissions {
         assert_eq!(engine.receivers().count(), STREAM_CAPACITY);
         Self {
             engine,
-            gather: Gather::default(),
             now,
             turn: 0,
-            streams: STREAM_CAPACITY as u64,
         }
-    }
-
-    /// Visits only the first `streams` streams.
-    pub(crate) fn of_streams(self, streams: u16) -> Self {
-        let streams = streams.into();
-        Self { streams, ..self }
     }
 
     /// Admits `in_flight` transactions of as many streams and waits for all of them.
@@ -118,7 +108,7 @@ impl Admissions {
 
     /// Stages a transaction of the next stream.
     pub(crate) fn stage(&mut self) {
-        let streams = self.streams;
+        let streams = STREAM_CAPACITY as u64;
         let item = Item {
             stream: stream(self.turn % streams),
             sequence: 32 + self.turn / streams,
@@ -131,17 +121,6 @@ impl Admissions {
 
     pub(crate) fn take_batch(&mut self) -> Option<Batch> {
         self.engine.take_batch()
-    }
-
-    /// As [`stage`](Self::stage), for what a worker verified.
-    pub(crate) fn stage_verified(&mut self) {
-        self.gather.handle_verified();
-        self.stage();
-    }
-
-    /// The open batch, once it has stopped waiting for verification results.
-    pub(crate) fn gather_batch(&mut self, verifying: usize) -> Option<Batch> {
-        self.gather.take_batch(&mut self.engine, verifying)
     }
 
     pub(crate) fn done(&mut self, id: BatchId, written: Result<(), StoreError>) {
@@ -169,6 +148,10 @@ impl Scratch {
             Ok(folder) => Self(folder),
             Err(cause) => panic!("{}: {cause}", parent.display()),
         }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
     }
 
     /// A store of 16,384 streams, and admissions over what it scanned.
@@ -252,11 +235,6 @@ pub(crate) const fn verify_context() -> VerifyContext {
 /// both delegations inline.
 pub(crate) fn payload() -> Payload {
     payload_of(1)
-}
-
-/// One payload of each origin, with the delegations verified before.
-pub(crate) fn known_payloads(origins: u16) -> Vec<Payload> {
-    (1..=origins).map(payload_of).map(known).collect()
 }
 
 pub(crate) fn with_bad_hop_signature() -> Payload {

@@ -1,15 +1,16 @@
 //! A million messages of 100 bytes wait in the outbox, then in the receive queue.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use crate::daemon::{Daemon, Pair};
+use crate::load::lines;
+use crate::pipes::Consumer;
 use crate::rounded;
-use crate::throughput::Consumer;
-use crate::window::lines;
 
 const MESSAGES: usize = 1_000_000;
 const BATCH: usize = 5_000;
@@ -18,7 +19,7 @@ const BATCH: usize = 5_000;
 const IDLE: Duration = Duration::from_secs(5);
 
 fn peak_memory_mb(daemon: &Daemon) -> Result<f64> {
-    let pid = daemon.process.as_ref().context("not running")?.0.id();
+    let pid = daemon.pid()?;
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let peak = status
         .lines()
@@ -27,9 +28,18 @@ fn peak_memory_mb(daemon: &Daemon) -> Result<f64> {
 }
 
 fn disk_mb(daemon: &Daemon) -> Result<f64> {
-    Ok(rounded(
-        fs::metadata(daemon.path("queues/database"))?.len() as f64 / 1e6,
-    ))
+    Ok(rounded(folder_bytes(&daemon.path("queues"))? as f64 / 1e6))
+}
+
+fn folder_bytes(path: &Path) -> Result<u64> {
+    let size = |entry: std::io::Result<fs::DirEntry>| {
+        let entry = entry?;
+        match entry.metadata()? {
+            it if it.is_dir() => folder_bytes(&entry.path()),
+            it => Ok(it.len()),
+        }
+    };
+    fs::read_dir(path)?.map(size).sum()
 }
 
 struct Full {

@@ -1,6 +1,6 @@
-//! Daemons with default settings in temporary homes.
+//! Daemons with default settings in temporary homes, and the servers that they are compared with.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http::Http;
-use crate::window::PATIENCE;
+use crate::load::PATIENCE;
 
 /// A child that is killed when this is dropped.
 pub(crate) struct Process(pub(crate) Child);
@@ -23,12 +23,12 @@ impl Drop for Process {
     }
 }
 
-pub(crate) fn free_port() -> Result<u16> {
+fn free_port() -> Result<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
 /// Retries until it succeeds or patience runs out.
-pub(crate) fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let end = Instant::now() + PATIENCE;
     loop {
         match attempt() {
@@ -38,8 +38,42 @@ pub(crate) fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
+/// Another system's server, on loopback and in a temporary folder.
+pub(crate) struct Server {
+    port: u16,
+    _process: Process,
+    _folder: TempDir,
+}
+
+impl Server {
+    /// Starts the first of `programs` that is installed. `arguments` gets the port.
+    pub(crate) fn start(programs: &[&str], arguments: impl Fn(&mut Command, &str)) -> Result<Self> {
+        let (folder, port) = (TempDir::new()?, free_port()?);
+        let child = programs.iter().find_map(|program| {
+            let mut command = Command::new(program);
+            arguments(&mut command, &port.to_string());
+            command.stdout(Stdio::null()).stderr(Stdio::null());
+            command.current_dir(folder.path()).spawn().ok()
+        });
+        let missing = || format!("cannot run {}: install it", programs.join(" or "));
+        let process = Process(child.with_context(missing)?);
+        until(|| Ok(TcpStream::connect(("127.0.0.1", port))?))?;
+        Ok(Self {
+            port,
+            _process: process,
+            _folder: folder,
+        })
+    }
+
+    pub(crate) async fn connect(&self) -> Result<tokio::net::TcpStream> {
+        let socket = tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await?;
+        socket.set_nodelay(true)?;
+        Ok(socket)
+    }
+}
+
 pub(crate) struct Daemon {
-    pub(crate) process: Option<Process>,
+    process: Option<Process>,
     pub(crate) home: TempDir,
     pub(crate) did: String,
     program: PathBuf,
@@ -122,6 +156,10 @@ impl Daemon {
             "the daemon did not stop cleanly"
         );
         Ok(())
+    }
+
+    pub(crate) fn pid(&self) -> Result<u32> {
+        Ok(self.process.as_ref().context("not running")?.0.id())
     }
 
     pub(crate) fn http(&self) -> Result<Http> {

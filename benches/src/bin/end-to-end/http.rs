@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-use crate::window::PATIENCE;
+use crate::load::PATIENCE;
 
 pub(crate) struct Http(BufReader<UnixStream>);
 

@@ -1,65 +1,86 @@
-//! Messages from one program to another through two real daemons, compared with NATS JetStream.
-//!
-//! The clients of both systems are minimal and blocking, so that they leave the cores to the servers.
+//! Messages from one program to another through two real daemons, compared with Valkey or Redis and
+//! with NATS JetStream.
 
 mod backlog;
 mod daemon;
 mod http;
-mod latency;
-mod nats;
+mod load;
+mod lone;
+mod pipes;
 mod postgres;
-mod singles;
-mod throughput;
 mod window;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use daemon::Pair;
-use window::Load;
+use window::{Encoding, Row};
+
+const ROWS: [Row; 6] = [
+    row(1, 100, false),
+    row(64, 100, false),
+    row(64, 100, true),
+    row(4_096, 100, true),
+    row(4_096, 1_024, true),
+    row(256, 16_384, true),
+];
+
+const fn row(in_flight: usize, bytes: usize, batches: bool) -> Row {
+    Row {
+        in_flight,
+        bytes,
+        batches,
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Part {
-    /// Sustained rates over HTTP and from `send --lines` to `recv`
-    Rates,
-    /// Sealed transactions without the outbox, over the baseline's burst rate
-    Singles,
-    /// One-way latency of a lone message
-    Latency,
+    /// Rates and latencies with a fixed number of messages in flight
+    Window,
+    /// The rate from `send --lines` to `recv`
+    Pipes,
+    /// The admissions that `overlane bench` measures
+    Admissions,
+    /// Latency, thread switches and syncs of one message between idle daemons
+    Lone,
     /// Memory, start time and disk space with a million queued messages
     Backlog,
     /// A node in PostgreSQL against bare SQL. Runs only if named, under `scripts/postgres run`
     Postgres,
 }
 
-/// Measures delivery between two daemons with default settings. Needs `nats-server` on the PATH.
+/// Measures delivery between two daemons with default settings. Needs `valkey-server` or
+/// `redis-server`, `nats-server` and `strace` on the PATH.
 #[derive(Parser)]
-#[command(
-    after_help = "Example: end-to-end target/release/overlane --only rates --sizes 100 --seconds 5"
-)]
+#[command(after_help = "Example: end-to-end target/release/overlane --only window --rows 1,4")]
 struct Options {
     /// The overlane program
     program: PathBuf,
-    /// An overlane program without queues, to compare latency and single transactions with
+    /// Another overlane program, of version 0.2.0 or later, to compare with
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// How long each rate is sustained
-    #[arg(long, default_value_t = 30)]
+    #[arg(long, default_value_t = 2)]
     seconds: u64,
     /// Runs of each rate; the median and the range are printed
-    #[arg(long, default_value_t = NonZeroUsize::MIN)]
+    #[arg(long, default_value = "3")]
     runs: NonZeroUsize,
-    /// Body sizes in bytes
-    #[arg(long, value_delimiter = ',', default_value = "100,1024,16384")]
-    sizes: Vec<usize>,
-    /// Messages that are sent and not yet received
-    #[arg(long, value_delimiter = ',', default_value = "1,64,4096")]
-    in_flight: Vec<usize>,
+    /// The window's rows: 1 in flight; 64 in single requests; 64, 4,096, 4,096 of 1 KiB and 256 of 16 KiB in batches
+    #[arg(long, value_delimiter = ',', default_value = "1,2,3,4,5,6")]
+    rows: Vec<usize>,
+    /// The form of the window's batches
+    #[arg(long, default_value = "cbor")]
+    encoding: Encoding,
+    /// Leave out the other systems, as for a profile
+    #[arg(long)]
+    alone: bool,
     /// Run only one part
     #[arg(long)]
     only: Option<Part>,
@@ -68,109 +89,116 @@ struct Options {
     json: bool,
 }
 
+/// The figures of one run, by name.
+type Run = Vec<(&'static str, f64)>;
+
 impl Options {
+    fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+
     fn print(&self, name: &str, figures: Value) {
         if self.json {
             return println!("{}", json!({ "name": name, "figures": figures }));
         }
-        let figures = figures.as_object().into_iter().flatten();
-        let figures: Vec<_> = figures
-            .map(|(key, value)| format!("{key} {value}"))
-            .collect();
-        println!("{name:<32} {}", figures.join(", "));
-    }
-
-    /// Runs `measure`, which returns our rate and theirs in turn, and prints both.
-    fn compare(
-        &self,
-        name: &str,
-        other: &str,
-        mut measure: impl FnMut() -> Result<(f64, f64)>,
-    ) -> Result<(Rate, Rate)> {
-        let runs = (0..self.runs.get()).map(|_| measure());
-        let (ours, theirs) = runs.collect::<Result<_>>()?;
-        let (ours, theirs) = (Rate::of(ours), Rate::of(theirs));
-        self.print_rates(name, ours, (other, theirs));
-        Ok((ours, theirs))
-    }
-
-    fn print_rates(&self, name: &str, ours: Rate, (other, theirs): (&str, Rate)) {
-        let mut figures = Map::new();
-        for (system, rate) in [("overlane", ours), (other, theirs)] {
-            figures.insert(format!("{system}_per_s"), json!(rate.median as u64));
-            figures.insert(format!("{system}_range"), json!(rate.range));
-        }
-        figures.insert("ratio".into(), json!(rounded(ours.median / theirs.median)));
-        self.print(name, figures.into());
-    }
-}
-
-/// Messages per second over several runs.
-#[derive(Clone, Copy, Default)]
-struct Rate {
-    median: f64,
-    range: [u64; 2],
-}
-
-impl Rate {
-    fn of(mut runs: Vec<f64>) -> Self {
-        runs.sort_by(f64::total_cmp);
-        let at = |index: usize| runs.get(index).copied().unwrap_or_default();
-        Self {
-            median: at(runs.len() / 2),
-            range: [0, runs.len().saturating_sub(1)].map(|index| at(index) as u64),
+        println!("{name}");
+        for (key, value) in figures.as_object().into_iter().flatten() {
+            println!("  {key:<18} {value}");
         }
     }
 
-    fn max(self, other: Self) -> Self {
-        std::cmp::max_by(self, other, |a, b| a.median.total_cmp(&b.median))
+    /// Prints each figure as its median, lowest and highest value. The systems take turns within a
+    /// run, so that each ratio compares them at about the same speed of the machine.
+    fn repeat(&self, name: &str, mut measure: impl FnMut() -> Result<Run>) -> Result<()> {
+        let mut figures = BTreeMap::<_, Vec<f64>>::new();
+        for _ in 0..self.runs.get() {
+            for (key, value) in measure()? {
+                figures.entry(key).or_default().push(rounded(value));
+            }
+        }
+        let spreads = figures.into_iter().map(|(key, mut values)| {
+            values.sort_by(f64::total_cmp);
+            let spread = [values.get(values.len() / 2), values.first(), values.last()];
+            (key.to_owned(), json!(spread))
+        });
+        self.print(name, Value::Object(spreads.collect()));
+        Ok(())
     }
 }
 
 fn rounded(value: f64) -> f64 {
-    (value * 100.0).round() / 100.0
+    match value < 1_000.0 {
+        true => (value * 100.0).round() / 100.0,
+        false => value.round(),
+    }
 }
 
-fn rates(options: &Options) -> Result<()> {
-    eprintln!("Overlane seals, signs and fsyncs at both ends. JetStream does none of these.");
-    let duration = Duration::from_secs(options.seconds);
-    let pair = || Pair::start(&options.program);
-    for &bytes in &options.sizes {
-        let (mut our_best, mut their_best) = (Rate::default(), Rate::default());
-        for &in_flight in &options.in_flight {
-            let load = Load {
-                bytes,
-                in_flight,
-                duration,
-            };
-            let name = format!("{bytes} B, {in_flight} in flight");
-            let (ours, theirs) = options.compare(&name, "jetstream", || {
-                let ours = throughput::over_http(&pair()?, load)?;
-                Ok((ours, nats::rate(load)?))
-            })?;
-            (our_best, their_best) = (our_best.max(ours), their_best.max(theirs));
-        }
-        let theirs = ("jetstream", their_best);
-        if options.sizes.first() == Some(&bytes) {
-            let run = |_| throughput::over_pipes(&pair()?, bytes, duration);
-            let ours = Rate::of((0..options.runs.get()).map(run).collect::<Result<_>>()?);
-            options.print_rates(&format!("{bytes} B, send --lines to recv"), ours, theirs);
-            our_best = our_best.max(ours);
-        }
-        options.print_rates(&format!("{bytes} B, best over best"), our_best, theirs);
+fn window_run(options: &Options, row: Row) -> Result<Run> {
+    let duration = options.duration();
+    let overlane = |program: &Path, encoding| {
+        window::overlane(&Pair::start(program)?, row, duration, encoding)
+    };
+    let ours = overlane(&options.program, options.encoding)?;
+    let mut run = vec![
+        ("overlane_per_s", ours.per_s),
+        ("overlane_ms", ours.median_ms),
+    ];
+    let mut add = |[rate, latency, ratio]: [&'static str; 3], theirs: window::Figures| {
+        run.extend([
+            (rate, theirs.per_s),
+            (latency, theirs.median_ms),
+            (ratio, ours.per_s / theirs.per_s),
+        ]);
+    };
+    if !options.alone {
+        let redis = window::redis(row, duration)?;
+        add(["redis_per_s", "redis_ms", "over_redis"], redis);
+        let jetstream = window::jetstream(row, duration)?;
+        add(
+            ["jetstream_per_s", "jetstream_ms", "over_jetstream"],
+            jetstream,
+        );
+    }
+    if let Some(baseline) = &options.baseline {
+        let baseline = overlane(baseline, Encoding::Text)?;
+        add(["baseline_per_s", "baseline_ms", "over_baseline"], baseline);
+    }
+    Ok(run)
+}
+
+fn windows(options: &Options) -> Result<()> {
+    for number in &options.rows {
+        let row = ROWS.get(number.wrapping_sub(1));
+        let row = *row.context("the rows are numbered from 1 to 6")?;
+        let client = if row.batches {
+            "batches"
+        } else {
+            "a request each"
+        };
+        let name = format!("{} in flight, {} B, {client}", row.in_flight, row.bytes);
+        options.repeat(&name, || window_run(options, row))?;
     }
     Ok(())
 }
 
-fn singles(options: &Options) -> Result<()> {
-    let duration = Duration::from_secs(options.seconds);
-    options.compare("single transactions", "baseline", || {
-        let ours = singles::sustained(&Pair::start(&options.program)?, duration)?;
-        let burst = |program: &PathBuf| singles::burst(&Pair::start(program)?);
-        let theirs = options.baseline.as_ref().map(burst).transpose()?;
-        Ok((ours, theirs.unwrap_or(f64::NAN)))
-    })?;
-    Ok(())
+fn admissions_run(options: &Options) -> Result<Run> {
+    let rate = |program: &Path| -> Result<f64> {
+        let (home, time) = (tempfile::tempdir()?, format!("{}s", options.seconds));
+        let mut bench = Command::new(program);
+        bench.arg("--home").arg(home.path()).arg("bench");
+        bench.args(["--json", "--time", &time, "--dir"]);
+        let output = bench.arg(home.path()).output()?;
+        ensure!(output.status.success(), "{output:?}");
+        let report: Value = serde_json::from_slice(&output.stdout)?;
+        let rate = report.pointer("/admissions/per_second");
+        rate.and_then(Value::as_f64).context("no rate is reported")
+    };
+    let ours = rate(&options.program)?;
+    let mut run = vec![("overlane_per_s", ours)];
+    if let Some(theirs) = options.baseline.as_deref().map(rate).transpose()? {
+        run.extend([("baseline_per_s", theirs), ("over_baseline", ours / theirs)]);
+    }
+    Ok(run)
 }
 
 fn in_postgres(options: &Options) -> Result<()> {
@@ -178,7 +206,7 @@ fn in_postgres(options: &Options) -> Result<()> {
         std::env::var_os("TEST_POSTGRES_URL").is_some(),
         "TEST_POSTGRES_URL names no server: start this command with `scripts/postgres run`"
     );
-    let duration = Duration::from_secs(options.seconds);
+    let duration = options.duration();
     for _ in 0..options.runs.get() {
         options.print("replay commits, 512 in flight", postgres::replay(duration)?);
         let delivered = postgres::end_to_end(&options.program, duration)?;
@@ -190,23 +218,31 @@ fn in_postgres(options: &Options) -> Result<()> {
 fn main() -> Result<()> {
     let options = Options::parse();
     let runs = |part| options.only.is_none_or(|only| only == part);
+    let pair = || Pair::start(&options.program);
     if options.only == Some(Part::Postgres) {
         return in_postgres(&options);
     }
-    if runs(Part::Rates) {
-        rates(&options)?;
+    if runs(Part::Window) {
+        windows(&options)?;
     }
-    if runs(Part::Singles) {
-        singles(&options)?;
+    if runs(Part::Pipes) {
+        options.repeat("100 B, send --lines to recv", || {
+            let rate = pipes::rate(&pair()?, 100, options.duration())?;
+            Ok(vec![("overlane_per_s", rate)])
+        })?;
     }
-    if runs(Part::Latency) {
-        options.print(
-            "lone message, median",
-            latency::measure(&options.program, options.baseline.as_deref())?,
-        );
+    if runs(Part::Admissions) {
+        options.repeat("overlane bench, admissions", || admissions_run(&options))?;
+    }
+    if runs(Part::Lone) {
+        options.print("a lone message", lone::measure(&pair()?)?);
+        if let Some(baseline) = &options.baseline {
+            let theirs = lone::measure(&Pair::start(baseline)?)?;
+            options.print("a lone message, baseline", theirs);
+        }
     }
     if runs(Part::Backlog) {
-        let [outbox, queue] = backlog::measure(&mut Pair::start(&options.program)?)?;
+        let [outbox, queue] = backlog::measure(&mut pair()?)?;
         options.print("1,000,000 in the outbox", outbox);
         options.print("1,000,000 in the receive queue", queue);
     }

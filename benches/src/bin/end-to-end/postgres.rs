@@ -17,8 +17,9 @@ use overlane_storage_postgres::testkit::TestDatabase;
 use serde_json::{Value, json};
 
 use crate::daemon::Pair;
+use crate::load::{Load, PATIENCE, lines};
 use crate::rounded;
-use crate::window::{Load, PATIENCE, lines};
+use crate::window::{self, Encoding};
 use workload::Workload;
 
 const ADMISSIONS_IN_FLIGHT: usize = 512;
@@ -165,7 +166,8 @@ fn delivered(program: &Path, duration: Duration, in_sql: bool) -> Result<f64> {
         duration,
     };
     if !in_sql {
-        return crate::throughput::over_http(&pair, load);
+        let row = crate::row(MESSAGES_IN_FLIGHT, BODY_BYTES, true);
+        return Ok(window::overlane(&pair, row, duration, Encoding::Cbor)?.per_s);
     }
     let (mut sending, mut worker) = (pair.sender.http()?, database.session());
     worker.batch("LISTEN overlane")?;

@@ -1,4 +1,4 @@
-//! Sustained rates of Overlane.
+//! The sustained rate from `send --lines` to `recv`, and a blocking consumer over HTTP.
 
 use std::io::{Read, Write};
 use std::process::Stdio;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::daemon::{Daemon, Pair, Process};
 use crate::http::Http;
-use crate::window::{Load, lines};
+use crate::load::{Load, lines};
 
 /// Lines between the two commands. It keeps the outbox from absorbing a rate that is not sustained.
 const LINES_IN_FLIGHT: usize = 65_536;
@@ -61,16 +61,7 @@ impl Consumer {
     }
 }
 
-pub(crate) fn over_http(pair: &Pair, load: Load) -> Result<f64> {
-    let (mut sending, mut consumer) = (pair.sender.http()?, Consumer::of(&pair.receiver)?);
-    let request = pair.batch_request();
-    load.run(
-        |count| sending.call(&request, &lines(load.bytes, count)).map(drop),
-        || consumer.consume(),
-    )
-}
-
-pub(crate) fn over_pipes(pair: &Pair, bytes: usize, duration: Duration) -> Result<f64> {
+pub(crate) fn rate(pair: &Pair, bytes: usize, duration: Duration) -> Result<f64> {
     let mut send = pair
         .sender
         .command(&["send", &pair.receiver.did, "--lines"]);

@@ -1,4 +1,4 @@
-//! The load that both systems get: a fixed number of messages between producer and consumer.
+//! A load for blocking clients: a fixed number of messages between producer and consumer.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;

@@ -1,0 +1,227 @@
+//! Admission by a real node: signed transactions arrive on WebRTC data channels, and count once they
+//! are durable in its receive queue and a consumer has them. The consumer acknowledges each.
+//!
+//! The transactions are signed before the clock starts. They are not sealed, and each has one
+//! message. Their senders' links run in this process, on the same cores.
+
+use std::hint::black_box;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, bail};
+use ed25519_dalek::{Signer as _, SigningKey};
+use futures_util::future::try_join_all;
+use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
+use overlane_core::transaction::{
+    Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
+};
+use overlane_core::{Class, Did, NetworkId, TxId};
+use overlane_node::delivery::{BATCH_MAX, Disposition};
+use overlane_node::link::{LinkConfig, LinkEvent, LinkHandle, LinkIdentity, Links};
+use overlane_node::{Node, NodeBuilder};
+use tokio::sync::{Notify, mpsc};
+use zeroize::Zeroizing;
+
+/// The network of a new home.
+const NETWORK: NetworkId = NetworkId(1);
+
+/// The links that forward for many origins. A node lets one link introduce only so many streams.
+const RELAYS: usize = 32;
+
+/// A node that takes longer than this for one sample has refused a transaction.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The yardstick: two calls of the library's strict check, `count` times, on every core.
+pub(crate) fn verify_strict(count: usize) -> Duration {
+    let (signer, message) = (SigningKey::from_bytes(&[1; 32]), [7; 32]);
+    let (key, signature) = (signer.verifying_key(), signer.sign(&message));
+    let (taken, started) = (AtomicUsize::new(0), Instant::now());
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while taken.fetch_add(1, Ordering::Relaxed) < 2 * count {
+                    assert!(key.verify_strict(black_box(&message), &signature).is_ok());
+                }
+            });
+        }
+    });
+    started.elapsed()
+}
+
+fn now_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.unwrap_or_default().as_millis() as u64
+}
+
+fn life() -> Life {
+    Life {
+        issued_ms: now_ms(),
+        ttl_ms: PROOF_TTL_DEFAULT_MS,
+    }
+}
+
+fn signer(number: usize) -> Result<Signer> {
+    let seed = |of| Zeroizing::new(blake3::derive_key(of, &number.to_le_bytes()));
+    let (account, life) = (Account::ed25519(seed("account"))?, life());
+    let delegatee = Delegatee::from_seed(seed("delegatee"));
+    let delegation = Delegation::issue(&account, &delegatee, NETWORK, life)?;
+    let context = VerifyContext {
+        network: NETWORK,
+        now_ms: life.issued_ms,
+    };
+    Ok(Signer::new(delegatee, delegation.verify(&context)?)?)
+}
+
+#[derive(Debug)]
+struct Identity(Signer, AtomicU64);
+
+impl LinkIdentity for Identity {
+    fn signer(&self) -> Signer {
+        self.0.clone()
+    }
+
+    fn now_ms(&self) -> u64 {
+        now_ms()
+    }
+
+    fn nonce(&self) -> [u8; 32] {
+        let number = self.1.fetch_add(1, Ordering::Relaxed);
+        let own = [&self.0.did().0[..], &number.to_be_bytes()[..]].concat();
+        blake3::derive_key("nonce", &own)
+    }
+}
+
+/// A link to the node, without a node at this end.
+struct Sender {
+    signer: Signer,
+    link: LinkHandle,
+    room: Arc<Notify>,
+    _links: Links,
+}
+
+impl Sender {
+    async fn dial(signer: Signer, url: &str) -> Result<Self> {
+        let identity = Identity(signer.clone(), AtomicU64::new(0));
+        let (links, mut events) = Links::start(LinkConfig::default(), Arc::new(identity));
+        links.dial(url).await?;
+        let Some(LinkEvent::Up { link, .. }) = events.recv().await else {
+            bail!("the link did not come up");
+        };
+        let link = links.handle(link).context("the link is down")?;
+        let room = Arc::new(Notify::new());
+        tokio::spawn(listen(link.clone(), events, Arc::clone(&room)));
+        Ok(Self {
+            signer,
+            link,
+            room,
+            _links: links,
+        })
+    }
+
+    async fn send(&self, frames: Vec<Vec<u8>>) -> Result<()> {
+        for frame in frames {
+            // A link that is down shows as a sample that never ends.
+            while self.link.send(Class::Application, frame.clone()).is_err() {
+                self.room.notified().await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Discards what the node sends, which is its ring's traffic.
+async fn listen(link: LinkHandle, mut events: mpsc::Receiver<LinkEvent>, room: Arc<Notify>) {
+    while let Some(event) = events.recv().await {
+        match event {
+            LinkEvent::Frames { class, frames, .. } => link.taken(class, frames.len()),
+            _ => room.notify_one(),
+        }
+    }
+}
+
+/// A node and its senders.
+pub(crate) struct Loaded {
+    node: Node,
+    origins: Vec<Signer>,
+    senders: Vec<Sender>,
+    signed: usize,
+}
+
+impl Loaded {
+    /// One origin uses its own link. More of them are forwarded by [`RELAYS`] links, for which the
+    /// node's link limit is raised; all its other settings are the defaults.
+    pub(crate) async fn start(home: &Path, origins: usize) -> Result<Self> {
+        let builder = NodeBuilder::open(home).await?;
+        let (builder, hops) = match origins {
+            1 => (builder, 0..1),
+            _ => (builder.links_max(2 * RELAYS), origins..origins + RELAYS),
+        };
+        let node = builder.spawn().await?;
+        let url = node.url().context("the node is not listening")?.to_string();
+        let mut senders = Vec::new();
+        for hop in hops {
+            senders.push(Sender::dial(signer(hop)?, &url).await?);
+        }
+        Ok(Self {
+            node,
+            origins: (0..origins).map(signer).collect::<Result<_>>()?,
+            senders,
+            signed: 0,
+        })
+    }
+
+    /// Signs the next `count` transactions, from each origin in turn. Returns each sender's frames.
+    fn sign(&mut self, count: usize, to: Did) -> Result<Vec<Vec<Vec<u8>>>> {
+        let (mut frames, life) = (vec![Vec::new(); self.senders.len()], life());
+        for number in self.signed..self.signed + count {
+            let origin = self.origins.get(number % self.origins.len());
+            let hop = number % self.senders.len();
+            let ((origin, sender), frames) = origin
+                .zip(self.senders.get(hop))
+                .zip(frames.get_mut(hop))
+                .context("no sender")?;
+            let draft = Draft {
+                destination: to,
+                tx_id: TxId((number as u128).to_be_bytes()),
+                sequence: (number / self.origins.len()) as u64,
+                message: Message::Application {
+                    namespace: Namespace::default(),
+                    body: &[b'x'; 100],
+                },
+                life,
+            };
+            let transaction = Transaction::sign(&draft, origin)?;
+            let payload =
+                Payload::carry(transaction, RelayFields::direct(to), &sender.signer, life);
+            frames.push(payload?.to_frame(|_| false));
+        }
+        self.signed += count;
+        Ok(frames)
+    }
+
+    /// The time until the consumer has `count` more messages.
+    pub(crate) async fn admit(&mut self, count: usize) -> Result<Duration> {
+        let frames = self.sign(count, self.node.did())?;
+        let started = Instant::now();
+        let sends = self.senders.iter().zip(frames);
+        let sends = try_join_all(sends.map(|(sender, frames)| sender.send(frames)));
+        let consume = async {
+            let (mut receiver, queue) = (self.node.receiver(), self.node.queue());
+            let (mut received, mut acks) = (0, Vec::new());
+            while received < count {
+                let messages = receiver.batch(BATCH_MAX, true).await?;
+                received += messages.len();
+                let ids = messages.iter().map(|it| it.id).collect();
+                acks.push(queue.settle(ids, Disposition::Ack));
+            }
+            let elapsed = started.elapsed();
+            try_join_all(acks).await?;
+            anyhow::Ok(elapsed)
+        };
+        let both = tokio::time::timeout(PATIENCE, async { tokio::try_join!(sends, consume) });
+        Ok(both.await.context("not every transaction was admitted")??.1)
+    }
+}
