@@ -53,6 +53,11 @@ const COMPACT_MIN_BYTES: u64 = 1 << 20;
 /// share a commit. Their own commit would delay the next message.
 const COMMIT_DELAY_MS: u64 = 10;
 
+/// While messages arrive at least this often, a consumer's ack may wait [`ACK_DELAY_MS`] for the
+/// commit of the next one.
+const ARRIVING_MS: u64 = 10;
+const ACK_DELAY_MS: u64 = 2;
+
 /// A node that is still joining the ring holds its own mail, and hands it off once it has joined. A
 /// stop waits until this long after the first link.
 const HANDOFF_MS: u64 = 2_500;
@@ -167,6 +172,10 @@ pub struct Queues {
     committed_ms: u64,
     /// When changes are committed even if no output waits for them.
     commit_at_ms: Option<u64>,
+    /// The consumers' acks whose answers are staged; `None` if those never wait.
+    acks: Option<BTreeSet<RequestId>>,
+    /// Until when the next message is expected.
+    arriving_until_ms: u64,
     failure: Option<StoreError>,
     outputs: VecDeque<Output>,
 }
@@ -265,6 +274,8 @@ impl Queues {
             round_bytes: 0,
             committed_ms: now.steady_ms,
             commit_at_ms: None,
+            acks: None,
+            arriving_until_ms: 0,
             failure: None,
             outputs: VecDeque::new(),
         })
@@ -301,6 +312,12 @@ impl Queues {
     /// arrivals, which stops everything on its link.
     pub fn use_allowance(&mut self) {
         self.queue.singles.allowance.get_or_insert_default();
+    }
+
+    /// From now on, while a consumer waits and messages keep arriving, an ack shares the commit of the
+    /// next arrival instead of delaying it. Its answer then takes up to 2 ms longer.
+    pub fn let_acks_wait(&mut self) {
+        self.acks.get_or_insert_default();
     }
 
     /// What the receive queue can take as of the last [`flush`](Self::flush).
@@ -428,6 +445,7 @@ impl Queues {
 
     fn handle_arrival(&mut self, arrival: Arrival) -> Stored {
         self.round_bytes += arrival.body.len();
+        self.arriving_until_ms = self.cx.after(ARRIVING_MS);
         let (cx, from) = (&mut self.cx, arrival.source.from);
         let frame = if let Some(frame) = frame_of(&arrival) {
             frame
@@ -583,6 +601,9 @@ impl Queues {
                 None
             }
             Request::Settle(ids, how, consumer) => {
+                if let (Some(acks), crate::Disposition::Ack) = (&mut self.acks, how) {
+                    acks.insert(id);
+                }
                 Some(Response::Ids(queue.settle_all(cx, ids, how, consumer)?))
             }
             Request::Nack(tokens, nack) => Some(Response::Ids(queue.nack(cx, tokens, &nack)?)),
@@ -659,6 +680,15 @@ impl Queues {
         {
             self.fail(error);
         }
+        if self.commit_at_ms.is_none() || self.failure.is_some() {
+            self.release_staged();
+        }
+        let released = self.retransmittable.drain(..).map(Action::Release);
+        self.outputs.extend(released.map(Output::Action));
+    }
+
+    fn release_staged(&mut self) {
+        self.acks.iter_mut().for_each(BTreeSet::clear);
         for output in self.cx.staged.drain(..) {
             if let Output::Response(id, _) = &output {
                 self.unanswered.remove(id);
@@ -666,8 +696,6 @@ impl Queues {
             }
             self.outputs.push_back(output);
         }
-        let released = self.retransmittable.drain(..).map(Action::Release);
-        self.outputs.extend(released.map(Output::Action));
     }
 
     /// Commits what the last [`flush`](Self::flush) left for later. Call it before a shutdown.
@@ -680,6 +708,28 @@ impl Queues {
             && let Err(error) = self.cx.rows.commit()
         {
             self.fail(error);
+        }
+        // Inputs since the last flush have not been written.
+        if self.round_bytes == 0 {
+            self.release_staged();
+        }
+    }
+
+    /// How long the changes may wait to share a commit.
+    fn commit_delay_ms(&self) -> u64 {
+        let is_about_acks = |output: &Output| match output {
+            Output::Response(id, _) => self.acks.as_ref().is_some_and(|acks| acks.contains(id)),
+            Output::Action(action) => self.acks.is_some() && matches!(action, Action::Consumed(..)),
+        };
+        if self.cx.staged.is_empty() {
+            COMMIT_DELAY_MS
+        } else if self.cx.now.steady_ms < self.arriving_until_ms
+            && self.queue.awaits_arrivals()
+            && self.cx.staged.iter().all(is_about_acks)
+        {
+            ACK_DELAY_MS
+        } else {
+            0
         }
     }
 
@@ -723,10 +773,9 @@ impl Queues {
         }
         self.peak_bytes = self.peak_bytes.max(self.bytes());
         let now_ms = self.cx.now.steady_ms;
-        if self.cx.rows.is_urgent()
-            && self.cx.staged.is_empty()
-            && *self.commit_at_ms.get_or_insert(now_ms + COMMIT_DELAY_MS) > now_ms
-        {
+        let at_ms = (now_ms + self.commit_delay_ms()).min(self.commit_at_ms.unwrap_or(u64::MAX));
+        if self.cx.rows.is_urgent() && at_ms > now_ms {
+            self.commit_at_ms = Some(at_ms);
             return Ok(());
         }
         self.commit_at_ms = None;

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use super::ReceiveQueue;
 use super::cursor::{Cursor, Cursors};
+use super::leases::{Lease, Leases};
 use super::marks::Mark;
 use super::pages::{Page, Totals, add_reason, is_large};
 use super::retries::Lane;
@@ -35,17 +36,9 @@ pub(crate) struct Demand {
     pub(crate) wait: bool,
 }
 
-pub(super) struct Lease {
-    pub(super) number: u64,
-    serial: Option<NonZeroU64>,
-    pub(super) consumer: ConsumerId,
-    pub(super) until_ms: Option<u64>,
-    pub(super) at_most_once: bool,
-}
-
 #[derive(Default)]
 pub(super) struct Consumers {
-    pub(super) leases: BTreeMap<MessageId, Lease>,
+    pub(super) leases: Leases,
     /// How many leases each consumer has.
     unacked: BTreeMap<ConsumerId, usize>,
     demands: Vec<Demand>,
@@ -72,14 +65,14 @@ impl Consumers {
     }
 
     /// The lease that a token names, unless it has ended.
-    pub(super) fn lease_of(&mut self, token: LeaseToken) -> Option<&mut Lease> {
-        let lease = self.leases.get_mut(&token.id)?;
+    pub(super) fn lease_of(&self, token: LeaseToken) -> Option<Lease> {
+        let lease = self.leases.get(token.id)?;
         (token.serial.is_none() || token.serial == lease.serial).then_some(lease)
     }
 
     /// Ends a message's lease.
     pub(super) fn end(&mut self, id: MessageId) -> Option<Lease> {
-        let lease = self.leases.remove(&id)?;
+        let lease = self.leases.remove(id)?;
         match self.unacked.get_mut(&lease.consumer) {
             Some(count) if *count > 1 => *count -= 1,
             _ => _ = self.unacked.remove(&lease.consumer),
@@ -141,6 +134,12 @@ impl ReceiveQueue {
         self.consumers.demands.push(demand);
     }
 
+    /// Whether a consumer waits and no message does, so that an arrival is handed over at once.
+    pub(crate) fn awaits_arrivals(&self) -> bool {
+        let (totals, leased) = (&self.pages.totals, self.consumers.leases.len() as u64);
+        !self.consumers.demands.is_empty() && totals.messages <= leased + totals.parked
+    }
+
     /// Whether the request was still waiting.
     pub(crate) fn abandon(&mut self, id: RequestId) -> bool {
         self.consumers
@@ -160,7 +159,11 @@ impl ReceiveQueue {
         let (until_ms, mut missed) = (cx.after(lease_ms), Vec::new());
         for token in tokens {
             match self.consumers.lease_of(token) {
-                Some(lease) => lease.until_ms = lease.until_ms.map(|_| until_ms),
+                Some(mut lease) => {
+                    lease.until_ms = lease.until_ms.map(|_| until_ms);
+                    self.consumers.leases.remove(token.id);
+                    self.consumers.leases.insert(token.id, lease);
+                }
                 None => missed.push(token.id),
             }
         }
@@ -230,7 +233,7 @@ impl ReceiveQueue {
             for (number, entry) in select(page, filter, from..end, restored_to) {
                 let (record, mark) = entry;
                 if mark.parked
-                    || leases.contains_key(&page.id(record))
+                    || leases.get(page.id(record)).is_some()
                     || retries.due_ms(number).is_some()
                 {
                     continue;

@@ -6,6 +6,7 @@ mod consume;
 mod cursor;
 mod extended;
 mod intake;
+mod leases;
 mod list;
 mod mailed_acks;
 mod marks;

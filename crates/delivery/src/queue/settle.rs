@@ -6,7 +6,8 @@ use std::mem::take;
 use bytes::Bytes;
 
 use super::ReceiveQueue;
-use super::consume::{Lease, select};
+use super::consume::select;
+use super::leases::Lease;
 use super::marks::Mark;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -42,7 +43,7 @@ impl ReceiveQueue {
     ) -> Stored<Vec<MessageId>> {
         let mut missed = Vec::new();
         for id in ids {
-            let lease = self.consumers.leases.get(&id);
+            let lease = self.consumers.leases.get(id);
             let number = match (how, lease) {
                 (Disposition::Ack | Disposition::Retry, None) => self.pages.find(cx, id)?,
                 (Disposition::Ack, Some(lease)) => Some(lease.number),
@@ -193,8 +194,7 @@ impl ReceiveQueue {
         let is_due = |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| at_ms <= now_ms);
         if is_due(self.consumers.expiry_ms) {
             self.end_leases(cx, "its lease expired", |lease| is_due(lease.until_ms))?;
-            let leases = self.consumers.leases.values();
-            self.consumers.expiry_ms = leases.filter_map(|it| it.until_ms).min();
+            self.consumers.expiry_ms = self.consumers.leases.expiry_ms();
         }
         for _ in 0..ROUND_RETRIES_MAX {
             let Some((_, number)) = self.retries.next().filter(|it| it.0 <= now_ms) else {
@@ -219,10 +219,9 @@ impl ReceiveQueue {
         reason: &str,
         ended: impl Fn(&Lease) -> bool,
     ) -> Stored {
-        let leases = self.consumers.leases.iter();
+        let leases = self.consumers.leases.matching(ended);
         let ended: BTreeMap<_, _> = leases
-            .filter(|(_, lease)| ended(lease))
-            .map(|(id, lease)| (lease.number, (*id, lease.consumer)))
+            .map(|(id, lease)| (lease.number, (id, lease.consumer)))
             .collect();
         let mut blamed = BTreeSet::new();
         for (number, (id, consumer)) in ended {

@@ -7,6 +7,7 @@
     reason = "a test that cannot go on has failed"
 )]
 
+mod acks;
 mod bounded;
 mod calls;
 mod clocks;

@@ -110,6 +110,7 @@ impl QueueSetup {
 
     fn machine(&self, mut queues: Queues, now: Now) -> QueueMachine {
         queues.use_allowance();
+        queues.let_acks_wait();
         QueueMachine {
             queues,
             backlog: self.backlog.clone(),
@@ -256,6 +257,8 @@ impl Machine for QueueMachine {
 
     fn close(&mut self) {
         self.queues.close();
+        // Answers the acks that waited for a commit.
+        while self.poll_output().is_some() {}
     }
 }
 
