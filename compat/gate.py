@@ -18,6 +18,8 @@ import queues
 from harness import Home, Mismatch, Program, sandbox, written_at
 
 COMPAT_DIR = Path(__file__).resolve().parent
+# The releases describe this body as a JSON array, although they too read raw bytes.
+MISDESCRIBED = {"POST /v1/upload request $ array", "POST /v1/upload request $[] integer"}
 # 2026-01-01. The fixtures have expired by the real clock, so a broken clock shift fails at once.
 RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
@@ -51,7 +53,7 @@ def report_usable(archive: Path) -> None:
 
 
 def keeps_lines(name: str, current: set[str]) -> bool:
-    return all([report(path, read_list(path), read_list(path) - current) for path in recorded(name)])
+    return all([report(path, read_list(path), read_list(path) - current - MISDESCRIBED) for path in recorded(name)])
 
 
 def keeps_fields(name: str, program: Program) -> bool:

@@ -145,6 +145,11 @@ pub const ENTRIES: &[Entry] = &[
         "split the batch, or use `{overlane} share` for a large file",
     ),
     entry(
+        "api/unsupported_body",
+        "The request's body has a type or an encoding that the route would misread. None of it took effect.",
+        "send the body uncompressed, with the Content-Type that the error names",
+    ),
+    entry(
         "api/watched",
         "Another watcher is already connected. Only one can run at a time.",
         "stop the other `{overlane} watch`, or use `{overlane} recv`, which allows several \

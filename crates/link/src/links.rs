@@ -474,4 +474,13 @@ impl Links {
         };
         links.into_iter().map(status).collect()
     }
+
+    /// Whether the open link to `peer` is disturbed, if there is one. Cheaper than [`status`](Self::status).
+    pub fn is_disturbed(&self, peer: Did) -> Option<bool> {
+        let link = {
+            let registry = lock(&self.shared.registry);
+            registry.link(registry.up_to(peer)?)?
+        };
+        Some(link.is_disturbed())
+    }
 }

@@ -12,11 +12,13 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use axum::Router;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::Response;
-use axum::{Extension, Router};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use overlane_core::signal::Source;
@@ -93,7 +95,8 @@ pub(super) async fn serve_sources(
     source: impl Fn(IpAddr) -> Source,
     stop: impl Future<Output = ()>,
 ) {
-    let router = router.layer(map_response(close_after));
+    // Giving it a state builds each route once, instead of for every request.
+    let router: Router = router.layer(map_response(close_after)).with_state(());
     let mut open: HashMap<Id, Source> = HashMap::new();
     // Dropping the set, by return or by cancellation, ends every connection.
     let mut connections = JoinSet::new();
@@ -113,8 +116,8 @@ pub(super) async fn serve_sources(
                     tracing::debug!(%address, held, "hung up on a source with its share of connections");
                     continue;
                 }
-                let router = router.clone().layer(Extension(Remote { address, source }));
-                let task = connections.spawn(connection(stream, router, limits));
+                let remote = Remote { address, source };
+                let task = connections.spawn(connection(stream, router.clone(), remote, limits));
                 open.insert(task.id(), source);
             }
         }
@@ -155,14 +158,20 @@ async fn close_after(mut response: Response) -> Response {
     response
 }
 
-async fn connection(stream: TcpStream, router: Router, limits: ServerLimits) {
+async fn connection(stream: TcpStream, router: Router, remote: Remote, limits: ServerLimits) {
     // Small frames of a WebSocket link must not wait for an acknowledgement.
     let _ = stream.set_nodelay(true);
+    // A layer would copy every route for each connection.
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(remote);
+        router.call(request)
+    });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(limits.head_deadline)
         .max_buf_size(HEAD_MAX_BYTES)
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
+        .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
     match timeout(limits.connection_deadline, served).await {
         Ok(Ok(())) => {}

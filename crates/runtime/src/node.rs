@@ -193,6 +193,12 @@ impl Node {
         self.parts().links.status()
     }
 
+    /// Whether the open link to `peer` is disturbed, if there is one.
+    #[doc(hidden)]
+    pub fn link_disturbed(&self, peer: Did) -> Option<bool> {
+        self.parts().links.is_disturbed(peer)
+    }
+
     // Messages.
 
     /// Loses a message if the program fails on it; use [`receiver`](Self::receiver) instead.

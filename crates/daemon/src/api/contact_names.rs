@@ -37,11 +37,13 @@ pub(super) const FIELDS: &[&str] = &[
     "with",
 ];
 
-/// Routes that carry bulk data, or name contacts themselves.
+/// Routes that carry bulk data, name contacts themselves, or have none to name.
 const SKIPPED: &[&str] = &[
+    "/v1/ack",
     "/v1/contacts",
     "/v1/fetch",
     "/v1/messages",
+    "/v1/nack",
     "/v1/openapi.json",
     "/v1/receive",
 ];

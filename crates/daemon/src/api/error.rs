@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
+use axum::http::header::WWW_AUTHENTICATE;
 use axum::response::{IntoResponse, Response};
 use overlane_core::transaction::NamespaceTooLong;
 use overlane_core::{Coded, Did, Fault, NetworkId};
@@ -27,6 +28,15 @@ pub enum ApiError {
     /// No route has this path and method.
     #[error("no such route or method")]
     NoSuchRequest,
+    /// The route exists, but not with this method.
+    #[error("the route does not take this method")]
+    WrongMethod,
+    /// The body's type or encoding would be misread.
+    #[error("{cause}")]
+    UnsupportedBody {
+        /// What it is, and what to send instead.
+        cause: String,
+    },
     /// The request is invalid for its route.
     #[error("invalid request: {cause}")]
     BadRequest {
@@ -201,7 +211,8 @@ pub enum ApiError {
 impl Coded for ApiError {
     fn code(&self) -> &'static str {
         match self {
-            Self::NoSuchRequest => "api/no_such_request",
+            Self::NoSuchRequest | Self::WrongMethod => "api/no_such_request",
+            Self::UnsupportedBody { .. } => "api/unsupported_body",
             Self::BadRequest { .. } => "api/bad_request",
             Self::BadDestination { .. } => "api/bad_destination",
             Self::BadDigest { .. } => "api/bad_digest",
@@ -245,6 +256,8 @@ impl Coded for ApiError {
     fn fault(&self) -> Fault {
         match self {
             Self::NoSuchRequest
+            | Self::WrongMethod
+            | Self::UnsupportedBody { .. }
             | Self::BadRequest { .. }
             | Self::BadDestination { .. }
             | Self::BadDigest { .. }
@@ -318,7 +331,10 @@ const REFUSED_WITH: &[StatusCode] = &[
     StatusCode::UNAUTHORIZED,
     StatusCode::FORBIDDEN,
     StatusCode::NOT_FOUND,
+    StatusCode::METHOD_NOT_ALLOWED,
     StatusCode::CONFLICT,
+    StatusCode::PAYLOAD_TOO_LARGE,
+    StatusCode::UNSUPPORTED_MEDIA_TYPE,
     StatusCode::FAILED_DEPENDENCY,
     StatusCode::SERVICE_UNAVAILABLE,
 ];
@@ -329,6 +345,17 @@ impl ApiError {
             (Self::NoSuchRequest | Self::Delivery(DeliveryError::Unknown(_)), _) => {
                 StatusCode::NOT_FOUND
             }
+            (Self::WrongMethod, _) => StatusCode::METHOD_NOT_ALLOWED,
+            (Self::UnsupportedBody { .. }, _) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            // The request does not fit into an empty outbox.
+            (
+                Self::Delivery(DeliveryError::OutboxFull {
+                    used_bytes,
+                    needed_bytes,
+                    budget_bytes,
+                }),
+                _,
+            ) if needed_bytes > budget_bytes || *used_bytes == 0 => StatusCode::PAYLOAD_TOO_LARGE,
             (Self::NoToken, _) => StatusCode::UNAUTHORIZED,
             (Self::HostNotAllowed | Self::OriginNotAllowed, _) => StatusCode::FORBIDDEN,
             (
@@ -339,7 +366,7 @@ impl ApiError {
                 _,
             ) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Fault::Usage) => StatusCode::BAD_REQUEST,
-            (_, Fault::RefusedByBound) => StatusCode::CONFLICT,
+            (_, Fault::RefusedByBound) => limit_status(self.code()),
             (_, Fault::StoreFailedClosed) => StatusCode::SERVICE_UNAVAILABLE,
             // The request depended on another node.
             (_, Fault::PeerMisbehaved | Fault::Unreachable) => StatusCode::FAILED_DEPENDENCY,
@@ -347,9 +374,34 @@ impl ApiError {
     }
 }
 
+/// Clients retry after 409, so a limit that the same request will always meet gets another status.
+fn limit_status(code: &str) -> StatusCode {
+    match code.split_once('/').unwrap_or_default() {
+        (
+            _,
+            "too_large" | "folder_too_large" | "record_too_large" | "oversized" | "over_bound"
+            | "quota_over_burst",
+        ) => StatusCode::PAYLOAD_TOO_LARGE,
+        (
+            "overlay",
+            "not_member" | "removed" | "other_overlay" | "invitation_expired" | "invitation_used"
+            | "invitation_revoked",
+        ) => StatusCode::FORBIDDEN,
+        (
+            _,
+            "namespace_too_long" | "note_too_long" | "life_too_long" | "too_many_hops"
+            | "not_message" | "not_watching",
+        ) => StatusCode::BAD_REQUEST,
+        _ => StatusCode::CONFLICT,
+    }
+}
+
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        (self.status(), Json(Refusal::of(&self))).into_response()
+        let status = self.status();
+        let challenge =
+            (status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, "Bearer")]);
+        (status, challenge, Json(Refusal::of(&self))).into_response()
     }
 }
 

@@ -1,16 +1,15 @@
 //! Reads the parameters, headers and bodies of requests.
 
-use std::time::Duration;
-
 use axum::body::Bytes;
-use axum::extract::Query;
-use axum::extract::rejection::{BytesRejection, JsonRejection, PathRejection, QueryRejection};
-use axum::http::header::CONTENT_TYPE;
+use axum::extract::rejection::{BytesRejection, PathRejection, QueryRejection};
+use axum::extract::{FromRequest, Query, Request};
 use axum::http::{HeaderMap, StatusCode};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use overlane_runtime::delivery::{BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES};
-use overlane_runtime::input::parse_duration;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
+use super::body::{Content, from_cbor};
+pub(super) use super::duration::Period;
 use super::error::ApiError;
 use super::json::Json;
 use super::object::Object;
@@ -21,22 +20,27 @@ pub(super) const REQUEST_MAX_BYTES: usize = 256 << 10;
 pub(super) type Answer<T> = Result<Json<T>, ApiError>;
 
 /// A request's body, or why it is invalid.
-pub(super) type Asked<T> = Result<Json<Object<T>>, JsonRejection>;
+pub(super) type Asked<T> = Result<Json<Object<T>>, ApiError>;
 
 pub(super) type Params<T> = Result<Query<T>, QueryRejection>;
 
 pub(super) type RawBody = Result<Bytes, BytesRejection>;
 
-/// A duration in a query parameter.
-#[derive(Debug, Clone, Copy, Default, Deserialize)]
-#[serde(try_from = "String")]
-pub(super) struct Period(pub(super) Duration);
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
+    type Rejection = ApiError;
 
-impl TryFrom<String> for Period {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        parse_duration(&text).map(Self)
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
+        let headers = request.headers().clone();
+        let body = Bytes::from_request(request, state).await;
+        let body = body.map_err(|rejection| bad_request(rejection.body_text()))?;
+        match Content::read(&headers, body)? {
+            Content::Json(json) => Ok(Self(axum::Json::<T>::from_bytes(&json)?.0)),
+            Content::Cbor(cbor) => from_cbor(&cbor).map(Self).map_err(bad_request),
+            // An HTML form cannot set this header.
+            Content::Text(_) => Err(bad_request(
+                "expected the header Content-Type: application/json",
+            )),
+        }
     }
 }
 
@@ -89,7 +93,7 @@ pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Api
         .filter(|_| values.next().is_none());
     let value = value.ok_or_else(invalid)?;
     let key = match value.strip_suffix('"').and_then(|it| it.split_once('"')) {
-        Some(("", key)) => key.into(),
+        Some(("", key)) => unescape(key).into(),
         Some(("%", key)) => percent_encoding::percent_decode_str(key)
             .decode_utf8()
             .map_err(|_| invalid())?,
@@ -101,13 +105,17 @@ pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Api
     }
 }
 
-pub(super) fn is_json(headers: &HeaderMap) -> bool {
-    let kind = headers
-        .get(CONTENT_TYPE)
-        .and_then(|it| it.to_str().ok()?.split(';').next());
-    kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
+/// Decodes the `\"` and `\\` of a quoted string.
+fn unescape(quoted: &str) -> String {
+    let parts: Vec<_> = quoted
+        .split(r"\\")
+        .map(|it| it.replace(r#"\""#, "\""))
+        .collect();
+    parts.join(r"\")
 }
 
 pub(super) fn bytes(field: &'static str, text: &str) -> Result<Vec<u8>, ApiError> {
-    hex::decode(text).map_err(|_| ApiError::NotHex { field })
+    HEXLOWER_PERMISSIVE
+        .decode(text.as_bytes())
+        .map_err(|_| ApiError::NotHex { field })
 }

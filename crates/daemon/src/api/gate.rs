@@ -161,7 +161,9 @@ impl Gate {
         }
         let mut given = headers.get_all(AUTHORIZATION).iter();
         let token = given.next().and_then(|it| it.to_str().ok());
-        let token = token.and_then(|it| it.strip_prefix("Bearer "));
+        let token = token.and_then(|it| it.split_once(' '));
+        let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        let token = token.map(|(_, token)| token.trim_start());
         let right = token.is_some_and(|token| same(token, &self.token)) && given.next().is_none();
         right.then_some(()).ok_or(ApiError::NoToken)
     }

@@ -130,7 +130,7 @@ pub struct TakeMailRequest {
     pub digest: Option<String>,
     /// How long to wait if it is not here yet, at most 10 seconds. Repeat the request to wait
     /// longer.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::duration::millis")]
     pub wait_ms: u64,
 }
 
@@ -179,7 +179,7 @@ pub(super) async fn show(State(daemon): Shared) -> Answer<InboxReport> {
 }
 
 /// Fetches mail from the holders, then responds like `GET /v1/inbox`.
-#[utoipa::path(post, path = "/v1/inbox/fetch",
+#[utoipa::path(post, path = "/v1/inbox/fetch", operation_id = "fetch_mail",
     responses((status = 200, description = "success", body = InboxReport), Refused))]
 pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
     daemon.node.fetch_mail().await?;
@@ -191,7 +191,7 @@ pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
 }
 
 /// Reads and acknowledges one mail.
-#[utoipa::path(post, path = "/v1/inbox/take", request_body = TakeMailRequest,
+#[utoipa::path(post, path = "/v1/inbox/take", operation_id = "take_mail", request_body = TakeMailRequest,
     responses((status = 200, description = "success", body = TakenMessage), Refused))]
 pub(super) async fn take(
     State(daemon): Shared,

@@ -6,13 +6,10 @@
 use std::io::{self, Write};
 use std::ops::Deref;
 
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
 /// Fields that always get a string. Any other field gets one when its value is too large.
@@ -30,6 +27,9 @@ pub(super) const WIDE_FIELDS: &[&str] = &[
 
 pub(super) const SUFFIX: &str = "_str";
 
+/// Room for a small response, such as the state of one message.
+pub(super) const RESPONSE_BYTES: usize = 512;
+
 /// The largest integer that a double tells from its neighbours.
 const EXACT_MAX: u64 = (1 << 53) - 1;
 
@@ -38,7 +38,12 @@ const EXACT_MAX: u64 = (1 << 53) - 1;
 /// # Errors
 /// Those of [`serde_json::to_vec`].
 pub fn to_json(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
-    let mut json = Vec::with_capacity(128);
+    to_json_sized(value, RESPONSE_BYTES)
+}
+
+/// Like [`to_json`], for a result of about `bytes`.
+pub(super) fn to_json_sized(value: &impl Serialize, bytes: usize) -> serde_json::Result<Vec<u8>> {
+    let mut json = Vec::with_capacity(bytes);
     value.serialize(&mut Serializer::with_formatter(&mut json, Exact::default()))?;
     Ok(json)
 }
@@ -111,15 +116,6 @@ impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
         let body = to_json(&self.0).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR);
         ([(CONTENT_TYPE, "application/json")], body).into_response()
-    }
-}
-
-impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
-    type Rejection = JsonRejection;
-
-    async fn from_request(request: Request, state: &S) -> Result<Self, JsonRejection> {
-        let axum::Json(value) = axum::Json::from_request(request, state).await?;
-        Ok(Self(value))
     }
 }
 

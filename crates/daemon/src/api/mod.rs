@@ -62,6 +62,7 @@
 
 mod advertised;
 mod backup;
+mod body;
 mod caller;
 mod client;
 mod contact_names;
@@ -69,8 +70,10 @@ mod contacts;
 mod dashboard;
 pub mod delivery;
 mod diagnosis;
+mod duration;
 mod error;
 mod extract;
+mod format;
 mod gate;
 mod groups;
 mod handlers;

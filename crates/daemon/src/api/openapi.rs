@@ -1,7 +1,10 @@
 //! The OpenAPI document, made from what is answered.
 
 use utoipa::OpenApi;
-use utoipa::openapi::schema::{ArrayItems, Object, ObjectBuilder, Schema, SchemaType, Type};
+use utoipa::openapi::path::Operation;
+use utoipa::openapi::schema::{
+    ArrayItems, KnownFormat, Object, ObjectBuilder, Schema, SchemaFormat, SchemaType, Type,
+};
 use utoipa::openapi::{OpenApi as Document, RefOr};
 
 use super::contact_names::FIELDS as DID_FIELDS;
@@ -42,11 +45,67 @@ pub(super) fn complete(mut document: Document) -> Document {
     let components = document.components.iter_mut();
     for (name, schema) in components.flat_map(|it| &mut it.schemas) {
         each_open_object(schema, add_string_fields);
-        if !name.ends_with("Request") {
-            each_open_object(schema, add_name_fields);
+        match schema {
+            RefOr::T(Schema::Object(request)) if name.ends_with("Request") => {
+                allow_duration_text(request)
+            }
+            _ => each_open_object(schema, add_name_fields),
         }
     }
+    for item in document.paths.paths.values_mut() {
+        let operations = [
+            &mut item.get,
+            &mut item.put,
+            &mut item.post,
+            &mut item.delete,
+        ];
+        operations
+            .into_iter()
+            .flatten()
+            .for_each(declare_binary_bodies);
+    }
     document
+}
+
+/// Declares that each `_ms` field of a request also takes a duration as text.
+fn allow_duration_text(request: &mut Object) {
+    for (name, field) in &mut request.properties {
+        let optional = has_type(field, &Type::Null);
+        if let RefOr::T(Schema::Object(field)) = field
+            && name.ends_with("_ms")
+        {
+            let types = [Type::Integer, Type::String].into_iter();
+            field.schema_type =
+                SchemaType::Array(types.chain(optional.then_some(Type::Null)).collect());
+            field.format = None;
+            let text = field.description.get_or_insert_default();
+            text.push_str(" Milliseconds, or a duration such as `5s`.");
+        }
+    }
+}
+
+/// Client generators take a plain string for text, so raw bodies need a format.
+fn declare_binary_bodies(operation: &mut Operation) {
+    const RAW: &str = "application/octet-stream";
+    let binary = || string().format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary)));
+    let request = operation.request_body.as_mut().and_then(inline);
+    let responses = operation
+        .responses
+        .responses
+        .values_mut()
+        .filter_map(inline);
+    let contents = request.map(|it| it.content.get_mut(RAW)).into_iter();
+    let contents = contents.chain(responses.map(|it| it.content.get_mut(RAW)));
+    for content in contents.flatten().filter_map(inline) {
+        content.schema = Some(binary().into());
+    }
+}
+
+fn inline<T>(item: &mut RefOr<T>) -> Option<&mut T> {
+    match item {
+        RefOr::T(item) => Some(item),
+        RefOr::Ref(_) => None,
+    }
 }
 
 /// Changes the objects of a schema that allow further fields.

@@ -68,7 +68,8 @@ pub struct InvitationReport {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct InviteRequest {
-    /// How long it is valid, in milliseconds: 7 days by default, at most 365.
+    /// How long it is valid: 7 days by default, at most 365.
+    #[serde(deserialize_with = "super::duration::optional_millis")]
     pub lifetime_ms: Option<u64>,
     /// How many accounts it admits: 1 by default, at most 1,024.
     pub uses: Option<u32>,

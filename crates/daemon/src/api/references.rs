@@ -231,7 +231,7 @@ pub(super) struct FetchParams {
 }
 
 /// Lists the stored references.
-#[utoipa::path(get, path = "/v1/refs",
+#[utoipa::path(get, path = "/v1/refs", operation_id = "list_references",
     responses((status = 200, description = "success", body = ReferencesReport), Refused))]
 pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencesReport> {
     let references = reports(daemon.node.kept().await?).await?;

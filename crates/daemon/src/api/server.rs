@@ -5,13 +5,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
-use axum::middleware;
+use axum::body::HttpBody;
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::http::header::EXPECT;
+use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_link::server::{ServerLimits, serve};
 use overlane_runtime::Node;
+use overlane_runtime::delivery::BODY_MAX_BYTES;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
@@ -30,10 +33,10 @@ use super::socket::LocalListener;
 use super::state::admissions::Admissions;
 use super::state::dashboard::ProblemCheck;
 use super::state::watching::Watching;
-use super::state::{Daemon, OpenedStore, Renewal, stopped};
+use super::state::{Daemon, OpenedStore, Renewal, Shared, stopped};
 use super::{
-    backup, contact_names, contacts, dashboard, delivery, groups, handlers, inbox, references,
-    share_copies, story, streams, upload,
+    backup, body, contact_names, contacts, dashboard, delivery, groups, handlers, inbox,
+    references, share_copies, story, streams, upload,
 };
 use crate::home::Home;
 use crate::logs::Logs;
@@ -77,6 +80,7 @@ impl LocalApi {
             watching: Watching::new(),
             consumers: Default::default(),
             uploads: Default::default(),
+            recent_keys: Default::default(),
             dashboard: Default::default(),
             editing: Mutex::new(()),
             tcp: OnceLock::new(),
@@ -261,12 +265,33 @@ fn router(daemon: Arc<Daemon>) -> Router {
     let (router, _) = routes().split_for_parts();
     router
         .fallback(|| async { ApiError::NoSuchRequest })
-        .method_not_allowed_fallback(|| async { ApiError::NoSuchRequest })
+        .method_not_allowed_fallback(|| async { ApiError::WrongMethod })
         .layer(middleware::from_fn_with_state(
             Arc::clone(&daemon),
-            contact_names::add_names,
+            around_route,
         ))
         .with_state(daemon)
+}
+
+/// Refuses a body that no route can read, and names the contacts in the response. It is one
+/// middleware, because each costs every request several allocations.
+async fn around_route(daemon: Shared, request: Request, next: Next) -> Response {
+    let streamed = request.uri().path() == "/v1/share/copy";
+    let refused = match request.body().size_hint().lower() > UPLOAD_MAX_BYTES as u64 {
+        true if !streamed => Some(ApiError::TooLarge {
+            limit: BODY_MAX_BYTES,
+            unit: "bytes",
+        }),
+        _ => body::check_wrapping(request.headers()).err(),
+    };
+    let Some(refused) = refused else {
+        return contact_names::add_names(daemon, request, next).await;
+    };
+    // A client that expects 100 Continue has not sent its body.
+    if !request.headers().contains_key(EXPECT) {
+        body::discard(request.into_body()).await;
+    }
+    refused.into_response()
 }
 
 fn serve_tcp(daemon: &Arc<Self>, listener: TcpListener, gate: Gate) {
@@ -280,7 +305,7 @@ fn serve_tcp(daemon: &Arc<Self>, listener: TcpListener, gate: Gate) {
     let router = router(Arc::clone(daemon)).layer(guarded);
     let (pages, _) = pages().split_for_parts();
     let pages = pages
-        .method_not_allowed_fallback(|| async { ApiError::NoSuchRequest })
+        .method_not_allowed_fallback(|| async { ApiError::WrongMethod })
         .layer(for_all);
     let router = router
         .merge(pages)

@@ -12,11 +12,13 @@ use overlane_core::Class;
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_runtime::Progress;
+use overlane_runtime::input::TextEncoding;
 use tokio::sync::{mpsc, watch};
 
+use super::body::unsupported;
 use super::delivery::keyed;
 use super::error::{ApiError, Refused};
-use super::extract::{REQUEST_MAX_BYTES, idempotency_key};
+use super::extract::{REQUEST_MAX_BYTES, RawBody, idempotency_key};
 use super::object::Object;
 use super::state::{Daemon, sealing};
 use super::streams::{line, lines};
@@ -27,14 +29,15 @@ const LINES_MAX: usize = 16;
 
 /// Sends a large message. The request is an [`UploadRequest`] as one line of JSON, followed by the
 /// raw body.
-#[utoipa::path(post, path = "/v1/upload", request_body = Vec<u8>,
+#[utoipa::path(post, path = "/v1/upload", request_body(content = String, content_type = "application/octet-stream"),
     params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Sends through the outbox. The result then also has `id`, `state` and `duplicate`, and no signed bytes.")),
     responses((status = 200, description = "success", body = UploadLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn upload(
     State(daemon): State<Arc<Daemon>>,
     headers: HeaderMap,
-    request: Bytes,
+    request: RawBody,
 ) -> Result<Response, ApiError> {
+    let request = request?;
     let bad = |cause: String| ApiError::BadRequest { cause };
     let mut head = request.iter().take(REQUEST_MAX_BYTES);
     let end = head.position(|&byte| byte == b'\n').ok_or_else(|| {
@@ -43,6 +46,14 @@ pub(super) async fn upload(
         ))
     })?;
     let asked = request.slice(..end);
+    let asked = match TextEncoding::detect(&asked, None) {
+        Ok(encoding @ TextEncoding::Utf8) => encoding.to_utf8(asked).map_err(unsupported)?,
+        _ => {
+            return Err(unsupported(
+                "the line of JSON is UTF-16 or UTF-32: send it as UTF-8",
+            ));
+        }
+    };
     let asked: Object<UploadRequest> =
         serde_json::from_slice(&asked).map_err(|cause| bad(cause.to_string()))?;
     let Object(asked) = asked;

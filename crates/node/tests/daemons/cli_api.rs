@@ -209,6 +209,9 @@ fn cli_dashboard_says_where_it_is_and_its_page_holds_no_secret() {
     let (host, bearer) = (("Host", address), format!("Bearer {token}"));
     let status = |headers: &[_]| ask(address, "GET /v1/status", headers, "");
     assert!(status(&[host]).starts_with("HTTP/1.1 401"));
+    assert!(status(&[host]).contains("www-authenticate: Bearer"));
+    let lower_case = format!("bearer {token}");
+    assert!(status(&[host, ("Authorization", &lower_case)]).starts_with("HTTP/1.1 200"));
     assert!(status(&[host, ("Authorization", &bearer)]).starts_with("HTTP/1.1 200"));
     assert!(address.starts_with("127.0.0.1:") && !place.home().join("api.token").exists());
     drop(daemon);
@@ -251,7 +254,7 @@ fn cli_dashboard_says_where_it_is_and_its_page_holds_no_secret() {
         assert!(!answer.contains("did:key"), "{path}: {answer}");
     }
     let posted = ask(&address, "POST /dashboard", &[host], "");
-    assert!(posted.starts_with("HTTP/1.1 404"), "{posted}");
+    assert!(posted.starts_with("HTTP/1.1 405"), "{posted}");
     assert!(posted.contains("api/no_such_request"), "{posted}");
     let rebound = ask(&address, "GET /dashboard", &[("Host", "x.example")], "");
     assert!(rebound.starts_with("HTTP/1.1 403"), "{rebound}");

@@ -41,7 +41,10 @@ pub(super) fn read(path: &Path) -> Result<ContactList, ContactError> {
 }
 
 fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
-    let Stored { version, contacts } = serde_json::from_slice(bytes)?;
+    let text = crate::input::TextEncoding::detect(bytes, None)
+        .and_then(|encoding| encoding.to_utf8(bytes.to_vec().into()))
+        .map_err(|cause| format!("it {cause}"))?;
+    let Stored { version, contacts } = serde_json::from_slice(&text)?;
     if version != VERSION {
         return Err(
             format!("it has format version {version}; use the release that wrote it").into(),

@@ -9,6 +9,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 
 use super::{Client, ClientError, Sender};
+use crate::api::body::VERBATIM_LINES;
 
 /// The characters that are percent-encoded in queries and headers.
 pub(in crate::api) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -24,6 +25,7 @@ pub struct Call {
     method: Method,
     target: String,
     key: Option<String>,
+    content_type: Option<&'static str>,
     body: Bytes,
 }
 
@@ -34,6 +36,7 @@ impl Call {
             method,
             target: path.into(),
             key: None,
+            content_type: None,
             body: Bytes::new(),
         }
     }
@@ -82,6 +85,12 @@ impl Call {
         self
     }
 
+    /// Sets a body of lines for `/v1/messages/batch`, which sends them as they are.
+    pub fn lines(mut self, lines: impl Into<Bytes>) -> Self {
+        self.content_type = Some(VERBATIM_LINES);
+        self.body(lines)
+    }
+
     /// The path with the query.
     pub fn target(&self) -> &str {
         &self.target
@@ -121,6 +130,9 @@ impl Connection {
             None => self.client.open().await?,
         };
         let mut request = Request::builder().method(call.method).uri(call.target);
+        if let Some(content_type) = call.content_type {
+            request = request.header("content-type", content_type);
+        }
         if let Some(key) = call.key {
             request = request.header("idempotency-key", key);
         }

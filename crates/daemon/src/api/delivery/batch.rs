@@ -1,21 +1,20 @@
 //! Sends many messages in one request.
 
-use std::io::BufRead;
-
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
+use axum::response::Response;
 use overlane_runtime::delivery::{NewMessage, SendState, SendStatus};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use super::input::{Batch, Goal, batch_of, json, new_message};
-use super::types::BatchAccepted;
+use super::input::{Batch, Goal, batch_of, cbor, json, new_message};
+use super::lines::{check_lines, lines};
+use super::types::{BatchAccepted, ID_BYTES, id_text};
+use crate::api::body::{ByteString, Content};
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{
-    Answer, Params, Period, RawBody, bad_request, bytes, idempotency_key, is_json,
-};
-use crate::api::json::Json;
+use crate::api::extract::{Params, Period, RawBody, bad_request, bytes, idempotency_key};
+use crate::api::format::Format;
 use crate::api::object::Object;
 use crate::api::state::Shared;
 
@@ -37,7 +36,7 @@ pub(super) struct BatchParams {
     first: Option<u64>,
 }
 
-/// A batch in JSON.
+/// A batch in JSON or CBOR.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct BatchRequest {
@@ -46,7 +45,7 @@ struct BatchRequest {
     messages: Batch<Object<BatchMessage>>,
 }
 
-/// One message of a batch, with either `text` or `hex`.
+/// One message of a batch, with either `text` or `hex`. In CBOR it may have a byte string `body` instead.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct BatchMessage {
@@ -54,6 +53,8 @@ struct BatchMessage {
     text: Option<String>,
     /// The body in hexadecimal.
     hex: Option<String>,
+    #[schema(ignore)]
+    body: Option<ByteString>,
     /// Its idempotency key.
     key: Option<String>,
     /// Overrides the namespace of the request.
@@ -62,10 +63,15 @@ struct BatchMessage {
 
 impl BatchMessage {
     fn into_message(self, mut message: NewMessage) -> Result<NewMessage, ApiError> {
-        message.body = match (self.text, self.hex) {
-            (Some(text), None) => text.into(),
-            (None, Some(hex)) => bytes("hex", &hex)?.into(),
-            _ => return Err(bad_request("each message needs either \"text\" or \"hex\"")),
+        message.body = match (self.text, self.hex, self.body) {
+            (Some(text), None, None) => text.into(),
+            (None, Some(hex), None) => bytes("hex", &hex)?.into(),
+            (None, None, Some(ByteString(body))) => body,
+            _ => {
+                return Err(bad_request(
+                    "each message needs either \"text\" or \"hex\", or in CBOR \"body\"",
+                ));
+            }
         };
         message.key = self.key;
         message.namespace = self.namespace.unwrap_or(message.namespace);
@@ -73,45 +79,41 @@ impl BatchMessage {
     }
 }
 
-/// The lines of a body without their LF or CRLF. They share its buffer.
-fn lines(mut body: Bytes) -> impl Iterator<Item = Bytes> {
-    std::iter::from_fn(move || {
-        let length = body.as_ref().skip_until(b'\n').ok().filter(|&it| it > 0)?;
-        let mut line = body.split_to(length);
-        let ending = usize::from(line.ends_with(b"\n")) + usize::from(line.ends_with(b"\r\n"));
-        line.truncate(length - ending);
-        Some(line)
-    })
-}
-
-/// Sends up to 8,192 messages, all or none: one per line of the body, or a JSON list.
+/// Sends up to 8,192 messages, all or none: one per line of the body, or a list in JSON or CBOR.
 #[utoipa::path(post, path = "/v1/messages/batch",
     params(BatchParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Message N gets the key `KEY:N`, unless it has its own.")),
-    request_body(content((String = "text/plain"), (BatchRequest = "application/json"))),
-    responses((status = 200, description = "all messages are accepted", body = BatchAccepted), Refused))]
+    request_body(content((String = "text/plain"), (BatchRequest = "application/json"), (BatchRequest = "application/cbor"))),
+    responses((status = 200, description = "all messages are accepted", content((BatchAccepted = "application/json"), (BatchAccepted = "application/cbor"))), Refused))]
 pub(super) async fn send_batch(
     State(daemon): Shared,
     params: Params<BatchParams>,
+    format: Format,
     headers: HeaderMap,
     body: RawBody,
-) -> Answer<BatchAccepted> {
+) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let to = daemon.destination(&params.to).await?;
     let template = new_message(Bytes::new(), params.namespace, params.ttl)?;
-    let mut messages = if is_json(&headers) {
-        let BatchRequest { messages } = json(&body?)?;
-        batch_of(
-            messages
-                .0
-                .into_iter()
-                .map(|Object(it)| it.into_message(template.clone())),
-        )?
-    } else {
-        batch_of(lines(body?).map(|line| {
-            let mut message = template.clone();
-            message.body = line;
-            Ok(message)
-        }))?
+    let listed = |BatchRequest { messages }| {
+        let messages = messages.0.into_iter();
+        batch_of(messages.map(|Object(it)| it.into_message(template.clone())))
+    };
+    let mut messages = match Content::read(&headers, body?)? {
+        Content::Json(body) => listed(json(&body)?)?,
+        Content::Cbor(body) => listed(cbor(&body)?)?,
+        Content::Text(body) => {
+            check_lines(&headers, &body, |it| {
+                matches!(
+                    json::<BatchRequest>(it),
+                    Ok(_) | Err(ApiError::TooLarge { .. })
+                )
+            })?;
+            batch_of(lines(body).map(|line| {
+                let mut message = template.clone();
+                message.body = line;
+                Ok(message)
+            }))?
+        }
     };
     if let Some(key) = idempotency_key(&headers)? {
         for (message, number) in messages
@@ -122,7 +124,7 @@ pub(super) async fn send_batch(
         }
     }
     if messages.is_empty() {
-        return Ok(Json(BatchAccepted::default()));
+        return Ok(format.respond(&BatchAccepted::default(), 0));
     }
     let statuses = daemon.node.outbox().send(to, messages).await?;
     // Delivery is in order, so the newest message is the last to arrive.
@@ -133,16 +135,17 @@ pub(super) async fn send_batch(
     let newest = newest.cloned().ok_or(ApiError::Stopping)?;
     let ended_unconfirmed =
         |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
-    Ok(Json(BatchAccepted {
+    let accepted = BatchAccepted {
         accepted: statuses.len() as u64,
         duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
         unconfirmed: statuses.iter().filter(ended_unconfirmed).count() as u64,
-        ids: statuses.into_iter().map(|it| it.id.to_string()).collect(),
+        ids: statuses.into_iter().map(|it| id_text(it.id)).collect(),
         state: Some(
             daemon
                 .follow(newest, Goal::Final, params.wait.unwrap_or_default().0)
                 .await
                 .state,
         ),
-    }))
+    };
+    Ok(format.respond(&accepted, accepted.ids.len() * ID_BYTES))
 }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
+use crate::api::body::from_cbor;
 use crate::api::error::ApiError;
 use crate::api::extract::{Period, bad_request};
 use crate::api::object::{List, Object, TOO_MANY};
@@ -43,7 +44,16 @@ const BATCH_TOO_LARGE: ApiError = ApiError::TooLarge {
 /// Parses a body that can be as large as a message. To bound memory, `T` denies unknown fields, and
 /// each of its fields is a string, an [`Object`] or a [`Batch`] of those.
 pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    match serde_json::from_slice(body).map_err(|error| error.to_string()) {
+    parsed(serde_json::from_slice(body).map_err(|error| error.to_string()))
+}
+
+/// Like [`json`], for CBOR.
+pub(super) fn cbor<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    parsed(from_cbor(body))
+}
+
+fn parsed<T>(result: Result<Object<T>, String>) -> Result<T, ApiError> {
+    match result {
         Ok(Object(value)) => Ok(value),
         Err(cause) if cause.starts_with(TOO_MANY) => Err(BATCH_TOO_LARGE),
         Err(cause) => Err(bad_request(cause)),

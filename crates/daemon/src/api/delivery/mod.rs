@@ -6,6 +6,7 @@ mod batch;
 mod consumers;
 mod input;
 pub(super) mod keyed;
+mod lines;
 mod outbox;
 mod queue;
 mod settle;

@@ -3,6 +3,7 @@
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
+use axum::response::Response;
 use overlane_core::Did;
 use overlane_runtime::delivery::{NewMessage, SendStatus, Tally, Until};
 use serde::Deserialize;
@@ -12,6 +13,7 @@ use super::input::{Goal, LISTED_DEFAULT, count, new_message};
 use super::types::{MessageStatus, OutboxList, OutboxTally};
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, Params, Period, RawBody, idempotency_key};
+use crate::api::format::Format;
 use crate::api::json::Json;
 use crate::api::state::{Daemon, Shared};
 
@@ -47,13 +49,14 @@ pub(super) struct SendParams {
 #[utoipa::path(post, path = "/v1/messages",
     params(SendParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first message, unless that never arrives.")),
     request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "the message is accepted", body = MessageStatus), Refused))]
+    responses((status = 200, description = "the message is accepted", content((MessageStatus = "application/json"), (MessageStatus = "application/cbor"))), Refused))]
 pub(super) async fn send_message(
     State(daemon): Shared,
     params: Params<SendParams>,
+    format: Format,
     headers: HeaderMap,
     body: RawBody,
-) -> Answer<MessageStatus> {
+) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let to = daemon.destination(&params.to).await?;
     let goal = params.until.unwrap_or_default();
@@ -65,11 +68,8 @@ pub(super) async fn send_message(
         .await_dial(to, params.dial_wait.unwrap_or_default().0)
         .await;
     let status = accept(&daemon, to, message).await?;
-    Ok(Json(
-        daemon
-            .follow(status, goal, params.wait.unwrap_or_default().0)
-            .await,
-    ))
+    let wait = params.wait.unwrap_or_default().0;
+    Ok(format.respond(&daemon.follow(status, goal, wait).await, 0))
 }
 
 pub(super) async fn accept(

@@ -14,13 +14,18 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::input::{LISTED_DEFAULT, count, filter, lease_time};
-use super::types::{MessageList, ReceivedMessage};
+use super::types::{MessageList, ReceivedMessage, id_text};
+use crate::api::body::ByteString;
 use crate::api::client::ESCAPED;
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, Params, Period, RawBody, bad_request};
+use crate::api::format::Format;
 use crate::api::json::Json;
 use crate::api::report;
 use crate::api::state::{Daemon, Shared};
+
+/// Room for the fields of a message in a response, apart from its body.
+const DESCRIPTION_BYTES: usize = 320;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(5);
 
@@ -58,14 +63,17 @@ pub(super) struct ReceiveParams {
 }
 
 /// Leases the oldest messages, waiting for the first. They stay queued until they are acknowledged.
+///
+/// With `Accept: application/cbor`, each message has a byte string `body` instead of `text` or `hex`.
 #[utoipa::path(post, path = "/v1/receive", params(ReceiveParams),
     responses(
         (status = 200, description = "the leased messages; none if the wait is over",
-            content((MessageList = "application/json"), (String = "application/octet-stream"))),
+            content((MessageList = "application/json"), (MessageList = "application/cbor"), (String = "application/octet-stream"))),
         (status = 204, description = "with `raw`: no message came"), Refused))]
 pub(super) async fn receive(
     State(daemon): Shared,
     params: Params<ReceiveParams>,
+    format: Format,
     body: RawBody,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
@@ -141,15 +149,21 @@ pub(super) async fn receive(
         .and_then(|it| it.retry_in_ms);
     let unacked = params.max_unacked.and(outlook).map(|it| it.unacked as u64);
     let mut messages = describe(&daemon, &leased);
+    let bytes = leased
+        .iter()
+        .map(|it| it.body.len() + DESCRIPTION_BYTES)
+        .sum();
     for (message, queued) in messages.iter_mut().zip(leased) {
-        message.lease = Some(queued.lease.to_string());
+        message.lease = Some(id_text(queued.lease));
         let delivery = (params.transaction == Some(true)).then(|| queued.to_delivery());
-        match (delivery, queued.text()) {
-            (Some(Ok(delivery)), _) => {
-                message.transaction = Some(Box::new(report::message(&delivery)))
-            }
-            (_, Some(text)) => message.text = Some(text.to_owned()),
-            (_, None) => message.hex = Some(HEXLOWER.encode(&queued.body)),
+        if let Some(Ok(delivery)) = delivery {
+            message.transaction = Some(Box::new(report::message(&delivery)));
+        } else if format == Format::Cbor {
+            message.body = Some(ByteString(queued.body.clone()));
+        } else if let Some(text) = queued.text() {
+            message.text = Some(text.to_owned());
+        } else {
+            message.hex = Some(HEXLOWER.encode(&queued.body));
         }
     }
     let leased = MessageList {
@@ -157,7 +171,7 @@ pub(super) async fn receive(
         retry_in_ms,
         unacked,
     };
-    Ok(Json(leased).into_response())
+    Ok(format.respond(&leased, bytes))
 }
 
 /// Leases messages, or else says what they wait for.
@@ -208,24 +222,29 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
     for run in messages.chunk_by(|a, b| a.from == b.from) {
         let mut from = None;
         let from_name = run.first().and_then(|it| daemon.name_of(it.from));
-        described.extend(run.iter().map(|message| ReceivedMessage {
-            id: message.id.to_string(),
-            from: from.get_or_insert_with(|| message.from.to_string()).clone(),
-            from_name: from_name.clone(),
-            namespace: message.namespace().to_owned(),
-            file_name: message.file_name().map(str::to_owned),
-            attempt: message.attempt,
-            lease: None,
-            failures: Some(message.failures).filter(|it| *it > 0),
-            reason: message.reason.clone(),
-            retry_in_ms: message.retry_in_ms,
-            parked: message.parked,
-            bytes: message.bytes,
-            received_ms: message.source.received_ms,
-            sealed: message.source.sealed,
-            text: None,
-            hex: None,
-            transaction: None,
+        described.extend(run.iter().map(|message| {
+            ReceivedMessage {
+                id: id_text(message.id),
+                from: from
+                    .get_or_insert_with(|| HEXLOWER.encode(&message.from.0))
+                    .clone(),
+                from_name: from_name.clone(),
+                namespace: message.namespace().to_owned(),
+                file_name: message.file_name().map(str::to_owned),
+                attempt: message.attempt,
+                lease: None,
+                failures: Some(message.failures).filter(|it| *it > 0),
+                reason: message.reason.clone(),
+                retry_in_ms: message.retry_in_ms,
+                parked: message.parked,
+                bytes: message.bytes,
+                received_ms: message.source.received_ms,
+                sealed: message.source.sealed,
+                text: None,
+                hex: None,
+                body: None,
+                transaction: None,
+            }
         }));
     }
     described

@@ -2,16 +2,18 @@
 
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
+use axum::response::Response;
 use overlane_runtime::delivery::{DELAY_MAX_MS, Disposition, LeaseToken, MessageId, Nack};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::{IntoParams, ToSchema};
 
-use super::input::{Batch, batch_of, json, lease_time};
+use super::input::{Batch, batch_of, cbor, json, lease_time};
 use super::types::Settled;
+use crate::api::body::Content;
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params, Period, RawBody, bad_request, is_json};
-use crate::api::json::Json;
+use crate::api::extract::{Params, Period, RawBody, bad_request};
+use crate::api::format::Format;
 use crate::api::state::{Daemon, Shared};
 
 /// Message ids or lease tokens in JSON. As text, they are separated by whitespace.
@@ -29,63 +31,67 @@ fn read_ids<T: DeserializeOwned>(
     body: RawBody,
     ids: impl FnOnce(&T) -> &Batch<String>,
 ) -> Result<(Vec<LeaseToken>, Option<T>), ApiError> {
-    let body = body?;
     let parse = |id: &str| Ok(id.parse::<LeaseToken>()?);
-    match body.trim_ascii() {
-        [] => Err(bad_request("the request body must list the message ids")),
-        body if is_json(headers) || body.starts_with(b"{") => {
-            let body = json::<T>(body)?;
-            let tokens = batch_of(ids(&body).0.iter().map(|id| parse(id)))?;
-            Ok((tokens, Some(body)))
+    let body: T = match Content::read(headers, body?)? {
+        Content::Cbor(body) => cbor(&body)?,
+        Content::Json(body) | Content::Text(body) if body.trim_ascii().is_empty() => {
+            return Err(bad_request("the request body must list the message ids"));
         }
-        body => {
-            let words = str::from_utf8(body).map_err(bad_request)?;
-            Ok((batch_of(words.split_ascii_whitespace().map(parse))?, None))
+        Content::Text(body) if !body.trim_ascii_start().starts_with(b"{") => {
+            let words = str::from_utf8(&body).map_err(bad_request)?;
+            return Ok((batch_of(words.split_ascii_whitespace().map(parse))?, None));
         }
-    }
+        Content::Json(body) | Content::Text(body) => json(&body)?,
+    };
+    let tokens = batch_of(ids(&body).0.iter().map(|id| parse(id)))?;
+    Ok((tokens, Some(body)))
 }
 
-fn settled(named: usize, unknown: &[MessageId]) -> Json<Settled> {
-    Json(Settled {
+fn settled(format: Format, named: usize, unknown: &[MessageId]) -> Response {
+    let settled = Settled {
         settled: (named - unknown.len()) as u64,
         unknown: unknown.iter().map(MessageId::to_string).collect(),
-    })
+    };
+    format.respond(&settled, 0)
 }
 
 async fn settle(
     daemon: &Daemon,
+    format: Format,
     headers: &HeaderMap,
     body: RawBody,
     how: Disposition,
-) -> Answer<Settled> {
+) -> Result<Response, ApiError> {
     let (tokens, _) = read_ids::<MessageIds>(headers, body, |it| &it.ids)?;
     let ids = tokens.iter().map(|it| it.id()).collect();
     let unknown = daemon.node.queue().settle(ids, how).await?;
-    Ok(settled(tokens.len(), &unknown))
+    Ok(settled(format, tokens.len(), &unknown))
 }
 
 /// Acknowledges messages, which deletes them from the queue.
 #[utoipa::path(post, path = "/v1/ack",
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
-    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
+    request_body(content((String = "text/plain"), (MessageIds = "application/json"), (MessageIds = "application/cbor"))),
+    responses((status = 200, description = "the result is durable", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
 pub(super) async fn ack(
     State(daemon): Shared,
+    format: Format,
     headers: HeaderMap,
     body: RawBody,
-) -> Answer<Settled> {
-    settle(&daemon, &headers, body, Disposition::Ack).await
+) -> Result<Response, ApiError> {
+    settle(&daemon, format, &headers, body, Disposition::Ack).await
 }
 
 /// Returns parked messages to the queue, or ends their wait for a retry.
 #[utoipa::path(post, path = "/v1/queue/retry",
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
-    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
+    request_body(content((String = "text/plain"), (MessageIds = "application/json"), (MessageIds = "application/cbor"))),
+    responses((status = 200, description = "the result is durable", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
 pub(super) async fn retry(
     State(daemon): Shared,
+    format: Format,
     headers: HeaderMap,
     body: RawBody,
-) -> Answer<Settled> {
-    settle(&daemon, &headers, body, Disposition::Retry).await
+) -> Result<Response, ApiError> {
+    settle(&daemon, format, &headers, body, Disposition::Retry).await
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -109,7 +115,6 @@ struct NackRequest {
     #[schema(value_type = Vec<String>)]
     ids: Batch<String>,
     /// Retry after this time.
-    #[schema(value_type = Option<String>)]
     delay: Option<Period>,
     /// Why they failed.
     reason: Option<String>,
@@ -118,14 +123,15 @@ struct NackRequest {
 /// Returns leased messages for a retry with backoff. A message that keeps failing is parked. Name
 /// each by its `lease`: an id ends whichever lease the message has by now.
 #[utoipa::path(post, path = "/v1/nack", params(NackParams),
-    request_body(content((String = "text/plain"), (NackRequest = "application/json"))),
-    responses((status = 200, description = "the result is durable", body = Settled), Refused))]
+    request_body(content((String = "text/plain"), (NackRequest = "application/json"), (NackRequest = "application/cbor"))),
+    responses((status = 200, description = "the result is durable", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
 pub(super) async fn nack(
     State(daemon): Shared,
     params: Params<NackParams>,
+    format: Format,
     headers: HeaderMap,
     body: RawBody,
-) -> Answer<Settled> {
+) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let (tokens, body) = read_ids::<NackRequest>(&headers, body, |it| &it.ids)?;
     let (delay, reason) = body.map_or((None, None), |it| (it.delay, it.reason));
@@ -144,7 +150,7 @@ pub(super) async fn nack(
     }
     let named = tokens.len();
     let unknown = daemon.node.queue().nack(tokens, nack).await?;
-    Ok(settled(named, &unknown))
+    Ok(settled(format, named, &unknown))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -158,19 +164,20 @@ pub(super) struct ExtendParams {
 
 /// Extends timed leases. One that has already ended is listed as unknown.
 #[utoipa::path(post, path = "/v1/extend", params(ExtendParams),
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"))),
-    responses((status = 200, description = "the result", body = Settled), Refused))]
+    request_body(content((String = "text/plain"), (MessageIds = "application/json"), (MessageIds = "application/cbor"))),
+    responses((status = 200, description = "the result", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
 pub(super) async fn extend_leases(
     State(daemon): Shared,
     params: Params<ExtendParams>,
+    format: Format,
     headers: HeaderMap,
     body: RawBody,
-) -> Answer<Settled> {
+) -> Result<Response, ApiError> {
     let lease = params?
         .lease
         .map_or(Ok(super::queue::LEASE_DEFAULT), lease_time)?;
     let (tokens, _) = read_ids::<MessageIds>(&headers, body, |it| &it.ids)?;
     let named = tokens.len();
     let unknown = daemon.node.queue().extend(tokens, lease).await?;
-    Ok(settled(named, &unknown))
+    Ok(settled(format, named, &unknown))
 }

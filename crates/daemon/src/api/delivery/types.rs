@@ -1,12 +1,25 @@
 //! Responses of the delivery routes.
 
 use std::borrow::Cow;
+use std::fmt::{Display, Write};
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::api::body::ByteString;
 use crate::api::types::{ArrivedReport, HoldReport, TakenMessage};
+
+/// Room for a message id or a lease token as text.
+pub(super) const ID_BYTES: usize = 56;
+
+/// Formats an id or a token with one allocation, where `to_string` takes three.
+pub(super) fn id_text(id: impl Display) -> String {
+    let mut text = String::with_capacity(ID_BYTES);
+    // Writing to a string cannot fail.
+    let _ = write!(text, "{id}");
+    text
+}
 
 /// The state of a message that the outbox accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -159,14 +172,21 @@ pub struct ReceivedMessage {
     /// The body in hexadecimal, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hex: Option<String>,
+    /// In CBOR, the body is this byte string, instead of `text` or `hex`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
+    pub(super) body: Option<ByteString>,
     /// On request, the transaction that carried it. The body is then only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<Box<TakenMessage>>,
 }
 
 impl ReceivedMessage {
-    /// The body, from `text` or `hex`.
+    /// The body, from `text` or `hex`, or from the byte string of a CBOR response.
     pub fn body(&self) -> Option<Cow<'_, [u8]>> {
+        if let Some(ByteString(body)) = &self.body {
+            return Some(Cow::Borrowed(&body[..]));
+        }
         match &self.text {
             Some(text) => Some(Cow::Borrowed(text.as_bytes())),
             None => HEXLOWER

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use axum::body::Bytes;
+use data_encoding::HEXLOWER;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, StreamKey};
 use overlane_runtime::delivery::{SendState, SendStatus, Until};
@@ -12,7 +13,7 @@ use overlane_runtime::{PeerState, Receipt};
 use tokio::time::{Instant, timeout};
 
 use super::input::Goal;
-use super::types::{MessageStatus, PendingMessage};
+use super::types::{MessageStatus, PendingMessage, id_text};
 use crate::api::state::Daemon;
 use crate::api::types::HoldReport;
 
@@ -43,17 +44,9 @@ impl Daemon {
         }
     }
 
-    /// Whether the link to a node is disturbed, if there is one.
-    fn link_disturbed(&self, to: Did) -> Option<bool> {
-        let mut links = self.node.links().into_iter();
-        links
-            .find(|link| link.peer == to && !link.leaving)
-            .map(|link| link.disturbed)
-    }
-
     /// Waits for a link that is about to come up, so that a message does not become mail needlessly.
     pub(super) async fn await_dial(&self, to: Did, wait: Duration) {
-        if wait.is_zero() || to == self.node.did() || self.link_disturbed(to).is_some() {
+        if wait.is_zero() || to == self.node.did() || self.node.link_disturbed(to).is_some() {
             return;
         }
         // With a backlog, the destination is already known to be offline.
@@ -80,7 +73,10 @@ impl Daemon {
             let refused = status
                 .problem
                 .is_some_and(|code| code.starts_with("delivery/receiver_"));
-            if status.state.is_final() || refused || self.link_disturbed(status.to) != Some(false) {
+            if status.state.is_final()
+                || refused
+                || self.node.link_disturbed(status.to) != Some(false)
+            {
                 return Some(status);
             }
             if let Ok(status) = timeout(RECHECK, outbox.status(known.id, Until::Final)).await {
@@ -156,8 +152,8 @@ impl Daemon {
             here: hold.by == self.node.did(),
         });
         MessageStatus {
-            id: status.id.to_string(),
-            to: status.to.to_string(),
+            id: id_text(status.id),
+            to: HEXLOWER.encode(&status.to.0),
             to_name: self.name_of(status.to),
             state: status.state.name().to_owned(),
             duplicate: status.duplicate,
@@ -166,7 +162,7 @@ impl Daemon {
             stream: self.stream_to(status.to).to_string(),
             sequence: status.carrier.map(|it| it.sequence),
             digest: status.carrier.map(|it| it.digest.to_string()),
-            disturbed: self.link_disturbed(status.to) == Some(true),
+            disturbed: self.node.link_disturbed(status.to) == Some(true),
             pending: status.info.map(|info| PendingMessage {
                 namespace: info.namespace,
                 file_name: info.file_name,

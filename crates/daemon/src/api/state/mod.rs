@@ -3,6 +3,7 @@
 pub(super) mod admissions;
 pub(super) mod consumers;
 pub(super) mod dashboard;
+mod keys;
 pub(super) mod uploads;
 pub(super) mod watching;
 
@@ -22,6 +23,7 @@ use tokio::task::spawn_blocking;
 use self::admissions::Admissions;
 use self::consumers::Consumers;
 use self::dashboard::Dashboard;
+use self::keys::RecentKeys;
 use self::uploads::Uploads;
 use self::watching::Watching;
 use super::error::ApiError;
@@ -66,6 +68,7 @@ pub(super) struct Daemon {
     pub(super) watching: Watching,
     pub(super) consumers: Consumers,
     pub(super) uploads: Uploads,
+    pub(super) recent_keys: RecentKeys,
     pub(super) dashboard: Dashboard,
     /// Held while the configured peers are read, changed and written.
     pub(super) editing: Mutex<()>,
@@ -127,8 +130,11 @@ impl Daemon {
         {
             return Err(ApiError::Node(MembershipError::from(denied).into()));
         }
-        if let Some(account) = peer.key {
+        if let Some(account) = peer.key
+            && !self.recent_keys.contains(peer.did)
+        {
             self.node.learn(account).await?;
+            self.recent_keys.insert(peer.did);
         }
         Ok(peer.did)
     }
@@ -136,8 +142,7 @@ impl Daemon {
     /// What is known of a send: also what became of it, and whether its link had gone quiet.
     pub(super) fn receipt(&self, receipt: Receipt, outcome: Option<Outcome>) -> SendReceipt {
         let to = receipt.stream.destination;
-        let mut links = self.node.links().into_iter();
-        let disturbed = links.any(|link| link.peer == to && !link.leaving && link.disturbed);
+        let disturbed = self.node.link_disturbed(to) == Some(true);
         SendReceipt {
             stream: receipt.stream.to_string(),
             sequence: receipt.sequence,

@@ -27,10 +27,10 @@ pub struct SendRequest {
     #[serde(default)]
     pub hold: bool,
     /// How long to wait for a link to the destination.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::api::duration::millis")]
     pub wait_ms: u64,
     /// How long to wait for the destination's receipt; 0 requests none.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::api::duration::millis")]
     pub receipt_ms: u64,
 }
 
@@ -49,10 +49,10 @@ pub struct UploadRequest {
     #[serde(default)]
     pub plain: bool,
     /// How long to wait for a link to the destination.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::api::duration::millis")]
     pub wait_ms: u64,
     /// How long to wait for the destination's receipt; 0 requests none.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::api::duration::millis")]
     pub receipt_ms: u64,
 }
 
@@ -81,10 +81,10 @@ pub struct OfferAgainRequest {
     /// The signed bytes in hexadecimal, from the `signed` field of an earlier response.
     pub signed: String,
     /// How long to wait for a link to the destination.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::api::duration::millis")]
     pub wait_ms: u64,
     /// How long to wait for the destination's receipt; 0 requests none.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::api::duration::millis")]
     pub receipt_ms: u64,
 }
 

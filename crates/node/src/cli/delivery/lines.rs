@@ -125,7 +125,7 @@ impl Sender<'_> {
     async fn submit(&mut self, lines: Bytes) -> Result<(), ClientError> {
         let call =
             request("/v1/messages/batch", self.args).param("first", self.totals.accepted + 1);
-        let mut batch: BatchAccepted = self.connection.send(call.body(lines)).await?;
+        let mut batch: BatchAccepted = self.connection.send(call.lines(lines)).await?;
         self.totals.accepted += batch.accepted;
         self.totals.duplicates += batch.duplicates;
         self.totals.unconfirmed += batch.unconfirmed;

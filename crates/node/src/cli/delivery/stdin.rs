@@ -6,6 +6,7 @@ use std::mem::take;
 use axum::body::Bytes;
 use overlane_core::Fault;
 use overlane_node::delivery::BODY_MAX_BYTES;
+use overlane_node::input::TextEncoding;
 use tokio::sync::mpsc;
 
 use crate::cli::output::Failure;
@@ -22,6 +23,7 @@ pub(super) struct StdinLines {
     reads: mpsc::Receiver<io::Result<Vec<u8>>>,
     partial: Vec<u8>,
     error: Option<io::Error>,
+    started: bool,
 }
 
 impl StdinLines {
@@ -46,11 +48,29 @@ impl StdinLines {
             reads,
             partial: Vec::new(),
             error: None,
+            started: false,
         }
     }
 
     /// The lines that are available now, waiting only for the first. `None` at the end of the input.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        let chunk = self.next_chunk().await?;
+        if std::mem::replace(&mut self.started, true) {
+            return Ok(chunk);
+        }
+        let Some(chunk) = chunk else { return Ok(None) };
+        // In UTF-16, half of the line ending is in the next chunk.
+        let start = [&chunk[..], &self.partial[..]].concat();
+        let text = TextEncoding::detect(&start, None).and_then(|encoding| match encoding {
+            TextEncoding::Utf8 => encoding.to_utf8(chunk),
+            _ => Err("is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`"),
+        });
+        let refused =
+            |cause| Failure::new("cli/read", Fault::Usage, format!("standard input {cause}"));
+        text.map(Some).map_err(refused)
+    }
+
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
         let (mut chunk, mut end) = (take(&mut self.partial), 0);
         while end == 0 || (chunk.len() < CHUNK_BYTES && !self.reads.is_empty()) {
             if let Some(cause) = self.error.take() {

@@ -1,5 +1,7 @@
 //! The delivery routes, with requests written by hand.
 
+mod bodies;
+
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 

@@ -1,0 +1,201 @@
+//! Decodes request bodies by their content type. A body that might be misread is refused by name.
+
+use std::fmt;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, TRANSFER_ENCODING};
+use axum::http::{HeaderMap, HeaderName};
+use futures_util::StreamExt;
+use overlane_runtime::input::TextEncoding;
+use serde::de::{DeserializeOwned, Error, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tokio::time::timeout;
+
+use super::error::ApiError;
+
+pub(super) const CBOR: &str = "application/cbor";
+
+/// The content type of lines that are sent as they are: without a byte-order mark, and in any encoding.
+pub(super) const VERBATIM_LINES: &str = "application/x-lines";
+
+/// A CBOR string up to this size is copied once, into a buffer of its exact size.
+const CBOR_SCRATCH_BYTES: usize = 64 << 10;
+
+/// How long a refused request may pause before its connection is closed.
+const DISCARD_IDLE: Duration = Duration::from_secs(1);
+
+/// Codings that leave the body as it is. Some clients name a character set in `Content-Encoding`.
+const PLAIN_CODINGS: [&str; 8] = [
+    "", "chunked", "identity", "none", "binary", "utf-8", "utf8", "us-ascii",
+];
+
+/// The first bytes of compressed files.
+const COMPRESSED: [(&[u8], &str); 4] = [
+    (b"\x1f\x8b\x08", "gzip"),
+    (b"\x28\xb5\x2f\xfd", "zstd"),
+    (b"\xfd7zXZ\x00", "xz"),
+    (b"PK\x03\x04", "zip"),
+];
+
+pub(super) fn unsupported(cause: impl Into<String>) -> ApiError {
+    ApiError::UnsupportedBody {
+        cause: cause.into(),
+    }
+}
+
+/// A header as text, or nothing.
+fn header<'h>(headers: &'h HeaderMap, name: &HeaderName) -> &'h str {
+    let value = headers.get(name).and_then(|it| it.to_str().ok());
+    value.unwrap_or_default()
+}
+
+/// The media type in lower case, without its parameters. Empty if there is none.
+pub(super) fn media_type(headers: &HeaderMap) -> String {
+    let essence = header(headers, &CONTENT_TYPE).split(';').next();
+    essence.unwrap_or_default().trim().to_ascii_lowercase()
+}
+
+fn charset(headers: &HeaderMap) -> Option<String> {
+    let mut parameters = header(headers, &CONTENT_TYPE).split(';').skip(1);
+    parameters.find_map(|parameter| {
+        let (name, value) = parameter.split_once('=')?;
+        let value = || value.trim().trim_matches('"').to_ascii_lowercase();
+        name.trim().eq_ignore_ascii_case("charset").then(value)
+    })
+}
+
+/// Refuses the wrappings that no route removes.
+pub(super) fn check_wrapping(headers: &HeaderMap) -> Result<(), ApiError> {
+    for name in [CONTENT_ENCODING, TRANSFER_ENCODING] {
+        for value in headers.get_all(&name) {
+            let value = String::from_utf8_lossy(value.as_bytes());
+            let is_plain = |it: &str| {
+                PLAIN_CODINGS
+                    .iter()
+                    .any(|plain| it.eq_ignore_ascii_case(plain))
+            };
+            if !value.split(',').map(str::trim).all(is_plain) {
+                return Err(unsupported(format!(
+                    "the node does not decode {name} \"{value:.64}\": send the body unencoded, or omit the header if the encoded bytes are the message"
+                )));
+            }
+        }
+    }
+    let start = header(headers, &CONTENT_TYPE).get(.."multipart/form-data".len());
+    match start.is_some_and(|it| it.eq_ignore_ascii_case("multipart/form-data")) {
+        true => Err(unsupported(
+            "the node does not read multipart/form-data: send the content itself as the body, as `curl --data-binary @FILE` does",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Reads the rest of a refused request. A client that is cut off while it sends misses the error.
+pub(super) async fn discard(body: Body) {
+    let mut chunks = body.into_data_stream();
+    while let Ok(Some(Ok(_))) = timeout(DISCARD_IDLE, chunks.next()).await {}
+}
+
+/// A body by its content type. JSON and text have no byte-order mark, and are not UTF-16.
+pub(super) enum Content {
+    Json(Bytes),
+    Cbor(Bytes),
+    /// Lines or words, which may be binary.
+    Text(Bytes),
+}
+
+impl Content {
+    pub(super) fn read(headers: &HeaderMap, body: Bytes) -> Result<Self, ApiError> {
+        let kind = media_type(headers);
+        if kind == VERBATIM_LINES {
+            return Ok(Self::Text(body));
+        }
+        if kind == CBOR || kind.ends_with("+cbor") {
+            return Ok(Self::Cbor(body));
+        }
+        if let Some((_, format)) = COMPRESSED.iter().find(|it| body.starts_with(it.0)) {
+            return Err(unsupported(format!(
+                "the body is compressed with {format}: decompress it first"
+            )));
+        }
+        let body = TextEncoding::detect(&body, charset(headers).as_deref())
+            .and_then(|encoding| encoding.to_utf8(body))
+            .map_err(|cause| unsupported(format!("the body {cause}")))?;
+        if matches!(&*kind, "application/json" | "text/json") || kind.ends_with("+json") {
+            return match str::from_utf8(&body) {
+                Ok(_) => Ok(Self::Json(body)),
+                Err(error) => Err(ApiError::BadRequest {
+                    cause: format!(
+                        "JSON must be UTF-8, and byte {} is not",
+                        error.valid_up_to() + 1
+                    ),
+                }),
+            };
+        }
+        let may_be_binary = kind.starts_with("text/")
+            || matches!(
+                &*kind,
+                "" | "application/octet-stream" | "application/x-www-form-urlencoded"
+            );
+        match may_be_binary || str::from_utf8(&body).is_ok() {
+            true => Ok(Self::Text(body)),
+            false => Err(unsupported(format!(
+                "the node does not read {kind:.64}: send text/plain, application/json or {CBOR}"
+            ))),
+        }
+    }
+}
+
+/// Parses a body that is one CBOR item. The error is a message for the client.
+pub(super) fn from_cbor<T: DeserializeOwned>(mut body: &[u8]) -> Result<T, String> {
+    use ciborium::de::Error::{Io, RecursionLimitExceeded, Semantic, Syntax};
+    let mut scratch = vec![0; body.len().clamp(16, CBOR_SCRATCH_BYTES)];
+    match ciborium::de::from_reader_with_buffer(&mut body, &mut scratch) {
+        Ok(value) if body.is_empty() => Ok(value),
+        Ok(_) => Err(format!("{} bytes follow the CBOR item", body.len())),
+        Err(Semantic(_, cause)) => Err(cause),
+        Err(Syntax(at)) => Err(format!("invalid CBOR at byte {at}")),
+        Err(Io(_)) => Err("the CBOR item is incomplete".to_owned()),
+        Err(RecursionLimitExceeded) => Err("the CBOR item is nested too deeply".to_owned()),
+    }
+}
+
+/// A CBOR byte string.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ByteString(pub(super) Bytes);
+
+impl Serialize for ByteString {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for ByteString {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self(Bytes::new()))
+    }
+}
+
+impl Visitor<'_> for ByteString {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a CBOR byte string")
+    }
+
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Self, E> {
+        Ok(Self(Bytes::copy_from_slice(bytes)))
+    }
+
+    fn visit_byte_buf<E: Error>(self, bytes: Vec<u8>) -> Result<Self, E> {
+        Ok(Self(bytes.into()))
+    }
+
+    // A string could be text or hexadecimal.
+    fn visit_str<E: Error>(self, _: &str) -> Result<Self, E> {
+        Err(E::custom(
+            "\"body\" takes a CBOR byte string: put a string in \"text\" or \"hex\"",
+        ))
+    }
+}

@@ -1,0 +1,61 @@
+//! Splits a batch into lines, unless it is a document that was sent without its content type.
+
+use std::io::BufRead;
+
+use axum::body::Bytes;
+use axum::http::HeaderMap;
+use serde::de::IgnoredAny;
+
+use crate::api::body::{CBOR, VERBATIM_LINES, media_type, unsupported};
+use crate::api::error::ApiError;
+
+/// The lines of a body without their LF or CRLF. They share its buffer.
+pub(super) fn lines(mut body: Bytes) -> impl Iterator<Item = Bytes> {
+    std::iter::from_fn(move || {
+        let length = body.as_ref().skip_until(b'\n').ok().filter(|&it| it > 0)?;
+        let mut line = body.split_to(length);
+        let ending = usize::from(line.ends_with(b"\n")) + usize::from(line.ends_with(b"\r\n"));
+        line.truncate(length - ending);
+        Some(line)
+    })
+}
+
+/// Refuses a body whose lines are not meant as messages. `is_batch` says whether JSON is a valid batch.
+pub(super) fn check_lines(
+    headers: &HeaderMap,
+    body: &Bytes,
+    is_batch: impl Fn(&[u8]) -> bool,
+) -> Result<(), ApiError> {
+    let kind = media_type(headers);
+    let (format, wanted) = match &body[..] {
+        _ if kind == VERBATIM_LINES => return Ok(()),
+        // A map whose first key is "messages".
+        [0xa1 | 0xbf, key @ ..] if key.starts_with(b"\x68messages") => ("CBOR", CBOR),
+        _ if is_json_document(&kind, body, is_batch) => ("JSON", "application/json"),
+        _ => return Ok(()),
+    };
+    Err(unsupported(format!(
+        "the body is one {format} document, but would be sent line by line: set Content-Type: {wanted} \
+         for a batch, {VERBATIM_LINES} for lines, or use /v1/messages for one message"
+    )))
+}
+
+fn is_json_document(kind: &str, body: &Bytes, is_batch: impl Fn(&[u8]) -> bool) -> bool {
+    let text = body.trim_ascii();
+    if !matches!(text.first(), Some(b'{' | b'[')) {
+        return false;
+    }
+    let is_json = |text: &[u8]| serde_json::from_slice::<IgnoredAny>(text).is_ok();
+    let first = lines(body.slice_ref(text)).next().unwrap_or_default();
+    if first.len() == text.len() {
+        // One line of JSON Lines can have the form of a batch.
+        let is_line = kind.ends_with("ndjson")
+            || kind.contains("jsonl")
+            || (matches!(kind, "" | "text/plain") && body.ends_with(b"\n"));
+        return !is_line && is_batch(text);
+    }
+    let opens_batch = text
+        .strip_prefix(b"{")
+        .is_some_and(|rest| rest.trim_ascii_start().starts_with(b"\"messages\""));
+    !is_json(&first) && (opens_batch || is_json(text))
+}
