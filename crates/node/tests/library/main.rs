@@ -1,5 +1,6 @@
 //! Nodes embedded in one process, over real WebRTC.
 
+mod fast_path;
 mod over_webrtc;
 mod policy;
 mod refs_embed;

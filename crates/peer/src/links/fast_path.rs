@@ -110,3 +110,6 @@ fn append(block: &mut Vec<u8>, piece: &[u8]) -> Result<(), VerifyError> {
     block.extend_from_slice(piece);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;
