@@ -155,6 +155,7 @@ def verify_messages(program: Program, expected: Json) -> None:
         expect(access(home), expected[home.name], home.name)
     member.start()
     verify_receive_queue(member, expected)
+    verify_log(member)
     verify_outbox(program, expected)
 
     for home in (owner, offline, guest):
@@ -177,6 +178,14 @@ def verify_receive_queue(member: Home, expected: Json) -> None:
     member("queue", "retry", parked["id"])
     expect(member("recv", "--no-ack", "--count", "1", "--timeout", "90s"), parked, "retried message")
     expect(member("ack", parked["id"])["settled"], 1, "acknowledged messages")
+
+
+def verify_log(member: Home) -> None:
+    """The acks went to the store's log. They survive a kill, and releases without a log refuse the store."""
+    member.stop(signal.SIGKILL)
+    expect(Path("member/queues/kind").read_text() != "overlane queues\nrows 1\n", True, "a new format version")
+    member.start()
+    expect(member.lines("recv", "--timeout", "0"), [], "acknowledged messages after a kill")
 
 
 def verify_outbox(program: Program, expected: Json) -> None:
