@@ -92,6 +92,18 @@ pub fn route(lease: &Lease, namespaces: Option<&[String]>, failures_max: u32) ->
     })
 }
 
+/// Sets the delay of a message's first retry in the namespaces that [`route`] has named.
+///
+/// # Errors
+/// The database fails, or the lease has ended.
+pub fn set_retry_delay(lease: &Lease, retry_ms: u64) -> Stored<()> {
+    let retry_ms = i64::try_from(retry_ms).unwrap_or(i64::MAX);
+    let update = "UPDATE overlane_node.sql_namespaces SET retry_ms = $1";
+    let mut writer = lease.own_writer("sql-route")?;
+    writer.write(&[(update, &[&retry_ms])])?;
+    Ok(())
+}
+
 /// The received messages of one namespace. Every method fails if the database does, or the lease has
 /// ended.
 #[derive(Debug)]

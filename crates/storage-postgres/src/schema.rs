@@ -12,7 +12,10 @@ const MIGRATIONS: &[&str] = &[
     include_str!("sql/1_stores.sql"),
     include_str!("sql/2_receive.sql"),
     include_str!("sql/3_send.sql"),
-    include_str!("sql/4_continuity.sql"),
+    concat!(
+        include_str!("sql/4_continuity.sql"),
+        include_str!("sql/4_retries.sql"),
+    ),
 ];
 
 /// The version of the schema that this release writes.

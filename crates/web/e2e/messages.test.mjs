@@ -157,6 +157,48 @@ export default [
     },
   },
   {
+    name: "retries, leases and parked messages",
+    async run(world) {
+      const { daemon, tab } = await world.pair();
+      await daemon.sendLines(tab.did, numbered("m", 3));
+      await until("all three are queued", () => tab.run(async (node) => (await node.usage()).queue.messages === 3));
+      const order = await tab.run(async (node) => {
+        const seen = [];
+        for await (const message of node.messages()) {
+          seen.push([message.text(), message.reason ?? ""]);
+          if (seen.length === 1) await message.nack({ reason: "down" });
+          else await message.ack();
+          if (seen.length === 4) break;
+        }
+        return seen;
+      });
+      assert.deepEqual(order, [["m0", ""], ["m0", "down"], ["m1", ""], ["m2", ""]]);
+
+      await daemon.sendLines(tab.did, ["poison", "later"]);
+      const leases = await tab.run(async (node) => {
+        const late = await node.receive({ leaseMs: 1 });
+        await new Promise((resolve) => void setTimeout(resolve, 50));
+        const current = await node.receive({ leaseMs: 60_000 });
+        await late.nack();
+        const extended = [await late.extend(60_000), await current.extend(60_000)];
+        await current.nack({ delayMs: 3_600_000 });
+        const passing = await node.receive({ unordered: true });
+        await passing.ack();
+        await node.retry([current.lease]);
+        return [current.text(), extended, passing.text()];
+      });
+      assert.deepEqual(leases, ["poison", [false, true], "later"]);
+
+      const parked = await tab.run(async (node) => {
+        while ((await node.queue({ parked: true })).length === 0) await (await node.receive()).nack({ delayMs: 0, reason: "bad" });
+        const listed = await node.queue({ parked: true, bodies: true });
+        const read = await Promise.all(listed.map(({ id }) => node.inspect(id)));
+        return [...listed, ...read].map((it) => [new TextDecoder().decode(it?.body), it?.reason, it?.failures]);
+      });
+      assert.deepEqual(parked, [["poison", "bad", 5], ["poison", "bad", 5]]);
+    },
+  },
+  {
     name: "iterators, acks and AbortSignal",
     core: true,
     async run(world) {

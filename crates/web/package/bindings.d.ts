@@ -1,11 +1,13 @@
 // The interface of bindings.js, which wasm-bindgen generates from the overlane-web crate.
 import type {
-  GroupInfo, MessageInfo, NodeEvent, NodeOptions, Post, Selection, SendOptions, SendStatus, Status, TicketInfo, Usage,
+  GroupInfo, MessageInfo, NackOptions, NodeEvent, NodeOptions, Post, ReceiveOptions, Selection, SendOptions, SendStatus,
+  Status, TicketInfo, Usage,
 } from "./records.js";
 
 type Bytes = Uint8Array<ArrayBuffer>;
 type Outgoing = Omit<SendOptions, "receipt"> & { body: string | Uint8Array; alone?: boolean | undefined };
-export type Received = MessageInfo & { body: Bytes };
+type Listed = MessageInfo & { body: Bytes };
+export type Received = Listed & { lease: string };
 
 export default function init(options: { module_or_path: BufferSource | Response }): Promise<unknown>;
 export function openNode(
@@ -34,10 +36,15 @@ export interface WebNode {
   retryAll(to: string, options: { unconfirmed?: boolean }): Promise<{ messages: number; unconfirmed: number }>;
   outbox(options: { to?: string; failed?: boolean; after?: string; limit?: number }): Promise<SendStatus[]>;
   receipt(id: string, signal?: AbortSignal): Promise<Bytes>;
-  receive(options: Selection & { consumer: number; limit?: number }, signal?: AbortSignal): Promise<Received[]>;
+  receive(
+    options: ReceiveOptions & { consumer: number; limit: number | undefined; prefetch?: number | undefined }, signal?: AbortSignal,
+  ): Promise<Received[]>;
+  nack(leases: string[], options: NackOptions): Promise<string[]>;
+  extend(leases: string[], leaseMs: number): Promise<string[]>;
+  inspect(id: string): Promise<Listed[]>;
   settle(ids: string[], how: "ack" | "fail" | "unread" | "retry", consumer?: number): Promise<string[]>;
   closeConsumer(consumer: number): Promise<void>;
-  listQueue(options: Selection & { parked?: boolean; limit?: number }): Promise<MessageInfo[]>;
+  listQueue(options: Selection & { parked?: boolean; limit?: number; bodies?: boolean }): Promise<Listed[]>;
   groups(): Promise<GroupInfo[]>;
   joinGroup(ticket: string, name?: string, signal?: AbortSignal): Promise<GroupInfo>;
   postGroup(group: string, bodies: (string | Uint8Array)[]): Promise<{ id: string; seq?: number }[]>;

@@ -14,9 +14,11 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").GroupInfo} GroupInfo
  * @typedef {import("./records.js").Message} Message
  * @typedef {import("./records.js").MessageInfo} MessageInfo
+ * @typedef {import("./records.js").NackOptions} NackOptions
  * @typedef {import("./records.js").NodeEvent} NodeEvent
  * @typedef {import("./records.js").OpenOptions} OpenOptions
  * @typedef {import("./records.js").Post} Post
+ * @typedef {import("./records.js").ReceiveOptions} ReceiveOptions
  * @typedef {import("./records.js").Selection} Selection
  * @typedef {import("./records.js").SendOptions} SendOptions
  * @typedef {import("./records.js").SendState} SendState

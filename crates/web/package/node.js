@@ -5,7 +5,7 @@ import { Group } from "./group.js";
 
 /** @import { Received, WebNode } from "./bindings.js" */
 /** @import { Events } from "./events.js" */
-/** @import { Abortable, Body, CodedError, Message, Selection, SendOptions } from "./records.js" */
+/** @import { Abortable, Body, CodedError, Message, ReceiveOptions, Selection, SendOptions } from "./records.js" */
 
 /** After these events the network may have changed, or timers may have been suspended. */
 const WAKE_EVENTS = ["online", "pageshow", "resume", "visibilitychange"];
@@ -177,52 +177,56 @@ export class OverlaneNode {
 
   /**
    * Waits for one message. It returns to the queue if the node is closed before its `ack`.
-   * @param {Selection & Abortable} [options]
+   * @param {ReceiveOptions} [options]
    * @returns {Promise<Message>}
    */
-  async receive({ from, namespace, signal } = {}) {
+  async receive({ from, namespace, unordered, leaseMs, signal } = {}) {
+    const request = { consumer: SINGLE_CONSUMER, limit: 1, from, namespace, unordered, leaseMs };
     for (;;) {
-      const [received] = await call(() => this.#node.receive({ consumer: SINGLE_CONSUMER, limit: 1, from, namespace }, signal));
-      if (received) return this.#message(received, SINGLE_CONSUMER);
+      const [received] = await call(() => this.#node.receive(request, signal));
+      if (received) return this.#message(received);
     }
   }
 
   /**
    * Yields messages until the node is closed. Unacknowledged messages return to the queue when the loop ends.
-   * @param {Selection & Abortable} [options]
+   * `prefetch` bounds how many are unacknowledged at once.
+   * @param {ReceiveOptions & { prefetch?: number | undefined }} [options]
    * @returns {AsyncGenerator<Message, void, void>}
    */
-  async *messages({ from, namespace, signal } = {}) {
+  async *messages({ from, namespace, unordered, leaseMs, prefetch, signal } = {}) {
     const consumer = ++this.#lastConsumer;
+    // A timed lease must not run while its message waits here.
+    const limit = prefetch ?? (leaseMs === undefined ? undefined : 1);
+    const request = { consumer, limit, from, namespace, unordered, leaseMs, prefetch };
     /** @type {Received[] | undefined} */
     let unread;
+    const giveBack = () => unread?.length ? this.#node.settle(unread.splice(0).map(({ id }) => id), "unread", consumer) : undefined;
     try {
-      while ((unread = await callUnlessClosed(() => this.#node.receive({ consumer, from, namespace }, signal)))) {
+      while ((unread = await callUnlessClosed(() => this.#node.receive(request, signal)))) {
         while (unread.length > 0 && !this.#events.ended) {
           signal?.throwIfAborted();
-          yield this.#message(/** @type {Received} */ (unread.shift()), consumer);
+          yield this.#message(/** @type {Received} */ (unread.shift()), unordered ? undefined : giveBack);
         }
       }
     } finally {
       // These fail only if the node has stopped, which returns the messages too.
-      await Promise.allSettled([
-        unread?.length && this.#node.settle(unread.map(({ id }) => id), "unread", consumer),
-        this.#node.closeConsumer(consumer),
-      ]);
+      await Promise.allSettled([giveBack(), this.#node.closeConsumer(consumer)]);
     }
   }
 
   /**
    * @param {Received} received
-   * @param {number} consumer
+   * @param {() => unknown} [giveBack] Returns the prefetched messages, so that they wait behind a retry.
    * @returns {Message}
    */
-  #message(received, consumer) {
+  #message(received, giveBack) {
     return {
       ...received,
       text: () => decodeText(received.body),
       ack: () => this.ack([received.id]),
-      nack: async () => void (await call(() => this.#node.settle([received.id], "fail", consumer))),
+      nack: async (options = {}) => void (await call(() => Promise.all([this.#node.nack([received.lease], options), giveBack?.()]))),
+      extend: async (leaseMs) => (await call(() => this.#node.extend([received.lease], leaseMs))).length === 0,
     };
   }
 
@@ -235,15 +239,23 @@ export class OverlaneNode {
   }
 
   /**
-   * Lists waiting or parked messages, without their bodies.
-   * @param {Selection & { parked?: boolean, limit?: number }} [options]
+   * Lists waiting or parked messages. With `bodies`, it lists at most 136, and those of up to 30 KiB have their `body`.
+   * @param {Selection & { parked?: boolean, limit?: number, bodies?: boolean }} [options]
    */
   queue(options = {}) {
     return call(() => this.#node.listQueue(options));
   }
 
   /**
-   * Returns parked messages to the receive queue.
+   * Reads a received message with its whole body, without leasing it. `undefined` if it is not in the queue.
+   * @param {string} id
+   */
+  async inspect(id) {
+    return (await call(() => this.#node.inspect(id))).at(0);
+  }
+
+  /**
+   * Returns parked messages to the receive queue, or ends their wait for a retry.
    * @param {string[]} ids
    */
   async retry(ids) {

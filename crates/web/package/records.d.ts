@@ -30,6 +30,8 @@ export interface NodeOptions {
   outboxBytes?: number | undefined;
   /** The receive queue's budget, 128 MiB by default. */
   queueBytes?: number | undefined;
+  /** The delay of a failed message's first retry, 1000 by default. Later ones wait 4, 16 and 60 times as long. */
+  retryMs?: number | undefined;
 }
 
 export interface OpenOptions extends NodeOptions, Abortable {
@@ -85,6 +87,20 @@ export interface Selection {
   namespace?: string | undefined;
 }
 
+export interface ReceiveOptions extends Selection, Abortable {
+  /** Go on with a sender's later messages while one waits for a retry. */
+  unordered?: boolean | undefined;
+  /** Redeliver a message that is not acknowledged in this time. By default there is no limit. */
+  leaseMs?: number | undefined;
+}
+
+export interface NackOptions {
+  /** Retry after this time, at most 30 days, instead of with backoff. */
+  delayMs?: number | undefined;
+  /** Why it failed. The first 1,000 bytes are kept with the message. */
+  reason?: string | undefined;
+}
+
 export interface MessageInfo {
   /** The same in every redelivery. */
   id: string;
@@ -97,6 +113,12 @@ export interface MessageInfo {
   fileName?: string;
   /** 1 for the first delivery to a consumer. */
   attempt: number;
+  /** How many attempts have failed. */
+  failures: number;
+  /** The last reason that was given for a failure. */
+  reason?: string;
+  /** In listings, the time until its retry if it waits for one. */
+  retryInMs?: number;
   /** Whether the message was end-to-end encrypted. */
   sealed: boolean;
   /** Whether mail holders stored it while this node was offline. */
@@ -105,13 +127,17 @@ export interface MessageInfo {
 }
 
 export interface Message extends MessageInfo {
+  /** Names this attempt, and works wherever `id` does. */
+  lease: string;
   body: Uint8Array<ArrayBuffer>;
   /** Decodes the body as UTF-8. */
   text(): string;
   /** Deletes the message from the queue, and resolves when that is durable. */
   ack(): Promise<void>;
-  /** Counts a failure and returns the message to the queue. The fifth failure parks it. */
-  nack(): Promise<void>;
+  /** Counts a failure and retries the message with backoff. The fifth failure parks it. Does nothing once the lease has ended. */
+  nack(options?: NackOptions): Promise<void>;
+  /** Lets a timed lease end this long from now. Resolves to false if it had already ended. */
+  extend(leaseMs: number): Promise<boolean>;
 }
 
 export interface GroupInfo {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
 use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::{BODY_MAX_BYTES, KEY_MAX_BYTES, MessageId, SendState, TTL_MAX_MS};
-use overlane_storage_postgres::application::{MessageTable, Outcome, SendTable, route};
+use overlane_storage_postgres::application::{
+    MessageTable, Outcome, SendTable, route, set_retry_delay,
+};
 use overlane_storage_postgres::testkit::{OWNER, TestDatabase};
 use overlane_storage_postgres::{Cause, Lease};
 use postgres::fallible_iterator::FallibleIterator;
@@ -216,6 +218,51 @@ fn a_failing_message_holds_up_its_sender_until_it_is_parked_and_is_kept() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn retries_follow_the_nodes_backoff_or_the_given_delay() {
+    let fixture = Fixture::new();
+    route(&fixture.lease, None, 9).unwrap();
+    set_retry_delay(&fixture.lease, 3_600_000).unwrap();
+    let (mut worker, mut owner, bad) = (fixture.worker(), fixture.owner(), id(1, 1));
+    fixture.append(1, 2, 1);
+    let mut hours = |call: String| {
+        assert_eq!(worker.run(&format!("SELECT overlane.{call}")), ["retrying"]);
+        let wait = "SELECT round(extract(epoch FROM retry_at - now()) / 3600) || ' ' || error
+            FROM overlane_node.sql_messages WHERE retry_at IS NOT NULL";
+        owner.run(wait).concat()
+    };
+    let backoff = [(); 5].map(|()| hours(format!("fail('{bad}', 'down')")));
+    assert_eq!(
+        backoff,
+        ["1 down", "4 down", "16 down", "60 down", "60 down"]
+    );
+    assert_eq!(hours(format!("nack('{bad}', '2 h', 'busy')")), "2 busy");
+    assert!(worker.receive(9).is_empty());
+    worker.call("retry", &bad);
+    assert_eq!(worker.receive(9), [bad, id(1, 2)]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn unordered_workers_share_a_sender_and_pass_its_retries() {
+    let fixture = Fixture::new();
+    fixture.append(1, 4, 1);
+    let mut workers = [(); 2].map(|()| fixture.worker());
+    let receive = "BEGIN; SELECT id FROM overlane.receive_unordered('jobs', 2)";
+    assert_eq!(workers[0].run(receive), [id(1, 1), id(1, 2)]);
+    assert_eq!(workers[1].run(receive), [id(1, 3), id(1, 4)]);
+    assert!(fixture.worker().receive(9).is_empty());
+    for (worker, number) in workers.iter_mut().zip([1, 3]) {
+        let nack = format!("SELECT overlane.nack('{}', delay => '1 h')", id(1, number));
+        assert_eq!(worker.run(&nack), ["retrying"]);
+    }
+    workers[0].call("ack", &id(1, 2));
+    workers.iter_mut().for_each(|it| drop(it.run("COMMIT")));
+    assert!(workers[0].receive(9).is_empty());
+    assert_eq!(workers[0].run(receive), [id(1, 4)]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
 fn workers_are_notified_while_messages_wait_and_batches_are_bounded() {
     let fixture = Fixture::new();
     let mut worker = fixture.worker();
@@ -317,6 +364,12 @@ fn bad_arguments_are_refused_at_once_at_the_limits_of_the_outbox() {
         ("receive('jobs', 8193)".into(), "sql/bad_argument"),
         ("failed_sends(0, NULL)".into(), "sql/bad_argument"),
         ("fail('7')".into(), "delivery/bad_id"),
+        ("receive_unordered('other')".into(), "sql/not_routed"),
+        (format!("nack('{}', '-1 s')", id(1, 1)), "sql/bad_argument"),
+        (
+            format!("nack('{}', '31 days')", id(1, 1)),
+            "sql/bad_argument",
+        ),
         ("retry('7')".into(), "sql/not_parked"),
         ("discard(NULL)".into(), "sql/not_parked"),
         ("send_status(7)".into(), "sql/unknown_ticket"),

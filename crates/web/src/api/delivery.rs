@@ -2,7 +2,8 @@
 
 use js_sys::Promise;
 use overlane_delivery::{
-    BATCH_MAX, ConsumerId, Disposition, Filter, NewMessage, Request, Response, Until,
+    BATCH_MAX, ConsumerId, DELAY_MAX_MS, Disposition, Filter, Nack, NewMessage, Request, Response,
+    Until,
 };
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::future_to_promise;
@@ -25,7 +26,7 @@ impl WebNode {
         future_to_promise(async move {
             node.check_open()?;
             let request = request?;
-            let is_receive = matches!(request, Request::Receive { .. });
+            let is_receive = matches!(request, Request::Receive { .. } | Request::Inspect { .. });
             let is_single = matches!(
                 request,
                 Request::Status(..) | Request::Cancel(_) | Request::Retry(_)
@@ -133,7 +134,7 @@ impl WebNode {
                 consumer: ConsumerId(options.get("consumer").number()?),
                 filter: filter(&options)?,
                 limit: limit(&options, RECEIVE_MAX)?,
-                lease_ms: options.get("leaseMs").optional(Arg::number)?,
+                lease_ms: options.get("leaseMs").optional(positive)?,
                 wait: options.get("wait").optional(Arg::flag)? != Some(false),
             })
         };
@@ -156,6 +157,42 @@ impl WebNode {
         self.request(request(), JsValue::UNDEFINED)
     }
 
+    /// Returns leased messages for a retry. Resolves to the ids whose lease had ended.
+    pub fn nack(&self, leases: JsValue, options: JsValue) -> Promise {
+        let request = || {
+            let (options, mut nack) = (Arg("options", options), Nack::default());
+            nack.reason = options.get("reason").optional(Arg::text)?;
+            nack.delay_ms = options.get("delayMs").optional(Arg::number)?;
+            if nack.delay_ms > Some(DELAY_MAX_MS) {
+                return Err(options.get("delayMs").expected("at most 30 days"));
+            }
+            Ok(Request::Nack(
+                Arg("leases", leases).list(Arg::parsed)?,
+                nack,
+            ))
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
+    /// Lets timed leases end this long from now. Resolves to the ids whose lease had ended.
+    pub fn extend(&self, leases: JsValue, lease_ms: JsValue) -> Promise {
+        let request = || {
+            let leases = Arg("leases", leases).list(Arg::parsed)?;
+            Ok(Request::Extend(
+                leases,
+                positive(&Arg("leaseMs", lease_ms))?,
+            ))
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
+    /// A received message with its body, in a list that is empty if it is not in the queue.
+    pub fn inspect(&self, id: JsValue) -> Promise {
+        let request = Arg("id", id).parsed();
+        let request = request.map(|id| Request::Inspect { id, body: true });
+        self.request(request, JsValue::UNDEFINED)
+    }
+
     /// Ends a consumer's leases and its waiting `receive` calls.
     #[wasm_bindgen(js_name = closeConsumer)]
     pub fn close_consumer(&self, consumer: JsValue) -> Promise {
@@ -163,15 +200,21 @@ impl WebNode {
         self.request(consumer.map(Request::Close), JsValue::UNDEFINED)
     }
 
-    /// Lists received messages without their bodies.
+    /// Lists received messages, on request with their short bodies.
     #[wasm_bindgen(js_name = listQueue)]
     pub fn list_queue(&self, options: JsValue) -> Promise {
         let options = Arg("options", options);
         let request = || {
-            Ok(Request::ListQueue {
-                filter: filter(&options)?,
-                parked: options.get("parked").optional(Arg::flag)? == Some(true),
-                limit: limit(&options, BATCH_MAX)?,
+            let (filter, limit) = (filter(&options)?, limit(&options, BATCH_MAX)?);
+            let parked = options.get("parked").optional(Arg::flag)? == Some(true);
+            Ok(match options.get("bodies").optional(Arg::flag)? {
+                Some(true) if parked => Request::PeekParked(filter, limit),
+                Some(true) => Request::Peek(filter, limit),
+                _ => Request::ListQueue {
+                    filter,
+                    parked,
+                    limit,
+                },
             })
         };
         self.request(request(), JsValue::UNDEFINED)
@@ -199,7 +242,16 @@ fn filter(options: &Arg) -> Result<Filter> {
     let mut filter = Filter::default();
     filter.from = options.get("from").optional(Arg::did)?;
     filter.namespace = options.get("namespace").optional(Arg::text)?;
+    filter.unordered = options.get("unordered").optional(Arg::flag)? == Some(true);
+    filter.max_unacked = options.get("prefetch").optional(positive)?;
     Ok(filter)
+}
+
+fn positive<T: TryFrom<u64>>(arg: &Arg) -> Result<T> {
+    match arg.number::<u64>()? {
+        0 => Err(arg.expected("at least 1")),
+        _ => arg.number(),
+    }
 }
 
 fn limit(options: &Arg, most: usize) -> Result<usize> {

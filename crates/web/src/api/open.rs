@@ -121,6 +121,8 @@ fn read_options(options: &Arg) -> Result<Options> {
     };
     let mut limits = QueueLimits::default();
     (limits.outbox_bytes, limits.queue_bytes) = (budget("outboxBytes")?, budget("queueBytes")?);
+    let retry_ms = options.get("retryMs").optional(Arg::number)?;
+    limits.retry_ms = retry_ms.unwrap_or(limits.retry_ms);
     let on_event = options.get("onEvent").optional(|arg| {
         let listener = arg.1.dyn_ref::<Function>().cloned();
         listener.ok_or_else(|| arg.expected("a function"))

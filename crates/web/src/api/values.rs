@@ -55,6 +55,7 @@ type Recent = RefCell<(String, JsValue)>;
 
 thread_local! {
     static DID: Recent = RefCell::new((String::new(), "".into()));
+    static SERIAL: Recent = RefCell::new((String::new(), "".into()));
     static NAMESPACE: Recent = RefCell::new((String::new(), "".into()));
     static CONVERSATION: Recent = RefCell::new((String::new(), "".into()));
 }
@@ -228,8 +229,16 @@ async fn messages(node: &Node, messages: Vec<QueuedMessage>, is_leased: bool) ->
             false => Some(bytes(&message.body)),
         };
         let Some(body) = body else { continue };
+        // The messages of a batch share the end of their lease tokens.
+        let (id, token) = (message_id(message.id), message.lease.to_string());
+        let serial = token.find('.').and_then(|at| token.get(at..));
+        let lease = serial.map(|serial| id.clone() + recent(&SERIAL, serial));
         array.push(&object! {
-            "id": message_id(message.id),
+            "id": id,
+            "lease": lease,
+            "failures": message.failures,
+            "reason": message.reason.as_deref(),
+            "retryInMs": message.retry_in_ms.map(number),
             "from": did(message.from),
             "body": body,
             "bytes": number(message.bytes),

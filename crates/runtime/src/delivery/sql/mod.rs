@@ -16,7 +16,7 @@ use overlane_core::Coded;
 use overlane_core::store::StoreError;
 use overlane_delivery::{DeliveryError, Disposition, Request};
 use overlane_storage_postgres::Lease;
-use overlane_storage_postgres::application::{Routes, route};
+use overlane_storage_postgres::application::{Routes, route, set_retry_delay};
 use tokio::runtime::{self, Runtime};
 
 use super::{QueueClient, SqlProblem};
@@ -40,11 +40,13 @@ impl SqlBridge {
     pub(crate) fn prepare(
         lease: &Lease,
         namespaces: Option<&[String]>,
-        failures_max: u32,
+        limits: overlane_delivery::QueueLimits,
         doubt: Option<&'static str>,
     ) -> Result<Self, StoreError> {
+        let routes = route(lease, namespaces, limits.failures_max)?;
+        set_retry_delay(lease, limits.retry_ms)?;
         Ok(Self {
-            routes: route(lease, namespaces, failures_max)?,
+            routes,
             lease: lease.clone(),
             health: Arc::new(Health::new(lease.database().url().clone(), doubt)),
         })

@@ -192,7 +192,7 @@ impl PostgresHome {
         builder.sql = Some(SqlBridge::prepare(
             &tenure.lease,
             settings.extended.postgres_namespaces.as_deref(),
-            settings.extended.queues.failures_max,
+            settings.extended.queues,
             doubt,
         )?);
         let lock = Arc::clone(&self.0.lock);
