@@ -294,7 +294,7 @@ async fn around_route(daemon: Shared, request: Request, next: Next) -> Response 
     refused.into_response()
 }
 
-fn serve_tcp(daemon: &Arc<Self>, listener: TcpListener, gate: Gate) {
+fn serve_tcp(daemon: &Arc<Daemon>, listener: TcpListener, gate: Gate) {
     let stopping = daemon.stopping.clone();
     let guard = Guard {
         gate: Arc::new(gate),

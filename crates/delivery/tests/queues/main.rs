@@ -8,6 +8,7 @@
 )]
 
 mod acks;
+mod backoff;
 mod bounded;
 mod calls;
 mod clocks;

@@ -3,6 +3,7 @@
 mod contacts;
 mod delivery_http;
 mod outbox_retry;
+mod workers;
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -448,7 +449,7 @@ fn without_an_ack_a_message_comes_again() {
 
 #[test]
 fn exec_retries_in_order_and_parks_a_message_that_keeps_failing() {
-    let pair = Pair::linked();
+    let pair = workers::pair_with("queue.retry_ms=5");
     pair.deliver("bad\ngood\n");
     let script = r#"body=$(cat); echo "$body $OVERLANE_ATTEMPT"; [ "$body" = good ]"#;
     let ran = pair

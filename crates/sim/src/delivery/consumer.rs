@@ -1,6 +1,6 @@
 //! The receiving programs of a node. They share its queue, and fail, hang and crash.
 
-use overlane_delivery::{ConsumerId, Disposition, Filter, QueuedMessage, Request};
+use overlane_delivery::{ConsumerId, Disposition, Filter, Nack, QueuedMessage, Request};
 
 use super::Step;
 use super::worker::Purpose;
@@ -10,6 +10,7 @@ use crate::{BrokenDelivery, Phase};
 
 const CONSUMERS: u64 = 3;
 const LEASE_MS: u64 = 4_000;
+const DELAY_MAX_MS: u64 = 3_000;
 const BATCH_MAX: usize = 40;
 
 impl World<'_> {
@@ -26,16 +27,17 @@ impl World<'_> {
             return self.step_after(500, node, Step::Consume(number));
         }
         let consumer = ConsumerId(number);
-        let mut ids = self
+        let mut leases = self
             .worker(node)
             .and_then(|it| it.batches.remove(&number))
             .unwrap_or_default();
         let fails = self.phase == Phase::Faults && self.permille(200);
-        let rest = ids.split_off(if fails {
-            self.any_of(ids.len())
+        let rest = leases.split_off(if fails {
+            self.any_of(leases.len())
         } else {
-            ids.len()
+            leases.len()
         });
+        let ids: Vec<_> = leases.iter().map(|it| it.id()).collect();
         for &id in &ids {
             self.observe(&Observed::Acking(id));
         }
@@ -47,8 +49,13 @@ impl World<'_> {
         );
         match fails.then(|| self.chance.below(4)) {
             Some(0) => self.request(node, Request::Close(consumer), Purpose::Other),
-            Some(1) => self.request(node, settle(rest, Disposition::Fail), Purpose::Other),
+            Some(1) => {
+                let mut nack = Nack::because("a simulated failure");
+                nack.delay_ms = self.permille(500).then(|| self.between(0, DELAY_MAX_MS));
+                self.request(node, Request::Nack(rest, nack), Purpose::Other);
+            }
             Some(2) => {
+                let rest: Vec<_> = rest.iter().map(|it| it.id()).collect();
                 for &id in &rest {
                     self.observe(&Observed::Unread(id));
                 }
@@ -98,16 +105,17 @@ impl World<'_> {
                 self.end_glance(node, serial);
             }
         }
-        let ids: Vec<_> = messages.iter().map(|it| it.id).collect();
         if self.delivery.is_broken(BrokenDelivery::AckOnRead) {
+            let ids = messages.iter().map(|it| it.id).collect();
             self.request(
                 node,
-                Request::Settle(ids.clone(), Disposition::Ack, None),
+                Request::Settle(ids, Disposition::Ack, None),
                 Purpose::Other,
             );
         }
         if let Some(worker) = self.worker(node) {
-            worker.batches.insert(consumer, ids);
+            let leases = messages.iter().map(|it| it.lease).collect();
+            worker.batches.insert(consumer, leases);
         }
         let wait_ms = self.between(0, 100);
         self.step_after(wait_ms, node, Step::Consume(consumer));

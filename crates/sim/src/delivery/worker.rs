@@ -60,7 +60,7 @@ pub(crate) struct Worker {
     /// The messages that are being signed, by token.
     pub(super) signing: BTreeMap<u64, Serial>,
     /// The batch that each consumer is processing.
-    pub(super) batches: BTreeMap<u64, Vec<MessageId>>,
+    pub(super) batches: BTreeMap<u64, Vec<overlane_delivery::LeaseToken>>,
     /// The latest statistics.
     pub(super) stats: QueueStats,
 }

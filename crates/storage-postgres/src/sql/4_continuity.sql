@@ -78,8 +78,10 @@ BEGIN
         FROM overlane_node.sql_sends_ticket_seq;
         DELETE FROM overlane_node.clock_steps WHERE number <= (SELECT max(number) FROM overlane_node.clock_steps) - STEPS_MAX;
     ELSE
-        -- A failed message would otherwise hold up its sender until the clock catches up.
-        UPDATE overlane_node.sql_messages SET retry_at = now() WHERE (namespace, lane, position) IN (
+        -- A failed message would otherwise hold up its sender until the clock catches up. The extra
+        -- second covers the error of the measurement.
+        UPDATE overlane_node.sql_messages SET retry_at = retry_at + make_interval(secs => ahead_ms / 1000::float8 - 1)
+        WHERE (namespace, lane, position) IN (
             SELECT namespace, lane, position FROM overlane_node.sql_messages WHERE retry_at > now() FOR UPDATE SKIP LOCKED);
     END IF;
 END $$;

@@ -531,10 +531,19 @@ fn law_a_step_of_the_servers_clock_expires_and_deletes_nothing() {
     assert_eq!(after(1, 400), (3, 1), "a step of the node's clock");
     assert_eq!(after(4, 4), (0, 0), "eight days in all");
 
-    fixture.append(1, 1, 1);
-    worker.call("fail", &id(1, 1));
+    fixture.append(1, 2, 1);
+    for (number, delay) in [(1, "0"), (2, "1 h")] {
+        worker.run(&format!(
+            "SELECT overlane.nack('{}', '{delay}')",
+            id(1, number)
+        ));
+    }
     after(-30, 0);
-    assert_eq!(worker.receive(1), [id(1, 1)], "a step back delays no retry");
+    assert_eq!(
+        worker.receive(2),
+        [id(1, 1)],
+        "a step back changes no delay"
+    );
 }
 
 #[test]

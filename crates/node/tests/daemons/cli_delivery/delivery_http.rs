@@ -13,7 +13,7 @@ use crate::support::{Pair, Place};
 
 const JSON: &str = "Content-Type: application/json";
 
-struct Response {
+pub(super) struct Response {
     head: String,
     body: Vec<u8>,
 }
@@ -30,12 +30,17 @@ impl Response {
             .expect("the header")
     }
 
-    fn json(&self) -> Value {
+    pub(super) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).expect("JSON")
     }
 }
 
-fn post(place: &Place, target: &str, headers: &[&str], body: impl AsRef<[u8]>) -> Response {
+pub(super) fn post(
+    place: &Place,
+    target: &str,
+    headers: &[&str],
+    body: impl AsRef<[u8]>,
+) -> Response {
     let mut socket = UnixStream::connect(place.home().join("overlane.sock")).expect("a daemon");
     let (body, headers): (_, String) = (
         body.as_ref(),

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use overlane_core::store::StoreError;
-use overlane_node::delivery::{Changes, Disposition, Filter, QueueStore, Row, SendState, Until};
+use overlane_node::delivery::{
+    Changes, Disposition, Filter, Nack, QueueStore, Row, SendState, Until,
+};
 use overlane_node::home::Home;
 use overlane_node::inbox::Arrived;
 use overlane_node::{Coded, Message, Namespace, Node, NodeBuilder, Sealing};
@@ -101,6 +103,35 @@ async fn keys_states_and_unacknowledged_messages_survive_restarts() {
     message.ack().await.expect("acknowledged");
     bob.shutdown().await;
     assert_eq!(depth(&open(&places[1]).await).await, 0);
+}
+
+#[tokio::test]
+async fn prefetched_messages_wait_behind_a_nack() {
+    let places = [Place::new(), Place::new()];
+    let (alice, bob) = linked(&places).await;
+    for body in ["first", "second"] {
+        alice.message(bob.did(), body).await.expect("accepted");
+    }
+    wait_for_depth(&bob, 2).await;
+    let hour = Duration::from_secs(3_600);
+    let mut receiver = bob.receiver().prefetch(9).lease(hour);
+    let first = receiver.recv().await.expect("a message");
+    assert_eq!(first.extend(hour).await, Ok(true));
+    let (stale, nack) = (first.lease, Nack::because("down").delay(hour));
+    assert_eq!(first.nack(nack).await, Ok(true));
+    let (again, retried) = tokio::join!(
+        biased;
+        receiver.recv(),
+        async { bob.queue().settle(vec![stale.id()], Disposition::Retry).await },
+    );
+    let again = again.expect("a message");
+    assert_eq!(
+        (again.text(), again.reason.as_deref()),
+        (Some("first"), Some("down"))
+    );
+    assert_eq!(retried, Ok(vec![]));
+    let late = bob.queue().nack(vec![stale], Nack::default()).await;
+    assert_eq!(late, Ok(vec![again.id]));
 }
 
 #[tokio::test]
