@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::support::*;
-use overlane_recon::{Bound, End};
+use overlane_recon::{Bound, End, ItemSet, Limits, initiate};
 use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{Event, Frame, Logs, Turn};
+use overlane_relay::log::{Event, Frame, Logs, Space, Turn};
 
 /// A host with this many posts by member 2, and a follower (member 1) with those that `holds`
 /// selects.
@@ -114,6 +114,48 @@ fn group_log_what_a_follower_posts_is_numbered_by_the_host_before_it_asks() {
         .unwrap();
     mesh.settle();
     assert!(mesh.ids(9).contains(&late) && mesh.ids(1).contains(&late));
+}
+
+/// A client's posts are outside the numbered space until it has applied their acknowledgements.
+#[test]
+fn reconciling_before_the_acks_is_safe_but_wasteful() {
+    let mut mesh = behind(3, |_| false);
+    for number in 0..5 {
+        let post = envelope(1, number);
+        mesh.at(1).post(LOG, post.clone(), peer(1), NOW_MS).unwrap();
+        send(mesh.at(9), 1, &post);
+    }
+    mesh.at(1).flush(NOW_MS).unwrap();
+    mesh.at(9).flush(NOW_MS).unwrap();
+    let acks = owed(mesh.at(9));
+    assert_eq!(words(&acks), ["ack 4", "ack 5", "ack 6", "ack 7", "ack 8"]);
+    // This client always waits for its acks, so the test asks in its name, from its earlier view.
+    let Ok(payload) = initiate(&mut ItemSet::new(), &Limits::default());
+    let ask = Frame::Recon {
+        log: LOG,
+        space: Space::Numbered,
+        turn: Turn::Ask,
+        payload: &payload,
+    };
+    mesh.at(9)
+        .handle_frame(peer(1), &ask.to_bytes(), NOW_MS)
+        .unwrap();
+    mesh.at(9).flush(NOW_MS).unwrap();
+    let mut pushes = owed(mesh.at(9));
+    pushes.retain(|it| matches!(Frame::from_bytes(&it.frame), Ok(Frame::Push { .. })));
+    assert_eq!(pushes.len(), 8, "its own five posts come back");
+    for transmit in pushes.iter().chain(&acks) {
+        mesh.at(1)
+            .handle_frame(peer(9), &transmit.frame, NOW_MS)
+            .unwrap();
+    }
+    mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();
+    mesh.settle();
+    assert_eq!(mesh.reports(1).pop().unwrap().end, Some(End::Settled));
+    let [host, client] =
+        [9, 1].map(|node| Vec::from_iter(mesh.entries(node).iter().map(|it| (it.seq, it.id))));
+    assert_eq!((host.len(), &host), (8, &client));
+    assert_eq!(mesh.at(1).waiting(&LOG).unwrap(), 0);
 }
 
 #[test]
@@ -309,7 +351,7 @@ fn law_an_answer_nobody_asked_for_does_nothing() {
         },
         Frame::Recon {
             log: LOG,
-            space: overlane_relay::log::Space::Numbered,
+            space: Space::Numbered,
             turn: Turn::Answer,
             payload: &payload,
         },
