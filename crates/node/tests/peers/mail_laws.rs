@@ -8,7 +8,6 @@
     clippy::panic,
     reason = "a test fails by panicking"
 )]
-#![allow(dead_code, reason = "the mesh serves other tests too")]
 
 mod mail_alone;
 mod mail_clocks;
@@ -18,7 +17,7 @@ mod mail_hostile;
 use std::collections::BTreeSet;
 
 use crate::mesh::broken::{Broken, caught};
-use crate::mesh::{Mesh, data_in, signer};
+use crate::mesh::{Mesh, data_in, signer, without_queues};
 use overlane_core::identity::Life;
 use overlane_core::mail::{MAIL_DATA_MAX_BYTES, MAIL_LIFE_DEFAULT_MS, Removal, RemovalSubject};
 use overlane_core::replay::CUSTODY_CAPACITY;
@@ -129,7 +128,7 @@ fn law_mail_comes_once_to_one_who_was_away() {
         }
         comes_back(&mut mesh, away, from);
         mesh.run_for(2 * MINUTE_MS);
-        assert_eq!(mesh.mail_of(away).waiting.len(), 8, "seed {seed}");
+        assert_eq!(mesh.fetched(away), 8, "seed {seed}");
         assert_eq!(mesh.mail_of(away).drained.len(), 3, "seed {seed}");
         // Mail in custody that was not taken is deleted nowhere, and is fetched again after a
         // crash.
@@ -155,16 +154,21 @@ fn law_mail_comes_once_to_one_who_was_away() {
         comes_back(&mut mesh, away, from);
         mesh.run_for(2 * MINUTE_MS);
         assert!(mesh.mail_of(away).waiting.is_empty(), "seed {seed}");
+        assert_eq!(mesh.opened(away).len(), 8, "seed {seed}");
     }
 }
 
 #[test]
 fn law_mail_comes_once() {
     law_mail_comes_once_to_one_who_was_away();
-    let said = caught(
-        Broken::MailReleasedUntaken,
-        law_mail_comes_once_to_one_who_was_away,
-    );
+    // Only without queues does mail wait in custody, where an early release loses it.
+    let said = without_queues(|| {
+        law_mail_comes_once_to_one_who_was_away();
+        caught(
+            Broken::MailReleasedUntaken,
+            law_mail_comes_once_to_one_who_was_away,
+        )
+    });
     assert!(said.contains("all that was told to be held"), "{said}");
 }
 
@@ -202,7 +206,7 @@ fn copies_left_of_overtaken_mail(forgets_digests: bool) -> usize {
     let live = mesh.nodes[away].taken.iter();
     let live = live.filter(|it| it.class == Class::Application);
     assert_eq!(live.count(), 2);
-    assert!(mesh.mail_of(away).waiting.is_empty());
+    assert_eq!(mesh.fetched(away), 0);
     if forgets_digests {
         mesh.crash(away, true);
         comes_back(&mut mesh, away, from);
@@ -377,6 +381,10 @@ fn law_mail_is_removed_by_its_owner_alone_s27() {
 
 #[test]
 fn mail_over_a_bound_is_refused_by_name_and_custody_that_is_full_lets_it_wait() {
+    without_queues(custody_fills_up);
+}
+
+fn custody_fills_up() {
     let mut mesh = ring_of(5, 3, 2 * INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     mesh.crash(away, true);
@@ -558,6 +566,7 @@ fn mail_that_was_taken_is_let_go_of_by_a_holder_that_was_away_meanwhile() {
     for &holder in &holders {
         assert_eq!(mesh.held(holder, away), 0, "holder {holder}");
     }
+    assert_eq!(mesh.opened(away).len(), 60);
     let mail = mesh.mail_of(away);
     assert!(
         mail.waiting.is_empty() && mail.counters.lost.is_empty(),

@@ -19,9 +19,10 @@ use zeroize::Zeroizing;
 
 fn asked(mesh: &mut Mesh, at: usize, ask: Ask) -> Reply {
     let id = mesh.ask_groups(at, ask);
-    mesh.run(|mesh| mesh.nodes[at].answered.contains_key(&id));
+    mesh.run(|mesh| mesh.nodes[at].groups.answers.contains_key(&id));
     mesh.nodes[at]
-        .answered
+        .groups
+        .answers
         .remove(&id)
         .expect("it is answered")
         .expect("it is done")
@@ -90,7 +91,7 @@ fn law_its_own_namespace_groups_ride_on_transactions_and_are_none_of_the_applica
         }
         let log = LogId::group(group);
         let held = |mesh: &mut Mesh, node: usize| {
-            let groups = mesh.nodes[node].groups.as_mut().unwrap();
+            let groups = mesh.nodes[node].groups.machine.as_mut().unwrap();
             groups.logs().size(&log).unwrap().0
         };
         for _ in 0..60 {
@@ -102,6 +103,7 @@ fn law_its_own_namespace_groups_ride_on_transactions_and_are_none_of_the_applica
         }
         assert_eq!((held(&mut mesh, 0), held(&mut mesh, 1)), (12, 12));
         for node in &mesh.nodes {
+            assert_eq!(node.groups.failed, None);
             assert!(
                 node.taken.iter().all(|taken| taken.body.len() == 1),
                 "{:?}",

@@ -1,5 +1,6 @@
 //! The invariants of a peer, over many interleavings on virtual time.
 
+mod peer_bundles;
 mod peer_large;
 mod peer_quota;
 mod peer_receipts;

@@ -1,17 +1,21 @@
 //! The invariants of a node's references, on virtual time.
 
+mod fixture;
+mod promises;
 mod refs_bounds;
 mod refs_epochs;
-mod refs_net;
 
 use overlane_core::Did;
+use overlane_host::Report;
 use overlane_node::peer::refs::{
     ASK_WITHIN_MS, Ask, EPOCH_PAUSE_MS, ReferenceError, Reply, WAITING_MAX,
 };
 use overlane_relay::refs::SendError;
 use overlane_relay::refs::table::Local;
 use overlane_relay::refs::wire::{Body, Hardness, Outcome, Reason};
-use refs_net::{Net, broken, did, handle, object, said, send};
+
+use crate::mesh::FrameFaults;
+use fixture::{Net, broken, did, handle, object, said, send};
 
 const SECRET: [u8; 32] = [7; 32];
 
@@ -35,16 +39,20 @@ fn calls_over(mut net: Net, calls: u32, mut harm: impl FnMut(&mut Net, u32)) {
     ) else {
         panic!("it is kept");
     };
-    (net.loses, net.repeats, net.reorders) = (20, 20, true);
+    net.frame_faults = FrameFaults {
+        loss_percent: 20,
+        duplicate_percent: 20,
+        reorders: true,
+    };
     let mut durable = Vec::new();
     let mut asked = Vec::new();
     for number in 0..calls {
-        let id = net.ask(1, send(target, &number.to_be_bytes(), &[]));
+        let id = net.ask_references(1, send(target, &number.to_be_bytes(), &[]));
         asked.push((number, id));
         for _ in 0..net.random.below(12) {
             net.step();
         }
-        let life = net.ends[1].refs.counters().commits;
+        let life = net.references(1).counters().commits;
         for (number, id) in std::mem::take(&mut asked) {
             match net.answer(1, id) {
                 Some(Ok(Reply::Promise(promise))) => durable.push((number, promise)),
@@ -54,28 +62,29 @@ fn calls_over(mut net: Net, calls: u32, mut harm: impl FnMut(&mut Net, u32)) {
             }
         }
         harm(&mut net, number);
-        if net.ends[1].refs.counters().commits < life {
+        if net.references(1).counters().commits < life {
             // The node restarted. Calls that were not durable never got a promise.
             asked.clear();
         }
-        if net.ends[0].refs.exports() == 0 {
-            net.ask(0, Ask::Attach(token));
+        if net.references(0).exports() == 0 {
+            net.ask_references(0, Ask::Attach(token));
         }
         if number % 16 == 0 {
-            net.pass_to(net.now_ms + 100);
+            net.advance(100);
         }
     }
-    (net.loses, net.repeats, net.reorders) = (0, 0, false);
-    net.quiet(30_000);
+    net.frame_faults = FrameFaults::default();
+    net.run_for(30_000);
     let ends = (net.ends_told(0), net.ends_told(1));
     assert!(
         ends.0.is_empty() && ends.1.is_empty(),
         "honest nodes: {ends:?}"
     );
-    let given: Vec<u32> = net.ends[0]
+    let given: Vec<u32> = net.nodes[0]
+        .refs
         .order
         .iter()
-        .map(|id| u32::from_be_bytes(net.ends[0].given[id][..].try_into().unwrap()))
+        .map(|id| u32::from_be_bytes(net.nodes[0].refs.given[id][..].try_into().unwrap()))
         .collect();
     assert!(
         given.is_sorted_by(|one, next| one < next),
@@ -96,17 +105,15 @@ fn calls_over(mut net: Net, calls: u32, mut harm: impl FnMut(&mut Net, u32)) {
         "{} of {calls}",
         durable.len()
     );
-    assert!(net.ends[0].calls.is_empty() && net.ends[0].refs.open_calls() == 0);
+    assert!(net.nodes[0].refs.calls.is_empty() && net.references(0).open_calls() == 0);
     // The reference still works, and nothing waits.
     let last = net.call(1, target, b"last", &[]);
-    net.quiet(20_000);
+    net.run_for(20_000);
     assert_eq!(
         net.became(1, last),
         Some(Outcome::Data(Body::data(b"last")))
     );
-    for end in &net.ends {
-        end.assert_at_rest();
-    }
+    (0..2).for_each(|at| net.assert_at_rest(at));
     assert_eq!(net.asked(1, Ask::Forget(kept)), Ok(Reply::Done));
 }
 
@@ -140,19 +147,22 @@ fn law_durable_first_nothing_is_said_told_or_given_before_the_commit() {
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
     // The caller neither answers nor sends before its commit.
-    let id = net.ask(1, send(target, b"one", &[]));
-    assert!(net.answer(1, id).is_none() && net.under_way.is_empty());
-    net.commit(1);
-    assert!(net.answer(1, id).is_some() && net.under_way.len() == 1);
+    let id = net.ask_references(1, send(target, b"one", &[]));
+    net.deliver_from(1);
+    assert!(net.answer(1, id).is_none() && net.frames_in_flight() + net.slots_held(0) == 0);
+    net.commit_references(1);
+    assert!(net.answer(1, id).is_some() && net.frames_in_flight() == 1);
     // The callee neither dispatches the call nor frees its slot before its own commit.
-    let (taken, calls) = (net.ends[0].taken, net.ends[0].calls.len());
-    let (_, _, _, body) = net.under_way.remove(0);
-    net.inject(1, 0, &body);
-    assert_eq!((net.ends[0].taken, net.ends[0].calls.len()), (taken, calls));
-    net.commit(0);
+    let calls = net.nodes[0].refs.calls.len();
+    net.deliver_from(1);
     assert_eq!(
-        (net.ends[0].taken, net.ends[0].calls.len()),
-        (taken + 1, calls + 1)
+        (net.slots_held(0), net.nodes[0].refs.calls.len()),
+        (1, calls)
+    );
+    net.commit_references(0);
+    assert_eq!(
+        (net.slots_held(0), net.nodes[0].refs.calls.len()),
+        (0, calls + 1)
     );
 }
 
@@ -161,13 +171,13 @@ fn law_fails_closed_after_a_failed_commit_nothing_is_said_and_all_is_refused() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
-    let waiting = net.ask(1, send(target, b"one", &[]));
-    let commit = net.ends[1].committing.take().unwrap();
-    let second = net.ask(1, send(target, b"two", &[]));
-    net.ends[1]
-        .refs
-        .handle_committed(commit.id, Err("the disk is full".to_owned()));
-    net.drain(1);
+    let waiting = net.ask_references(1, send(target, b"one", &[]));
+    let commit = net.nodes[1].refs.committing.take().unwrap();
+    let second = net.ask_references(1, send(target, b"two", &[]));
+    net.report(
+        1,
+        Report::References(commit.id, Err("the disk is full".to_owned())),
+    );
     for id in [waiting, second] {
         let refused = net.answer(1, id).unwrap().unwrap_err();
         assert!(
@@ -175,21 +185,20 @@ fn law_fails_closed_after_a_failed_commit_nothing_is_said_and_all_is_refused() {
             "{refused:?}"
         );
     }
-    let after = net.ask(1, Ask::Export);
+    let after = net.ask_references(1, Ask::Export);
     let refused = net.answer(1, after).unwrap().unwrap_err();
     assert!(refused.to_string().contains("the disk is full"));
-    let taken = net.ends[1].taken;
+    let frames = net.peer(1).counters().frames_received;
     net.inject(0, 1, b"\x80");
-    assert_eq!(net.ends[1].taken, taken + 1, "its place is free");
-    assert!(net.under_way.is_empty() && net.ends[1].committing.is_none());
-    assert_eq!(net.ends[1].refs.poll_timeout(), None);
+    assert_eq!(net.peer(1).counters().frames_received, frames + 1);
+    assert_eq!(net.slots_held(1), 0, "its place is free");
+    assert!(net.frames_in_flight() == 0 && net.nodes[1].refs.committing.is_none());
+    assert_eq!(net.references(1).poll_timeout(), None);
     // After a restart from the durable state, everything continues.
-    net.restart(1);
-    net.unlink(0, 1);
-    net.link(0, 1);
-    net.settle();
+    net.crash(1, false);
+    net.run_steps();
     assert_eq!(
-        net.ends[0].order.len(),
+        net.nodes[0].refs.order.len(),
         0,
         "what was not durable was not sent"
     );
@@ -213,17 +222,17 @@ fn law_a_kept_reference_survives_restarts_of_both_and_one_that_is_not_kept_is_le
     };
     net.crash(0, true);
     net.crash(1, true);
-    net.settle();
+    net.run_steps();
     // No service is attached yet, so the call waits, across one more restart.
     let back = handle(net.asked(1, Ask::Restore(kept)));
     assert_eq!(back, target, "it is itself");
     let waits = net.call(1, back, b"hello", &[]);
-    net.quiet(1_000);
+    net.run_for(1_000);
     assert_eq!(net.became(1, waits), None);
     net.crash(0, true);
-    net.quiet(1_000);
+    net.run_for(1_000);
     handle(net.asked(0, Ask::Attach(token)));
-    net.quiet(1_000);
+    net.run_for(1_000);
     assert_eq!(
         net.became(1, waits),
         Some(Outcome::Data(Body::data(b"hello")))
@@ -231,8 +240,8 @@ fn law_a_kept_reference_survives_restarts_of_both_and_one_that_is_not_kept_is_le
     // The owner is notified once the reference is forgotten and the holder's process has ended.
     assert_eq!(net.asked(1, Ask::Forget(kept)), Ok(Reply::Done));
     net.crash(1, true);
-    net.quiet(1_000);
-    let holders: Vec<_> = net.ends[0].refs.kept().map(|kept| kept.holders).collect();
+    net.run_for(1_000);
+    let holders: Vec<_> = net.references(0).kept().map(|kept| kept.holders).collect();
     assert_eq!(holders, [Vec::<Did>::new()]);
     assert_eq!(net.asked(0, Ask::Forget(token)), Ok(Reply::Done));
     let outcome = net.redeem(1, 0, SECRET);
@@ -248,29 +257,18 @@ fn law_a_service_that_ended_with_its_process_is_taken_back() {
     net.share(0, SECRET);
     let here = net.give(0, 1, SECRET);
     // An answer returns an object that is not persisted.
-    net.ends[0].echoes = false;
+    net.nodes[0].refs.echoes = false;
     let asked = net.call(1, here, b"give me one", &[]);
     let passing = net.export(0);
-    let call = net.ends[0].calls.remove(0);
-    let outcome = Outcome::Reference(passing);
-    assert_eq!(
-        net.asked(
-            0,
-            Ask::Answer {
-                call: call.id,
-                outcome
-            }
-        ),
-        Ok(Reply::Done)
-    );
+    net.resolve(0, passing);
     let Some(Outcome::Reference(given)) = net.became(1, asked) else {
         panic!("it is given");
     };
     // A call is also in progress when the process ends.
     let open = net.call(1, given.local, b"are you there", &[]);
-    assert_eq!(net.ends[0].calls.len(), 1);
+    assert_eq!(net.nodes[0].refs.calls.len(), 1);
     net.crash(0, true);
-    net.quiet(1_000);
+    net.run_for(1_000);
     let ended = (
         Reason::SERVICE_ENDED.0,
         "the program that offered it ended".to_owned(),
@@ -307,11 +305,11 @@ fn law_revoked_by_its_owner_every_holder_hears_why_also_one_that_was_away_and_on
         };
         assert_eq!(net.asked(0, revoke), Ok(Reply::Done));
         assert_eq!(said(net.state(0, local)), Some(why.clone()));
-        net.quiet(1_000);
+        net.run_for(1_000);
         assert_eq!(net.state(1, held), None, "it is away");
         net.crash(0, true);
         net.link(0, 1);
-        net.quiet(10_000);
+        net.run_for(10_000);
         assert_eq!(said(net.state(1, held)), Some(why.clone()));
         assert_eq!(
             net.became(1, crossed).as_ref().and_then(broken),
@@ -319,14 +317,14 @@ fn law_revoked_by_its_owner_every_holder_hears_why_also_one_that_was_away_and_on
         );
         // The state is the same after the holder restarts, and in the answer to a call.
         net.crash(1, true);
-        net.quiet(1_000);
-        let state = net.ends[1].refs.kept().next().unwrap().state;
+        net.run_for(1_000);
+        let state = net.references(1).kept().next().unwrap().state;
         assert_eq!(said(Some(state)), Some(why.clone()));
         let Ok(Reply::Handle(back)) = net.asked(1, Ask::Restore(kept)) else {
             panic!("it is restored");
         };
         let later = net.call(1, back.local, b"later", &[]);
-        net.quiet(1_000);
+        net.run_for(1_000);
         assert_eq!(
             net.became(1, later).as_ref().and_then(broken),
             Some(why.clone())
@@ -345,37 +343,24 @@ fn law_passed_on_a_reference_is_called_through_who_passed_it_and_its_end_goes_th
     let (_, _) = net.share(1, [8; 32]);
     let at_one = net.give(0, 1, SECRET);
     let one_at_two = net.give(1, 2, [8; 32]);
-    net.ends[1].echoes = false;
+    net.nodes[1].refs.echoes = false;
     let asked = net.call(2, one_at_two, b"pass it on", &[]);
-    let call = net.ends[1].calls.remove(0);
-    let outcome = Outcome::Reference(at_one);
-    assert_eq!(
-        net.asked(
-            1,
-            Ask::Answer {
-                call: call.id,
-                outcome
-            }
-        ),
-        Ok(Reply::Done)
-    );
+    net.resolve(1, at_one);
     let Some(Outcome::Reference(at_two)) = net.became(2, asked) else {
         panic!("it is passed on");
     };
     let calls = net.call(2, at_two.local, b"from afar", &[]);
-    net.quiet(1_000);
+    net.run_for(1_000);
     assert_eq!(
         net.became(2, calls),
         Some(Outcome::Data(Body::data(b"from afar")))
     );
-    assert_eq!(net.ends[0].order.len(), 1);
+    assert_eq!(net.nodes[0].refs.order.len(), 1);
     // The middle node releases the reference. It is not dropped, because the third node holds it.
-    let now = net.now();
-    net.ends[1].refs.let_go_of(at_one, 1, now);
-    net.drain(1);
-    net.quiet(1_000);
+    net.release(1, at_one);
+    net.run_for(1_000);
     let again = net.call(2, at_two.local, b"again", &[]);
-    net.quiet(1_000);
+    net.run_for(1_000);
     assert_eq!(
         net.became(2, again),
         Some(Outcome::Data(Body::data(b"again")))
@@ -387,43 +372,10 @@ fn law_passed_on_a_reference_is_called_through_who_passed_it_and_its_end_goes_th
         text: "no more".to_owned(),
     };
     assert_eq!(net.asked(0, revoke), Ok(Reply::Done));
-    net.quiet(1_000);
+    net.run_for(1_000);
     assert_eq!(
         said(net.state(2, at_two.local)),
         Some((300, "no more".to_owned()))
-    );
-}
-
-#[test]
-fn law_a_promise_is_called_before_it_is_known() {
-    let mut net = Net::new(2, 0);
-    net.share(0, SECRET);
-    let here = net.give(0, 1, SECRET);
-    net.ends[0].echoes = false;
-    let first = net.call(1, here, b"which", &[]);
-    let second = net.call(1, Local::Promise(first), b"whichever", &[]);
-    assert_eq!(
-        net.ends[0].calls.len(),
-        1,
-        "the second waits for the first's answer"
-    );
-    let target = net.export(0);
-    let call = net.ends[0].calls.remove(0);
-    let outcome = Outcome::Reference(target);
-    net.asked(
-        0,
-        Ask::Answer {
-            call: call.id,
-            outcome,
-        },
-    )
-    .unwrap();
-    assert_eq!(Local::Object(net.ends[0].calls[0].target), target);
-    net.ends[0].echoes = true;
-    net.settle();
-    assert_eq!(
-        net.became(1, second),
-        Some(Outcome::Data(Body::data(b"whichever")))
     );
 }
 
@@ -438,7 +390,7 @@ fn law_its_own_link_alone_ends_for_what_no_honest_node_sends() {
         .enumerate()
     {
         net.inject(1, 0, garbage);
-        net.quiet(100);
+        net.run_for(100);
         let ends = net.ends_told(0);
         assert_eq!(ends.len(), round + 1);
         assert_eq!(ends[round], "refs/malformed");
@@ -448,13 +400,13 @@ fn law_its_own_link_alone_ends_for_what_no_honest_node_sends() {
             Some((Reason::DISCONNECTED.0, String::new()))
         );
         let calls = net.call(2, two, b"still here", &[]);
-        net.quiet(100);
+        net.run_for(100);
         assert_eq!(
             net.became(2, calls),
             Some(Outcome::Data(Body::data(b"still here")))
         );
         // The peer may start a new epoch after a pause.
-        net.quiet(EPOCH_PAUSE_MS);
+        net.run_for(EPOCH_PAUSE_MS);
         net.give(0, 1, SECRET);
     }
 }
@@ -462,19 +414,19 @@ fn law_its_own_link_alone_ends_for_what_no_honest_node_sends() {
 #[test]
 fn law_a_node_that_does_not_answer_is_given_up_and_one_without_a_link_at_once() {
     let mut net = Net::new(2, 0);
-    net.loses = 100;
+    net.frame_faults.loss_percent = 100;
     let waiting: Vec<_> = (0..WAITING_MAX)
-        .map(|_| net.ask(1, Ask::Redeem(did(0), SECRET)))
+        .map(|_| net.ask_references(1, Ask::Redeem(did(0), SECRET)))
         .collect();
-    let over = net.ask(1, Ask::Redeem(did(0), SECRET));
-    net.settle();
+    let over = net.ask_references(1, Ask::Redeem(did(0), SECRET));
+    net.run_steps();
     let refused = net.answer(1, over).unwrap().unwrap_err();
     assert!(
         matches!(refused, ReferenceError::TooManyWaiting { .. }),
         "{refused:?}"
     );
     assert!(waiting.iter().all(|&id| net.answer(1, id).is_none()));
-    net.quiet(ASK_WITHIN_MS);
+    net.run_for(ASK_WITHIN_MS);
     for id in waiting {
         let refused = net.answer(1, id).unwrap().unwrap_err();
         assert!(
@@ -499,11 +451,9 @@ fn law_handles_that_are_let_go_of_reach_the_owner() {
     let target = net.give(0, 1, SECRET);
     let held = net.asked(0, Ask::Forget(token)).unwrap_err();
     assert_eq!(held, ReferenceError::HeldElsewhere { holders: 1 });
-    let now = net.now();
-    net.ends[1].refs.let_go_of(target, 1, now);
-    net.drain(1);
-    net.quiet(1_000);
+    net.release(1, target);
+    net.run_for(1_000);
     assert_eq!(net.asked(0, Ask::Forget(token)), Ok(Reply::Done));
-    let state = net.ends[1].refs.known();
+    let state = net.references(1).known();
     assert_eq!(state.0, 2, "the doors are left");
 }

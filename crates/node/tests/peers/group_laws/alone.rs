@@ -1,8 +1,5 @@
-//! Test accounts, and a single node over any store, without a network.
+//! The groups of a single node over any store, without a network.
 
-use std::sync::Arc;
-
-use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::replay::Now;
 use overlane_core::seal::{SealingKey, SealingSecret};
 use overlane_node::peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, Reply};
@@ -10,9 +7,7 @@ use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{EnvelopeId, Frame, LogStore};
 use zeroize::Zeroizing;
 
-use super::{NETWORK, START_MS};
-
-const DELEGATION_MS: u64 = 400 * 24 * 3_600 * 1_000;
+use crate::mesh::{START_MS, account, yearly_signer};
 
 /// The kinds of frames in a message.
 pub(crate) fn frames_in(body: &[u8]) -> Vec<&'static str> {
@@ -35,33 +30,10 @@ pub(crate) fn frames_in(body: &[u8]) -> Vec<&'static str> {
     kinds
 }
 
-pub(crate) fn account(number: u8) -> Account {
-    Account::ed25519(Zeroizing::new([number + 1; 32])).unwrap()
-}
-
-pub(super) fn signer(account: &Account, number: u8) -> Arc<Signer> {
-    signer_at(account, number, START_MS)
-}
-
-pub(super) fn signer_at(account: &Account, number: u8, issued_ms: u64) -> Arc<Signer> {
-    let delegatee = Delegatee::from_seed(Zeroizing::new([number + 101; 32]));
-    let life = Life {
-        issued_ms,
-        ttl_ms: DELEGATION_MS.min(overlane_core::identity::DELEGATION_TTL_MAX_MS),
-    };
-    let context = VerifyContext {
-        network: NETWORK,
-        now_ms: issued_ms,
-    };
-    let delegation = Delegation::issue(account, &delegatee, NETWORK, life).unwrap();
-    let delegation = delegation.verify(&context).unwrap();
-    Arc::new(Signer::new(delegatee, delegation).unwrap())
-}
-
 /// Creates one node's `Groups` over any store, without a network.
 pub(crate) fn over<S: LogStore>(store: S, number: u8) -> Groups<S> {
     let own = Own {
-        signer: signer(&account(number), number),
+        signer: yearly_signer(number, START_MS),
         secret: SealingSecret::of_account(&account(number)),
         seed: Zeroizing::new([number + 1; 32]),
     };

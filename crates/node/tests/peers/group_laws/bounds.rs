@@ -1,7 +1,6 @@
 //! The limits of groups, and their documentation.
 
 use overlane_core::group::GroupId;
-use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Coded, Did};
 use overlane_node::peer::groups::{
@@ -13,7 +12,8 @@ use overlane_relay::log::bounds::EVICTED_PER_CALL;
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{LogId, Retention};
 
-use crate::group_laws::net::{Net, alone};
+use crate::group_laws::alone;
+use crate::group_laws::fixture::{Net, sealing_key};
 
 #[test]
 fn law_group_bounds_refuse_by_name() {
@@ -60,14 +60,14 @@ fn law_group_bounds_refuse_by_name() {
     );
     // Requests that wait for other nodes. None completes while the network is not stepped.
     for _ in 0..ASKS_WAITING_MAX {
-        net.ask(1, Ask::Sync { group, with: None });
+        net.ask_groups(1, Ask::Sync { group, with: None });
     }
-    let over = net.ask(1, Ask::Sync { group, with: None });
-    net.flush(1);
-    let refused = net.nodes[1].answers.remove(&over).unwrap();
+    let over = net.ask_groups(1, Ask::Sync { group, with: None });
+    net.flush_groups(1);
+    let refused = net.nodes[1].groups.answers.remove(&over).unwrap();
     assert_eq!(code(refused), "group/asks_full");
     net.link(0, 1);
-    net.run_until(|net| net.nodes[1].answers.len() == ASKS_WAITING_MAX);
+    net.run_until(|net| net.nodes[1].groups.answers.len() == ASKS_WAITING_MAX);
     net.run_until_all_hold(&[0, 1], group, POSTS_WAITING_MAX as u64);
     // Other requests that are refused.
     let unknown = GroupId([9; 32]);
@@ -98,7 +98,7 @@ fn law_group_bounds_refuse_by_name() {
     let again = Ask::Invite {
         group,
         account: net.nodes[1].did,
-        member: SealingKey::of_account(&net.nodes[1].key),
+        member: sealing_key(1),
         hosts: false,
     };
     assert_eq!(code(net.asked(0, again)), "group/in_already");

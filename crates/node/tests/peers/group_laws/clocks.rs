@@ -4,8 +4,9 @@ use overlane_core::group::GroupId;
 use overlane_node::peer::groups::{EVERY_MS, MAINTAIN_MS};
 use overlane_relay::log::{LogId, PROBATION_MS, Retention};
 
-use crate::group_laws::net::{Net, START_MS};
+use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::expect;
+use crate::mesh::START_MS;
 
 const DAY_MS: i64 = 24 * 3_600 * 1_000;
 const STEPS_MS: [i64; 3] = [3_650 * DAY_MS, -40 * DAY_MS, -(START_MS as i64)];

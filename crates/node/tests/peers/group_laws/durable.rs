@@ -9,7 +9,8 @@ use overlane_relay::log::{LogId, LogStore};
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::{Disk, FaultKind, FaultPlan};
 
-use crate::group_laws::net::{Net, acknowledged, group_of_two, over};
+use crate::group_laws::alone::{acknowledged, group_of_two, over};
+use crate::group_laws::fixture::Net;
 
 #[test]
 fn law_group_what_a_host_acknowledged_it_has_after_a_crash() {
@@ -20,12 +21,12 @@ fn law_group_what_a_host_acknowledged_it_has_after_a_crash() {
         for number in 0..12_u64 {
             net.post(1, group, &[&format!("one {number}")]);
             net.post(2, group, &[&format!("two {number}")]);
-            net.flush(1);
-            net.flush(2);
+            net.flush_groups(1);
+            net.flush_groups(2);
             for _ in 0..(seed + number) % 9 {
-                net.flush(0);
-                net.deliver(1, 0);
-                net.deliver(2, 0);
+                net.flush_groups(0);
+                net.read_group_message(1, 0);
+                net.read_group_message(2, 0);
             }
             if number % 3 == seed % 3 {
                 let crashed = usize::try_from(number % 2).unwrap();
@@ -59,15 +60,16 @@ fn law_group_nothing_is_acknowledged_that_is_not_durable_on_a_full_disk() {
         let commits = net.groups(0).logs().store().commits;
         net.groups(0).logs().store().fail_at = Some((commits + 1, kept));
         net.post(1, group, &["sent while it fails"]);
-        net.run_until(|net| net.nodes[0].failed.is_some());
+        net.run_until(|net| net.nodes[0].groups.failed.is_some());
         assert!(
             net.nodes[0]
+                .groups
                 .failed
                 .as_ref()
                 .unwrap()
                 .contains("made to fail")
         );
-        net.settle();
+        net.run_steps();
         let frames = net.frames(0, 1);
         assert!(!frames.contains(&"ack"), "{frames:?}");
         let refused = net.asked(
@@ -80,7 +82,7 @@ fn law_group_nothing_is_acknowledged_that_is_not_durable_on_a_full_disk() {
         assert_eq!(refused.unwrap_err().code(), "group/store_failed");
         net.run_for(2 * EVERY_MS);
         assert_eq!(
-            net.nodes[0].given, net.nodes[0].taken,
+            net.nodes[0].groups.given, net.nodes[0].groups.taken,
             "places are free all the same"
         );
         net.crash(0);

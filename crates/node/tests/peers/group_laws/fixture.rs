@@ -1,396 +1,142 @@
-//! A test network for groups, on virtual time. A seed decides how messages are delivered, lost and
-//! delayed. Stores can crash and fail. Nothing blocks.
+//! A mesh of nodes with group stores, and common operations on groups.
 
-pub(crate) mod alone;
-
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use overlane_core::group::GroupId;
-use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::replay::Now;
-use overlane_core::seal::{SealingKey, SealingSecret};
-use overlane_core::transaction::Data;
-use overlane_core::{Did, NetworkId};
+use overlane_core::seal::SealingKey;
 use overlane_node::peer::groups::{
-    Ask, AskId, Effect, GroupCounters, GroupEvent, GroupTicket, GroupView, Groups, GroupsError,
-    Own, PAGE_MAX, PostView, Reply,
+    Ask, AskId, GroupCounters, GroupTicket, GroupView, GroupsError, PAGE_MAX, PostView, Reply,
 };
 use overlane_relay::log::LogId;
 use overlane_relay::log::testkit::MemoryLogs;
-use overlane_storage_native::testkit::Seeded;
-use zeroize::Zeroizing;
 
-pub(crate) use alone::{account, acknowledged, frames_in, group_of_two, over};
+use super::alone::frames_in;
+use crate::mesh::{Mesh, Schedule, account, yearly_signer};
 
-use alone::{signer, signer_at};
-
-pub(crate) const START_MS: u64 = 1_900_000_000_000;
-pub(crate) const NETWORK: NetworkId = NetworkId(7);
-
-/// One node.
-pub(crate) struct Node {
-    pub(crate) did: Did,
-    pub(crate) key: AccountKey,
-    number: u8,
-    signer: Arc<Signer>,
-    /// `None` while it is down.
-    groups: Option<Groups<MemoryLogs>>,
-    /// Its durable state while it is down.
-    store: Option<MemoryLogs>,
-    pub(crate) answers: BTreeMap<AskId, Result<Reply, GroupsError>>,
-    pub(crate) events: Vec<GroupEvent>,
-    pub(crate) failed: Option<String>,
-    pub(crate) given: u64,
-    pub(crate) taken: u64,
-    next_ask: u64,
-    lives: u8,
-    dirty: bool,
-}
-
-/// The nodes, the messages in flight, and the clock.
 pub(crate) struct Net {
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) wires: BTreeMap<(usize, usize), VecDeque<Data>>,
-    links: BTreeSet<(usize, usize)>,
-    pub(crate) now_ms: u64,
-    random: Seeded,
-    /// Message loss, per thousand.
-    pub(crate) loses: u64,
-    /// The number of messages sent so far.
-    pub(crate) said: u64,
-    /// Nodes that receive nothing, so that a test can answer on their behalf.
-    pub(crate) deaf: BTreeSet<usize>,
-    /// Whether to drop messages that carry the roster of a past epoch.
-    pub(crate) loses_earlier: bool,
-    /// How far the wall clocks of some nodes are ahead, in milliseconds.
-    pub(crate) ahead_ms: BTreeMap<usize, i64>,
+    mesh: Mesh,
+    /// The pairs that are linked again after a restart.
+    pairs: BTreeSet<(usize, usize)>,
 }
 
-#[derive(Clone, Copy)]
-enum Step {
-    Deliver(usize, usize),
-    Flush(usize),
+impl Deref for Net {
+    type Target = Mesh;
+
+    fn deref(&self) -> &Mesh {
+        &self.mesh
+    }
+}
+
+impl DerefMut for Net {
+    fn deref_mut(&mut self) -> &mut Mesh {
+        &mut self.mesh
+    }
+}
+
+/// The key that a node's group keys are sealed to.
+pub(crate) fn sealing_key(node: usize) -> Option<SealingKey> {
+    SealingKey::of_account(account(u8::try_from(node).unwrap()).key())
 }
 
 impl Net {
-    pub(crate) fn new(count: u8, seed: u64) -> Self {
-        let mut net = Self {
-            nodes: Vec::new(),
-            wires: BTreeMap::new(),
-            links: BTreeSet::new(),
-            now_ms: START_MS,
-            random: Seeded::new(seed),
-            loses: 0,
-            said: 0,
-            deaf: BTreeSet::new(),
-            loses_earlier: false,
-            ahead_ms: BTreeMap::new(),
-        };
-        for number in 0..count {
-            let account = account(number);
-            let signer = signer(&account, number);
-            net.nodes.push(Node {
-                did: account.did(),
-                key: account.key().clone(),
-                number,
-                signer,
-                groups: None,
-                store: Some(MemoryLogs::default()),
-                answers: BTreeMap::new(),
-                events: Vec::new(),
-                failed: None,
-                given: 0,
-                taken: 0,
-                next_ask: 0,
-                lives: 0,
-                dirty: false,
-            });
-            net.start(usize::from(number));
-        }
-        net
+    pub(crate) fn new(count: usize, seed: u64) -> Self {
+        let mut mesh = Mesh::new(count, seed);
+        mesh.schedule = Schedule::Services;
+        (0..count).for_each(|node| mesh.with_groups(node));
+        let pairs = BTreeSet::new();
+        Self { mesh, pairs }
     }
 
     /// Like [`new`](Self::new), with a link between every pair of nodes.
-    pub(crate) fn linked(count: u8, seed: u64) -> Self {
+    pub(crate) fn linked(count: usize, seed: u64) -> Self {
         let mut net = Self::new(count, seed);
-        for one in 0..usize::from(count) {
-            for other in 0..one {
-                net.link(one, other);
-            }
+        for one in 0..count {
+            (0..one).for_each(|other| net.link(one, other));
         }
         net
     }
 
     pub(crate) fn now(&self) -> Now {
-        Now {
-            wall_ms: self.now_ms,
-            steady_ms: self.now_ms - START_MS,
-        }
+        self.mesh.now(0)
     }
 
-    /// The current time on one node's clocks.
-    fn now_of(&self, node: usize) -> Now {
-        let now = self.now();
-        let ahead_ms = self.ahead_ms.get(&node).copied().unwrap_or_default();
-        Now {
-            wall_ms: now.wall_ms.saturating_add_signed(ahead_ms),
-            ..now
-        }
-    }
-
-    /// Steps a node's wall clock. It gets a delegation of the new date, as from a driver.
+    /// Steps the wall clock of a node's groups, which get a delegation of the new date.
     pub(crate) fn set_clock(&mut self, node: usize, ahead_ms: i64) {
-        self.ahead_ms.insert(node, ahead_ms);
-        let (now, number) = (self.now_of(node), self.nodes[node].number);
-        let signer = signer_at(&account(number), number, now.wall_ms);
-        self.nodes[node].signer = Arc::clone(&signer);
+        self.nodes[node].groups.ahead_ms = ahead_ms;
+        let now = self.groups_now(node);
+        let signer = yearly_signer(u8::try_from(node).unwrap(), now.wall_ms);
+        self.nodes[node].groups.signer = Some(Arc::clone(&signer));
         self.groups(node).sign_with(signer);
         self.groups(node).handle_timeout(now);
     }
 
-    pub(crate) fn groups(&mut self, node: usize) -> &mut Groups<MemoryLogs> {
-        self.nodes[node].dirty = true;
-        self.nodes[node].groups.as_mut().expect("the node is up")
-    }
-
     pub(crate) fn start(&mut self, node: usize) {
-        let now = self.now_of(node);
-        let it = &mut self.nodes[node];
-        it.lives += 1;
-        let own = Own {
-            signer: Arc::clone(&it.signer),
-            secret: SealingSecret::of_account(&account(it.number)),
-            seed: Zeroizing::new(
-                [it.number + 100 * (it.lives % 2); 32].map(|byte| byte ^ it.lives),
-            ),
-        };
-        let store = it.store.take().expect("the node is down").reopened();
-        it.groups = Some(Groups::open(store, own, now).expect("it opens"));
-        it.dirty = true;
-        it.failed = None;
-        let far: Vec<_> = self.far(node).collect();
-        for far in far {
-            let (did, own) = (self.nodes[far].did, self.nodes[node].did);
-            self.groups(node).handle_linked(did, now);
-            if self.nodes[far].groups.is_some() {
-                let now = self.now_of(far);
-                self.groups(far).handle_linked(own, now);
+        self.mesh.start(node, true);
+        for (one, other) in self.pairs.clone() {
+            if one == node || other == node {
+                self.link(one, other);
             }
         }
     }
 
-    /// Crashes the node, which keeps only its durable state.
+    /// Crashes the node, and drops the messages that it has sent.
     pub(crate) fn crash(&mut self, node: usize) {
-        let groups = self.nodes[node].groups.take().expect("the node is up");
-        self.nodes[node].store = Some(groups.into_store());
-        self.nodes[node].answers.clear();
-        self.wires
-            .retain(|(from, to), _| *from != node && *to != node);
-        let did = self.nodes[node].did;
-        let far: Vec<_> = self.far(node).collect();
-        for far in far {
-            if self.nodes[far].groups.is_some() {
-                let now = self.now_of(far);
-                self.groups(far).handle_unlinked(did, now);
-            }
+        self.mesh.crash(node, false);
+        for other in 0..self.nodes.len() {
+            self.intercept(node, other);
         }
     }
 
-    /// Returns a copy of the node's durable state.
+    /// Returns a copy of the node's group store.
     pub(crate) fn copied(&mut self, node: usize) -> MemoryLogs {
         self.groups(node).logs().store().clone()
     }
 
-    /// Restores the node from a copy of its durable state.
+    /// Restores the node's group store from a copy.
     pub(crate) fn put_back(&mut self, node: usize, copy: MemoryLogs) {
         self.crash(node);
-        self.nodes[node].store = Some(copy);
+        self.nodes[node].groups.store = Some(copy);
         self.start(node);
     }
 
     pub(crate) fn link(&mut self, one: usize, other: usize) {
-        self.links.insert((one.min(other), one.max(other)));
-        for (at, far) in [(one, other), (other, one)] {
-            let (did, now) = (self.nodes[far].did, self.now_of(at));
-            if self.nodes[at].groups.is_some() && self.nodes[far].groups.is_some() {
-                self.groups(at).handle_linked(did, now);
-            }
+        self.pairs.insert((one.min(other), one.max(other)));
+        if [one, other]
+            .iter()
+            .all(|&it| self.nodes[it].groups.machine.is_some())
+        {
+            self.mesh.link(one, other);
         }
     }
 
+    /// Cuts the link, and drops the messages that wait at either end.
     pub(crate) fn unlink(&mut self, one: usize, other: usize) {
-        self.links.remove(&(one.min(other), one.max(other)));
-        self.wires.remove(&(one, other));
-        self.wires.remove(&(other, one));
-        for (at, far) in [(one, other), (other, one)] {
-            let (did, now) = (self.nodes[far].did, self.now_of(at));
-            if self.nodes[at].groups.is_some() {
-                self.groups(at).handle_unlinked(did, now);
-            }
-        }
-    }
-
-    fn far(&self, node: usize) -> impl Iterator<Item = usize> + use<> {
-        let links = self.links.clone();
-        links
-            .into_iter()
-            .filter_map(move |(one, other)| match node {
-                it if it == one => Some(other),
-                it if it == other => Some(one),
-                _ => None,
-            })
-    }
-
-    /// Submits a request. Its result appears in the node's `answers`.
-    pub(crate) fn ask(&mut self, node: usize, ask: Ask) -> AskId {
-        let now = self.now_of(node);
-        self.nodes[node].next_ask += 1;
-        let id = AskId(self.nodes[node].next_ask);
-        self.groups(node).ask(id, ask, now);
-        id
+        self.pairs.remove(&(one.min(other), one.max(other)));
+        self.mesh.unlink(one, other);
+        self.intercept(one, other);
+        self.intercept(other, one);
     }
 
     /// Submits a request and runs until it is answered.
     pub(crate) fn asked(&mut self, node: usize, ask: Ask) -> Result<Reply, GroupsError> {
-        let id = self.ask(node, ask);
-        self.run_until(|net| net.nodes[node].answers.contains_key(&id));
-        self.nodes[node]
-            .answers
-            .remove(&id)
-            .expect("it is answered")
+        let id = self.ask_groups(node, ask);
+        self.run_until(|net| net.nodes[node].groups.answers.contains_key(&id));
+        self.nodes[node].groups.answers.remove(&id).unwrap()
     }
 
     /// Runs steps in seeded order, advancing time, until `done` returns true.
     pub(crate) fn run_until(&mut self, mut done: impl FnMut(&mut Self) -> bool) {
-        for _ in 0..200_000 {
-            if done(self) {
-                return;
+        let is_done = (0..200_000).any(|_| {
+            done(self) || {
+                assert!(self.step() || self.pass_time(), "nothing is left to do");
+                false
             }
-            if !self.step() {
-                self.pass_time();
-            }
-        }
-        panic!("it never comes to that");
-    }
-
-    /// Runs every step that is possible without advancing time.
-    pub(crate) fn settle(&mut self) {
-        while self.step() {}
-    }
-
-    /// Runs for `ms` of virtual time.
-    pub(crate) fn run_for(&mut self, ms: u64) {
-        let until_ms = self.now_ms + ms;
-        self.settle();
-        while self.next_due_ms() <= until_ms {
-            self.pass_time();
-            self.settle();
-        }
-        self.now_ms = until_ms;
-    }
-
-    fn step(&mut self) -> bool {
-        let mut steps = Vec::new();
-        for (&(from, to), wire) in &self.wires {
-            if !wire.is_empty() && self.nodes[to].groups.is_some() && !self.deaf.contains(&to) {
-                steps.push(Step::Deliver(from, to));
-            }
-        }
-        for (index, node) in self.nodes.iter().enumerate() {
-            if node.dirty && node.groups.is_some() {
-                steps.push(Step::Flush(index));
-            }
-        }
-        if steps.is_empty() {
-            return false;
-        }
-        let chosen = self.random.below(steps.len() as u64);
-        match steps[usize::try_from(chosen).unwrap()] {
-            Step::Deliver(from, to) => self.deliver(from, to),
-            Step::Flush(node) => self.flush(node),
-        }
-        true
-    }
-
-    pub(crate) fn deliver(&mut self, from: usize, to: usize) {
-        let Some(data) = self
-            .wires
-            .get_mut(&(from, to))
-            .and_then(VecDeque::pop_front)
-        else {
-            return;
-        };
-        if self.random.below(1_000) < self.loses {
-            return;
-        }
-        let (did, now) = (self.nodes[from].did, self.now_of(to));
-        let body = data.message().body().to_vec();
-        if self.loses_earlier && body.get(..2) == Some(&[0x82, 8]) {
-            return;
-        }
-        self.nodes[to].given += 1;
-        self.groups(to).handle_message(did, &body, now);
-    }
-
-    pub(crate) fn flush(&mut self, node: usize) {
-        let now = self.now_of(node);
-        let groups = self.groups(node);
-        groups.flush(now);
-        let effects: Vec<_> = std::iter::from_fn(|| groups.poll_effect()).collect();
-        self.nodes[node].dirty = false;
-        for effect in effects {
-            let it = &mut self.nodes[node];
-            match effect {
-                Effect::Say { to, data } => self.say(node, to, data),
-                Effect::Taken => it.taken += 1,
-                Effect::Answer(id, answer) => {
-                    assert!(it.answers.insert(id, answer).is_none(), "answered twice");
-                }
-                Effect::Event(event) => it.events.push(event),
-                Effect::Failed { cause } => {
-                    assert!(it.failed.replace(cause).is_none(), "it fails once");
-                }
-            }
-        }
-    }
-
-    fn say(&mut self, from: usize, to: Did, data: Data) {
-        self.said += 1;
-        let now = self.now_of(from);
-        let far = self.nodes.iter().position(|node| node.did == to);
-        let reached = far.filter(|far| {
-            let link = (from.min(*far), from.max(*far));
-            self.links.contains(&link) && self.nodes[*far].groups.is_some()
         });
-        let result = match reached {
-            Some(far) => {
-                self.wires.entry((from, far)).or_default().push_back(data);
-                Ok(())
-            }
-            None => Err("send/unreachable"),
-        };
-        self.groups(from).handle_said(to, result, now);
+        assert!(is_done, "it never comes to that");
     }
-
-    fn next_due_ms(&self) -> u64 {
-        let nodes = self.nodes.iter();
-        let due = nodes.filter_map(|node| node.groups.as_ref()?.poll_timeout());
-        due.min()
-            .map_or(u64::MAX, |due| START_MS.saturating_add(due))
-    }
-
-    fn pass_time(&mut self) {
-        self.now_ms = self.now_ms.max(self.next_due_ms());
-        for node in 0..self.nodes.len() {
-            let now = self.now_of(node);
-            if self.nodes[node].groups.is_some() {
-                self.groups(node).handle_timeout(now);
-            }
-        }
-    }
-
-    // Common group operations.
 
     pub(crate) fn create(&mut self, node: usize, hosts: &[usize]) -> GroupId {
         let ask = Ask::Create {
@@ -407,7 +153,7 @@ impl Net {
         let ask = Ask::Invite {
             group,
             account: self.nodes[who].did,
-            member: SealingKey::of_account(&self.nodes[who].key),
+            member: sealing_key(who),
             hosts: false,
         };
         match self.asked(owner, ask) {
@@ -436,7 +182,7 @@ impl Net {
 
     pub(crate) fn post(&mut self, node: usize, group: GroupId, bodies: &[&str]) -> AskId {
         let bodies = bodies.iter().map(|body| body.as_bytes().to_vec()).collect();
-        self.ask(node, Ask::Post { group, bodies })
+        self.ask_groups(node, Ask::Post { group, bodies })
     }
 
     /// Returns all of a node's posts in reading order.
@@ -469,13 +215,21 @@ impl Net {
 
     /// Returns the number of envelopes that a node holds, without running a step.
     pub(crate) fn held(&mut self, node: usize, group: GroupId) -> u64 {
-        let groups = self.nodes[node].groups.as_mut().expect("the node is up");
+        let groups = self.nodes[node]
+            .groups
+            .machine
+            .as_mut()
+            .expect("the node is up");
         groups.logs().size(&LogId::group(group)).unwrap().0
     }
 
     /// Returns a node's counters, without running a step.
     pub(crate) fn counters(&self, node: usize) -> GroupCounters {
-        let groups = self.nodes[node].groups.as_ref().expect("the node is up");
+        let groups = self.nodes[node]
+            .groups
+            .machine
+            .as_ref()
+            .expect("the node is up");
         groups.counters()
     }
 
@@ -493,8 +247,8 @@ impl Net {
                     complete: true,
                 };
                 net.groups(*node).ask(id, ask, now);
-                net.flush(*node);
-                let answer = net.nodes[*node].answers.remove(&id);
+                net.flush_groups(*node);
+                let answer = net.nodes[*node].groups.answers.remove(&id);
                 matches!(answer, Some(Ok(Reply::Page(page))) if !page.posts.is_empty())
             })
         });
@@ -502,8 +256,12 @@ impl Net {
 
     /// Returns the kinds of the log frames in flight from one node to another.
     pub(crate) fn frames(&self, from: usize, to: usize) -> Vec<&'static str> {
-        let wire = self.wires.get(&(from, to)).into_iter().flatten();
-        wire.flat_map(|data| frames_in(data.message().body()))
-            .collect()
+        let bodies = self.nodes[to]
+            .groups
+            .inbound
+            .get(&from)
+            .into_iter()
+            .flatten();
+        bodies.flat_map(|body| frames_in(body)).collect()
     }
 }

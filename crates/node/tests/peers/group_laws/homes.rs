@@ -6,7 +6,7 @@ use overlane_node::peer::groups::{
 use overlane_relay::log::group::POST_AGE_MAX_MS;
 use overlane_relay::log::{Change, LogId, LogStore, Mutant};
 
-use crate::group_laws::net::Net;
+use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::{expect, two_hosts, view};
 
 /// How the member loses host 1, which it follows.
@@ -39,10 +39,10 @@ fn the_host_goes(goes: Goes, seed: u64, mutant: Option<Mutant>) -> Result<(), St
     net.run_until(|net| net.held(1, group) == 4);
     for number in 0..5 {
         post(&mut net, &mut all, 3, format!("on its way {number}"));
-        net.flush(3);
+        net.flush_groups(3);
         for _ in 0..seed % 4 {
-            net.deliver(3, 1);
-            net.flush(1);
+            net.read_group_message(3, 1);
+            net.flush_groups(1);
         }
     }
     match goes {
@@ -57,7 +57,7 @@ fn the_host_goes(goes: Goes, seed: u64, mutant: Option<Mutant>) -> Result<(), St
     net.run_for(GONE_MS / 2);
     let account = net.nodes[1].did;
     if goes != Goes::Dies {
-        net.ask(0, Ask::Remove { group, account });
+        net.ask_groups(0, Ask::Remove { group, account });
     }
     net.link(0, 3);
     net.link(0, 1);
@@ -206,7 +206,7 @@ fn group_posts_that_wait_for_longer_than_any_host_takes_them_are_refused() {
     net.now_ms += POST_AGE_MAX_MS;
     net.run_for(2 * EVERY_MS);
     assert_eq!(view(&mut net, 3).waiting, 0);
-    let told = net.nodes[3].events.iter();
+    let told = net.nodes[3].groups.events.iter();
     let refused = told
         .filter(|it| matches!(it, GroupEvent::PostRefused { code, .. } if code == "log/too_old"));
     assert_eq!(refused.count(), 1);
@@ -230,7 +230,7 @@ fn group_a_post_that_the_next_host_refuses_is_told_to_its_author() {
     net.link(0, 3);
     net.run_for(2 * EVERY_MS);
     assert_eq!((net.held(0, group), net.held(3, group)), (0, 0));
-    let told = net.nodes[3].events.iter();
+    let told = net.nodes[3].groups.events.iter();
     let refused = told
         .filter(|it| matches!(it, GroupEvent::PostRefused { code, .. } if code == "log/too_old"));
     assert_eq!(refused.count(), 1);
@@ -284,13 +284,8 @@ fn restarted_after_going_over(by_user: bool, posts: usize, kept: bool) -> Result
     net.run_for(EVERY_MS);
     asks(&mut net)?;
     // A newer roster that lists the member does not change its choice.
-    net.ask(
-        0,
-        Ask::Remove {
-            group,
-            account: net.nodes[5 - member].did,
-        },
-    );
+    let account = net.nodes[5 - member].did;
+    net.ask_groups(0, Ask::Remove { group, account });
     net.run_for(3 * EVERY_MS);
     asks(&mut net)?;
     assert_eq!(net.groups(member).counters().went_over, 0);
@@ -363,7 +358,7 @@ fn group_what_a_host_had_numbered_stays_here_though_the_next_one_refuses_it() {
     net.run_for(2 * EVERY_MS);
     assert_eq!((net.held(0, group), net.held(3, group)), (0, 1));
     assert_eq!(net.groups(3).counters().posts_refused, 0);
-    let mut told = net.nodes[3].events.iter();
+    let mut told = net.nodes[3].groups.events.iter();
     assert!(!told.any(|it| matches!(it, GroupEvent::PostRefused { .. })));
     assert_eq!(net.bodies(3, group), ["numbered"]);
 }
@@ -384,14 +379,14 @@ fn group_who_follows_is_told_that_nothing_is_held_back_by_the_numbers_of_a_host_
     net.link(1, 2);
     net.run_until(|net| net.held(2, group) > 0);
     net.crash(1);
-    net.settle();
+    net.run_steps();
     let held = net.held(2, group);
     assert!(held < 900, "it was in the middle");
     assert!(net.read(2, group, true).is_empty(), "held back");
-    net.nodes[2].events.clear();
+    net.nodes[2].groups.events.clear();
     net.link(0, 2);
     net.run_until(|net| {
-        let told = net.nodes[2].events.iter();
+        let told = net.nodes[2].groups.events.iter();
         let mut told = told.filter(|it| matches!(it, GroupEvent::Complete { .. }));
         told.next().is_some()
     });
@@ -414,7 +409,7 @@ fn rows_read_for_posts(mutant: Option<Mutant>) -> (u64, u64) {
         let before = net.groups(2).logs().store().rows_read;
         for number in 0..200 {
             net.post(2, group, &[&format!("{number}")]);
-            net.settle();
+            net.run_steps();
         }
         net.groups(2).logs().store().rows_read - before
     };

@@ -7,7 +7,8 @@ use overlane_node::peer::groups::{Ask, EVERY_MS, IN_HAND_MAX, Reply, STRAYS_MAX}
 use overlane_relay::log::bounds::NUMBER_MAX;
 use overlane_relay::log::{Frame, LogId, Mutant, Space, Turn};
 
-use crate::group_laws::net::{Net, frames_in};
+use crate::group_laws::alone::frames_in;
+use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::{ask_everything, frames, say, two_hosts};
 
 #[test]
@@ -36,7 +37,7 @@ fn law_group_a_stranger_costs_a_look_up_and_one_short_answer() {
     leave.array(2).uint(5).bytes(&log.0);
     let mut roster = Writer::new();
     roster.array(2).uint(3).bytes(&[1; 500]);
-    let said = net.said;
+    let said = net.nodes[0].groups.said;
     for _ in 0..100 {
         for body in [
             frames(&[&send.to_bytes(), &send.to_bytes()]),
@@ -51,20 +52,16 @@ fn law_group_a_stranger_costs_a_look_up_and_one_short_answer() {
             net.groups(0).handle_message(did, &body, now);
         }
     }
-    net.nodes[0].given += 700;
-    net.flush(0);
+    net.nodes[0].groups.given += 700;
+    net.flush_groups(0);
     assert_eq!(
-        net.said - said,
+        net.nodes[0].groups.said - said,
         STRAYS_MAX as u64,
         "answers in the air are bounded"
     );
-    let answers: Vec<_> = net.wires[&(0, 3)].iter().cloned().collect();
-    assert!(answers.iter().all(|data| data.message().body().len() < 40));
-    assert!(
-        answers
-            .iter()
-            .all(|data| frames_in(data.message().body()).is_empty())
-    );
+    let answers = &net.nodes[3].groups.inbound[&0];
+    assert!(answers.iter().all(|body| body.len() < 40));
+    assert!(answers.iter().all(|body| frames_in(body).is_empty()));
     let counters = net.groups(0).counters();
     assert_eq!((counters.turned_away, counters.malformed), (400, 100));
     assert_eq!(counters.rosters_refused, 100);
@@ -79,7 +76,7 @@ fn law_group_a_stranger_costs_a_look_up_and_one_short_answer() {
     );
     net.run_for(EVERY_MS);
     assert_eq!(net.held(3, group), 0);
-    assert_eq!(net.nodes[0].given, net.nodes[0].taken);
+    assert_eq!(net.nodes[0].groups.given, net.nodes[0].groups.taken);
 }
 
 /// A member repeatedly requests everything, reads nothing, and sends an invalid RECON message.
@@ -90,13 +87,13 @@ fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_wh
     let bodies: Vec<_> = (0..900).map(|it| format!("{it:0>500}")).collect();
     let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
     net.post(0, group, &bodies);
-    net.settle();
+    net.run_steps();
     let log = LogId::group(group);
     net.run_for(2 * EVERY_MS);
     let answered = net.groups(0).logs().counters().answered;
     // Its state machine receives none of the replies.
-    net.nodes[1].given = 0;
-    let before = net.said;
+    net.nodes[1].groups.given = 0;
+    let before = net.nodes[0].groups.said;
     for _ in 0..200 {
         let (did, now) = (net.nodes[1].did, net.now());
         net.groups(0).handle_message(did, &ask_everything(log), now);
@@ -108,7 +105,7 @@ fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_wh
     let counters = net.groups(0).logs().counters();
     assert_eq!(counters.answered - answered, 1, "{counters:?}");
     assert!(counters.not_answered >= 199, "{counters:?}");
-    assert_eq!(net.said, before);
+    assert_eq!(net.nodes[0].groups.said, before);
     // An invalid message is refused with its own code, and the session survives.
     let frame = Frame::Recon {
         log,
@@ -131,13 +128,11 @@ fn law_group_a_host_that_lies_is_asked_less_and_less() {
         let log = LogId::group(group);
         let greetings = net.groups(1).counters().failed;
         let mut asked = 0;
-        net.deaf.insert(0);
+        net.nodes[0].groups.is_deaf = true;
         let until_ms = net.now_ms + 60 * EVERY_MS;
         while net.now_ms < until_ms {
             // The lying host answers the follower's messages.
-            let said: Vec<_> = net.wires.remove(&(1, 0)).into_iter().flatten().collect();
-            for data in said {
-                let body = data.message().body().to_vec();
+            for body in net.intercept(1, 0) {
                 let greeted = body.get(1) == Some(&1);
                 if greeted {
                     let mut answer = Writer::new();
@@ -173,7 +168,7 @@ fn law_group_a_host_that_lies_is_asked_less_and_less() {
                 }
             }
             // The real host receives none of this.
-            net.wires.remove(&(0, 1));
+            net.intercept(0, 1);
             let before = net.now_ms;
             net.run_for(500);
             assert!(net.now_ms > before);
@@ -249,7 +244,7 @@ fn law_group_rosters_come_from_the_owner_alone_and_never_go_back() {
     let account = net.nodes[2].did;
     net.unlink(0, 1);
     net.asked(0, Ask::Remove { group, account }).unwrap();
-    net.settle();
+    net.run_steps();
     let newer = roster_of(&mut net, 0, group);
     for at in (8..newer.len()).step_by(37) {
         let mut changed = newer.clone();
@@ -270,18 +265,13 @@ fn in_its_place(
     mut answers: impl FnMut(&[u8]) -> Vec<Vec<u8>>,
 ) {
     loop {
-        let said: Vec<_> = net
-            .wires
-            .remove(&(member, host))
-            .into_iter()
-            .flatten()
-            .collect();
-        net.wires.remove(&(host, member));
+        let said = net.intercept(member, host);
+        net.intercept(host, member);
         if said.is_empty() {
             return;
         }
-        for data in said {
-            for answer in answers(data.message().body()) {
+        for body in said {
+            for answer in answers(&body) {
                 say(net, host, member, &answer);
             }
         }
@@ -346,9 +336,9 @@ fn numbered_by_a_liar(seq: u64, mutant: Option<Mutant>) -> Result<(), String> {
     if let Some(mutant) = mutant {
         net.groups(2).logs().break_rule(mutant);
     }
-    net.deaf.insert(1);
+    net.nodes[1].groups.is_deaf = true;
     net.post(2, group, &["mine"]);
-    net.settle();
+    net.run_steps();
     for _ in 0..20 {
         in_its_place(&mut net, 1, 2, |body| {
             let mut answers = acknowledged_as(log, seq, body);
@@ -397,7 +387,7 @@ fn group_a_host_that_never_ends_is_asked_less_and_less() {
     net.run_until_all_hold(&[0, 1], group, 40);
     net.run_for(2 * EVERY_MS);
     let log = LogId::group(group);
-    net.deaf.insert(0);
+    net.nodes[0].groups.is_deaf = true;
     let failed = net.counters(1).failed;
     let (from_ms, mut round) = (net.now_ms, 0_u64);
     while net.counters(1).failed < failed + 4 {
@@ -443,7 +433,7 @@ fn group_news_without_end_have_a_member_reconcile_no_oftener_than_that_costs() {
     let log = LogId::group(group);
     let mut news = Writer::new();
     news.array(2).uint(4).bytes(&log.0);
-    net.deaf.insert(0);
+    net.nodes[0].groups.is_deaf = true;
     let (from_ms, mut asked) = (net.now_ms, 0);
     say(&mut net, 0, 1, news.as_bytes());
     while net.now_ms < from_ms + 10_000 {

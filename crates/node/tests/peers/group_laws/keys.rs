@@ -1,15 +1,16 @@
 //! Which epochs a member can read after being offline.
 
 use overlane_core::group::{GroupId, GroupKey};
-use overlane_core::seal::{SealingKey, SealingSecret};
+use overlane_core::seal::SealingSecret;
 use overlane_core::wire::cbor::Writer;
 use overlane_node::peer::groups::{Ask, EARLIER_MAX, EVERY_MS, KEYS_MAX, PostView, Reply};
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{Change, LogId, LogStore};
 use zeroize::Zeroizing;
 
-use crate::group_laws::net::{self, Net, account};
+use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::{said, two_hosts, view};
+use crate::mesh::account;
 
 /// Each removal of a member starts an epoch. The number of retained keys is bounded.
 #[test]
@@ -77,7 +78,9 @@ fn away_over_rotations(rotations: usize, by_host: bool, given: bool) -> Result<(
     }
     net.link(1, 4);
     net.link(2, 4);
-    net.loses_earlier = !given;
+    for node in &mut net.nodes {
+        node.groups.drops_earlier = !given;
+    }
     net.run_for(4 * EVERY_MS);
     let has = net.held(4, group);
     if has != all.len() as u64 {
@@ -189,7 +192,7 @@ fn law_group_rosters_of_epochs_that_are_over_count_only_where_they_were_asked_fo
     net.unlink(0, 1);
     let account = net.nodes[2].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
-    net.settle();
+    net.run_steps();
     let mut earlier = Writer::new();
     earlier.array(2).uint(8).bytes(&first);
     let refused = net.groups(1).counters().rosters_refused;
@@ -266,7 +269,7 @@ fn started_alone(kept: bool) -> Result<(), String> {
     assert_eq!(read.len() as u64, epochs);
     // Its post is sealed under the current key, and stays pending.
     net.post(1, group, &["on"]);
-    net.settle();
+    net.run_steps();
     assert_eq!(view(&mut net, 1).waiting, 1);
     Ok(())
 }
@@ -293,7 +296,7 @@ fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
     let account = net.nodes[2].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.post(1, group, &["by one that had not heard"]);
-    net.settle();
+    net.run_steps();
     net.link(0, 1);
     net.run_until_all_hold(&[0, 1], group, 2);
     net.post(0, group, &["after"]);
@@ -323,9 +326,9 @@ fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
     assert_eq!(read, [had[0].clone(), had[1].clone(), None]);
     // Once a member leaks the key, it can read that epoch.
     let roster = net.groups(1).logs().rules().roster(&log).unwrap().clone();
-    let secret = SealingSecret::of_account(&net::account(1)).unwrap();
+    let secret = SealingSecret::of_account(&account(1)).unwrap();
     let key = roster.key(net.nodes[1].did, &secret).unwrap();
-    let to = SealingKey::of_account(&net.nodes[2].key).unwrap();
+    let to = sealing_key(2).unwrap();
     let seed = Zeroizing::new([9; 32]);
     let wrapped = key.wrap(group, account, &to, seed).unwrap();
     let row = Change::Row {
@@ -359,7 +362,9 @@ fn in_again_after_a_break(given: bool) -> Result<(), String> {
     net.invite(0, group, 3);
     rotate(&mut net, group, 2);
     post(&mut net, 5);
-    net.loses_earlier = !given;
+    for node in &mut net.nodes {
+        node.groups.drops_earlier = !given;
+    }
     net.link(0, 3);
     net.run_until_all_hold(&[0], group, 5);
     net.run_for(4 * EVERY_MS);

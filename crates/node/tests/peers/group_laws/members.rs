@@ -2,12 +2,12 @@
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
-use overlane_core::seal::SealingKey;
 use overlane_node::peer::groups::{Ask, EVERY_MS, GroupsError, LEAVING_MAX, LEAVING_MS, Reply};
 use overlane_relay::log::{LogId, LogStore, Mutant};
 
-use crate::group_laws::net::{NETWORK, Net};
+use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::{ask_everything, expect, listed, view};
+use crate::mesh::NETWORK;
 
 /// Removes a lagging member while it is being served. Returns how many posts it receives beyond
 /// those already in flight.
@@ -19,7 +19,7 @@ fn served_after_removal(mutant: Option<Mutant>) -> u64 {
     let bodies: Vec<_> = (0..900).map(|it| format!("{it:0>1500}")).collect();
     let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
     net.post(0, group, &bodies);
-    net.settle();
+    net.run_steps();
     net.link(0, 2);
     let pushes = |net: &Net| net.frames(0, 2).iter().filter(|it| **it == "push").count();
     net.run_until(|net| pushes(net) > 0);
@@ -27,10 +27,10 @@ fn served_after_removal(mutant: Option<Mutant>) -> u64 {
         net.groups(0).logs().break_rule(mutant);
     }
     let account = net.nodes[2].did;
-    let removed = net.ask(0, Ask::Remove { group, account });
-    net.flush(0);
+    let removed = net.ask_groups(0, Ask::Remove { group, account });
+    net.flush_groups(0);
     assert!(matches!(
-        net.nodes[0].answers[&removed],
+        net.nodes[0].groups.answers[&removed],
         Ok(Reply::Group(_))
     ));
     let had = net.held(2, group) + pushes(&net) as u64;
@@ -79,7 +79,7 @@ fn law_group_gone_is_gone_and_what_was_read_can_still_be_read() {
     let account = net.nodes[2].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.post(0, group, &["after"]);
-    net.settle();
+    net.run_steps();
     // Give it the envelope. As a former member it still has the log.
     let log = LogId::group(group);
     let envelope = net
@@ -210,7 +210,7 @@ fn group_left_is_told_for_no_longer_than_a_roster_lives_and_to_no_more_than_a_bo
         let left = net.asked(1, Ask::Leave { group });
         assert!(matches!(left, Ok(Reply::Left)), "{left:?}");
     }
-    net.settle();
+    net.run_steps();
     assert_eq!(leaving(&mut net), LEAVING_MAX);
     net.now_ms += LEAVING_MS;
     net.run_for(EVERY_MS);
@@ -266,14 +266,14 @@ fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_righ
     const AHEAD_MS: i64 = 3_600_000;
     let mut net = Net::linked(4, 37);
     let group = of_four(&mut net);
-    net.ahead_ms.insert(0, AHEAD_MS);
+    net.nodes[0].groups.ahead_ms = AHEAD_MS;
     let account = net.nodes[3].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.post(0, group, &["ahead"]);
     net.run_for(2 * EVERY_MS);
     let (ahead, others) = (view(&mut net, 0), view(&mut net, 2));
     assert_eq!((ahead.members.len(), others.members.len()), (3, 4));
-    net.ahead_ms.clear();
+    net.nodes[0].groups.ahead_ms = 0;
     net.run_for(3 * EVERY_MS);
     let right = view(&mut net, 0);
     assert_eq!(
@@ -297,11 +297,11 @@ fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_righ
 fn group_an_owner_put_back_to_a_roster_dated_ahead_hears_its_hosts_before_it_signs() {
     let mut net = Net::linked(4, 41);
     let group = of_four(&mut net);
-    net.ahead_ms.insert(0, 3_600_000);
+    net.nodes[0].groups.ahead_ms = 3_600_000;
     let account = net.nodes[3].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     let copy = net.copied(0);
-    net.ahead_ms.clear();
+    net.nodes[0].groups.ahead_ms = 0;
     let account = net.nodes[2].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.run_for(5_000);
@@ -333,7 +333,7 @@ fn law_group_an_owner_that_was_put_back_takes_nobody_in_again() {
     let invite = |net: &Net, who: usize| Ask::Invite {
         group,
         account: net.nodes[who].did,
-        member: SealingKey::of_account(&net.nodes[who].key),
+        member: sealing_key(who),
         hosts: false,
     };
     let ask = invite(&net, 4);

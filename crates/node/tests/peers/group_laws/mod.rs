@@ -1,14 +1,15 @@
 //! Groups on virtual time: replication, access control, and behaviour when nodes lie, crash or run
 //! out of disk.
 
+mod alone;
 mod bounds;
 mod clocks;
 mod durable;
+mod fixture;
 mod homes;
 mod hostile;
 mod keys;
 mod members;
-mod net;
 mod plans;
 mod posts;
 mod retention;

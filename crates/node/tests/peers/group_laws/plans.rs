@@ -3,7 +3,7 @@
 use overlane_node::peer::groups::{Ask, EVERY_MS, Reply};
 use overlane_relay::log::Mutant;
 
-use crate::group_laws::net::Net;
+use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::{bytes, two_hosts, view};
 
 /// A member with `held` posts and `waiting` pending ones plans, then reconciles with its host,
@@ -16,7 +16,7 @@ fn planned(held: usize, new: usize, waiting: usize, mutant: Option<Mutant>) -> R
             let bodies: Vec<_> = (0..count.min(500)).map(|it| format!("{it:0>40}")).collect();
             let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
             net.post(node, group, &bodies);
-            net.settle();
+            net.run_steps();
         }
     };
     say(&mut net, 0, held);
@@ -31,18 +31,18 @@ fn planned(held: usize, new: usize, waiting: usize, mutant: Option<Mutant>) -> R
     let before = (bytes(&mut net, 0, group), bytes(&mut net, 1, group));
     let pushed = net.groups(0).logs().counters().pushed;
     net.link(0, 1);
-    let plan = net.ask(1, Ask::Plan { group, with: None });
-    let sync = net.ask(1, Ask::Sync { group, with: None });
-    net.run_until(|net| net.nodes[1].answers.contains_key(&plan));
-    let Some(Ok(Reply::Planned(plan))) = net.nodes[1].answers.remove(&plan) else {
+    let plan = net.ask_groups(1, Ask::Plan { group, with: None });
+    let sync = net.ask_groups(1, Ask::Sync { group, with: None });
+    net.run_until(|net| net.nodes[1].groups.answers.contains_key(&plan));
+    let Some(Ok(Reply::Planned(plan))) = net.nodes[1].groups.answers.remove(&plan) else {
         panic!("it is planned")
     };
     let moved = net.groups(0).logs().counters().pushed - pushed;
     if moved > 0 || bytes(&mut net, 1, group) != before.1 {
         return Err(format!("{moved} posts moved for a plan"));
     }
-    net.run_until(|net| net.nodes[1].answers.contains_key(&sync));
-    let Some(Ok(Reply::Synced(_, report))) = net.nodes[1].answers.remove(&sync) else {
+    net.run_until(|net| net.nodes[1].groups.answers.contains_key(&sync));
+    let Some(Ok(Reply::Synced(_, report))) = net.nodes[1].groups.answers.remove(&sync) else {
         panic!("it is synced")
     };
     assert!(plan.exact, "{plan:?}");

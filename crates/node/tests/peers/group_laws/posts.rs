@@ -6,8 +6,9 @@ use overlane_core::Coded;
 use overlane_node::peer::groups::{Ask, EVERY_MS, GroupEvent, GroupTicket, Reply};
 use overlane_recon::End;
 
-use crate::group_laws::net::{NETWORK, Net};
+use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::posted;
+use crate::mesh::NETWORK;
 
 #[test]
 fn law_group_everybody_reads_every_post_once_in_the_hosts_order() {
@@ -21,7 +22,7 @@ fn law_group_everybody_reads_every_post_once_in_the_hosts_order() {
                 let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
                 net.post(node, group, &bodies);
             }
-            net.settle();
+            net.run_steps();
         }
         net.run_until_all_hold(&[0, 1, 2, 3], group, 60);
         let said = net.bodies(0, group);
@@ -41,7 +42,10 @@ fn law_group_everybody_reads_every_post_once_in_the_hosts_order() {
         let all: BTreeSet<_> = said.iter().collect();
         assert_eq!(all.len(), 60, "each once");
         for node in &net.nodes {
-            assert_eq!(node.given, node.taken, "each message's place is free again");
+            assert_eq!(
+                node.groups.given, node.groups.taken,
+                "each message's place is free again"
+            );
         }
     }
 }
@@ -52,13 +56,13 @@ fn law_group_what_is_posted_arrives_once_whatever_the_way_loses() {
         println!("seed {seed}");
         let mut net = Net::linked(3, seed);
         let group = net.team();
-        net.loses = 250;
+        net.group_loss_permille = 250;
         for number in 0..20 {
             net.post(1, group, &[&format!("one {number}")]);
             net.post(2, group, &[&format!("two {number}")]);
             net.run_for(500);
         }
-        net.loses = 0;
+        net.group_loss_permille = 0;
         net.run_until_all_hold(&[0, 1, 2], group, 40);
         let said = net.bodies(0, group);
         assert_eq!(net.bodies(1, group), said);
@@ -137,8 +141,8 @@ fn group_a_member_away_for_thousands_of_posts_comes_back_and_knows_the_cost_befo
         let bodies: Vec<_> = (0..500).map(|it| format!("{round} {it:0>3}")).collect();
         let bodies: Vec<_> = bodies.iter().map(String::as_str).collect();
         let id = net.post(0, group, &bodies);
-        net.settle();
-        assert_eq!(posted(net.nodes[0].answers.remove(&id)).len(), 500);
+        net.run_steps();
+        assert_eq!(posted(net.nodes[0].groups.answers.remove(&id)).len(), 500);
     }
     net.run_until_all_hold(&[0, 1], group, 2_000);
     assert_eq!(net.bodies(2, group).len(), 0);
@@ -146,16 +150,16 @@ fn group_a_member_away_for_thousands_of_posts_comes_back_and_knows_the_cost_befo
     assert_eq!(unreached.unwrap_err().code(), "group/unreachable");
     // Plan first. The plan matches the actual exchange to within a few rounds.
     net.link(0, 2);
-    net.loses = 0;
-    let plan = net.ask(2, Ask::Plan { group, with: None });
-    let sync = net.ask(2, Ask::Sync { group, with: None });
-    net.run_until(|net| net.nodes[2].answers.len() == 2);
-    let Some(Ok(Reply::Planned(plan))) = net.nodes[2].answers.remove(&plan) else {
+    net.group_loss_permille = 0;
+    let plan = net.ask_groups(2, Ask::Plan { group, with: None });
+    let sync = net.ask_groups(2, Ask::Sync { group, with: None });
+    net.run_until(|net| net.nodes[2].groups.answers.len() == 2);
+    let Some(Ok(Reply::Planned(plan))) = net.nodes[2].groups.answers.remove(&plan) else {
         panic!("it is planned")
     };
     assert_eq!((plan.here, plan.there, plan.receive), (0, 2_000, 2_000));
     assert!(plan.receive_bytes > 2_000 * 100, "{plan:?}");
-    let Some(Ok(Reply::Synced(_, report))) = net.nodes[2].answers.remove(&sync) else {
+    let Some(Ok(Reply::Synced(_, report))) = net.nodes[2].groups.answers.remove(&sync) else {
         panic!("it is synced")
     };
     assert_eq!(report.end, Some(End::Settled));
@@ -163,7 +167,7 @@ fn group_a_member_away_for_thousands_of_posts_comes_back_and_knows_the_cost_befo
     assert_eq!((report.rounds, report.bytes()), (plan.rounds, plan.bytes));
     let all = net.bodies(0, group);
     assert_eq!(net.bodies(2, group), all);
-    let told = net.nodes[2].events.iter();
+    let told = net.nodes[2].groups.events.iter();
     let complete = told.filter(|it| matches!(it, GroupEvent::Complete { to: 2_001, .. }));
     assert_eq!(complete.count(), 1);
 }
@@ -177,7 +181,7 @@ fn law_group_who_follows_reads_without_a_gap_while_posts_come_in() {
     for _ in 0..3 {
         let bodies = vec!["x"; 1_000];
         net.post(0, group, &bodies);
-        net.settle();
+        net.run_steps();
     }
     net.link(0, 1);
     let mut seen_partial = false;
@@ -185,7 +189,7 @@ fn law_group_who_follows_reads_without_a_gap_while_posts_come_in() {
         let held = net.held(1, group);
         seen_partial |= held > 0 && held < 3_000;
         if held > 0 && held < 3_000 {
-            let id = net.ask(
+            let id = net.ask_groups(
                 1,
                 Ask::Read {
                     group,
@@ -194,8 +198,8 @@ fn law_group_who_follows_reads_without_a_gap_while_posts_come_in() {
                     complete: true,
                 },
             );
-            net.flush(1);
-            let page = net.nodes[1].answers.remove(&id);
+            net.flush_groups(1);
+            let page = net.nodes[1].groups.answers.remove(&id);
             assert!(matches!(page, Some(Ok(Reply::Page(page))) if page.posts.is_empty()));
         }
         held == 3_000

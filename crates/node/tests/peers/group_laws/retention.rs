@@ -9,7 +9,7 @@ use overlane_recon::End;
 use overlane_relay::log::group::POST_AGE_MAX_MS;
 use overlane_relay::log::{LogId, Retention};
 
-use crate::group_laws::net::Net;
+use crate::group_laws::fixture::Net;
 
 const KEPT: Retention = Retention {
     entries: 256,
@@ -42,10 +42,14 @@ fn held(net: &mut Net, node: usize, group: GroupId) -> BTreeSet<u64> {
 
 /// Fails if the node announced a post twice.
 fn each_once(net: &Net, node: usize) -> Result<usize, String> {
-    let ids = net.nodes[node].events.iter().filter_map(|it| match it {
-        GroupEvent::Kept { id, .. } => Some(*id),
-        _ => None,
-    });
+    let ids = net.nodes[node]
+        .groups
+        .events
+        .iter()
+        .filter_map(|it| match it {
+            GroupEvent::Kept { id, .. } => Some(*id),
+            _ => None,
+        });
     let ids: Vec<_> = ids.collect();
     match ids.iter().collect::<BTreeSet<_>>().len() {
         distinct if distinct == ids.len() => Ok(distinct),
@@ -78,10 +82,14 @@ fn restart(net: &mut Net, node: usize, retention: Retention) {
 }
 
 fn refusals(net: &Net, node: usize) -> Vec<&str> {
-    let codes = net.nodes[node].events.iter().filter_map(|it| match it {
-        GroupEvent::PostRefused { code, .. } => Some(code.as_str()),
-        _ => None,
-    });
+    let codes = net.nodes[node]
+        .groups
+        .events
+        .iter()
+        .filter_map(|it| match it {
+            GroupEvent::PostRefused { code, .. } => Some(code.as_str()),
+            _ => None,
+        });
     codes.collect()
 }
 
@@ -200,7 +208,7 @@ fn law_group_a_post_written_offline_is_accepted_although_newer_posts_were_evicte
 /// A member that numbers for itself, as after `group sync --host`.
 fn gone_over(retention: Retention) -> (Net, GroupId) {
     let (mut net, group) = pair(false, [KEPT, retention]);
-    net.settle();
+    net.run_steps();
     net.groups(1).logs().hold(LogId::group(group)).unwrap();
     (net, group)
 }

@@ -8,7 +8,8 @@ use overlane_node::peer::groups::{Ask, EVERY_MS, GroupTicket, GroupView, GroupsE
 use overlane_recon::{ItemSet, Limits};
 use overlane_relay::log::{Frame, LogId, Space, Turn};
 
-use crate::group_laws::net::{NETWORK, Net};
+use crate::group_laws::fixture::Net;
+use crate::mesh::NETWORK;
 
 pub(crate) fn posted(answer: Option<Result<Reply, GroupsError>>) -> Vec<Option<u64>> {
     match answer {
@@ -29,9 +30,9 @@ pub(crate) fn frames(frames: &[&[u8]]) -> Vec<u8> {
 
 pub(crate) fn say(net: &mut Net, from: usize, to: usize, body: &[u8]) {
     let (did, now) = (net.nodes[from].did, net.now());
-    net.nodes[to].given += 1;
+    net.nodes[to].groups.given += 1;
     net.groups(to).handle_message(did, body, now);
-    net.flush(to);
+    net.flush_groups(to);
 }
 
 pub(crate) fn ask_everything(log: LogId) -> Vec<u8> {

@@ -99,8 +99,8 @@ fn an_owner_fetches_its_mail_as_soon_as_its_clock_is_corrected() {
     comes_back(&mut mesh, away, others[0]);
     mesh.set_clocks(&[away], DECADE_MS);
     mesh.run_for(5 * MINUTE_MS + 20_000);
-    assert!(mesh.mail_of(away).waiting.is_empty());
+    assert_eq!(mesh.fetched(away), 0);
     mesh.set_clocks(&[away], 0);
     mesh.run_for(4_000);
-    assert_eq!(mesh.mail_of(away).waiting.len(), 2);
+    assert_eq!(mesh.fetched(away), 2);
 }

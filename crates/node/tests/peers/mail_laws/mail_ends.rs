@@ -92,7 +92,7 @@ fn mail_that_nobody_took_in_its_time_is_told_to_have_expired_also_to_a_sender_th
     // The recipient returns too late, and no outcome is reported again.
     comes_back(&mut mesh, away, holders[0]);
     mesh.run_for(2 * MINUTE_MS);
-    assert!(mesh.mail_of(away).waiting.is_empty());
+    assert_eq!(mesh.fetched(away), 0);
     assert_eq!(ends(&mesh, from), expected[0]);
 }
 

@@ -1,10 +1,5 @@
 //! Mail support for the mesh: mail workers over in-memory stores, and a receiving application.
 
-#![allow(
-    dead_code,
-    reason = "a mesh serves several tests, each with its part of it"
-)]
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -14,6 +9,7 @@ use overlane_core::replay::Now;
 use overlane_core::seal::{SEALED_NAMESPACE, SealContext, SealingSecret, open, seal};
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::{Coded, Did, TransactionDigest, TxId};
+use overlane_host::Report;
 use overlane_node::inbox::{
     Arrived, Effect, InboxError, Job, Keeper, MailEvent, MailStatus, Said, TakeId, Told, Work,
 };
@@ -37,7 +33,9 @@ pub(crate) struct Mail {
     work: VecDeque<Work>,
     /// The result of each send.
     pub(crate) arrived: BTreeMap<SendId, Result<Arrived, InboxError>>,
-    /// The digest and bytes of every mail that the application has taken.
+    /// The digest and plaintext of every mail that has left the receive queue.
+    pub(super) queued: Vec<(TransactionDigest, Vec<u8>)>,
+    /// The digest and ciphertext of every mail that was taken from custody, without queues.
     pub(crate) taken: Vec<(TransactionDigest, Vec<u8>)>,
     pub(crate) not_taken: Vec<&'static str>,
     next_take: u64,
@@ -54,13 +52,13 @@ impl Mail {
         self.mails_max = mails_max;
     }
 
-    pub(super) fn start(&mut self, peer: &mut Peer, own: Did, life: u8, now: Now) {
+    pub(super) fn start(&mut self, peer: &mut Peer, own: Did, seed: [u8; 32], now: Now) {
         let Some(store) = self.store.take() else {
             return;
         };
         let keeper = Keeper::open(store.reopened(), NETWORK, own, self.mails_max, now.wall_ms);
         self.keeper = Some(keeper.unwrap());
-        peer.open_inbox([life; 32], now);
+        peer.open_inbox(seed, now);
     }
 
     pub(super) fn crash(&mut self, loses_the_last: bool) {
@@ -143,8 +141,7 @@ impl Mesh {
             mail.work.clear();
             // Act as if the worker thread had exited.
             if mail.is_broken {
-                self.peer(index).handle_kept(vec![broke_off()], now);
-                self.drain(index);
+                self.report(index, Report::Mail(vec![broke_off()]));
             }
             return;
         };
@@ -156,21 +153,18 @@ impl Mesh {
             keeper.handle(work);
         }
         let told = keeper.flush(now.wall_ms);
-        self.peer(index).handle_kept(told, now);
-        self.drain(index);
+        self.report(index, Report::Mail(told));
     }
 
     /// Fails a node's mail worker. Its pending work is never answered.
     pub(crate) fn keeper_breaks(&mut self, index: usize) {
-        let (now, broken) = (self.now(index), self.broken);
         let mail = &mut self.nodes[index].mail;
         mail.store = mail.keeper.take().map(Keeper::into_store);
         (mail.is_stuck, mail.is_broken) = (false, true);
         mail.work.clear();
-        if broken != Some(Broken::KeeperBreaksUntold) {
-            self.peer(index).handle_kept(vec![broke_off()], now);
+        if self.broken != Some(Broken::KeeperBreaksUntold) {
+            self.report(index, Report::Mail(vec![broke_off()]));
         }
-        self.drain(index);
     }
 
     /// Makes a node seal `data` and send it as mail, to be delivered or held.
@@ -264,8 +258,13 @@ impl Mesh {
     /// taken twice.
     pub(crate) fn opened(&mut self, index: usize) -> Vec<Vec<u8>> {
         let taken = &self.nodes[index].mail.taken;
-        let digests: BTreeSet<_> = taken.iter().map(|it| it.0).collect();
-        assert_eq!(digests.len(), taken.len(), "a mail was taken twice");
+        let queued = &self.nodes[index].mail.queued;
+        let digests: BTreeSet<_> = taken.iter().chain(queued).map(|it| it.0).collect();
+        assert_eq!(
+            digests.len(),
+            taken.len() + queued.len(),
+            "a mail was taken twice"
+        );
         let secret = self.sealing(index);
         let destination = self.nodes[index].did;
         let origins: Vec<Did> = self.nodes.iter().map(|it| it.did).collect();
@@ -280,7 +279,13 @@ impl Mesh {
             });
             opened.next().expect("it opens").message().body().to_vec()
         };
-        taken.iter().map(|it| one(&it.1)).collect()
+        let queued = queued.iter().map(|it| it.1.clone());
+        taken.iter().map(|it| one(&it.1)).chain(queued).collect()
+    }
+
+    /// The number of mails that a node has fetched, and that are in custody or were queued.
+    pub(crate) fn fetched(&mut self, index: usize) -> usize {
+        self.mail_of(index).waiting.len() + self.nodes[index].mail.queued.len()
     }
 
     pub(crate) fn mail_of(&mut self, index: usize) -> MailStatus {

@@ -1,37 +1,43 @@
-//! A test network of peers on virtual time, with simulated links and stores that can crash. One
-//! seed decides every interleaving. Nothing blocks.
+//! The test network: hosts with their queues on virtual time, over simulated links and stores that
+//! can crash. One seed decides every interleaving. Nothing blocks.
 
+mod accounts;
 pub(crate) mod broken;
+mod groups;
+mod lanes;
 pub(crate) mod mail;
+mod queues;
+mod refs;
 pub(crate) mod ring;
+mod steps;
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use overlane_core::e2e::Sessions;
-use overlane_core::identity::{
-    Account, DELEGATION_TTL_DEFAULT_MS, Delegatee, Delegation, Life, Signer, VerifyContext,
-};
+use overlane_core::identity::{Account, Signer};
+use overlane_core::overlay::SignedRoster;
 use overlane_core::receipt::AdmissionSubject;
-use overlane_core::replay::{Batch, BatchId, Now};
+use overlane_core::replay::{Batch, Now};
 use overlane_core::seal::SealingSecret;
-use overlane_core::store::{RecordStore, StoreError};
-use overlane_core::transaction::{Data, Message, Namespace};
-use overlane_core::wire::cbor::to_vec;
+use overlane_core::store::RecordStore;
+use overlane_core::transaction::Data;
 use overlane_core::{Class, Did, NetworkId, TransactionDigest, TxId};
+use overlane_delivery::Input;
+use overlane_host::{Host, Job, NewLink};
 use overlane_node::link::LinkId;
-use overlane_node::peer::groups::{self, Groups};
-use overlane_node::peer::refs::{self, Ask, AskId, References};
 use overlane_node::peer::{
-    Admission, Delivery, Effect, Event, Heard, Keeper, LaneAnswer, Outgoing, Peer, PlaceId,
-    Receipt, SealJob, SealSeed, SealTicket, SendError, SendId, VerifyJob, VerifyTicket,
+    Admission, Event, Outgoing, Peer, PlaceId, Receipt, SealSeed, SendError, SendId,
 };
-use overlane_relay::log::testkit::MemoryLogs;
 use overlane_storage_native::testkit::{MemoryStore, Seeded};
 use zeroize::Zeroizing;
 
+pub(crate) use accounts::{account, data, data_in, delegatee_of, signer, signer_of, yearly_signer};
 use broken::Broken;
+pub(crate) use lanes::FrameFaults;
+use lanes::Lane;
+pub(crate) use queues::without_queues;
+pub(crate) use steps::Schedule;
 
 /// When every simulation begins, in milliseconds of Unix time.
 pub(crate) const START_MS: u64 = 1_900_000_000_000;
@@ -42,18 +48,14 @@ pub(crate) const NETWORK: NetworkId = NetworkId(7);
 /// The capacity of a simulated lane, in frames.
 pub(crate) const LANE_PLACES: usize = 24;
 
-/// The number of frames that may be unconsumed at the far end of a simulated lane.
-const LANE_CREDIT: usize = 16;
-
 /// One node of a mesh.
 pub(crate) struct SimNode {
     pub(crate) did: Did,
     pub(crate) signer: Arc<Signer>,
     pub(crate) store: MemoryStore,
     /// `None` while it is crashed.
-    peer: Option<Peer>,
-    jobs: Vec<(VerifyTicket, VerifyJob)>,
-    seals: Vec<(SealTicket, SealJob)>,
+    host: Option<Host>,
+    jobs: Vec<Job>,
     /// Its account, and whether it accepts only sealed application messages.
     account: Account,
     pub(crate) requires_sealed: bool,
@@ -61,36 +63,29 @@ pub(crate) struct SimNode {
     pub(crate) in_sessions: Vec<(Did, Vec<u8>)>,
     starts: u8,
     writing: Option<Batch>,
-    waiting: VecDeque<(PlaceId, Class, Delivery)>,
+    waiting: VecDeque<(PlaceId, Taken)>,
     /// Frames that a slow driver has not yet put in a lane.
     placing: VecDeque<(LinkId, Class, Vec<u8>)>,
     /// How far its wall clock is ahead of the mesh's time.
     pub(crate) ahead_ms: u64,
     /// Namespaces that it registers at startup as handling their own replay protection.
     pub(crate) delegating: Vec<&'static str>,
-    /// Whether its application takes dispatched messages.
+    /// Whether dispatched messages are taken: by its queue worker, or without one by its application.
     pub(crate) takes: bool,
     /// Every message that its application has taken, across restarts.
     pub(crate) taken: Vec<Taken>,
     pub(crate) sent: BTreeMap<SendId, Result<Receipt, SendError>>,
     pub(crate) events: Vec<Event>,
+    /// The rosters that it has received from its neighbours.
+    pub(crate) rosters: VecDeque<(Did, SignedRoster)>,
     pub(crate) ring: ring::Ring,
     pub(crate) batches: u64,
     next_send: u64,
-    /// The contents of its reference store, if it has one.
-    pub(crate) rows: Option<BTreeMap<Vec<u8>, Vec<u8>>>,
-    committing: Option<refs::Commit>,
-    /// The reference effects that its application has received since the last start.
-    pub(crate) told: Vec<refs::Effect>,
-    next_ask: u64,
-    lives: u8,
-    /// Its groups, if it has a log store and is up.
-    pub(crate) groups: Option<Groups<MemoryLogs>>,
-    /// Its log store, while it is down.
-    logs: Option<MemoryLogs>,
-    /// Inputs that its groups have not processed yet.
-    hearing: VecDeque<Heard>,
-    pub(crate) answered: BTreeMap<groups::AskId, Result<groups::Reply, groups::GroupsError>>,
+    /// The transactions that its peer has passed to the receive queue, other than as mail.
+    arrivals: Vec<TransactionDigest>,
+    queues: queues::QueueWorker,
+    pub(crate) refs: refs::RefsWorker,
+    pub(crate) groups: groups::GroupWorker,
     pub(crate) mail: mail::Mail,
     /// The admission receipts that it requested and received.
     pub(crate) proofs: Vec<AdmissionSubject>,
@@ -105,42 +100,6 @@ pub(crate) struct Taken {
     pub(crate) body: Vec<u8>,
 }
 
-/// One direction of one lane.
-#[derive(Default)]
-struct Lane {
-    frames: VecDeque<Vec<u8>>,
-    untaken: usize,
-    refused: bool,
-    delivered: u64,
-    /// In a defective mesh: the frame that is held back, and the delivery count at that time.
-    held: Option<(u64, Vec<u8>)>,
-}
-
-impl Lane {
-    /// Keeps a frame back until more than a window's worth has passed it.
-    fn hold_back(&mut self, frame: Vec<u8>) -> Vec<u8> {
-        const HELD_AT: u64 = 5;
-        const PASSES: u64 = 40;
-        match self.held.take() {
-            None if self.delivered == HELD_AT => match self.frames.pop_front() {
-                Some(next) => {
-                    self.held = Some((self.delivered, frame));
-                    next
-                }
-                None => frame,
-            },
-            Some((since, held)) if self.delivered == since + PASSES => {
-                self.frames.push_front(frame);
-                held
-            }
-            held => {
-                self.held = held;
-                frame
-            }
-        }
-    }
-}
-
 /// The nodes, their links, and the clock.
 pub(crate) struct Mesh {
     pub(crate) nodes: Vec<SimNode>,
@@ -150,7 +109,11 @@ pub(crate) struct Mesh {
     /// Links that accept no more frames but have not been reported down.
     pub(crate) leaving: BTreeSet<LinkId>,
     pub(crate) now_ms: u64,
-    random: Seeded,
+    pub(crate) random: Seeded,
+    pub(crate) schedule: Schedule,
+    pub(crate) frame_faults: FrameFaults,
+    /// How many of a thousand admitted messages a group worker loses.
+    pub(crate) group_loss_permille: u64,
     broken: Option<Broken>,
     /// Whether drivers delay putting a frame in its lane.
     pub(crate) slow_lanes: bool,
@@ -173,20 +136,6 @@ pub(crate) struct Mesh {
     pub(crate) overheard: Option<(usize, Vec<Vec<u8>>)>,
 }
 
-/// Something that can happen next.
-#[derive(Debug, Clone, Copy)]
-enum Step {
-    Deliver(LinkId, usize, Class),
-    Verify(usize, usize),
-    Seal(usize, usize),
-    Write(usize),
-    Take(usize),
-    Place(usize),
-    Commit(usize),
-    Keep(usize),
-    KeepMail(usize),
-}
-
 impl Mesh {
     /// `count` nodes without links; `seed` decides every interleaving.
     pub(crate) fn new(count: usize, seed: u64) -> Self {
@@ -198,6 +147,9 @@ impl Mesh {
             leaving: BTreeSet::new(),
             now_ms: START_MS,
             random: Seeded::new(seed),
+            schedule: Schedule::Everything,
+            frame_faults: FrameFaults::default(),
+            group_loss_permille: 0,
             broken: broken::now(),
             holds_offers: false,
             slow_lanes: false,
@@ -217,9 +169,8 @@ impl Mesh {
                 did: signer.did(),
                 signer,
                 store,
-                peer: None,
+                host: None,
                 jobs: Vec::new(),
-                seals: Vec::new(),
                 account: account(u8::try_from(index).unwrap()),
                 requires_sealed: false,
                 in_sessions: Vec::new(),
@@ -233,18 +184,14 @@ impl Mesh {
                 taken: Vec::new(),
                 sent: BTreeMap::new(),
                 events: Vec::new(),
+                rosters: VecDeque::new(),
                 ring: ring::Ring::default(),
                 batches: 0,
                 next_send: 0,
-                rows: None,
-                committing: None,
-                told: Vec::new(),
-                next_ask: 0,
-                lives: 0,
-                groups: None,
-                logs: None,
-                hearing: VecDeque::new(),
-                answered: BTreeMap::new(),
+                arrivals: Vec::new(),
+                queues: Default::default(),
+                refs: Default::default(),
+                groups: Default::default(),
                 mail: mail::Mail::default(),
                 proofs: Vec::new(),
             });
@@ -274,7 +221,7 @@ impl Mesh {
             let now = self.now(index);
             let node = &mut self.nodes[index];
             node.signer = signer(u8::try_from(index).unwrap(), NETWORK, now.wall_ms);
-            if let Some(peer) = &mut node.peer {
+            if let Some(peer) = &mut node.host {
                 assert!(!peer.handle_clock(before));
                 assert!(peer.rotate(Arc::clone(&node.signer)) && peer.handle_clock(now));
                 self.drain(index);
@@ -300,27 +247,13 @@ impl Mesh {
         for namespace in &node.delegating {
             assert!(peer.delegate_replay(namespace));
         }
-        if let Some(rows) = &node.rows {
-            let rows: Vec<_> = rows.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
-            let references = References::open(node.did, refs::limits(), &rows, now).unwrap();
-            node.lives += 1;
-            peer.carry(references, [node.lives; 32]);
-        }
-        node.told.clear();
-        if let Some(logs) = node.logs.take() {
-            node.lives += 1;
-            let account = Account::ed25519(Zeroizing::new([index as u8 + 1; 32])).unwrap();
-            let own = groups::Own {
-                signer: Arc::clone(&node.signer),
-                secret: SealingSecret::of_account(&account),
-                seed: Zeroizing::new([node.lives.wrapping_mul(31) ^ index as u8; 32]),
-            };
-            node.groups = Some(Groups::open(logs.reopened(), own, now).unwrap());
-            peer.attach_keeper(Keeper::Groups, [node.lives; 32]);
-        }
-        node.lives += 1;
-        node.mail.start(&mut peer, node.did, node.lives, now);
-        node.peer = Some(peer);
+        let number = u8::try_from(index).unwrap();
+        node.refs.start(&mut peer, node.did, seed, now);
+        node.groups.start(&mut peer, number, now);
+        node.mail.start(&mut peer, node.did, seed, now);
+        node.queues.start(&mut peer, node.did, seed, now);
+        node.host = Some(Host::new(peer));
+        self.run_queues(index);
     }
 
     /// Restarts the node with another account.
@@ -332,79 +265,6 @@ impl Mesh {
         self.start(index, true);
     }
 
-    /// Restarts the node with a log store.
-    pub(crate) fn with_groups(&mut self, index: usize) {
-        self.nodes[index].logs = Some(MemoryLogs::default());
-        self.start(index, true);
-    }
-
-    /// Submits a group request. Its result appears in the node's `answered`.
-    pub(crate) fn ask_groups(&mut self, index: usize, ask: groups::Ask) -> groups::AskId {
-        let now = self.now(index);
-        let node = &mut self.nodes[index];
-        node.next_ask += 1;
-        let id = groups::AskId(node.next_ask);
-        node.groups
-            .as_mut()
-            .expect("it has groups")
-            .ask(id, ask, now);
-        self.keep(index);
-        id
-    }
-
-    /// Feeds the pending inputs to a node's groups, commits, and performs their effects.
-    fn keep(&mut self, index: usize) {
-        let now = self.now(index);
-        let node = &mut self.nodes[index];
-        let Some(groups) = &mut node.groups else {
-            return node.hearing.clear();
-        };
-        while let Some(heard) = node.hearing.pop_front() {
-            match heard {
-                Heard::Message { delivery, .. } => {
-                    let payload = delivery.item();
-                    groups.handle_message(payload.origin(), payload.message().body(), now);
-                }
-                Heard::Linked(peer) => groups.handle_linked(peer, now),
-                Heard::Unlinked(peer) => groups.handle_unlinked(peer, now),
-                Heard::Said { to, result } => groups.handle_said(to, result, now),
-            }
-        }
-        groups.flush(now);
-        let effects: Vec<_> = std::iter::from_fn(|| groups.poll_effect()).collect();
-        for effect in effects {
-            match effect {
-                groups::Effect::Say { to, data } => {
-                    self.peer(index).say_for(Keeper::Groups, to, data, now);
-                }
-                groups::Effect::Taken => self.peer(index).handle_keeper_took(Keeper::Groups, now),
-                groups::Effect::Answer(id, answer) => {
-                    self.nodes[index].answered.insert(id, answer);
-                }
-                groups::Effect::Event(_) => {}
-                groups::Effect::Failed { cause } => panic!("{cause}"),
-            }
-            self.drain(index);
-        }
-    }
-
-    /// Restarts the node with a reference store.
-    pub(crate) fn with_references(&mut self, index: usize) {
-        self.nodes[index].rows = Some(BTreeMap::new());
-        self.start(index, true);
-    }
-
-    /// Submits a reference request. Its result appears in the node's `told`.
-    pub(crate) fn ask_references(&mut self, index: usize, ask: Ask) -> AskId {
-        let now = self.now(index);
-        let node = &mut self.nodes[index];
-        node.next_ask += 1;
-        let id = AskId(node.next_ask);
-        self.peer(index).ask_references(id, ask, now);
-        self.drain(index);
-        id
-    }
-
     /// Crashes the node, which keeps only its store. `batch_lands` decides whether a batch in
     /// flight becomes durable.
     pub(crate) fn crash(&mut self, index: usize, batch_lands: bool) {
@@ -414,18 +274,13 @@ impl Mesh {
         {
             node.store.write(&batch.changes).unwrap();
         }
-        if let (Some(commit), true) = (node.committing.take(), batch_lands) {
-            node.commit(&commit);
-        }
-        node.peer = None;
-        node.hearing.clear();
-        if let Some(groups) = node.groups.take() {
-            node.logs = Some(groups.into_store());
-        }
+        node.host = None;
+        node.refs.crash(batch_lands);
+        node.groups.crash();
+        node.queues.crash();
         node.mail
             .crash(self.broken == Some(Broken::MailToldBeforeDurable));
         node.jobs.clear();
-        node.seals.clear();
         node.waiting.clear();
         node.placing.clear();
         let held = self.links.iter().filter(|(_, ends)| ends.contains(&index));
@@ -438,14 +293,29 @@ impl Mesh {
     /// Removes the link and drops every frame on it.
     pub(crate) fn cut(&mut self, link: LinkId) {
         self.lanes.retain(|(of, ..), _| *of != link);
-        for end in self.links.remove(&link).expect("there is such a link") {
-            let now = self.now(end);
+        let [one, other] = self.links.remove(&link).expect("there is such a link");
+        for (end, far) in [(one, other), (other, one)] {
+            let (far, now) = (self.nodes[far].did, self.now(end));
             self.nodes[end].placing.retain(|(of, ..)| *of != link);
-            if let Some(peer) = &mut self.nodes[end].peer {
-                peer.handle_link_down(link, "the other side is gone", now);
+            if let Some(host) = &mut self.nodes[end].host {
+                host.link_down(link, far, "the other side is gone", now);
             }
             self.drain(end);
         }
+    }
+
+    /// Cuts every link between two nodes.
+    pub(crate) fn unlink(&mut self, one: usize, other: usize) {
+        while let Some(link) = self.link_between(one, other) {
+            self.cut(link);
+        }
+    }
+
+    /// The newest link between two nodes.
+    fn link_between(&self, one: usize, other: usize) -> Option<LinkId> {
+        let mut links = self.links.iter();
+        let link = links.rfind(|(_, ends)| ends.contains(&one) && ends.contains(&other));
+        link.map(|(&link, _)| link)
     }
 
     /// Creates a link that `one` dialled and `other` has just answered, by its own clock.
@@ -461,14 +331,23 @@ impl Mesh {
         self.links.insert(link, [one, other]);
         let answered_ms = self.now(other).wall_ms;
         for (end, far, witness_ms) in [(one, other, Some(answered_ms)), (other, one, None)] {
-            let (did, now) = (self.nodes[far].did, self.now(end));
-            self.peer(end).handle_link_up(link, did, witness_ms, now);
+            let new = NewLink {
+                link,
+                remote: self.nodes[far].did,
+                account: None,
+                witness_ms,
+                quota: None,
+                is_pinned: false,
+                is_leaving: false,
+            };
+            let now = self.now(end);
+            self.peer(end).link_up(&new, now);
             self.drain(end);
         }
     }
 
-    pub(crate) fn peer(&mut self, index: usize) -> &mut Peer {
-        self.nodes[index].peer.as_mut().expect("the node is up")
+    pub(crate) fn peer(&mut self, index: usize) -> &mut Host {
+        self.nodes[index].host.as_mut().expect("the node is up")
     }
 
     /// Asks a node to send; the result is in its `sent`.
@@ -521,12 +400,17 @@ impl Mesh {
         data: Data,
         seal: Option<SealSeed>,
     ) -> SendId {
-        let id = self.next_send(from);
         let mut name = [0; 16];
-        name[..8].copy_from_slice(&id.0.to_be_bytes());
+        name[..8].copy_from_slice(&(self.nodes[from].next_send + 1).to_be_bytes());
         name[8..].copy_from_slice(&self.now_ms.to_be_bytes());
         let mut outgoing = Outgoing::new(to, data, TxId(name));
         outgoing.seal = seal;
+        self.submit(from, outgoing)
+    }
+
+    /// Like [`send`](Self::send), with full control over the transaction.
+    pub(crate) fn submit(&mut self, from: usize, outgoing: Outgoing) -> SendId {
+        let id = self.next_send(from);
         let now = self.now(from);
         self.peer(from).send(id, outgoing, now);
         self.drain(from);
@@ -576,43 +460,16 @@ impl Mesh {
 
     /// Puts any bytes in a lane, as a hostile peer does.
     pub(crate) fn inject(&mut self, from: usize, to: usize, class: Class, frame: Vec<u8>) {
-        let ends = |ends: &[usize; 2]| ends.contains(&from) && ends.contains(&to);
-        let link = self
-            .links
-            .iter()
-            .rfind(|(_, at)| ends(at))
-            .map(|(&link, _)| link);
+        let link = self.link_between(from, to);
         let lane = self
             .lanes
             .entry((link.expect("they are linked"), from, class));
         lane.or_default().frames.push_back(frame);
     }
 
-    /// Runs steps in seeded order, advancing time, until none is left or `stop` returns true.
-    pub(crate) fn run(&mut self, mut stop: impl FnMut(&Self) -> bool) {
-        loop {
-            while !stop(self) {
-                let steps = self.steps();
-                if steps.is_empty() {
-                    break;
-                }
-                let chosen = self.random.below(steps.len() as u64);
-                self.step(steps[usize::try_from(chosen).unwrap()]);
-            }
-            if stop(self) || !self.pass_time() {
-                return;
-            }
-        }
-    }
-
-    /// Runs until no step is left.
-    pub(crate) fn settle(&mut self) {
-        self.run(|_| false);
-    }
-
     /// Returns a node's refusal counts by code.
     pub(crate) fn refusals(&self, index: usize) -> BTreeMap<&'static str, u64> {
-        let peer = self.nodes[index].peer.as_ref().expect("the node is up");
+        let peer = self.nodes[index].host.as_ref().expect("the node is up");
         peer.counters().refused.clone()
     }
 
@@ -621,6 +478,10 @@ impl Mesh {
         let taken = &self.nodes[index].taken;
         let digests: BTreeSet<_> = taken.iter().map(|taken| taken.digest).collect();
         assert_eq!(digests.len(), taken.len(), "a message was dispatched twice");
+        // The receive queue would hide a repeated admission.
+        let arrivals = &self.nodes[index].arrivals;
+        let distinct = BTreeSet::from_iter(arrivals).len();
+        assert_eq!(distinct, arrivals.len(), "a message was dispatched twice");
         digests
     }
 
@@ -628,288 +489,6 @@ impl Mesh {
         let node = &mut self.nodes[from];
         node.next_send += 1;
         SendId(node.next_send)
-    }
-
-    fn steps(&self) -> Vec<Step> {
-        let mut steps = Vec::new();
-        for (&(link, from, class), lane) in &self.lanes {
-            let [one, other] = self.links[&link];
-            let to = if one == from { other } else { one };
-            let reads = !self.deaf.contains(&to) && lane.untaken < LANE_CREDIT;
-            if !lane.frames.is_empty() && reads {
-                steps.push(Step::Deliver(link, from, class));
-            }
-        }
-        for (index, node) in self.nodes.iter().enumerate() {
-            steps.extend((0..node.jobs.len()).map(|job| Step::Verify(index, job)));
-            steps.extend((0..node.seals.len()).map(|job| Step::Seal(index, job)));
-            steps.extend(node.writing.iter().map(|_| Step::Write(index)));
-            steps.extend(node.committing.iter().map(|_| Step::Commit(index)));
-            if node.mail.has_work() {
-                steps.push(Step::KeepMail(index));
-            }
-            if !node.placing.is_empty() {
-                steps.push(Step::Place(index));
-            }
-            if !node.hearing.is_empty() {
-                steps.push(Step::Keep(index));
-            }
-            if node.takes && !node.waiting.is_empty() {
-                steps.push(Step::Take(index));
-            }
-        }
-        steps
-    }
-
-    fn step(&mut self, step: Step) {
-        match step {
-            Step::Deliver(link, from, class) => self.deliver(link, from, class),
-            Step::Verify(index, job) => {
-                let (mut ticket, job) = self.nodes[index].jobs.remove(job);
-                if let (Some(Broken::AnswersOfWorkersSwapped), Some((other, _))) =
-                    (self.broken, self.nodes[index].jobs.first_mut())
-                {
-                    std::mem::swap(&mut ticket, other);
-                }
-                let result = job.run();
-                let now = self.now(index);
-                self.peer(index).handle_verified(ticket, result, now);
-                self.drain(index);
-            }
-            Step::Seal(index, job) => {
-                let (mut ticket, job) = self.nodes[index].seals.remove(job);
-                if let (Some(Broken::AnswersOfSealersSwapped), Some((other, _))) =
-                    (self.broken, self.nodes[index].seals.first_mut())
-                {
-                    std::mem::swap(&mut ticket, other);
-                }
-                let result = job.run();
-                let now = self.now(index);
-                self.peer(index).handle_sealed(ticket, result, now);
-                self.drain(index);
-            }
-            Step::Write(index) => {
-                if let Some(batch) = self.nodes[index].writing.take() {
-                    let written = self.nodes[index].store.write(&batch.changes);
-                    match self.broken {
-                        Some(Broken::DurableBeforeItIs) => {}
-                        Some(Broken::StoreFailureSwallowed) => {
-                            self.batch_done(index, batch.id, Ok(()));
-                        }
-                        _ => self.batch_done(index, batch.id, written),
-                    }
-                }
-            }
-            Step::Commit(index) => {
-                if let Some(commit) = self.nodes[index].committing.take() {
-                    self.nodes[index].commit(&commit);
-                    let now = self.now(index);
-                    self.peer(index).handle_committed(commit.id, Ok(()), now);
-                    self.drain(index);
-                }
-            }
-            Step::Keep(index) => self.keep(index),
-            Step::KeepMail(index) => self.keep_mail(index),
-            Step::Place(index) => {
-                if let Some((link, class, frame)) = self.nodes[index].placing.pop_front() {
-                    self.place(index, link, class, frame);
-                    self.drain(index);
-                }
-            }
-            Step::Take(index) => {
-                let now = self.now(index);
-                let node = &mut self.nodes[index];
-                if let Some((place, class, delivery)) = node.waiting.pop_front() {
-                    node.taken.push(Taken::of(class, &delivery));
-                    if self.broken != Some(Broken::PlacesFreedBeforeTaken) {
-                        self.peer(index).handle_dispatch_taken(place, now);
-                    }
-                    self.drain(index);
-                }
-            }
-        }
-    }
-
-    /// Puts a frame in its lane and reports the result to the peer.
-    fn place(&mut self, index: usize, link: LinkId, class: Class, frame: Vec<u8>) {
-        let gone = self.leaving.contains(&link) || !self.links.contains_key(&link);
-        let answer = if gone {
-            LaneAnswer::Gone
-        } else {
-            if let Some((of, heard)) = &mut self.overheard
-                && (*of == index || self.links[&link].contains(of))
-            {
-                heard.push(frame.clone());
-            }
-            let lost = self.broken == Some(Broken::HeirsNotSought) && self.seeks(index, &frame);
-            let lane = self.lanes.entry((link, index, class)).or_default();
-            if lost {
-                LaneAnswer::Placed
-            } else if lane.frames.len() < LANE_PLACES {
-                lane.frames.push_back(frame);
-                LaneAnswer::Placed
-            } else {
-                lane.refused = true;
-                LaneAnswer::Full
-            }
-        };
-        let now = self.now(index);
-        self.peer(index).handle_lane(link, class, answer, now);
-    }
-
-    /// A node closes one of its links.
-    fn close(&mut self, index: usize, link: LinkId) {
-        // Both ends may close it at once.
-        if let Some(ends) = self.links.get(&link) {
-            let far = self.nodes[ends[usize::from(ends[0] == index)]].did;
-            let needs = self.peer(index).ring().map(|ring| ring.needs());
-            let needs = needs.unwrap_or_default();
-            assert!(!needs.contains(&far), "{index} closed a link that it needs");
-            self.closed.push((index, far));
-            self.cut(link);
-        }
-    }
-
-    fn batch_done(&mut self, index: usize, id: BatchId, written: Result<(), StoreError>) {
-        let now = self.now(index);
-        self.nodes[index].batches += 1;
-        self.peer(index).handle_batch_done(id, written, now);
-        self.drain(index);
-    }
-
-    fn deliver(&mut self, link: LinkId, from: usize, class: Class) {
-        let ends = self.links[&link];
-        let to = if ends[0] == from { ends[1] } else { ends[0] };
-        let now = self.now(to);
-        let lane = self.lanes.get_mut(&(link, from, class)).unwrap();
-        let mut frame = lane.frames.pop_front().unwrap();
-        lane.delivered += 1;
-        let idle = self.idle.contains(&to);
-        lane.untaken += usize::from(!idle);
-        if self.broken == Some(Broken::FrameHeldBack) {
-            frame = lane.hold_back(frame);
-        }
-        let told_full = std::mem::take(&mut lane.refused);
-        if !idle {
-            self.peer(to).handle_frame(link, class, &frame, now);
-            self.drain(to);
-        } else if class == Class::Control {
-            self.told_idle.push((from, frame));
-        }
-        if told_full {
-            let now = self.now(from);
-            self.peer(from).handle_lane_room(link, class, now);
-            self.drain(from);
-        }
-    }
-
-    /// Moves the clock to the next instant a peer asked for.
-    fn pass_time(&mut self) -> bool {
-        let due = self
-            .nodes
-            .iter()
-            .filter_map(|node| node.peer.as_ref()?.poll_timeout());
-        let kept = self.nodes.iter();
-        let kept = kept.filter_map(|node| node.groups.as_ref()?.poll_timeout());
-        let Some(due_ms) = due.chain(kept).min() else {
-            return false;
-        };
-        self.now_ms = self.now_ms.max(START_MS + due_ms);
-        for index in 0..self.nodes.len() {
-            let now = self.now(index);
-            if self.nodes[index].peer.is_some() {
-                self.peer(index).handle_timeout(now);
-                self.drain(index);
-            }
-            if let Some(groups) = &mut self.nodes[index].groups {
-                groups.handle_timeout(now);
-                self.keep(index);
-            }
-        }
-        true
-    }
-
-    fn drain(&mut self, index: usize) {
-        let now = self.now(index);
-        while let Some(effect) = self.nodes[index].peer.as_mut().and_then(Peer::poll_effect) {
-            let node = &mut self.nodes[index];
-            match effect {
-                Effect::Send { link, class, frame } if self.slow_lanes => {
-                    node.placing.push_back((link, class, frame));
-                }
-                Effect::Send { link, class, frame } => self.place(index, link, class, frame),
-                Effect::Verify { ticket, job } => node.jobs.push((ticket, job)),
-                Effect::Seal { ticket, job } => node.seals.push((ticket, job)),
-                Effect::Write(batch) => {
-                    if self.broken == Some(Broken::DurableBeforeItIs) {
-                        let id = batch.id;
-                        // A batch that is still unwritten when the next one arrives counts as lost.
-                        node.writing = Some(batch);
-                        self.batch_done(index, id, Ok(()));
-                        continue;
-                    }
-                    assert!(node.writing.is_none(), "one batch is in flight at a time");
-                    node.writing = Some(batch);
-                }
-                Effect::Dispatch {
-                    place,
-                    class,
-                    delivery,
-                } => {
-                    node.waiting.push_back((place, class, *delivery));
-                    if self.broken == Some(Broken::PlacesFreedBeforeTaken) {
-                        self.peer(index).handle_dispatch_taken(place, now);
-                    }
-                }
-                Effect::InSession { place, from, body } => {
-                    node.in_sessions.push((from, body.to_vec()));
-                    self.peer(index).handle_dispatch_taken(place, now);
-                }
-                Effect::Taken { .. }
-                    if self.broken == Some(Broken::RefusedFrameNotCredited)
-                        && matches!(node.events.last(), Some(Event::Refused { .. })) => {}
-                Effect::Taken { link, class } => {
-                    let far = self
-                        .links
-                        .get(&link)
-                        .map(|ends| ends[usize::from(ends[0] == index)]);
-                    let lane = far.and_then(|far| self.lanes.get_mut(&(link, far, class)));
-                    if let Some(lane) = lane {
-                        lane.untaken = lane.untaken.checked_sub(1).expect("taken once a frame");
-                    }
-                }
-                Effect::Close { link } if self.may_close => self.close(index, link),
-                Effect::Close { link } => panic!("no slot for {link}"),
-                Effect::Cut { link, .. } => self.cut(link),
-                Effect::Connect { peer } => self.offer_link(index, peer),
-                Effect::Offered {
-                    offer, from, bytes, ..
-                } => self.answer_link(index, offer, from, &bytes),
-                Effect::Asked { id, result } => self.asked(index, id, result),
-                Effect::Sent { id, result } => {
-                    let told = node.sent.insert(id, result);
-                    assert_eq!(told, None, "a send has one result");
-                }
-                Effect::Commit(commit) => {
-                    assert!(
-                        node.committing.is_none(),
-                        "one commit is in flight at a time"
-                    );
-                    node.committing = Some(commit);
-                }
-                Effect::Receipt { receipt, .. } => node.proofs.push(*receipt.subject()),
-                Effect::References(told) => node.told.push(told),
-                Effect::Keeper(Keeper::Groups, heard) => node.hearing.push_back(heard),
-                Effect::Keep(work) => node.mail.note_work(work, node.did, self.broken),
-                Effect::Mail(effect) => node.mail.note(effect),
-                Effect::Event(event) => {
-                    if self.broken == Some(Broken::MailReleasedUntaken) {
-                        node.mail.release(&event, &node.signer, now);
-                    }
-                    node.events.push(event);
-                }
-            }
-        }
     }
 }
 
@@ -929,101 +508,12 @@ impl SimNode {
 
     /// Messages dispatched and not taken.
     pub(crate) fn waiting(&self) -> usize {
-        self.waiting.len()
-    }
-
-    fn commit(&mut self, commit: &refs::Commit) {
-        let rows = self.rows.as_mut().expect("it has a store of references");
-        for change in &commit.changes {
-            match &change.value {
-                Some(value) => rows.insert(change.key.clone(), value.clone()),
-                None => rows.remove(&change.key),
-            };
-        }
+        let inputs = self.queues.inputs.iter();
+        self.waiting.len() + inputs.filter(|it| matches!(it, Input::Arrival(_))).count()
     }
 
     /// Whether a batch is in flight.
     pub(crate) fn is_writing(&self) -> bool {
         self.writing.is_some()
     }
-}
-
-impl Taken {
-    fn of(class: Class, delivery: &Delivery) -> Self {
-        let payload = delivery.item();
-        Self {
-            class,
-            sequence: payload.sequence(),
-            digest: payload.digest(),
-            body: payload.message().body().to_vec(),
-        }
-    }
-}
-
-/// A signer of its own account, under a delegation issued at `issued_ms`.
-pub(crate) fn signer(number: u8, network: NetworkId, issued_ms: u64) -> Arc<Signer> {
-    type Made = BTreeMap<(u8, NetworkId, u64), Arc<Signer>>;
-    // Cached, because the meshes of one test share their accounts.
-    thread_local!(static MADE: RefCell<Made> = RefCell::default());
-    let make = || delegatee_of(number, number, network, issued_ms);
-    MADE.with_borrow_mut(|made| {
-        let named = made.entry((number, network, issued_ms));
-        Arc::clone(named.or_insert_with(make))
-    })
-}
-
-/// A signer of account `number` with another delegatee.
-pub(crate) fn delegatee_of(
-    number: u8,
-    delegatee: u8,
-    network: NetworkId,
-    issued_ms: u64,
-) -> Arc<Signer> {
-    signer_of(&account(number), delegatee, network, issued_ms)
-}
-
-/// The account of this number.
-pub(crate) fn account(number: u8) -> Account {
-    Account::ed25519(Zeroizing::new([number + 1; 32])).unwrap()
-}
-
-/// A signer of this account.
-pub(crate) fn signer_of(
-    account: &Account,
-    delegatee: u8,
-    network: NetworkId,
-    issued_ms: u64,
-) -> Arc<Signer> {
-    let delegatee = Delegatee::from_seed(Zeroizing::new([delegatee + 101; 32]));
-    let life = Life {
-        issued_ms,
-        ttl_ms: DELEGATION_TTL_DEFAULT_MS,
-    };
-    let context = VerifyContext {
-        network,
-        now_ms: issued_ms,
-    };
-    let delegation = Delegation::issue(account, &delegatee, network, life).unwrap();
-    let delegation = delegation.verify(&context).unwrap();
-    Arc::new(Signer::new(delegatee, delegation).unwrap())
-}
-
-/// A message of this class.
-pub(crate) fn data(class: Class, body: &[u8]) -> Data {
-    let message = match class {
-        Class::Control => Message::Control(body),
-        Class::Storage => Message::Storage(body),
-        Class::E2e => Message::E2e(body),
-        Class::Application => return data_in("test", body),
-    };
-    Data::parse_large(to_vec(&message)).unwrap()
-}
-
-/// An application's message in this namespace.
-pub(crate) fn data_in(namespace: &str, body: &[u8]) -> Data {
-    let message = Message::Application {
-        namespace: Namespace::new(namespace).unwrap(),
-        body,
-    };
-    Data::parse_large(to_vec(&message)).unwrap()
 }

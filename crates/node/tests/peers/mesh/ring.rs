@@ -1,10 +1,5 @@
 //! Ring support for the mesh: links made through relayed signed offers, and ring requests.
 
-#![allow(
-    dead_code,
-    reason = "a mesh serves several tests, each with its part of it"
-)]
-
 use std::collections::BTreeMap;
 
 use overlane_core::Did;
@@ -57,15 +52,6 @@ impl Mesh {
         let now = self.now(index);
         self.peer(index).join_as_leaf(seed, now);
         self.drain(index);
-    }
-
-    /// Runs for `ms` of virtual time.
-    pub(crate) fn run_for(&mut self, ms: u64) {
-        let until_ms = self.now_ms + ms;
-        self.run(|mesh| {
-            mesh.next_due_ms().is_none_or(|due_ms| due_ms > until_ms) && mesh.is_still()
-        });
-        self.now_ms = self.now_ms.max(until_ms);
     }
 
     /// Submits a ring request. Its result appears in the node's `ring.answers`.
@@ -138,7 +124,7 @@ impl Mesh {
             _ => false,
         };
         let far = self.nodes.iter().position(|node| node.did == peer);
-        let up = far.filter(|&far| answered && self.nodes[far].peer.is_some());
+        let up = far.filter(|&far| answered && self.nodes[far].host.is_some());
         match up {
             Some(far) if self.linked(index, far) => {}
             Some(far) => drop(self.link(index, far)),
@@ -152,22 +138,11 @@ impl Mesh {
 
     /// Whether two nodes have a link.
     pub(crate) fn linked(&self, one: usize, other: usize) -> bool {
-        let mut links = self.links.values();
-        links.any(|ends| ends.contains(&one) && ends.contains(&other))
+        self.link_between(one, other).is_some()
     }
 
     fn are_strangers(&self, one: usize, other: usize) -> bool {
         self.strangers.contains(&[one, other]) || self.strangers.contains(&[other, one])
-    }
-
-    fn is_still(&self) -> bool {
-        self.steps().is_empty()
-    }
-
-    fn next_due_ms(&self) -> Option<u64> {
-        let nodes = self.nodes.iter();
-        let due = nodes.filter_map(|node| node.peer.as_ref()?.poll_timeout());
-        due.min().map(|due_ms| super::START_MS + due_ms)
     }
 
     fn signal_life(&self, index: usize) -> Life {

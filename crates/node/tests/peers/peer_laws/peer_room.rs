@@ -7,7 +7,7 @@ use overlane_node::peer::{
     DISPATCH_QUEUE_MAX, ORPHAN_FRAMES_MAX, PACE, PENDING_SENDS_MAX, SendError,
 };
 
-use crate::mesh::{Mesh, START_MS};
+use crate::mesh::{Mesh, START_MS, without_queues};
 use crate::peer_laws::{frame, numbers};
 
 /// The share of a class's dispatch slots that a single lane may use.
@@ -40,6 +40,11 @@ pub(crate) fn law_room_a_slow_application_holds_its_class_and_loses_nothing_s16(
     let all: Vec<_> = (0..more).collect();
     assert_eq!(numbers(&mesh, 1, Class::Application), all);
     assert!(mesh.refusals(1).is_empty());
+}
+
+#[test]
+fn without_queues_the_application_holds_the_slots() {
+    without_queues(law_room_a_slow_application_holds_its_class_and_loses_nothing_s16);
 }
 
 #[test]

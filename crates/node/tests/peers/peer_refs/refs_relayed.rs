@@ -2,7 +2,7 @@
 
 use overlane_core::identity::Account;
 use overlane_node::peer::refs::{
-    ACK_DEADLINE_MS, Ask, Effect, ROUTE_IDLE_MS, Reply, SEALED_REFERENCES_NAMESPACE, Token,
+    ACK_DEADLINE_MS, Ask, Effect, Handle, ROUTE_IDLE_MS, Reply, SEALED_REFERENCES_NAMESPACE, Token,
 };
 use overlane_node::refs::BODY_MAX_BYTES;
 use overlane_relay::refs::table::{Local, LocalPromise};
@@ -10,7 +10,7 @@ use overlane_relay::refs::wire::{Body, Outcome};
 use zeroize::Zeroizing;
 
 use crate::mesh::Mesh;
-use crate::peer_refs::{asked, became, echo};
+use crate::peer_refs::asked;
 
 const RELAY: usize = 0;
 const OWNER: usize = 1;
@@ -44,7 +44,7 @@ impl Relayed {
         asked(&mut mesh, OWNER, Ask::Admit(token, digest)).unwrap();
         let redeem = Ask::Redeem(mesh.nodes[OWNER].did, SECRET);
         let promise = promised(&mut mesh, redeem);
-        let Outcome::Reference(target) = outcome(&mut mesh, promise) else {
+        let Outcome::Reference(Handle { local: target, .. }) = outcome(&mut mesh, promise) else {
             panic!("not redeemed");
         };
         keep(&mut mesh, HOLDER, target);
@@ -105,11 +105,13 @@ fn promised(mesh: &mut Mesh, ask: Ask) -> LocalPromise {
 }
 
 /// The outcome within 20 virtual seconds, which is less than the longest backoff.
-fn outcome(mesh: &mut Mesh, promise: LocalPromise) -> Outcome<Local> {
+fn outcome(mesh: &mut Mesh, promise: LocalPromise) -> Outcome<Handle> {
     let outcome = (0..200).find_map(|_| {
-        echo(mesh);
+        while !mesh.nodes[OWNER].refs.calls.is_empty() {
+            mesh.echo(OWNER);
+        }
         mesh.run_for(100);
-        became(mesh, HOLDER, promise)
+        mesh.became(HOLDER, promise)
     });
     outcome.expect("the call is answered")
 }
@@ -188,6 +190,7 @@ fn a_message_that_does_not_open_is_dropped_and_frees_its_slot() {
     assert!(node.taken.is_empty());
     assert!(
         !node
+            .refs
             .told
             .iter()
             .any(|it| matches!(it, Effect::Ended { .. }))

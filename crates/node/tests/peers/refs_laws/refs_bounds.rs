@@ -1,38 +1,42 @@
 //! Fills each limit of a node's references.
 
 use overlane_core::Did;
+use overlane_core::replay::Now;
 use overlane_core::wire::cbor::Writer;
-use overlane_node::peer::refs::{Ask, Effect, ReferenceError, References, Reply, STRAYS_MAX};
+use overlane_node::peer::refs::{
+    Ask, AskId, Effect, ReferenceError, References, Reply, STRAYS_MAX,
+};
 use overlane_node::refs::{
     BODY_MAX_BYTES, CALLS_MAX, EXPORTS_MAX, FARS_MAX, KEPT_MAX, NOTE_MAX_BYTES, TICKETS_MAX,
 };
 use overlane_relay::refs::wire::{Body, Epoch, Frame, Outcome, Reason, Resume, Seq};
 use overlane_relay::refs::{Limits, SendError};
 
+use crate::mesh::START_MS;
 use crate::refs_laws::SECRET;
-use crate::refs_laws::refs_net::{Net, broken, did, send};
+use crate::refs_laws::fixture::{Net, broken, did, handle, send};
 
 #[test]
 fn law_calls_of_one_sender_are_bounded_and_those_over_it_are_told() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
-    net.ends[0].echoes = false;
+    net.nodes[0].refs.echoes = false;
     let calls: Vec<_> = (0..CALLS_MAX)
         .map(|_| net.call(1, target, b"x", &[]))
         .collect();
-    net.quiet(100);
-    assert_eq!(net.ends[0].refs.open_calls(), CALLS_MAX);
+    net.run_for(100);
+    assert_eq!(net.references(0).open_calls(), CALLS_MAX);
     let over = net.call(1, target, b"x", &[]);
-    net.quiet(100);
+    net.run_for(100);
     let busy = net.became(1, over).unwrap();
     assert_eq!(broken(&busy).unwrap().0, Reason::BUSY.0);
-    assert_eq!(net.ends[0].refs.counters().calls_refused, 1);
-    net.ends[0].echoes = true;
-    net.quiet(100);
+    assert_eq!(net.references(0).counters().calls_refused, 1);
+    net.nodes[0].refs.echoes = true;
+    net.run_for(100);
     assert!(calls.iter().all(|&call| net.became(1, call).is_some()));
     let again = net.call(1, target, b"again", &[]);
-    net.quiet(100);
+    net.run_for(100);
     assert_eq!(
         net.became(1, again),
         Some(Outcome::Data(Body::data(b"again")))
@@ -48,7 +52,7 @@ fn law_a_node_that_is_away_holds_no_more_than_a_window_of_calls() {
     let mut net = Net::limited(2, 0, limits);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
-    net.quiet(1_000);
+    net.run_for(1_000);
     net.unlink(0, 1);
     let calls: Vec<_> = (0..8).map(|_| net.call(1, target, b"waits", &[])).collect();
     let refused = net.asked(1, send(target, b"over", &[])).unwrap_err();
@@ -57,7 +61,7 @@ fn law_a_node_that_is_away_holds_no_more_than_a_window_of_calls() {
         "{refused:?}"
     );
     net.link(0, 1);
-    net.quiet(1_000);
+    net.run_for(1_000);
     assert!(calls.iter().all(|&call| net.became(1, call).is_some()));
 }
 
@@ -66,7 +70,7 @@ fn law_what_a_node_offers_and_keeps_is_bounded() {
     let mut net = Net::new(1, 0);
     let one = net.export(0);
     for _ in 1..EXPORTS_MAX {
-        net.ask(0, Ask::Export);
+        net.ask_references(0, Ask::Export);
     }
     assert_eq!(net.asked(0, Ask::Export), Err(ReferenceError::ExportsFull));
     let keep = |note: Vec<u8>| Ask::Keep { local: one, note };
@@ -77,7 +81,7 @@ fn law_what_a_node_offers_and_keeps_is_bounded() {
         panic!("it is kept");
     };
     for _ in 1..KEPT_MAX {
-        net.ask(0, keep(Vec::new()));
+        net.ask_references(0, keep(Vec::new()));
     }
     assert_eq!(
         net.asked(0, keep(Vec::new())),
@@ -102,7 +106,7 @@ fn law_the_largest_body_fits_and_one_over_a_frame_is_refused() {
     let target = net.give(0, 1, SECRET);
     let largest = vec![7; BODY_MAX_BYTES];
     let call = net.call(1, target, &largest, &[]);
-    net.quiet(100);
+    net.run_for(100);
     assert_eq!(
         net.became(1, call),
         Some(Outcome::Data(Body::data(&largest)))
@@ -114,9 +118,7 @@ fn law_the_largest_body_fits_and_one_over_a_frame_is_refused() {
 
 #[test]
 fn law_strangers_are_bounded_idle_ones_give_way_and_what_is_over_is_answered() {
-    let mut net = Net::new(2, 0);
-    let now = net.now();
-    let refs: &mut References = &mut net.ends[0].refs;
+    let (refs, now) = (&mut alone(0), NOW);
     for number in 0..FARS_MAX {
         refs.handle_linked(stranger(number), now);
         refs.handle_message(stranger(number), 1, &begin(1), now);
@@ -166,6 +168,44 @@ pub(crate) fn begin(epoch: u64) -> Vec<u8> {
     writer.into_bytes()
 }
 
+const NOW: Now = Now {
+    wall_ms: START_MS,
+    steady_ms: 0,
+};
+
+/// References without a peer, which has fewer connection slots than they have room for nodes.
+fn alone(number: u8) -> References {
+    References::open(did(number), Limits::default(), &[], NOW).unwrap()
+}
+
+/// Commits, and returns the effects that this releases.
+fn commit(refs: &mut References) -> Vec<Effect> {
+    while let Some(commit) = refs.poll_commit() {
+        refs.handle_committed(commit.id, Ok(()));
+    }
+    std::iter::from_fn(|| refs.poll_effect()).collect()
+}
+
+fn asked(refs: &mut References, ask: Ask) -> Result<Reply, ReferenceError> {
+    refs.ask(AskId(0), ask, NOW);
+    let answer = commit(refs).into_iter().find_map(|effect| match effect {
+        Effect::Answer(_, answer) => Some(answer),
+        _ => None,
+    });
+    answer.expect("it is answered")
+}
+
+/// Delivers the messages of node `sender`.
+fn deliver(sender: u8, from: &mut References, to: &mut References, sequence: &mut u64) {
+    for effect in commit(from) {
+        if let Effect::Say { peer, data } = effect {
+            from.handle_said(peer);
+            *sequence += 1;
+            to.handle_message(did(sender), *sequence, data.message().body(), NOW);
+        }
+    }
+}
+
 fn stranger(number: usize) -> Did {
     let mut did = [0xee; 20];
     did[..8].copy_from_slice(&(number as u64).to_be_bytes());
@@ -175,20 +215,25 @@ fn stranger(number: usize) -> Did {
 #[test]
 fn law_who_knocked_in_vain_and_went_away_gives_way_and_who_was_let_in_does_not() {
     for (secret, stays) in [(SECRET, true), ([0; 32], false)] {
-        let mut net = Net::new(2, 0);
-        net.share(0, SECRET);
-        net.ask(1, Ask::Redeem(did(0), secret));
-        let knocks = |net: &Net| {
-            let counters = net.ends[0].refs.counters();
-            counters.tickets_redeemed + counters.tickets_unknown
+        let (refs, guest, now) = (&mut alone(0), &mut alone(1), NOW);
+        let (local, note) = (handle(asked(refs, Ask::Export)), Vec::new());
+        let Ok(Reply::Kept(token)) = asked(refs, Ask::Keep { local, note }) else {
+            panic!("it is kept");
         };
-        while knocks(&net) == 0 {
-            assert!(net.step());
-        }
+        let digest = blake3::derive_key("overlane reference ticket", &SECRET);
+        assert_eq!(asked(refs, Ask::Admit(token, digest)), Ok(Reply::Done));
+        refs.handle_linked(did(1), now);
+        guest.handle_linked(did(0), now);
+        guest.ask(AskId(1), Ask::Redeem(did(0), secret), now);
+        let mut sequence = 0;
+        let has_knocked = (0..8).any(|_| {
+            deliver(0, refs, guest, &mut sequence);
+            deliver(1, guest, refs, &mut sequence);
+            refs.counters().tickets_redeemed + refs.counters().tickets_unknown > 0
+        });
+        assert!(has_knocked);
         // The answer is never acknowledged.
-        net.unlink(0, 1);
-        let now = net.now();
-        let refs = &mut net.ends[0].refs;
+        refs.handle_unlinked(did(1), now);
         for number in 0..FARS_MAX {
             refs.handle_linked(stranger(number), now);
             refs.handle_message(stranger(number), 1, &begin(1), now);

@@ -120,9 +120,9 @@ fn a_lost_roster_is_repaired_by_the_periodic_digest() {
     mesh.run_for(1_000);
     // The owner's peer is not told of the change, as if its announcement had been lost.
     gate.publish(membership(&mesh, 0, &[1, 2]));
-    assert!(mesh.peer(1).poll_roster().is_none());
+    assert!(mesh.nodes[1].rosters.is_empty());
     mesh.run_for(MINUTE_MS);
-    let (from, roster) = mesh.peer(1).poll_roster().expect("a roster");
+    let (from, roster) = mesh.nodes[1].rosters.pop_back().expect("a roster");
     assert_eq!(from, mesh.nodes[0].did);
     assert_eq!(roster.subject(), gate.current().unwrap().roster());
 }

@@ -1,0 +1,153 @@
+//! The queue worker of a mesh node, and an application that consumes every message.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+
+use overlane_core::Did;
+use overlane_core::replay::Now;
+use overlane_core::store::StoreError;
+use overlane_delivery::{
+    Changes, ConsumerId, Disposition, Filter, Input, Output, QueueLimits, QueueStore, Queues,
+    Request, RequestId, Response, Row,
+};
+use overlane_host::Report;
+use overlane_node::peer::Peer;
+
+use super::{Mesh, Taken};
+
+thread_local!(static HAS_QUEUES: Cell<bool> = const { Cell::new(true) });
+
+/// Runs a test on nodes without a queue store, whose application takes messages from the peer.
+pub(crate) fn without_queues<T>(test: impl FnOnce() -> T) -> T {
+    HAS_QUEUES.set(false);
+    let result = test();
+    HAS_QUEUES.set(true);
+    result
+}
+
+#[derive(Clone, Default)]
+struct MemoryRows(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
+
+impl QueueStore for MemoryRows {
+    fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
+        let rows = self.0.lock().unwrap();
+        let row = rows.range(from.to_vec()..).next();
+        let row = row.filter(|(key, _)| key.as_slice() <= to);
+        Ok(row.map(|(key, value)| (key.clone(), value.clone())))
+    }
+
+    fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
+        let mut rows = self.0.lock().unwrap();
+        for (key, value) in changes.clone() {
+            match value {
+                Some(value) => rows.insert(key, value),
+                None => rows.remove(&key),
+            };
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+pub(super) struct QueueWorker {
+    rows: MemoryRows,
+    queues: Option<Queues>,
+    pub(super) inputs: VecDeque<Input>,
+    last_request: u64,
+}
+
+impl QueueWorker {
+    pub(super) fn start(&mut self, peer: &mut Peer, own: Did, seed: [u8; 32], now: Now) {
+        if !HAS_QUEUES.get() {
+            return;
+        }
+        let store = Box::new(self.rows.clone());
+        let mut queues = Queues::open(store, own, QueueLimits::default(), seed, now).unwrap();
+        queues.use_allowance();
+        for key in queues.account_keys().unwrap() {
+            peer.learn(&key, now);
+        }
+        peer.attach_queues(queues.receiptable().unwrap(), seed, now);
+        self.queues = Some(queues);
+        self.receive(now);
+    }
+
+    pub(super) fn crash(&mut self) {
+        self.queues = None;
+        self.inputs.clear();
+    }
+
+    /// Its timers run as time passes, but never advance it: some are days away.
+    pub(super) fn has_work(&self, now: Now) -> bool {
+        let due_ms = self.queues.as_ref().and_then(Queues::poll_timeout);
+        !self.inputs.is_empty() || due_ms.is_some_and(|it| it <= now.steady_ms)
+    }
+
+    fn request(&mut self, request: Request, now: Now) {
+        self.last_request += 1;
+        let queues = self.queues.as_mut().expect("the node has queues");
+        queues.request(RequestId(self.last_request), request, now);
+    }
+
+    fn receive(&mut self, now: Now) {
+        let receive = Request::Receive {
+            consumer: ConsumerId(1),
+            filter: Filter::default(),
+            limit: 256,
+            lease_ms: None,
+            wait: true,
+        };
+        self.request(receive, now);
+    }
+}
+
+impl Mesh {
+    /// Commits the pending inputs. The application acknowledges its messages within the same step,
+    /// so no crash redelivers one.
+    pub(super) fn run_queues(&mut self, index: usize) {
+        let now = self.now(index);
+        let node = &mut self.nodes[index];
+        let mut reports = Vec::new();
+        while let Some(queues) = &mut node.queues.queues {
+            for input in node.queues.inputs.drain(..) {
+                queues.handle(input, now);
+            }
+            queues.flush(now);
+            reports.push(Report::Allowance(queues.allowance()));
+            let mut leased = Vec::new();
+            while let Some(output) = queues.poll_output() {
+                match output {
+                    Output::Action(action) => reports.push(Report::Queues(action)),
+                    Output::Response(_, response) => {
+                        if let Response::Messages(messages) = response.unwrap() {
+                            leased = messages;
+                        }
+                    }
+                }
+            }
+            if leased.is_empty() {
+                break;
+            }
+            for message in &leased {
+                let (source, body) = (&message.source, message.body.to_vec());
+                match source.mail {
+                    Some(_) => node.mail.queued.push((source.carrier.digest, body)),
+                    None => node.taken.push(Taken {
+                        class: source.class,
+                        sequence: source.carrier.sequence,
+                        digest: source.carrier.digest,
+                        body,
+                    }),
+                }
+            }
+            let ids = leased.iter().map(|it| it.id).collect();
+            node.queues
+                .request(Request::Settle(ids, Disposition::Ack, None), now);
+            node.queues.receive(now);
+        }
+        for report in reports {
+            self.report(index, report);
+        }
+    }
+}
