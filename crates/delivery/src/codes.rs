@@ -232,8 +232,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "send/to_itself",
-        "The destination is this node.",
-        "use another node's DID",
+        "A message that bypasses the outbox cannot go to this node itself.",
+        "omit `--plain`, `--class`, `--no-hold` and `--keep`, or use `POST /v1/messages`",
     ),
     entry(
         "send/unreachable",

@@ -47,7 +47,7 @@ pub enum Request {
     Send(Did, Vec<NewMessage>),
     /// Send a request, whose time to live is its timeout. Answered with `Reply`.
     Call(Did, NewMessage),
-    /// Answer a request with this message's body and headers, and acknowledge the request in the
+    /// Answer a request with this message's body, headers and key, and acknowledge the request in the
     /// same commit. Answered with `Statuses`.
     Reply(MessageId, NewMessage),
     /// Delete a request, and tell its sender that it has no consumer. Answered with `Statuses`.

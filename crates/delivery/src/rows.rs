@@ -54,6 +54,7 @@ pub(crate) enum Table {
     Stripped = 41,
     Intact = 42,
     Request = 43,
+    Replied = 44,
 }
 
 impl Table {

@@ -97,6 +97,13 @@ impl SendBuilder<'_> {
         self
     }
 
+    /// Sets a header, which is sealed with the body. A destination older than 0.3.0 gets only the
+    /// body, and the message's status says so.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.what.headers.insert(name.into(), value.into());
+        self
+    }
+
     /// Sets an idempotency key. For 7 days, a send with the same key, destination and content returns
     /// the first message, and one with other content fails.
     pub fn key(mut self, key: impl Into<String>) -> Self {

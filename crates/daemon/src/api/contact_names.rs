@@ -46,6 +46,8 @@ const SKIPPED: &[&str] = &[
     "/v1/nack",
     "/v1/openapi.json",
     "/v1/receive",
+    "/v1/reply",
+    "/v1/request",
 ];
 
 /// A larger response is passed on as it is.
@@ -66,9 +68,10 @@ fn visit(value: &mut Value, contacts: &ContactList, named: &mut Vec<Did>) {
         Value::Array(items) => return items.iter_mut().for_each(|it| visit(it, contacts, named)),
         _ => return,
     };
-    object
-        .values_mut()
-        .for_each(|it| visit(it, contacts, named));
+    // A peer chooses the names of a message's headers.
+    for (_, value) in object.iter_mut().filter(|it| it.0 != "headers") {
+        visit(value, contacts, named);
+    }
     let did_in = |value: &Value| value.as_str()?.parse::<Did>().ok();
     let mut name = |value: &Value| {
         let did = did_in(value)?;

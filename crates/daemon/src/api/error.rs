@@ -392,6 +392,9 @@ fn limit_status(code: &str) -> StatusCode {
             "namespace_too_long" | "note_too_long" | "life_too_long" | "too_many_hops"
             | "not_message" | "not_watching",
         ) => StatusCode::BAD_REQUEST,
+        ("request", "not_waiting") => StatusCode::NOT_FOUND,
+        ("request", "no_consumer" | "timed_out" | "unsupported") => StatusCode::FAILED_DEPENDENCY,
+        ("delivery", "refused") => StatusCode::FORBIDDEN,
         _ => StatusCode::CONFLICT,
     }
 }

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `GET /v1/status` | [`FullStatusReport`], which extends [`StatusReport`] |
 //! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, where it goes by way of others, a report or an answer of its destination came |
-//! | `/v1/messages`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
+//! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `GET /v1/urls` | [`UrlsReport`] |

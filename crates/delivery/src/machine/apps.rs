@@ -126,8 +126,11 @@ impl Queues {
                 }
             }
             Request::Call(_, message) => grant.check_namespace(&message.namespace)?,
-            Request::Reply(to, _) | Request::Decline(to) => {
-                if !self.queue.is_owned(&mut self.cx, *to, &grant.app)? {
+            Request::Reply(to, message) => {
+                let earlier = self.replied(*to, message)?;
+                if earlier.is_none_or(|it| self.outbox.app_of(it) != app)
+                    && !self.queue.is_owned(&mut self.cx, *to, &grant.app)?
+                {
                     return Err(crate::RequestError::NotWaiting(*to).into());
                 }
             }

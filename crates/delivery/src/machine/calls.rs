@@ -8,9 +8,10 @@ use overlane_core::{Class, Did, TransactionDigest, TxId};
 
 use super::{Output, Queues};
 use crate::label::Answer;
-use crate::rows::Stored;
+use crate::rows::{Stored, Table};
 use crate::{
-    Arrival, Carrier, DeliveryError, MessageId, NewMessage, RequestId, Response, SendStatus, Source,
+    Arrival, Carrier, DeliveryError, MessageId, NewMessage, REMEMBERED_MS, RequestId, Response,
+    SendStatus, Source,
 };
 
 /// The ticket of a frame that the node sent to itself.
@@ -59,12 +60,35 @@ impl Queues {
         to: (MessageId, Answer),
         message: NewMessage,
     ) -> Result<Vec<SendStatus>, DeliveryError> {
+        if let Some(earlier) = self.replied(to.0, &message)? {
+            return Ok(vec![self.outbox.repeated(&mut self.cx, earlier)?]);
+        }
+        let key = message.key.clone().map(Bytes::from);
         let (sender, reply) = self.queue.requests.address(&self.cx, to, message)?;
         let statuses = self
             .outbox
             .accept(&mut self.cx, sender, vec![reply], true)?;
         self.queue.end_request(&mut self.cx, to.0)?;
+        if let Some((key, status)) = key.zip(statuses.first()) {
+            let row = Table::Replied.at(&to.0.conversation, to.0.offset);
+            let until = self.cx.clock.after(REMEMBERED_MS);
+            self.cx.rows.put_until(row, &(key, status.id), until);
+        }
         Ok(statuses)
+    }
+
+    /// The earlier reply to a request with this message's idempotency key.
+    pub(super) fn replied(
+        &mut self,
+        to: MessageId,
+        message: &NewMessage,
+    ) -> Stored<Option<MessageId>> {
+        let Some(key) = &message.key else {
+            return Ok(None);
+        };
+        let row = Table::Replied.at(&to.conversation, to.offset);
+        let earlier = self.cx.rows.get::<(Bytes, MessageId)>(&row)?;
+        Ok(earlier.filter(|it| it.0 == key.as_bytes()).map(|it| it.1))
     }
 
     /// Dates the requests in the outputs that were staged from this index on.

@@ -55,13 +55,17 @@ fn validate(message: &NewMessage) -> Result<(), DeliveryError> {
     check_namespace(message.namespace.as_bytes())
 }
 
+const TRACE: [&str; 2] = ["traceparent", "tracestate"];
+
 fn content_hash(message: &NewMessage) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     // None of these bytes occurs in UTF-8, so they separate the fields.
     if message.role == crate::label::Role::Request {
         hasher.update(&[0xfb]);
     }
-    for (name, value) in &message.headers {
+    // A program that retries starts a new span, so the trace context is not part of the content.
+    let is_trace = |name: &str| TRACE.iter().any(|it| name.eq_ignore_ascii_case(it));
+    for (name, value) in message.headers.iter().filter(|it| !is_trace(it.0)) {
         hasher.update(name.as_bytes()).update(&[0xfc]);
         hasher.update(value.as_bytes()).update(&[0xfd]);
     }
@@ -144,7 +148,7 @@ impl Outbox {
     }
 
     /// The status of a message that a request repeats.
-    pub(super) fn repeated(
+    pub(crate) fn repeated(
         &mut self,
         cx: &mut Context,
         id: MessageId,

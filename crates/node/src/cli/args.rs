@@ -7,6 +7,7 @@ mod groups;
 mod keys;
 mod members;
 mod replay;
+mod request;
 mod run;
 mod send;
 mod store;
@@ -28,6 +29,8 @@ pub(super) use groups::{Groups, Post};
 pub(super) use keys::{Init, Key, Lock};
 pub(super) use members::{Invite, Member};
 pub(super) use replay::{CheckForks, Forks, Replay};
+use request::REQUEST_HELP;
+pub(super) use request::Request;
 pub(super) use run::{Config, Run, Set};
 pub(super) use send::{Receipt, Send};
 use send::{SEND_HELP, class_name};
@@ -130,6 +133,11 @@ pub(super) enum Command {
     /// Prints delivered, held or queued, and the message id.
     #[command(after_help = SEND_HELP)]
     Send(Send),
+    /// Send a request to a node that is online, and print its reply
+    ///
+    /// A consumer answers with `recv --exec CMD --reply`. The reply goes unchanged into a pipe or file.
+    #[command(after_help = REQUEST_HELP)]
+    Request(Request),
     /// Receive messages, and acknowledge each once it is handled
     ///
     /// Prints each body on a line of its own: unchanged into a pipe or file, and with control

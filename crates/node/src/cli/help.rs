@@ -23,7 +23,7 @@ const EVERYDAY: &[Group] = &[
 const OTHERS: &[Group] = &[
     (
         "Messages and files",
-        &["queue", "ack", "nack", "receipt", "group", "ref"],
+        &["request", "queue", "ack", "nack", "receipt", "group", "ref"],
     ),
     ("Network", &["id", "peer", "member", "route"]),
     (

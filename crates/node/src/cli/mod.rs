@@ -162,6 +162,7 @@ fn run(
         Command::Join { ticket, wait } => join::join(&home, &ticket, wait, &output),
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),
+        Command::Request(args) => delivery::request(&home, &args, &output),
         Command::Recv(args) => delivery::recv(&home, &args, &output),
         Command::Nack(args) => delivery::nack(&home, &args, &output),
         Command::Ack { ids } => delivery::ack(&home, &ids, &output),

@@ -268,8 +268,13 @@ fn undelivered(sent: &Sent) -> Option<Failure> {
 
 /// The body that the arguments name.
 pub(super) fn body(send: &Send) -> Result<Vec<u8>, Failure> {
-    match (&send.text, &send.file) {
-        (Some(text), _) if text != files::STANDARD => Ok(text.clone().into_bytes()),
+    body_of(send.text.as_deref(), send.file.as_deref())
+}
+
+/// The body from an argument, a file, or else standard input.
+pub(super) fn body_of(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, Failure> {
+    match (text, file) {
+        (Some(text), _) if text != files::STANDARD => Ok(text.into()),
         (_, Some(file)) if !files::is_standard(file) => read(file, MESSAGE_MAX_BYTES),
         _ => read_body(),
     }

@@ -341,7 +341,7 @@ fn cli_send_says_why_it_cannot() {
     let nobody = "0f".repeat(20);
     let send = |args: &[&str]| place.overlane(["send"].iter().chain(args).chain(&["--json"]));
     send(&[&nobody, "hello", "--wait", "0", "--no-hold"]).is_refused(5, "send/unreachable");
-    send(&[daemon.did(), "hello"]).is_refused(2, "send/to_itself");
+    send(&[daemon.did(), "hello", "--no-hold"]).is_refused(2, "send/to_itself");
     send(&["somebody", "hello"]).is_refused(2, "api/bad_destination");
     send(&[&nobody, "hello", "--namespace", &"n".repeat(65)])
         .is_refused(3, "api/namespace_too_long");

@@ -170,14 +170,18 @@ impl Node {
     }
 
     /// Resolves text as [`ContactList::resolve`] does. A prefix can also match a linked or
-    /// configured peer.
+    /// configured peer, and `self` is this node unless a contact has that name.
     ///
     /// # Errors
     /// The text identifies no account, or several.
     pub fn resolve(&self, text: &str) -> Result<Identifier, ContactError> {
         // Lazy, because only a prefix needs the peers.
         let known = std::iter::once(self).flat_map(Self::known_peers);
-        self.contacts().list().resolve(text, known)
+        let list = self.contacts().list();
+        match text.trim() {
+            "self" if list.named("self").is_none() => Ok(list.identify(self.did())),
+            _ => list.resolve(text, known),
+        }
     }
 
     /// The accounts of the linked and configured peers.

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
@@ -46,7 +46,7 @@ macro_rules! from_response {
     )*};
 }
 
-from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Outlook: overlane_delivery::Outlook);
+from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
 
 impl FromResponse for () {
     fn from_response(response: Response) -> Option<Self> {
@@ -141,8 +141,14 @@ impl QueueClient {
         request: Request,
         convert: impl FnOnce(R) -> T + Send + 'static,
     ) -> Pending<T> {
-        let waits = matches!(request, Request::Receive { .. } | Request::Status(..));
-        let sends = matches!(request, Request::Send(..));
+        let waits = matches!(
+            request,
+            Request::Receive { .. } | Request::Status(..) | Request::Call(..)
+        );
+        let sends = matches!(
+            request,
+            Request::Send(..) | Request::Call(..) | Request::Reply(..)
+        );
         let (reply, answer) = oneshot::channel();
         let reply = move |response: Answer<Response>| {
             let value = response.and_then(|it| R::from_response(it).ok_or(DeliveryError::Closed));
@@ -204,6 +210,7 @@ impl QueueClient {
         self.ask_with(request, move |messages: Vec<QueuedMessage>| Unread {
             client,
             consumer,
+            leased_at: Instant::now(),
             messages: messages.into_iter(),
         })
     }
@@ -257,7 +264,26 @@ impl<T> Drop for Pending<T> {
 pub(super) struct Unread {
     client: QueueClient,
     consumer: ConsumerId,
+    leased_at: Instant,
     pub(super) messages: std::vec::IntoIter<QueuedMessage>,
+}
+
+impl Unread {
+    /// The next message. Requests that have expired since they were leased are deleted instead.
+    pub(super) fn pop(&mut self) -> Option<QueuedMessage> {
+        loop {
+            let mut message = self.messages.next()?;
+            if let Some(left_ms) = &mut message.timeout_ms {
+                let waited_ms = u64::try_from(self.leased_at.elapsed().as_millis());
+                *left_ms = left_ms.saturating_sub(waited_ms.unwrap_or(u64::MAX));
+            }
+            if message.timeout_ms != Some(0) {
+                return Some(message);
+            }
+            let delete = Request::Settle(vec![message.id], Disposition::Ack, None);
+            self.client.post(delete, None);
+        }
+    }
 }
 
 impl Drop for Unread {

@@ -10,6 +10,7 @@ mod handover;
 mod outbox;
 mod queue;
 mod receiver;
+mod request;
 #[cfg(feature = "postgres")]
 mod sql;
 mod sql_status;
@@ -25,8 +26,13 @@ pub use overlane_delivery::{
     RETRIES_MAX, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until,
     mark_restored,
 };
+pub use overlane_delivery::{
+    CALLS_MAX, HEADERS_MAX_BYTES, Headers, REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply,
+    RequestError, check_headers,
+};
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};
+pub use request::{REQUEST_TIMEOUT_DEFAULT, RequestBuilder};
 #[cfg(feature = "postgres")]
 pub(crate) use sql::SqlBridge;
 pub use sql_status::{SqlProblem, SqlStatus};

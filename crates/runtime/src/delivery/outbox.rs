@@ -36,6 +36,19 @@ impl Outbox {
         self.0.send(to, messages).await
     }
 
+    /// Sends a request, which a consumer answers with [`Received::reply`](super::Received::reply).
+    ///
+    /// ```no_run
+    /// # use overlane_runtime::{Node, delivery::DeliveryError};
+    /// # async fn ask(node: &Node, server: overlane_core::Did) -> Result<(), DeliveryError> {
+    /// let reply = node.outbox().request(server, "ping").namespace("echo").await?;
+    /// assert_eq!(reply.body, "ping");
+    /// # Ok(()) }
+    /// ```
+    pub fn request(&self, to: Did, body: impl Into<bytes::Bytes>) -> super::RequestBuilder {
+        super::RequestBuilder::new(self.0.clone(), to, body.into())
+    }
+
     pub(crate) async fn send_one(
         self,
         to: Did,

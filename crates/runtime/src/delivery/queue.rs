@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use overlane_delivery::{
-    DeliveryError, Disposition, Filter, LeaseToken, MessageId, Nack, QueueStats, QueuedMessage,
-    Request,
+    DeliveryError, Disposition, Filter, LeaseToken, MessageId, Nack, NewMessage, QueueStats,
+    QueuedMessage, Request, SendStatus,
 };
 
 use super::QueueClient;
@@ -42,6 +42,16 @@ impl ReceiveQueue {
         how: Disposition,
     ) -> impl Future<Output = Result<Vec<MessageId>, DeliveryError>> + Send + Unpin + use<> {
         self.0.ask(Request::Settle(ids, how, None))
+    }
+
+    /// Answers request `id` with this message's body and headers, and acknowledges the request in the
+    /// same commit. With the message's key, a repeat returns the first reply.
+    pub fn reply(
+        &self,
+        id: MessageId,
+        reply: NewMessage,
+    ) -> impl Future<Output = Result<SendStatus, DeliveryError>> + Send + Unpin + use<> {
+        super::request::reply(&self.0, id, reply)
     }
 
     /// Returns leased messages for a retry. Resolves to the ids whose lease had already ended.

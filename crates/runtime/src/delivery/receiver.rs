@@ -8,11 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use overlane_core::Did;
 use overlane_delivery::{
-    ConsumerId, DeliveryError, Disposition, Filter, MessageId, Nack, Outlook, QueuedMessage,
-    Request,
+    ConsumerId, DeliveryError, Disposition, Filter, MessageId, Nack, NewMessage, Outlook,
+    QueuedMessage, Request,
 };
 
 use super::client::{Pending, QueueClient, Unread};
@@ -162,7 +164,7 @@ impl Receiver {
         Ok(self
             .unread
             .iter_mut()
-            .flat_map(|it| &mut it.messages)
+            .flat_map(|it| std::iter::from_fn(move || it.pop()))
             .take(limit)
             .collect())
     }
@@ -227,7 +229,7 @@ impl Receiver {
         }
         loop {
             ready!(self.poll_fill(cx, self.prefetch, true))?;
-            if let Some(message) = self.unread.as_mut().and_then(|it| it.messages.next()) {
+            if let Some(message) = self.unread.as_mut().and_then(Unread::pop) {
                 let consumer = Arc::clone(&self.consumer);
                 return Poll::Ready(Ok(Received {
                     message,
@@ -269,6 +271,28 @@ impl Received {
         self.consumer
             .client
             .ask_with(self.request(Disposition::Ack), |_: Vec<MessageId>| ())
+    }
+
+    /// Answers a [request](QueuedMessage::is_request) and acknowledges it in the same commit. Like
+    /// [`ack`](Self::ack), this is submitted at once. It fails if the sender has stopped waiting.
+    pub fn reply(self, body: impl Into<Bytes>) -> BoxFuture<'static, Result<(), DeliveryError>> {
+        self.reply_with(NewMessage::new(body))
+    }
+
+    /// Like [`reply`](Self::reply), with the body and the headers of this message.
+    pub fn reply_with(
+        mut self,
+        reply: NewMessage,
+    ) -> BoxFuture<'static, Result<(), DeliveryError>> {
+        self.settled = true;
+        let (client, lease) = (self.consumer.client.clone(), self.message.lease);
+        let replied = super::request::reply(&client, lease.id(), reply);
+        Box::pin(async move {
+            replied.await.map(drop).inspect_err(|error| {
+                let nack = Nack::because(error.to_string().as_str());
+                client.post(Request::Nack(vec![lease], nack), None);
+            })
+        })
     }
 
     /// Returns the message for a retry, like [`ack`](Self::ack) at once. Resolves to `false` if its

@@ -73,6 +73,12 @@ impl Call {
         self.optional(name, value.into().map(|it| format!("{}ms", it.as_millis())))
     }
 
+    /// Adds the headers of a message, each as `NAME=VALUE`.
+    pub fn headers(self, headers: &[String]) -> Self {
+        let add = |call: Self, header| call.param("header", header);
+        headers.iter().fold(self, add)
+    }
+
     /// Sets the idempotency key.
     pub fn key(mut self, key: Option<&str>) -> Self {
         self.key = key.map(|key| format!("%\"{}\"", utf8_percent_encode(key, ESCAPED)));

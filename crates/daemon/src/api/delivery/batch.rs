@@ -1,19 +1,20 @@
 //! Sends many messages in one request.
 
 use axum::body::Bytes;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use overlane_runtime::delivery::{NewMessage, SendState, SendStatus};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
+use super::headers::{HeaderObject, WithHeaders};
 use super::input::{Batch, Goal, batch_of, cbor, json, new_message};
 use super::lines::{check_lines, lines};
 use super::types::{BatchAccepted, ID_BYTES, id_text};
 use crate::api::body::{ByteString, Content};
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Params, Period, RawBody, bad_request, bytes, idempotency_key};
+use crate::api::extract::{Period, RawBody, bad_request, bytes, idempotency_key};
 use crate::api::format::Format;
 use crate::api::object::Object;
 use crate::api::state::Shared;
@@ -22,7 +23,7 @@ use crate::api::state::Shared;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct BatchParams {
-    /// The destination: 40 hexadecimal digits, or `did:key:z…`.
+    /// The destination: 40 hexadecimal digits, `did:key:z…` or `self`.
     to: String,
     /// A label that consumers can filter by. The default is `text`.
     namespace: Option<String>,
@@ -57,6 +58,9 @@ struct BatchMessage {
     body: Option<ByteString>,
     /// Its idempotency key.
     key: Option<String>,
+    /// Its headers, besides those of the request.
+    #[schema(value_type = Option<std::collections::HashMap<String, String>>)]
+    headers: Option<HeaderObject>,
     /// Overrides the namespace of the request.
     namespace: Option<String>,
 }
@@ -74,6 +78,9 @@ impl BatchMessage {
             }
         };
         message.key = self.key;
+        message
+            .headers
+            .extend(self.headers.into_iter().flat_map(|it| it.0));
         message.namespace = self.namespace.unwrap_or(message.namespace);
         Ok(message)
     }
@@ -81,19 +88,22 @@ impl BatchMessage {
 
 /// Sends up to 8,192 messages, all or none: one per line of the body, or a list in JSON or CBOR.
 #[utoipa::path(post, path = "/v1/messages/batch",
-    params(BatchParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Message N gets the key `KEY:N`, unless it has its own.")),
+    params(BatchParams,
+        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of every message, as `NAME=VALUE`."),
+        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Message N gets the key `KEY:N`, unless it has its own.")),
     request_body(content((String = "text/plain"), (BatchRequest = "application/json"), (BatchRequest = "application/cbor"))),
     responses((status = 200, description = "all messages are accepted", content((BatchAccepted = "application/json"), (BatchAccepted = "application/cbor"))), Refused))]
 pub(super) async fn send_batch(
     State(daemon): Shared,
-    params: Params<BatchParams>,
+    params: Result<WithHeaders<BatchParams>, ApiError>,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
+    let WithHeaders(params, message_headers) = params?;
     let to = daemon.destination(&params.to).await?;
-    let template = new_message(Bytes::new(), params.namespace, params.ttl)?;
+    let mut template = new_message(Bytes::new(), params.namespace, params.ttl)?;
+    template.headers = message_headers;
     let listed = |BatchRequest { messages }| {
         let messages = messages.0.into_iter();
         batch_of(messages.map(|Object(it)| it.into_message(template.clone())))
@@ -135,17 +145,15 @@ pub(super) async fn send_batch(
     let newest = newest.cloned().ok_or(ApiError::Stopping)?;
     let ended_unconfirmed =
         |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
+    let wait = params.wait.unwrap_or_default().0;
+    let newest = daemon.follow(newest, Goal::Final, wait).await;
     let accepted = BatchAccepted {
         accepted: statuses.len() as u64,
         duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
         unconfirmed: statuses.iter().filter(ended_unconfirmed).count() as u64,
         ids: statuses.into_iter().map(|it| id_text(it.id)).collect(),
-        state: Some(
-            daemon
-                .follow(newest, Goal::Final, params.wait.unwrap_or_default().0)
-                .await
-                .state,
-        ),
+        state: Some(newest.state),
+        headers_dropped: newest.headers_dropped,
     };
     Ok(format.respond(&accepted, accepted.ids.len() * ID_BYTES))
 }

@@ -4,11 +4,13 @@
 
 mod batch;
 mod consumers;
+mod headers;
 mod input;
 pub(super) mod keyed;
 mod lines;
 mod outbox;
 mod queue;
+mod requests;
 mod settle;
 mod types;
 mod waiting;
@@ -23,7 +25,7 @@ use super::state::Daemon;
 pub use input::parse_duration;
 pub use types::{
     BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
-    PendingMessage, ReceivedMessage, Settled,
+    PendingMessage, ReceivedMessage, ReplyMessage, Settled,
 };
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
@@ -37,6 +39,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(consumers::open_consumer))
         .routes(routes!(consumers::stop_consumer))
         .routes(routes!(queue::receive))
+        .routes(routes!(requests::send_request))
+        .routes(routes!(requests::send_reply))
         .routes(routes!(settle::ack))
         .routes(routes!(settle::nack))
         .routes(routes!(settle::extend_leases))

@@ -9,6 +9,7 @@ use overlane_runtime::delivery::{NewMessage, SendStatus, Tally, Until};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::headers::WithHeaders;
 use super::input::{Goal, LISTED_DEFAULT, count, new_message};
 use super::types::{MessageStatus, OutboxList, OutboxTally};
 use crate::api::error::{ApiError, Refused};
@@ -23,7 +24,7 @@ type IdInPath = Result<Path<String>, PathRejection>;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct SendParams {
-    /// The destination: 40 hexadecimal digits, or `did:key:z…`.
+    /// The destination: 40 hexadecimal digits, `did:key:z…` or `self`.
     to: String,
     /// A label that consumers can filter by. The default is `text`.
     namespace: Option<String>,
@@ -47,21 +48,23 @@ pub(super) struct SendParams {
 
 /// Sends the request body as one message through the durable outbox.
 #[utoipa::path(post, path = "/v1/messages",
-    params(SendParams, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first message, unless that never arrives.")),
+    params(SendParams,
+        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header that is sealed with the body, as `NAME=VALUE`."),
+        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first message, unless that never arrives.")),
     request_body(content = String, content_type = "application/octet-stream"),
     responses((status = 200, description = "the message is accepted", content((MessageStatus = "application/json"), (MessageStatus = "application/cbor"))), Refused))]
 pub(super) async fn send_message(
     State(daemon): Shared,
-    params: Params<SendParams>,
+    params: Result<WithHeaders<SendParams>, ApiError>,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
+    let WithHeaders(params, message_headers) = params?;
     let to = daemon.destination(&params.to).await?;
     let goal = params.until.unwrap_or_default();
     let mut message = new_message(body?, params.namespace, params.ttl)?;
-    message.file_name = params.file_name;
+    (message.file_name, message.headers) = (params.file_name, message_headers);
     message.key = idempotency_key(&headers)?;
     message.alone = params.alone == Some(true) || goal == Goal::Receipt;
     daemon

@@ -57,6 +57,7 @@ pub(super) struct ReceiveParams {
     max_unacked: Option<NonZeroUsize>,
     /// Respond with the body of one message, and describe it in the headers `Overlane-Id`,
     /// `Overlane-Lease`, `Overlane-From`, `Overlane-Attempt` and `Overlane-Namespace` (percent-encoded).
+    /// Each of its own headers is an `Overlane-Header`, and a request has `Overlane-Timeout-Ms`.
     raw: Option<bool>,
     /// Include the transaction that carried each message. This is slower.
     transaction: Option<bool>,
@@ -213,7 +214,11 @@ fn raw_response(message: Option<&QueuedMessage>) -> Response {
             utf8_percent_encode(message.namespace(), ESCAPED).to_string(),
         ),
     ];
-    (headers, message.body.clone()).into_response()
+    let mut more = super::requests::raw_headers(&message.headers());
+    if let Some(timeout_ms) = message.timeout_ms {
+        more.insert("overlane-timeout-ms", timeout_ms.into());
+    }
+    (headers, more, message.body.clone()).into_response()
 }
 
 /// The messages without their bodies.
@@ -231,6 +236,9 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
                 from_name: from_name.clone(),
                 namespace: message.namespace().to_owned(),
                 file_name: message.file_name().map(str::to_owned),
+                headers: message.headers(),
+                request: message.is_request(),
+                timeout_ms: message.timeout_ms,
                 attempt: message.attempt,
                 lease: None,
                 failures: Some(message.failures).filter(|it| *it > 0),

@@ -1,6 +1,7 @@
 //! Responses of the delivery routes.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
 use data_encoding::HEXLOWER;
@@ -58,6 +59,15 @@ pub struct MessageStatus {
     /// The id of the new message that this one was sent again as.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retried_as: Option<String>,
+    /// Whether the destination gets the body without its headers, as one older than 0.3.0 does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub headers_dropped: bool,
+    /// Whether that is still unknown, because the destination has not answered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub headers_in_doubt: bool,
+    /// Whether the destination is this node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
 }
 
 impl MessageStatus {
@@ -125,6 +135,9 @@ pub struct BatchAccepted {
     pub ids: Vec<String>,
     /// The state of the last new message, or of the last message if all are duplicates.
     pub state: Option<String>,
+    /// Whether the destination is known to get that message without its headers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub headers_dropped: bool,
 }
 
 /// A message in the receive queue.
@@ -143,6 +156,15 @@ pub struct ReceivedMessage {
     /// The file name that the sender gave it, if any: one path component.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_name: Option<String>,
+    /// Its headers, if it has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    /// Whether its sender waits for an answer through `/v1/reply`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub request: bool,
+    /// For a leased request, how many more milliseconds its sender waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
     /// How often it was handed to a consumer.
     pub attempt: u32,
     /// Names this attempt, and works wherever `id` does. A nack or an extension with it cannot
@@ -193,6 +215,39 @@ impl ReceivedMessage {
                 .decode(self.hex.as_ref()?.as_bytes())
                 .ok()
                 .map(Cow::Owned),
+        }
+    }
+}
+
+/// The reply to a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ReplyMessage {
+    /// The request's message id.
+    pub id: String,
+    /// The node that replied.
+    pub from: String,
+    /// Its name, if it is a contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_name: Option<String>,
+    /// Its headers, if it has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    /// The size of the body.
+    pub bytes: u64,
+    /// The body, if it is UTF-8.
+    pub text: Option<String>,
+    /// The body in hexadecimal, if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hex: Option<String>,
+}
+
+impl ReplyMessage {
+    /// The body, from `text` or `hex`.
+    pub fn body(&self) -> Option<Cow<'_, [u8]>> {
+        match &self.text {
+            Some(text) => Some(text.as_bytes().into()),
+            None => Some(HEXLOWER.decode(self.hex.as_ref()?.as_bytes()).ok()?.into()),
         }
     }
 }

@@ -172,6 +172,9 @@ impl Daemon {
                 expires_ms: info.expires_ms,
             }),
             receipt: None,
+            headers_dropped: status.headers_dropped,
+            headers_in_doubt: status.headers_in_doubt,
+            local: status.to == self.node.did(),
             retried_as: status.retried_as.map(|id| id.to_string()),
         }
     }

@@ -28,7 +28,7 @@ const SINGLE: [&str; 5] = ["plain", "class", "no_hold", "keep", "signed"];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Send {
-    /// The recipient: a contact name, a DID or a unique prefix of one, a did:key or a peer ID
+    /// The recipient: a contact name, a DID or a unique prefix of one, a did:key, a peer ID, or self
     #[arg(required_unless_present = "signed")]
     pub(in crate::cli) did: Option<String>,
     /// The message body, or - for standard input
@@ -51,6 +51,11 @@ pub(in crate::cli) struct Send {
     /// A label that the recipient can filter by (at most 64 bytes)
     #[arg(long, value_name = "NAME", default_value = "text")]
     pub(in crate::cli) namespace: String,
+    /// A header such as content-type or traceparent, sealed with the body; can be repeated
+    ///
+    /// All headers together may have 1 KiB. A recipient older than 0.3.0 gets only the body.
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with_all = SINGLE)]
+    pub(in crate::cli) header: Vec<String>,
     /// The traffic class. WARNING: e2e, control and storage are sent as plaintext
     ///
     /// Only application, the default, is end-to-end encrypted. The other classes carry the node's own

@@ -4,7 +4,9 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
+use overlane_node::api::delivery::{
+    ConsumerOpened, MessageList, MessageStatus, ReceivedMessage, Settled,
+};
 use overlane_node::api::{Call, Client, ClientError, Connection, Lines, TakenMessage};
 use overlane_node::delivery::BATCH_MAX;
 
@@ -167,6 +169,16 @@ impl Consumer {
 
     pub(super) async fn ack(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
         settle(&mut self.settlements, Call::post("/v1/ack"), messages).await
+    }
+
+    /// Answers a request, which also acknowledges it.
+    pub(super) async fn reply(
+        &mut self,
+        request: &ReceivedMessage,
+        body: Vec<u8>,
+    ) -> Result<MessageStatus, ClientError> {
+        let call = Call::post("/v1/reply").param("id", lease(request));
+        self.settlements.send(call.body(body)).await
     }
 
     pub(super) async fn fail(

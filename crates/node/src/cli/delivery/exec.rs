@@ -1,18 +1,19 @@
 //! `recv --exec`: runs a command for one message at a time.
 
-use std::io::{self, Seek, Write};
+use std::io::{self, Read, Seek, Write};
 use std::process::{Command, ExitStatus};
 use std::slice;
 
 use overlane_core::Fault;
 use overlane_node::api::delivery::{MessageList, ReceivedMessage};
 use overlane_node::api::{Call, Client};
+use overlane_node::delivery::{BODY_MAX_BYTES, Headers};
 use overlane_node::home::Home;
 
 use super::consumer::lease;
 use super::recv::body;
 use super::save::safe_name;
-use super::{Consumer, failed, notice};
+use super::{Consumer, failed, interrupted, notice};
 use crate::cli::args::Recv;
 use crate::cli::output::{Done, Failure, Output, span};
 
@@ -33,9 +34,13 @@ pub(super) async fn consume(
             return Ok(args.count.map_or(done, |_| Done::No));
         };
         let (leased, id, attempt) = (slice::from_ref(&message), &message.id, message.attempt);
-        match run(home, command, &message) {
+        let mut reply = (args.reply && message.request).then(Vec::new);
+        match run(home, command, &message, reply.as_mut()) {
             Ok(status) if status.success() => {
-                consumer.ack(leased).await?;
+                match reply {
+                    Some(reply) => answer(&mut consumer, &message, reply).await?,
+                    None => consumer.ack(leased).await?,
+                }
                 finished += 1;
                 if output.json {
                     output.answer(&message, |_| String::new())?;
@@ -69,15 +74,61 @@ pub(super) async fn consume(
     Ok(done)
 }
 
-/// Fails if the command cannot run at all. Retrying would then park the whole queue.
-fn run(home: &Home, command: &str, message: &ReceivedMessage) -> Result<ExitStatus, Failure> {
+/// Sends a reply. If that is refused, the request is acknowledged all the same: its command has run.
+async fn answer(
+    consumer: &mut Consumer,
+    request: &ReceivedMessage,
+    reply: Vec<u8>,
+) -> Result<(), Failure> {
+    let cause = match reply.len() > BODY_MAX_BYTES {
+        true => format!("it has more than {BODY_MAX_BYTES} bytes"),
+        false => match consumer.reply(request, reply).await {
+            Ok(_) => return Ok(()),
+            Err(error) if error.fault() == Fault::RefusedByBound => error.to_string(),
+            Err(error) => return Err(interrupted(error)),
+        },
+    };
+    notice(format_args!(
+        "the reply to {} was not sent: {cause}",
+        request.id
+    ));
+    consumer.ack(slice::from_ref(request)).await
+}
+
+/// Passes a message's headers to a command, in place of any that this process has inherited.
+fn set_headers(command: &mut Command, headers: &Headers) -> io::Result<()> {
+    const PREFIX: &str = "OVERLANE_HEADER_";
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
+            command.env_remove(name);
+        }
+    }
+    for (name, value) in headers {
+        let name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+        command.env(format!("{PREFIX}{}", name.to_ascii_uppercase()), value);
+    }
+    command.env("OVERLANE_HEADERS", serde_json::to_string(headers)?);
+    Ok(())
+}
+
+/// Collects the command's output in `reply`, if that is given. Fails if the command cannot run at
+/// all. Retrying would then park the whole queue.
+fn run(
+    home: &Home,
+    command: &str,
+    message: &ReceivedMessage,
+    reply: Option<&mut Vec<u8>>,
+) -> Result<ExitStatus, Failure> {
     let body = body(message)?;
+    let tempfile = || tempfile::tempfile().or_else(|_| tempfile::tempfile_in(home.dir()));
     let spawn = || -> io::Result<ExitStatus> {
         // Through a pipe, the command would read a truncated body if this process were killed.
-        let mut stdin = tempfile::tempfile().or_else(|_| tempfile::tempfile_in(home.dir()))?;
+        let mut stdin = tempfile()?;
         stdin.write_all(&body)?;
         stdin.rewind()?;
-        Command::new("/bin/sh")
+        let mut shell = Command::new("/bin/sh");
+        set_headers(&mut shell, &message.headers)?;
+        shell
             .args(["-c", command])
             .env("OVERLANE_MESSAGE_ID", &message.id)
             .env("OVERLANE_LEASE", lease(message))
@@ -95,8 +146,16 @@ fn run(home: &Home, command: &str, message: &ReceivedMessage) -> Result<ExitStat
                 message.namespace.replace('\0', "\u{fffd}"),
             )
             .env("OVERLANE_ATTEMPT", message.attempt.to_string())
-            .stdin(stdin)
-            .status()
+            .stdin(stdin);
+        let Some(reply) = reply else {
+            return shell.status();
+        };
+        // A pipe would stay open for as long as any process that the command leaves behind.
+        let mut stdout = tempfile()?;
+        let status = shell.stdout(stdout.try_clone()?).status()?;
+        stdout.rewind()?;
+        stdout.take(BODY_MAX_BYTES as u64 + 1).read_to_end(reply)?;
+        Ok(status)
     };
     let cause = match spawn() {
         Ok(status) if NOT_RUN.contains(&status.code()) => status.to_string(),

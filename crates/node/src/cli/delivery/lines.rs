@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use indicatif::ProgressBar;
-use overlane_node::api::delivery::{BatchAccepted, OutboxList};
+use overlane_node::api::delivery::{BatchAccepted, MessageStatus, OutboxList};
 use overlane_node::api::{Call, Client, ClientError, Connection, counted};
 use overlane_node::delivery::{BATCH_MAX, BATCH_MAX_BYTES};
 use overlane_node::home::Home;
@@ -30,6 +30,8 @@ struct Totals {
     duplicates: u64,
     unconfirmed: u64,
     last_id: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    headers_dropped: bool,
 }
 
 struct Sender<'a> {
@@ -119,7 +121,25 @@ impl Sender<'_> {
                 }
             }
         }
+        self.report_headers().await;
         Ok(())
+    }
+
+    /// Waits for the first attempt of the last line, which shows whether headers are dropped. The
+    /// lines are accepted, so an error here is not a failed send.
+    async fn report_headers(&mut self) {
+        let last_id = self.totals.last_id.as_ref();
+        let Some(id) = last_id.filter(|_| !self.args.header.is_empty()) else {
+            return;
+        };
+        let call = Call::get(format!("/v1/outbox/{id}?until=settled"));
+        let call = call.duration("wait", self.args.wait);
+        if let Ok(status) = self.connection.send::<MessageStatus>(call).await {
+            self.totals.headers_dropped = status.headers_dropped;
+            if let Some(fate) = super::outbox::fate_of_headers(&status) {
+                self.progress.suspend(|| notice(fate));
+            }
+        }
     }
 
     async fn submit(&mut self, lines: Bytes) -> Result<(), ClientError> {

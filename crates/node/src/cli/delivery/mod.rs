@@ -8,6 +8,7 @@ mod outbox;
 mod prefetch;
 mod queue;
 mod recv;
+mod request;
 mod save;
 mod send;
 mod stdin;
@@ -24,6 +25,7 @@ pub(super) use lines::send_lines;
 pub(super) use outbox::outbox;
 pub(super) use queue::{ack, nack, queue};
 pub(super) use recv::{recv, require_printable};
+pub(super) use request::request;
 pub(super) use save::{SaveDir, sync_parent};
 pub(super) use send::send_durably;
 

@@ -139,6 +139,7 @@ pub(super) fn summary(status: &MessageStatus) -> String {
             .iter()
             .map(|id| format!("; retried as {id}")),
     );
+    line.extend(fate_of_headers(status).map(|it| format!("; {it}")));
     if status.duplicate {
         line += "; this --id was sent before, so no new message was created";
     }
@@ -261,4 +262,15 @@ fn details(status: &MessageStatus) -> Text {
         }
     }
     text
+}
+
+/// What the sender must know about a message's headers, if anything.
+pub(super) fn fate_of_headers(status: &MessageStatus) -> Option<&'static str> {
+    match (status.headers_dropped, status.headers_in_doubt) {
+        (true, _) => Some(
+            "headers dropped: the destination is older than 0.3.0, or got only the mail without them",
+        ),
+        (_, true) => Some("its headers are dropped if the destination is older than 0.3.0"),
+        _ => None,
+    }
 }

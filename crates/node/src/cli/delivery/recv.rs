@@ -224,7 +224,7 @@ pub(in crate::cli) fn require_printable(id: &str, bytes: u64) -> Result<(), Fail
 
 /// Escapes a body for a terminal, keeping its line breaks and tabs. With `one_line` the escaping is
 /// reversible and covers those too, so that a body cannot forge a line with an id.
-fn escape(text: &str, one_line: bool) -> String {
+pub(super) fn escape(text: &str, one_line: bool) -> String {
     if one_line {
         return escape_line(&text.replace('\\', r"\\")).into_owned();
     }

@@ -50,6 +50,7 @@ pub(super) fn request(path: &str, args: &Send) -> Call {
         .optional("to", args.did.as_ref())
         .param("namespace", &args.namespace)
         .duration("ttl", args.ttl)
+        .headers(&args.header)
         .key(args.id.as_deref())
 }
 
@@ -106,7 +107,7 @@ pub(in crate::cli) fn send_durably(
         name_exclusion(home, std::slice::from_mut(&mut status)).await;
         Ok(status)
     })?;
-    if crate::cli::output::names::is_refused(&status.to) {
+    if !status.local && crate::cli::output::names::is_refused(&status.to) {
         crate::cli::output::notice(
             "note: the recipient is blocked or not a contact, so this node refuses its messages",
         );

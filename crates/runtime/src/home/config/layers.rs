@@ -53,7 +53,9 @@ impl Sources {
     /// Reads overrides from these environment variables.
     pub fn of_environment(all: impl IntoIterator<Item = (String, String)>) -> Self {
         let ours = |(name, _): &(String, String)| {
-            name.starts_with(ENVIRONMENT_PREFIX) && !NO_KEYS.contains(&name.as_str())
+            name.starts_with(ENVIRONMENT_PREFIX)
+                && !NO_KEYS.contains(&name.as_str())
+                && !name.starts_with("OVERLANE_HEADER")
         };
         Self {
             environment: all.into_iter().filter(ours).collect(),

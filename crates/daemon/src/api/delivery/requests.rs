@@ -1,0 +1,123 @@
+//! Sends a request and waits for its reply, and replies to a received request.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue};
+use axum::response::{IntoResponse, Response};
+use data_encoding::HEXLOWER;
+use overlane_runtime::delivery::{Headers, REQUEST_TIMEOUT_DEFAULT};
+use percent_encoding::utf8_percent_encode;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::headers::WithHeaders;
+use super::input::new_message;
+use super::types::{MessageStatus, ReplyMessage};
+use crate::api::client::ESCAPED;
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Answer, Period, RawBody, idempotency_key};
+use crate::api::json::Json;
+use crate::api::state::Shared;
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct RequestParams {
+    /// The destination: a contact, 40 hexadecimal digits, `did:key:z…` or `self`.
+    to: String,
+    /// A label that consumers can filter by. The default is `text`.
+    namespace: Option<String>,
+    /// How long to wait for the reply, at most `1h`. The default is `5s`.
+    #[param(value_type = Option<String>)]
+    timeout: Option<Period>,
+    /// Respond with the reply's body, and with an `Overlane-Header` for each of its headers.
+    raw: Option<bool>,
+}
+
+/// Sends the request body as a request, and responds with the reply.
+///
+/// It fails with `request/offline`, `request/no_consumer` or `request/timed_out`.
+#[utoipa::path(post, path = "/v1/request",
+    params(RequestParams,
+        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of the request, as `NAME=VALUE`."),
+        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat fails with `request/repeated` instead of running again.")),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "the reply",
+        content((ReplyMessage = "application/json"), (String = "application/octet-stream"))), Refused))]
+pub(super) async fn send_request(
+    State(daemon): Shared,
+    params: Result<WithHeaders<RequestParams>, ApiError>,
+    http: HeaderMap,
+    body: RawBody,
+) -> Result<Response, ApiError> {
+    let WithHeaders(params, headers) = params?;
+    let to = daemon.destination(&params.to).await?;
+    let message = new_message(body?, params.namespace, None)?;
+    let mut request = (daemon.node.outbox().request(to, message.body))
+        .namespace(message.namespace)
+        .timeout(params.timeout.map_or(REQUEST_TIMEOUT_DEFAULT, |it| it.0));
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
+    if let Some(key) = idempotency_key(&http)? {
+        request = request.key(key);
+    }
+    let reply = daemon.within(Duration::MAX, request.into_future()).await;
+    let reply = reply.ok_or(ApiError::Stopping)??;
+    if params.raw == Some(true) {
+        return Ok((raw_headers(&reply.headers), reply.body).into_response());
+    }
+    let text = str::from_utf8(&reply.body).ok().map(str::to_owned);
+    let reply = ReplyMessage {
+        id: reply.id.to_string(),
+        from: to.to_string(),
+        from_name: daemon.name_of(to),
+        headers: reply.headers,
+        bytes: reply.body.len() as u64,
+        hex: text.is_none().then(|| HEXLOWER.encode(&reply.body)),
+        text,
+    };
+    Ok(Json(reply).into_response())
+}
+
+/// A message's headers as `Overlane-Header: NAME=VALUE`, with the value percent-encoded. They are
+/// another node's text, so none becomes an HTTP header of its own name.
+pub(super) fn raw_headers(headers: &Headers) -> HeaderMap {
+    let mut http = HeaderMap::new();
+    for (name, value) in headers {
+        let pair = format!("{name}={}", utf8_percent_encode(value, ESCAPED));
+        if let Ok(pair) = HeaderValue::try_from(pair) {
+            http.append("overlane-header", pair);
+        }
+    }
+    http
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ReplyParams {
+    /// The request's id or lease token.
+    id: String,
+}
+
+/// Sends the request body as the reply to a received request, and acknowledges that in the same commit.
+#[utoipa::path(post, path = "/v1/reply",
+    params(ReplyParams,
+        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of the reply, as `NAME=VALUE`."),
+        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first reply. Without a key it fails with `request/not_waiting`.")),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "the reply is accepted", body = MessageStatus), Refused))]
+pub(super) async fn send_reply(
+    State(daemon): Shared,
+    params: Result<WithHeaders<ReplyParams>, ApiError>,
+    http: HeaderMap,
+    body: RawBody,
+) -> Answer<MessageStatus> {
+    let WithHeaders(params, headers) = params?;
+    let mut reply = new_message(body?, None, None)?;
+    (reply.headers, reply.key) = (headers, idempotency_key(&http)?);
+    let status = daemon.node.queue().reply(params.id.parse()?, reply).await?;
+    Ok(Json(daemon.message_status(status)))
+}

@@ -1,0 +1,81 @@
+//! Requests and replies.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use overlane_core::Did;
+use overlane_delivery::{DeliveryError, MessageId, NewMessage, Reply, Request, SendStatus};
+
+use super::QueueClient;
+
+/// How long a request waits for its reply by default.
+pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
+
+/// Options of a request. Awaiting it sends the request and returns the reply, or a
+/// [`RequestError`](super::RequestError). Dropping that future withdraws an undelivered request.
+#[derive(Debug)]
+#[must_use = "nothing is sent until this is awaited"]
+pub struct RequestBuilder {
+    client: QueueClient,
+    to: Did,
+    message: NewMessage,
+}
+
+impl RequestBuilder {
+    pub(super) fn new(client: QueueClient, to: Did, body: Bytes) -> Self {
+        let message = NewMessage::new(body);
+        let builder = Self {
+            client,
+            to,
+            message,
+        };
+        builder.timeout(REQUEST_TIMEOUT_DEFAULT)
+    }
+
+    /// Sets how long to wait: 5 seconds by default, an hour at most. After that, no consumer gets
+    /// the request.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.message.ttl_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        self
+    }
+
+    /// Sets the namespace, which consumers can filter by. The default is `text`.
+    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
+        self.message.namespace = namespace.into();
+        self
+    }
+
+    /// Sets a header.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.message.headers.insert(name.into(), value.into());
+        self
+    }
+
+    /// Sets an idempotency key. For 7 days, a repeat fails instead of running again.
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.message.key = Some(key.into());
+        self
+    }
+}
+
+impl IntoFuture for RequestBuilder {
+    type Output = Result<Reply, DeliveryError>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let request = Request::Call(self.to, self.message);
+        Box::pin(self.client.ask::<Reply>(request))
+    }
+}
+
+/// Submits the reply to request `id`.
+pub(super) fn reply(
+    client: &QueueClient,
+    id: MessageId,
+    message: NewMessage,
+) -> impl Future<Output = Result<SendStatus, DeliveryError>> + Send + Unpin + use<> {
+    let statuses = client.ask::<Vec<SendStatus>>(Request::Reply(id, message));
+    statuses.map(|statuses| statuses?.pop().ok_or(DeliveryError::Closed))
+}
