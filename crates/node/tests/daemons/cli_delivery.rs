@@ -3,6 +3,7 @@
 mod contacts;
 mod delivery_http;
 mod outbox_retry;
+mod requests;
 mod workers;
 
 use std::fs::{self, File};

@@ -23,7 +23,7 @@ impl Response {
         self.head.split(' ').nth(1).expect("a status")
     }
 
-    fn header(&self, name: &str) -> &str {
+    pub(super) fn header(&self, name: &str) -> &str {
         self.head
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))

@@ -349,3 +349,29 @@ async fn a_single_transaction_whose_commit_fails_is_never_confirmed() {
     let path = "queues".to_owned();
     confirmation_follows_the_commit(Err(StoreError::Full { path })).await;
 }
+
+#[tokio::test]
+async fn a_request_gets_its_reply_and_an_expired_one_leaves_the_prefetch() {
+    let place = Place::new();
+    let node = open(&place).await;
+    let request = |body, ms| {
+        let request = node.outbox().request(node.did(), body).header("a", "b");
+        request.timeout(Duration::from_millis(ms)).into_future()
+    };
+    node.message(node.did(), "first").await.expect("accepted");
+    let expiring = request("expiring", 900);
+    let mut receiver = node.receiver().prefetch(2);
+    let first = receiver.recv().await.expect("a message");
+    let ping = request("ping", 90_000);
+    let error = expiring.await.expect_err("no reply");
+    assert_eq!(error.code(), "request/timed_out");
+    // A prefetched request is timed from the end of the commit that leased it.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    first.ack().await.expect("acknowledged");
+    let message = receiver.recv().await.expect("a request");
+    assert_eq!(message.text(), Some("ping"));
+    assert_eq!(message.header("A").as_deref(), Some("b"));
+    message.reply("pong").await.expect("accepted");
+    assert_eq!(ping.await.expect("a reply").body, "pong");
+    assert_eq!(depth(&node).await, 0);
+}
