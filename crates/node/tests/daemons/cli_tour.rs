@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const TOUR: &str = include_str!("../../../../docs/tour.md");
+const RECIPES: &str = include_str!("../../../../docs/recipes.md");
 const README: &str = include_str!("../../../../README.md");
 
 /// What follows each block of commands in their output.
@@ -78,6 +79,14 @@ fn own_address() -> String {
 fn cli_tour_prints_what_the_page_shows() {
     let blocks = blocks(TOUR);
     assert!(blocks.len() > 15, "{blocks:?}");
+    run(&blocks);
+}
+
+#[test]
+fn cli_recipes_are_short_and_work_as_printed() {
+    let blocks = blocks(RECIPES);
+    assert_eq!(blocks.iter().filter(|it| it.printed.is_some()).count(), 3);
+    assert!(blocks.iter().all(|it| it.commands.lines().count() < 15));
     run(&blocks);
 }
 
