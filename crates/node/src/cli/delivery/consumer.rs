@@ -190,6 +190,13 @@ impl Consumer {
         settle(&mut self.settlements, call, messages).await
     }
 
+    /// Whether the untimed lease of a message has not ended.
+    pub(super) async fn holds(&mut self, message: &ReceivedMessage) -> Result<bool, Failure> {
+        let call = Call::post("/v1/extend").body(lease(message).to_owned());
+        let extended: Settled = self.settlements.send(call).await.map_err(interrupted)?;
+        Ok(extended.settled > 0)
+    }
+
     /// Returns messages that nobody saw.
     pub(super) async fn unread(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
         let call = Call::post("/v1/nack?unread=true");

@@ -39,7 +39,13 @@ pub(super) async fn consume(
             Ok(status) if status.success() => {
                 match reply {
                     Some(reply) => answer(&mut consumer, &message, reply).await?,
-                    None => consumer.ack(leased).await?,
+                    None if consumer.holds(&message).await? => consumer.ack(leased).await?,
+                    // The command has settled it. An acknowledgement would undo its nack.
+                    None => match state_of(home, id).await? {
+                        Some(state) if state.parked => done = Done::No,
+                        Some(_) => continue,
+                        None => {}
+                    },
                 }
                 finished += 1;
                 if output.json {

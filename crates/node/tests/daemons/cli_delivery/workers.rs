@@ -164,6 +164,22 @@ fn parked_messages_show_their_body_and_reason() {
 }
 
 #[test]
+fn a_handler_can_nack_its_own_message() {
+    let pair = Pair::linked();
+    pair.deliver("job");
+    let program = env!("CARGO_BIN_EXE_overlane");
+    let handler = format!("'{program}' nack $OVERLANE_LEASE --delay 1h --reason busy");
+    let ran = pair
+        .there
+        .overlane(["recv", "--timeout", "0", "--exec", &handler]);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    assert_eq!(
+        object(&pair.there, "queue list")["messages"][0]["reason"],
+        "busy"
+    );
+}
+
+#[test]
 fn sigterm_lets_the_handler_finish() {
     let pair = Pair::linked();
     let mut worker = busy_worker(&pair);
