@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::daemon::{Pair, Process};
-use crate::pipes::{Consumer, RECEIVE};
+use crate::pipes::{Consumer, RECEIVE, ids};
 use crate::rounded;
 
 const MESSAGES: u32 = 200;
@@ -34,6 +34,26 @@ fn send_all(pair: &Pair) -> Result<Duration> {
         consumer.ack(&response)?;
     }
     Ok(*times.select_nth_unstable(MESSAGES as usize / 2).1)
+}
+
+/// The median time from a request until its reply, which a waiting consumer sends at once.
+pub(crate) fn round_trip_ms(pair: &Pair) -> Result<f64> {
+    let (mut asking, mut receiving) = (pair.sender.http()?, pair.receiver.http()?);
+    let request = format!("POST /v1/request?to={}", pair.receiver.did);
+    let mut times = Vec::new();
+    for _ in 0..MESSAGES {
+        receiving.begin(RECEIVE, &[])?;
+        sleep(PAUSE);
+        let start = Instant::now();
+        asking.begin(&request, &[b'x'; 100])?;
+        let id = ids(&receiving.finish()?)?.concat();
+        receiving.begin(&format!("POST /v1/reply?id={id}"), &[b'x'; 100])?;
+        asking.finish()?;
+        times.push(start.elapsed());
+        receiving.finish()?;
+    }
+    let median = times.select_nth_unstable(MESSAGES as usize / 2).1;
+    Ok(rounded(median.as_secs_f64() * 1e3))
 }
 
 /// How often the threads of these processes have gone to sleep.

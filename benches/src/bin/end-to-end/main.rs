@@ -236,6 +236,8 @@ fn main() -> Result<()> {
     }
     if runs(Part::Lone) {
         options.print("a lone message", lone::measure(&pair()?)?);
+        let median_ms = lone::round_trip_ms(&pair()?)?;
+        options.print("a request and its reply", json!({ "median_ms": median_ms }));
         if let Some(baseline) = &options.baseline {
             let theirs = lone::measure(&Pair::start(baseline)?)?;
             options.print("a lone message, baseline", theirs);

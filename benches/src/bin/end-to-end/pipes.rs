@@ -27,6 +27,13 @@ struct Message<'a> {
     id: &'a str,
 }
 
+/// The ids of the messages in a response, at least one.
+pub(crate) fn ids(response: &[u8]) -> Result<Vec<&str>> {
+    let Batch { messages } = serde_json::from_slice(response)?;
+    ensure!(!messages.is_empty(), "nothing arrives");
+    Ok(messages.iter().map(|message| message.id).collect())
+}
+
 /// Receives on one connection while its last acknowledgement is in flight on another.
 pub(crate) struct Consumer {
     pub(crate) receiving: Http,
@@ -49,12 +56,10 @@ impl Consumer {
     }
 
     pub(crate) fn ack(&mut self, response: &[u8]) -> Result<usize> {
-        let Batch { messages } = serde_json::from_slice(response)?;
-        ensure!(!messages.is_empty(), "nothing arrives");
+        let ids = ids(response)?;
         if std::mem::replace(&mut self.ack_in_flight, true) {
             self.acking.finish()?;
         }
-        let ids: Vec<_> = messages.iter().map(|message| message.id).collect();
         self.acking
             .begin("POST /v1/ack", ids.join("\n").as_bytes())?;
         Ok(ids.len())
