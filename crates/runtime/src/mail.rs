@@ -6,14 +6,14 @@ use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::inbox::{Arrived, InboxError, MailStatus};
-use overlane_peer::{Delivery, Peer, Receipt, SendError};
+use overlane_peer::{Delivery, Receipt, SendError};
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, interval};
 
 use crate::delivery::DeliveryError;
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::{Command, MailRequest};
+use crate::runtime::Command;
 
 /// Between two looks after what a probe left.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
@@ -67,7 +67,7 @@ impl Node {
             }
         }
         let (reply, answer) = oneshot::channel();
-        let request = Command::Mail(MailRequest::Take(digest, reply));
+        let request = Command::TakeMail(digest, reply);
         let sent = self.command(request).await;
         sent.map_err(|_| InboxError::Closed)?;
         answer.await.unwrap_or(Err(InboxError::Closed))
@@ -78,7 +78,7 @@ impl Node {
     /// # Errors
     /// [`NodeError::Closed`].
     pub async fn fetch_mail(&self) -> Result<(), NodeError> {
-        self.command(Command::Mail(MailRequest::Fetch)).await
+        self.command(Command::host(|it, now| it.fetch(now))).await
     }
 
     /// Decrypts a mail with this node's key.
@@ -130,7 +130,7 @@ impl Node {
         let mut left: Vec<(Did, TransactionDigest, Option<Duration>)> = Vec::new();
         for (&holder, (digest, payload)) in status.holders.iter().zip(items) {
             left.push((holder, digest, None));
-            let leave = Command::Mail(MailRequest::Leave(holder, payload));
+            let leave = Command::host(move |it, now| it.leave_mail(holder, payload, now));
             self.command(leave).await.map_err(closed)?;
         }
         let mut every = interval(PROBE_EVERY);
@@ -157,12 +157,7 @@ impl Node {
     /// # Errors
     /// [`NodeError::Closed`].
     pub async fn mail(&self) -> Result<MailStatus, NodeError> {
-        let (reply, answer) = oneshot::channel();
-        let look = Command::Look(Box::new(move |peer: &Peer| {
-            let _ = reply.send(peer.mail());
-        }));
-        self.command(look).await?;
-        let mut status: MailStatus = answer.await.map_err(|_| NodeError::Closed)?;
+        let mut status = self.seen(|peer| peer.mail()).await?;
         if let Some(durable) = &self.parts().messages.durable {
             // A failure of the queue store shows in `queue_stats`.
             status

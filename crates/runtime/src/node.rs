@@ -272,9 +272,7 @@ impl Node {
         look: impl FnOnce(&Peer) -> T + Send + 'static,
     ) -> Result<T, NodeError> {
         let (reply, answer) = oneshot::channel();
-        let look = Command::Look(Box::new(move |peer: &Peer| {
-            let _ = reply.send(look(peer));
-        }));
+        let look = Command::host(move |host, _| drop(reply.send(look(host))));
         let commands = &self.parts().commands;
         let asked = commands.send(look).await;
         asked.map_err(|_| NodeError::Closed)?;

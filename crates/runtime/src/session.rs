@@ -64,6 +64,8 @@ impl Session {
     /// # Errors
     /// [`NodeError::Closed`].
     pub async fn end(&self) -> Result<(), NodeError> {
-        self.node.command(Command::EndSession(self.with)).await
+        let with = self.with;
+        let end = Command::host(move |it, now| it.end_session(with, now));
+        self.node.command(end).await
     }
 }

@@ -144,7 +144,8 @@ impl Registrar {
             let Some(driver) = driver.upgrade() else {
                 return;
             };
-            if driver.send(Command::MembershipChanged).await.is_err() {
+            let changed = Command::host(|it, now| it.handle_membership_changed(now));
+            if driver.send(changed).await.is_err() {
                 return;
             }
             drop(driver);

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use overlane_core::{Coded, Fault};
-use overlane_peer::Peer;
 use overlane_peer::refs::{Ask, References, ticket_digest};
-use tokio::sync::oneshot;
 
 use super::{
     CallError, FarView, KeptView, Pending, Ref, ReferenceCounters, ReferenceError, Service,
@@ -13,7 +11,7 @@ use super::{
 };
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::{Command, Given};
+use crate::runtime::Given;
 
 /// How often a ticket's node is asked, when the link to it is lost just then.
 const REACH_TRIES: u32 = 3;
@@ -230,12 +228,7 @@ impl Node {
         &self,
         look: impl FnOnce(&References) -> T + Send + 'static,
     ) -> Result<Option<T>, ReferenceError> {
-        let (reply, answer) = oneshot::channel();
-        let look = Command::Look(Box::new(move |peer: &Peer| {
-            let _ = reply.send(peer.references().map(look));
-        }));
-        let sent = self.parts().commands.send(look).await;
-        sent.map_err(|_| ReferenceError::Closed)?;
-        answer.await.map_err(|_| ReferenceError::Closed)
+        let seen = self.seen(move |peer| peer.references().map(look)).await;
+        seen.map_err(|_| ReferenceError::Closed)
     }
 }

@@ -43,7 +43,7 @@ impl Courier {
         tokio::spawn(async move {
             // A caller that asks for the link is not delayed, only the ring's own redialling.
             if reply.is_none() && courier.observer.holdoff(peer).is_some() {
-                return courier.tell(Command::ConnectFailed(peer, REPLACED)).await;
+                return courier.failed(peer, REPLACED).await;
             }
             let carry = |offer| courier.carry(peer, offer);
             let dialed = courier.links.dial_peer(peer, carry).await;
@@ -55,8 +55,7 @@ impl Courier {
                 {
                     courier.observer.dial_failed(peer, error);
                 }
-                let failed = Command::ConnectFailed(peer, error.code());
-                courier.tell(failed).await;
+                courier.failed(peer, error.code()).await;
             }
             if let Some(reply) = reply {
                 let _ = reply.send(dialed);
@@ -75,7 +74,9 @@ impl Courier {
                 courier.links.count_refused(error.code());
             }
             let answer = answered.map_err(|error| error.code());
-            courier.tell(Command::OfferAnswered(offer, answer)).await;
+            let answered =
+                Command::host(move |it, now| it.handle_offer_answered(offer, answer, now));
+            courier.tell(answered).await;
         });
     }
 
@@ -84,6 +85,11 @@ impl Courier {
         self.tell(Command::Ask(Ask::Offer(peer, offer), reply))
             .await;
         overlay_answer(peer, answer.await.map_err(|_| LinkError::ShuttingDown)?)
+    }
+
+    async fn failed(&self, peer: Did, code: &'static str) {
+        let failed = Command::host(move |it, now| it.handle_connect_failed(peer, code, now));
+        self.tell(failed).await;
     }
 
     async fn tell(&self, command: Command) {

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use overlane_core::identity::{AccountKey, Signer};
+use overlane_core::identity::Signer;
 use overlane_core::ring::{RingAnswer, RingError};
-use overlane_core::{Class, Did};
+use overlane_core::{Class, Did, TransactionDigest};
 use overlane_host::{
     self as host, Host, Job, JobResult, LinkCommand, NewLink, Notice, Report, StoreInput,
 };
 use overlane_link::{LinkError, LinkEvent, LinkHandle, LinkId, LinkUp, Links};
 use overlane_peer::inbox::{Arrived, InboxError};
 use overlane_peer::{
-    Admission, Ask, AskId, CLOCK_CHECK_MS, Event, LaneAnswer, OfferId, Outgoing, Peer, Receipt,
+    Admission, Ask, AskId, CLOCK_CHECK_MS, Event, LaneAnswer, Now, Outgoing, Receipt,
     ReceivedReceipt, SendError, SendId, groups,
 };
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -27,7 +27,7 @@ use super::clock::Clock;
 use super::courier::Courier;
 use super::groups::GroupInput;
 use super::identity::Identity;
-use super::mailroom::{MailHands, MailRequest};
+use super::mailroom::{MailHands, TakeReply};
 use super::neighbours::{Neighbour, Neighbours};
 use super::references::{Hands, Request};
 use super::stores::Stores;
@@ -106,24 +106,14 @@ pub(crate) enum Command {
     Ask(Ask, AskReply),
     /// Have a link to this node made by way of the ring.
     Dial(Did, DialReply),
-    /// The answer to an offer that came by way of the ring.
-    OfferAnswered(OfferId, Result<Vec<u8>, &'static str>),
-    /// A link that the ring wanted could not be had.
-    ConnectFailed(Did, &'static str),
-    /// End the sessions with a node.
-    EndSession(Did),
-    /// The membership of the private overlay may have changed.
-    MembershipChanged,
-    /// An account's public key.
-    Learn(Box<AccountKey>),
+    /// Calls the host on the driver's task.
+    Host(HostCall),
     /// Ask for something about references.
     References(Box<Request>),
     /// Send parts of a shared file.
     Blocks(SendBlocks),
-    /// Ask for something about mail.
-    Mail(MailRequest),
-    /// Show the peer as it is.
-    Look(Box<dyn FnOnce(&Peer) + Send>),
+    /// Takes this mail from custody, or else the oldest.
+    TakeMail(Option<TransactionDigest>, TakeReply),
     /// Ask the destination of a transaction for its receipt; who asked before for the same waits no more.
     Receipt(Admission, ReceiptReply),
     /// Wait for it no longer.
@@ -134,6 +124,14 @@ pub(crate) enum Command {
     Renew(Box<Signer>, oneshot::Sender<Result<(), NodeError>>),
     /// End everything in order.
     Shutdown(oneshot::Sender<()>),
+}
+
+type HostCall = Box<dyn FnOnce(&mut Host, Now) + Send>;
+
+impl Command {
+    pub(crate) fn host(call: impl FnOnce(&mut Host, Now) + Send + 'static) -> Self {
+        Self::Host(Box::new(call))
+    }
 }
 
 /// What comes to the driver from the rest of the node.
@@ -446,15 +444,7 @@ impl Driver {
                 self.host.ask(id, ask, now);
             }
             Command::Dial(peer, reply) => self.courier.dial(peer, Some(reply)),
-            Command::OfferAnswered(offer, answer) => {
-                self.host.handle_offer_answered(offer, answer, now);
-            }
-            Command::ConnectFailed(peer, code) => {
-                self.host.handle_connect_failed(peer, code, now);
-            }
-            Command::EndSession(with) => self.host.end_session(with, now),
-            Command::MembershipChanged => self.host.handle_membership_changed(now),
-            Command::Learn(account) => self.host.learn(&account, now),
+            Command::Host(call) => call(&mut self.host, now),
             Command::References(request) => {
                 let Request {
                     ask,
@@ -474,13 +464,9 @@ impl Driver {
                 drop(holds);
             }
             Command::Blocks(request) => self.refs.send_blocks(&mut self.host, request, now),
-            Command::Mail(MailRequest::Take(digest, reply)) => {
+            Command::TakeMail(digest, reply) => {
                 let id = self.mail.note_take(reply);
                 self.host.take_mail(id, digest, now);
-            }
-            Command::Mail(MailRequest::Fetch) => self.host.fetch(now),
-            Command::Mail(MailRequest::Leave(holder, payload)) => {
-                self.host.leave_mail(holder, payload, now);
             }
             Command::Receipt(of, reply) => {
                 if self.host.ask_receipt(of, now) {
@@ -491,7 +477,6 @@ impl Driver {
                 self.receipts.remove(&of);
                 self.host.give_up_receipt(&of);
             }
-            Command::Look(look) => look(&self.host),
             Command::Rotate(reply) => {
                 let renewed = self.identity.rotate();
                 let _ = reply.send(renewed.and_then(|signer| self.sign_with(signer)));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_core::{Did, NetworkId, TransactionDigest};
+use overlane_core::{Did, NetworkId};
 use overlane_host::Report;
 use overlane_peer::driver::GATHERED_MAX;
 use overlane_peer::inbox::{Arrived, Effect, InboxError, Keeper, TakeId, Told, Work};
@@ -175,29 +175,15 @@ fn stopped() -> String {
 /// Who waits for what became of mail.
 #[derive(Default)]
 pub(crate) struct MailHands {
-    takes: BTreeMap<TakeId, oneshot::Sender<Result<Delivery, InboxError>>>,
+    takes: BTreeMap<TakeId, TakeReply>,
     next_take: u64,
     arrivals: BTreeMap<SendId, oneshot::Sender<Result<Arrived, InboxError>>>,
 }
 
-/// A request about mail.
-pub(crate) enum MailRequest {
-    /// Take this mail, or the one that came first.
-    Take(
-        Option<TransactionDigest>,
-        oneshot::Sender<Result<Delivery, InboxError>>,
-    ),
-    /// Ask the holders now.
-    Fetch,
-    /// Leave this payload with that node, as any sender does.
-    Leave(Did, Vec<u8>),
-}
+pub(crate) type TakeReply = oneshot::Sender<Result<Delivery, InboxError>>;
 
 impl MailHands {
-    pub(crate) fn note_take(
-        &mut self,
-        reply: oneshot::Sender<Result<Delivery, InboxError>>,
-    ) -> TakeId {
+    pub(crate) fn note_take(&mut self, reply: TakeReply) -> TakeId {
         let id = TakeId(self.next_take);
         self.next_take += 1;
         self.takes.insert(id, reply);

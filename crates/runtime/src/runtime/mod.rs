@@ -57,7 +57,7 @@ pub use driver::Progress;
 pub(crate) use driver::{ArrivedReply, Awaited, Command, Posted};
 pub(crate) use groups::{GroupDoor, GroupSettings, OpenGroups, opens};
 pub(crate) use identity::Identity;
-pub(crate) use mailroom::{InboxStore, MailRequest};
+pub(crate) use mailroom::InboxStore;
 pub(crate) use neighbours::Keep;
 use neighbours::Neighbours;
 pub use neighbours::{NEIGHBOURS_MAX, Neighbour};

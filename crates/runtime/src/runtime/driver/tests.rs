@@ -3,7 +3,7 @@
 use overlane_core::lane::QuotaHint;
 use overlane_link::LinkConfig;
 use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
-use overlane_peer::{Refusal, VerifyResult};
+use overlane_peer::{Peer, Refusal, VerifyResult};
 
 use super::super::fixture::{NETWORK, account, frame, life};
 use super::super::worker::StoreWorkers;
@@ -106,9 +106,9 @@ impl Driven {
     async fn rounds(&self, count: usize) {
         for _ in 0..count {
             let (seen_out, seen) = oneshot::channel();
-            let look = Command::Look(Box::new(move |_| {
+            let look = Command::host(move |_, _| {
                 let _ = seen_out.send(());
-            }));
+            });
             assert!(self.commands.send(look).await.is_ok());
             assert!(seen.await.is_ok());
         }
