@@ -89,12 +89,14 @@ pub(super) fn read(
     folder: &Path,
     index: usize,
 ) -> Result<Option<SegmentBytes>, StoreError> {
-    let (path, blocks) = (folder.join(file_name(index)), SEGMENT_BYTES / DIRECT_BYTES);
-    match vfs.open(&path, OpenMode::Read) {
-        Ok(mut file) => Ok(Some(read_segment(file.as_mut(), blocks))),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed("open", &path)(error)),
-    }
+    let path = folder.join(file_name(index));
+    let mut file = match vfs.open(&path, OpenMode::Read) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(failed("open", &path))?,
+    };
+    let file_bytes = file.length().map_err(failed("measure", &path))?;
+    let blocks = (file_bytes.min(SEGMENT_BYTES as u64) as usize).div_ceil(DIRECT_BYTES);
+    Ok(Some(read_segment(file.as_mut(), blocks)))
 }
 
 /// Removes the segments of a log that has ended.
