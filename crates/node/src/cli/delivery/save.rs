@@ -17,6 +17,9 @@ pub(super) const FILE_NAME_MAX_BYTES: usize = 255;
 /// A longer ending is treated as part of the name.
 const EXTENSION_MAX_BYTES: usize = 16;
 
+/// Fits the shortest limits in use, such as the 143 bytes of eCryptfs, with any suffix.
+const SHORT_STEM_CHARS: usize = 64;
+
 /// Files of one name that get a number. Later ones get their message's id.
 const NUMBERED_MAX: u32 = 99;
 
@@ -61,19 +64,31 @@ impl SaveDir {
             let mut file = self.temporary()?;
             file.write_all(body)?;
             file.as_file().sync_all()?;
-            for path in candidates(&safe_name(name), id).map(|name| self.0.join(name)) {
-                match file.persist_noclobber(&path) {
-                    Err(error) if error.error.kind() != io::ErrorKind::AlreadyExists => {
-                        return Err(error.error);
+            let file = file.into_temp_path();
+            let mut failure = io::Error::from(io::ErrorKind::AlreadyExists);
+            // File systems refuse a name with many different errors, so any error leads to a plainer one.
+            for name in spellings(name, id) {
+                for path in candidates(&name, id).map(|name| self.0.join(name)) {
+                    match rename_new(&file, &path) {
+                        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                            failure = error;
+                            break;
+                        }
+                        // A redelivered message has been saved before.
+                        Err(_) if !holds(&path, body) => {}
+                        _ => {
+                            drop(file);
+                            return sync_parent(&path).map(|()| path.display().to_string());
+                        }
                     }
-                    // A redelivered message has been saved before.
-                    Err(error) if !holds(&path, body) => file = error.file,
-                    _ => return sync_parent(&path).map(|()| path.display().to_string()),
                 }
             }
-            Err(io::ErrorKind::AlreadyExists.into())
+            Err(failure)
         };
-        write().map_err(|cause| self.unwritable(&cause))
+        write().map_err(|cause| {
+            self.unwritable(&cause)
+                .and(format_args!("message {id} is {name:?}"))
+        })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -107,12 +122,57 @@ pub(super) fn safe_name(name: &str) -> String {
     safe.collect()
 }
 
-/// `photo.jpg`, then `photo-1.jpg` and so on, and last `photo-ID.jpg`.
-fn candidates<'a>(name: &'a str, id: &'a str) -> impl Iterator<Item = String> + 'a {
+/// The names to try for a file: its own, then ones that ever more file systems accept.
+fn spellings(name: &str, id: &str) -> [String; 4] {
+    let name = safe_name(name);
+    let windows = windows_name(&name);
+    let (stem, extension) = split_extension(&windows);
+    let short = stem.chars().take(SHORT_STEM_CHARS).chain(extension.chars());
+    let ascii = short
+        .map(|it| if it.is_ascii_graphic() { it } else { '_' })
+        .collect();
+    [name, windows, ascii, format!("{id}.body")]
+}
+
+/// Follows the rules of Windows, which FAT, exFAT, NTFS and SMB mounts may enforce.
+fn windows_name(name: &str) -> String {
+    let kept = name.trim_end_matches(['.', ' ']);
+    let stem = kept
+        .split('.')
+        .next()
+        .unwrap_or_default()
+        .trim_end()
+        .to_ascii_uppercase();
+    let numbered = stem.trim_end_matches(char::is_numeric);
+    let is_device = matches!(&*stem, "CON" | "PRN" | "AUX" | "NUL")
+        || (matches!(numbered, "COM" | "LPT") && stem.chars().count() == 4);
+    let kept = kept.replace(['<', '>', ':', '"', '|', '?', '*'], "_");
+    let (start, end) = (usize::from(is_device), name.len() - kept.len());
+    format!("{}{kept}{}", "_".repeat(start), "_".repeat(end))
+}
+
+fn split_extension(name: &str) -> (&str, &str) {
     let dot = name
         .rfind('.')
         .filter(|at| name.len() - at <= EXTENSION_MAX_BYTES);
-    let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
+    name.split_at(dot.unwrap_or(name.len()))
+}
+
+/// Gives a file a name that does not exist yet. The caller removes `from` if it remains.
+fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
+    // Unlike a rename, a link never replaces its target.
+    match fs::hard_link(from, to) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {}
+        linked => return linked,
+    }
+    // Without hard links, an empty file reserves the name.
+    File::create_new(to)?;
+    fs::rename(from, to).inspect_err(|_| drop(fs::remove_file(to)))
+}
+
+/// `photo.jpg`, then `photo-1.jpg` and so on, and last `photo-ID.jpg`.
+fn candidates<'a>(name: &'a str, id: &'a str) -> impl Iterator<Item = String> + 'a {
+    let (stem, extension) = split_extension(name);
     let suffixes = (1..=NUMBERED_MAX)
         .map(|it| it.to_string())
         .chain([id.to_owned()]);
@@ -146,12 +206,49 @@ fn create_durably(dir: &Path) -> io::Result<()> {
 /// Makes the directory entry of a file durable.
 pub(in crate::cli) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
+        // Some network and FUSE file systems cannot sync a directory.
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported
+            ) =>
+        {
+            Ok(())
+        }
+        synced => synced,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_has_spellings_for_stricter_file_systems() {
+        for (name, windows, ascii) in [
+            ("backup 10:30.txt", "backup 10_30.txt", "backup_10_30.txt"),
+            ("<é>|\"*?. ", "_é_______", "_________"),
+            ("nul.tar.gz", "_nul.tar.gz", "_nul.tar.gz"),
+            ("Com1", "_Com1", "_Com1"),
+            ("com10.txt", "com10.txt", "com10.txt"),
+        ] {
+            assert_eq!(spellings(name, "ID"), [name, windows, ascii, "ID.body"]);
+        }
+    }
+
+    #[test]
+    fn a_name_that_the_disk_refuses_is_replaced() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = SaveDir::open(root.path()).ok().unwrap();
+        let too_long = format!("{}.txt", "n".repeat(300));
+        for _ in 0..2 {
+            let path = dir.write_named(&too_long, "ID", b"body").ok().unwrap();
+            assert!(path.ends_with(&format!("/{}.txt", "n".repeat(SHORT_STEM_CHARS))));
+            assert_eq!(fs::read(path).unwrap(), b"body");
+        }
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
+    }
 
     #[test]
     fn law_a_named_file_stays_in_its_directory_and_replaces_nothing() {
