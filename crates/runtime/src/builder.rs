@@ -45,6 +45,7 @@ pub struct NodeBuilder {
     pub(crate) store: Option<Box<dyn RecordStore>>,
     pub(crate) refs_store: Option<Box<dyn AnyStore>>,
     pub(crate) restore_shares: bool,
+    pub(crate) share_indexes: Option<std::path::PathBuf>,
     pub(crate) home_stores: runtime::HomeStores,
     #[cfg(feature = "postgres")]
     pub(crate) lease: Option<overlane_storage_postgres::Lease>,
@@ -87,6 +88,7 @@ impl NodeBuilder {
             store: None,
             refs_store: None,
             restore_shares: false,
+            share_indexes: None,
             home_stores: Default::default(),
             #[cfg(feature = "postgres")]
             lease: None,
@@ -344,7 +346,7 @@ impl NodeBuilder {
     /// [`NodeError`] if the account is missing, there are too many peers, the port is in use, a
     /// store cannot be read, or the system provides no randomness or threads.
     pub async fn spawn(self) -> Result<Node, NodeError> {
-        let restore_shares = self.restore_shares;
+        let (restore_shares, share_indexes) = (self.restore_shares, self.share_indexes.clone());
         #[cfg(feature = "postgres")]
         let (lease, sql) = (self.lease.clone(), self.sql.clone());
         let node = runtime::start(self.with_addresses()).await?;
@@ -357,6 +359,9 @@ impl NodeBuilder {
             sql.start(&node)?;
         }
         node.watch_addresses();
+        if let Some(dir) = share_indexes {
+            node.parts().refs.share_indexes.get_or_init(|| dir);
+        }
         if restore_shares && let Err(error) = crate::share::restore(&node).await {
             tracing::error!(%error, "cannot resume sharing files");
         }

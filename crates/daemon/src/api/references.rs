@@ -12,7 +12,7 @@ use overlane_runtime::Node;
 use overlane_runtime::refs::{
     KeptView, Reason, RefState, ReferenceCounters, ReferenceError, ReferenceStatus, Ticket, Token,
 };
-use overlane_runtime::share::{self, About, Fetch, Note, ShareError};
+use overlane_runtime::share::{self, About, Fetch, Indexes, Note, ShareError};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -234,7 +234,7 @@ pub(super) struct FetchParams {
 #[utoipa::path(get, path = "/v1/refs", operation_id = "list_references",
     responses((status = 200, description = "success", body = ReferencesReport), Refused))]
 pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencesReport> {
-    let references = reports(daemon.node.kept().await?).await?;
+    let references = reports(&daemon.node, daemon.node.kept().await?).await?;
     Ok(Json(ReferencesReport { references }))
 }
 
@@ -450,19 +450,21 @@ pub(super) fn numbers(status: &ReferenceStatus) -> (Option<String>, BTreeMap<Str
 async fn one(node: &Node, number: u64) -> Result<ReferenceReport, ApiError> {
     let mut kept = node.kept().await?;
     kept.retain(|kept| kept.id == Token(number));
-    Ok(reports(kept)
+    Ok(reports(node, kept)
         .await?
         .pop()
         .ok_or(ReferenceError::NotKept { number })?)
 }
 
 /// A report looks at the shared files, which blocks.
-async fn reports(kept: Vec<KeptView>) -> Result<Vec<ReferenceReport>, ApiError> {
-    let reports = tokio::task::spawn_blocking(move || kept.iter().map(report).collect());
+async fn reports(node: &Node, kept: Vec<KeptView>) -> Result<Vec<ReferenceReport>, ApiError> {
+    let indexes = Indexes::of(node);
+    let reports =
+        tokio::task::spawn_blocking(move || kept.iter().map(|it| report(it, &indexes)).collect());
     reports.await.map_err(|_| ApiError::Stopping)
 }
 
-fn report(kept: &KeptView) -> ReferenceReport {
+fn report(kept: &KeptView, indexes: &Indexes) -> ReferenceReport {
     let note = Note::read(&kept.note);
     let kind = match &note {
         Some(Note::Shared { .. }) => "shared",
@@ -476,7 +478,7 @@ fn report(kept: &KeptView) -> ReferenceReport {
         })
     };
     let (state, reason) = match &kept.state {
-        RefState::Live => match note.as_ref().map_or(Ok(()), share::check) {
+        RefState::Live => match note.as_ref().map_or(Ok(()), |it| indexes.check(it)) {
             Ok(()) => ("live", None),
             Err(why) => ("unavailable", reason(Reason::FIRST_FREE, why.to_string())),
         },

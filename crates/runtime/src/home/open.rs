@@ -103,6 +103,7 @@ impl Home {
             }
         });
         builder.restore_shares = true;
+        builder.share_indexes = Some(self.dir().join("share-indexes"));
         builder.contacts = self.contacts(settings.extended.accept)?;
         Ok(builder)
     }

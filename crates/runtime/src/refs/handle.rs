@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
 use overlane_peer::refs::{Ask, Handle, TakenBack};
@@ -50,6 +51,8 @@ pub(crate) struct Shared {
     commands: mpsc::WeakSender<Command>,
     asks: Semaphore,
     pub(crate) blocks: Arc<super::Blocks>,
+    /// The directory for the indexes of shared folders, if the node has a home.
+    pub(crate) share_indexes: OnceLock<PathBuf>,
 }
 
 impl Ref {
@@ -200,6 +203,7 @@ impl Shared {
             generation: AtomicU64::new(0),
             dropped,
             blocks: Arc::new(super::Blocks::new(commands.clone())),
+            share_indexes: OnceLock::new(),
             commands,
             asks: Semaphore::new(ASKS_MAX),
         })

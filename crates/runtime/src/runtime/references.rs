@@ -81,9 +81,9 @@ impl Hands {
         self.shared.invalidate();
         let mut attached = std::mem::take(&mut self.attached);
         let mut asks = Vec::new();
-        let (blocks, resumes_shares) = (Arc::clone(&self.shared.blocks), self.resumes_shares);
+        let (shared, resumes_shares) = (Arc::clone(&self.shared), self.resumes_shares);
         for (token, object, note) in reopened.offered() {
-            let share = || crate::share::service_of(note, &blocks).filter(|_| resumes_shares);
+            let share = || crate::share::service_of(note, &shared).filter(|_| resumes_shares);
             if let Some(service) = attached.remove(&object).or_else(share) {
                 let id = self.note(Some(service), oneshot::channel().0);
                 asks.push((id, Ask::Attach(token)));

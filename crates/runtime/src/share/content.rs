@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::folder::Listing;
+use super::index::Indexes;
 use super::source::Source;
 use super::{About, Note, ShareError};
 
@@ -42,7 +43,8 @@ impl Content {
         else {
             return Err(changed());
         };
-        let source = Source::reopen(&path, modified_ns, &about).map_err(|_| changed())?;
+        let source = Source::reopen(&path, modified_ns, &about, &Indexes::default())
+            .map_err(|_| changed())?;
         Ok(Self {
             path,
             about,

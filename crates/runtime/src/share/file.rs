@@ -8,11 +8,14 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_peer::refs::files::{About, IS_FOLDER, Note, RANGE_PARTS_MAX, Wanted};
 use tokio::task::spawn_blocking;
 
-use super::source::{Source, Unavailable};
+use super::index::Indexes;
+use super::source::{Inspected, Source};
+use super::stamp::{Unavailable, Unservable};
 use super::{FolderSummary, PART_BYTES, ShareError};
 use crate::node::Node;
 use crate::refs::{
-    Answer, Blocks, Call, CallError, RefState, ReferenceError, Service, Ticket, Token,
+    Answer, Blocks, Call, CallError, RefState, ReferenceError, Service, Shared as Handles, Ticket,
+    Token,
 };
 
 /// A shared file or folder.
@@ -44,11 +47,19 @@ pub async fn share_with_summary(
 ) -> Result<(Offer, Option<FolderSummary>), ShareError> {
     let path = path.to_owned();
     let inspected = spawn_blocking(move || Source::inspect(&path)).await;
-    let (note, summary) = inspected.map_err(|_| ReferenceError::Closed)??;
+    let (note, folder) = inspected.map_err(|_| ReferenceError::Closed)??;
     let secret = node.parts().identity.nonce();
     let (about, bytes) = (note.about().clone(), note.to_bytes_with(&secret));
-    let service = Shared::of(note, &node.parts().refs.blocks).ok_or(ReferenceError::Closed)?;
+    let service = Shared::of(note.clone(), &node.parts().refs).ok_or(ReferenceError::Closed)?;
     let token = node.export(service).await?.token(&bytes).await?;
+    let summary = folder.as_ref().map(|it| it.summary);
+    if let Some(Inspected { index, .. }) = folder {
+        let indexes = Indexes::of(node);
+        if let Ok(Err(error)) = spawn_blocking(move || indexes.store(&note, &index)).await {
+            tracing::warn!(%error, "cannot save the index of a shared folder");
+        }
+        Indexes::prune(node).await;
+    }
     let ticket = node.admit_ticket(token, secret).await?;
     Ok((
         Offer {
@@ -93,7 +104,7 @@ pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
     for kept in node.kept().await? {
         let live = kept.own && kept.state == RefState::Live && !kept.attached;
         let note = Note::read(&kept.note).filter(|_| live);
-        if let Some(shared) = note.and_then(|note| Shared::of(note, &node.parts().refs.blocks)) {
+        if let Some(shared) = note.and_then(|note| Shared::of(note, &node.parts().refs)) {
             node.attach(kept.id, shared).await?;
             restored += 1;
         }
@@ -102,8 +113,8 @@ pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
 }
 
 /// The service of the share that a kept reference's note describes.
-pub(crate) fn service_of(note: &[u8], blocks: &Arc<Blocks>) -> Option<Arc<dyn Service>> {
-    Some(Arc::new(Shared::of(Note::read(note)?, blocks)?))
+pub(crate) fn service_of(note: &[u8], refs: &Handles) -> Option<Arc<dyn Service>> {
+    Some(Arc::new(Shared::of(Note::read(note)?, refs)?))
 }
 
 /// The service of one file or folder.
@@ -115,10 +126,11 @@ struct Shared {
     /// Saves listing a folder for every part.
     source: Arc<Mutex<Option<Arc<Source>>>>,
     blocks: Arc<Blocks>,
+    indexes: Indexes,
 }
 
 impl Shared {
-    fn of(note: Note, blocks: &Arc<Blocks>) -> Option<Self> {
+    fn of(note: Note, refs: &Handles) -> Option<Self> {
         let Note::Shared {
             path,
             modified_ns,
@@ -132,20 +144,26 @@ impl Shared {
             modified_ns,
             about,
             source: Arc::default(),
-            blocks: Arc::clone(blocks),
+            blocks: Arc::clone(&refs.blocks),
+            indexes: Indexes(refs.share_indexes.get().cloned()),
         })
     }
 
-    fn source(&self, refresh: bool) -> Result<Arc<Source>, Unavailable> {
+    fn source(&self, refresh: bool) -> Result<Arc<Source>, Unservable> {
         let mut cached = self.source.lock().unwrap_or_else(PoisonError::into_inner);
         let source = match cached.take().filter(|_| !refresh) {
             Some(source) => source,
-            None => Arc::new(Source::reopen(&self.path, self.modified_ns, &self.about)?),
+            None => Arc::new(Source::reopen(
+                &self.path,
+                self.modified_ns,
+                &self.about,
+                &self.indexes,
+            )?),
         };
         Ok(Arc::clone(cached.insert(source)))
     }
 
-    fn answer(&self, wanted: Wanted) -> Result<Vec<u8>, Unavailable> {
+    fn answer(&self, wanted: Wanted) -> Result<Vec<u8>, Unservable> {
         let (at, bytes) = match wanted {
             Wanted::About | Wanted::Folder => {
                 return self.source(true).map(|_| to_vec(&self.about));
@@ -160,7 +178,12 @@ impl Shared {
         };
         // The same content may be back under another inode.
         let part = self.source(false)?.read(at, bytes);
-        part.or_else(|_| Ok(self.source(true)?.read(at, bytes)?))
+        part.or_else(|_| {
+            Ok(self
+                .source(true)?
+                .read(at, bytes)
+                .map_err(Unavailable::from)?)
+        })
     }
 }
 

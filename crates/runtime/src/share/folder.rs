@@ -2,15 +2,16 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, Metadata};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use overlane_relay::manifest::{ENTRIES_MAX, Entry, EntryKind, Manifest, ManifestError};
 
-use super::ShareError;
-use super::source::Stamp;
+use super::stamp::Stamp;
+use super::{About, ShareError};
 use crate::home::Home;
 
 /// What a shared folder contains.
@@ -23,9 +24,20 @@ pub struct FolderSummary {
     pub skipped: usize,
 }
 
+/// A file's modification time and hash.
+pub(super) type FileHash = (u64, [u8; 32]);
+
+#[derive(Clone)]
+struct Found {
+    entry: Entry,
+    stamp: Stamp,
+    /// Since the Unix epoch, and never before its directory.
+    created: Duration,
+}
+
 /// A folder as it was when listed.
 pub(super) struct Listing {
-    head: Vec<u8>,
+    pub(super) head: Vec<u8>,
     /// The files that are not empty, each with the stream offset at which it ends.
     files: Vec<(PathBuf, Stamp, u64)>,
     /// Changes with any name, size or modification time.
@@ -36,10 +48,53 @@ pub(super) struct Listing {
 impl Listing {
     /// Lists `root` without following links, and without reading any file.
     pub(super) fn of(root: &Path) -> Result<Self, ShareError> {
-        let (mut found, skipped) = walk(root)?;
-        found.sort_unstable_by(|one, other| one.0.path.cmp(&other.0.path));
-        let (entries, stamps): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        let (found, skipped) = walk(root)?;
+        let mut listing = Self::of_entries(root, found)?;
+        listing.summary.skipped = skipped;
+        Ok(listing)
+    }
+
+    /// Finds what was shared without an index, which a release or a restored home does not have.
+    /// Files that were added since are the youngest, and only one number of them gives the old size.
+    pub(super) fn recover(
+        root: &Path,
+        stamp: Stamp,
+        fingerprint: u64,
+        about: &About,
+    ) -> Option<Self> {
+        let (mut found, _) = walk(root).ok()?;
+        found.sort_by_key(|it| it.created);
+        let oldest = |count: usize| Self::of_entries(root, found.get(..count)?.to_vec()).ok();
+        let mut listing = oldest(found.len())?;
+        if listing.size() > about.size {
+            let counts = Vec::from_iter(0..found.len());
+            let too_few = |count: &usize| oldest(*count).is_some_and(|it| it.size() < about.size);
+            listing = oldest(counts.partition_point(too_few))?;
+        }
+        let version = Stamp {
+            modified_ns: listing.fingerprint,
+            ..stamp
+        };
+        let same = listing.size() == about.size
+            && (listing.fingerprint == fingerprint
+                || version.hash_once(|| Some(listing.hash().ok()?.0)) == Some(about.hash));
+        same.then_some(listing)
+    }
+
+    fn of_entries(root: &Path, mut found: Vec<Found>) -> Result<Self, ShareError> {
+        found.sort_unstable_by(|one, other| one.entry.path.cmp(&other.entry.path));
+        let (entries, stamps): (Vec<_>, Vec<_>) =
+            found.into_iter().map(|it| (it.entry, it.stamp)).unzip();
         let manifest = Manifest::new(entries).map_err(too_large(root))?;
+        Self::new(root, &manifest, stamps)
+    }
+
+    /// `stamps` has one element for each entry of the manifest.
+    pub(super) fn new(
+        root: &Path,
+        manifest: &Manifest,
+        stamps: Vec<Stamp>,
+    ) -> Result<Self, ShareError> {
         let head = manifest.to_head().map_err(too_large(root))?;
 
         let (mut hasher, mut end) = (blake3::Hasher::new(), head.len() as u64);
@@ -66,7 +121,7 @@ impl Listing {
             fingerprint: u64::from_be_bytes(fingerprint.unwrap_or_default()),
             summary: FolderSummary {
                 files: regular.count(),
-                skipped,
+                skipped: 0,
             },
         })
     }
@@ -87,14 +142,16 @@ impl Listing {
         }
     }
 
-    /// Hashes the whole stream.
-    pub(super) fn hash(&self) -> Result<[u8; 32], ShareError> {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&self.head);
+    /// Hashes the whole stream, and each file for the index.
+    pub(super) fn hash(&self) -> Result<([u8; 32], Vec<FileHash>), ShareError> {
+        let (mut stream, mut files) = (blake3::Hasher::new(), Vec::new());
+        stream.update(&self.head);
         for (path, stamp, _) in &self.files {
-            stamp.hash_into(path, &mut hasher)?;
+            let mut file = blake3::Hasher::new();
+            stamp.hash_into(path, &mut Both(&mut stream, &mut file))?;
+            files.push((stamp.modified_ns, file.finalize().into()));
         }
-        Ok(hasher.finalize().into())
+        Ok((stream.finalize().into(), files))
     }
 
     /// Reads up to `bytes` of the stream from offset `at`.
@@ -113,6 +170,21 @@ impl Listing {
     }
 }
 
+/// Feeds two hashers.
+struct Both<'h>(&'h mut blake3::Hasher, &'h mut blake3::Hasher);
+
+impl Write for Both<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        self.1.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 fn too_large(root: &Path) -> impl Fn(ManifestError) -> ShareError {
     move |cause| ShareError::FolderTooLarge {
         path: root.to_owned(),
@@ -121,9 +193,10 @@ fn too_large(root: &Path) -> impl Fn(ManifestError) -> ShareError {
 }
 
 /// Every directory and regular file below `root`, and the number of other entries.
-fn walk(root: &Path) -> Result<(Vec<(Entry, Stamp)>, usize), ShareError> {
-    let (mut found, mut skipped, mut pending) = (Vec::new(), 0, vec![PathBuf::new()]);
-    while let Some(relative) = pending.pop() {
+fn walk(root: &Path) -> Result<(Vec<Found>, usize), ShareError> {
+    let (mut found, mut skipped, mut pending) =
+        (Vec::new(), 0, vec![(PathBuf::new(), Duration::ZERO)]);
+    while let Some((relative, not_before)) = pending.pop() {
         let directory = root.join(&relative);
         if Home::at(&directory).is_initialised().unwrap_or_default() {
             return Err(ShareError::no_file(
@@ -147,11 +220,23 @@ fn walk(root: &Path) -> Result<(Vec<(Entry, Stamp)>, usize), ShareError> {
             }
             let path = relative.join(child.file_name());
             let entry = Entry::new(path.as_os_str().as_bytes().to_vec(), kind, size);
-            found.push((entry, Stamp::of(&metadata)));
-            pending.extend(metadata.is_dir().then_some(path));
+            let (stamp, created) = (Stamp::of(&metadata), created(&metadata).max(not_before));
+            found.push(Found {
+                entry,
+                stamp,
+                created,
+            });
+            pending.extend(metadata.is_dir().then_some((path, created)));
         }
     }
     Ok((found, skipped))
+}
+
+/// The time of creation or, where the file system has none, of the last change of status.
+fn created(metadata: &Metadata) -> Duration {
+    let created = metadata.created().ok();
+    let created = created.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    created.unwrap_or_else(|| Duration::from_secs(metadata.ctime().unsigned_abs()))
 }
 
 fn classify(metadata: &Metadata) -> Option<(EntryKind, u64)> {

@@ -4,7 +4,8 @@
 //! checks it against its hash, and resumes after either node was offline or restarted. The owner can
 //! revoke it for everyone, with a reason.
 //!
-//! The content stays where it is and is read on request, so a fetch fails once it has changed. A
+//! The content stays where it is and is read on request, so a fetch fails once it has changed.
+//! Files that are added to a folder later are not shared, and do not affect its ticket. A
 //! folder travels as one stream of a manifest and its files, which [`Download`] unpacks.
 
 mod ahead;
@@ -14,8 +15,10 @@ mod error;
 mod fetch;
 mod file;
 mod folder;
+mod index;
 mod parts;
 mod source;
+mod stamp;
 mod unpack;
 
 #[doc(hidden)]
@@ -29,7 +32,10 @@ pub use folder::FolderSummary;
 pub use overlane_peer::refs::files::{
     About, NAME_MAX_BYTES, Note, PART_BYTES, PARTS_AHEAD, PATH_MAX_BYTES,
 };
-pub use source::{Unavailable, check};
+pub use source::check;
+pub use stamp::Unavailable;
+#[doc(hidden)]
+pub use {index::Indexes, stamp::Unservable};
 
 use crate::refs::BODY_MAX_BYTES;
 

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use overlane_runtime::Node;
 use overlane_runtime::refs::RefState;
-use overlane_runtime::share::Note;
+use overlane_runtime::share::{Indexes, Note};
 use tokio::task::spawn_blocking;
 
 use crate::home::Home;
@@ -21,8 +21,9 @@ impl Uploads {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Deletes the copies that are neither shared nor being uploaded.
+    /// Deletes the copies that are neither shared nor being uploaded, and unused indexes.
     pub(in crate::api) async fn sweep(&self, home: &Home, node: &Node) {
+        Indexes::prune(node).await;
         let root = home.shares_path();
         let listed = spawn_blocking(move || fs::read_dir(root).map(|it| it.flatten().collect()));
         let mut copies: Vec<fs::DirEntry> = match listed.await {

@@ -68,6 +68,72 @@ fn cli_a_folder_is_recreated_and_resumes_after_its_owner_restarts() {
 }
 
 #[test]
+fn cli_a_ticket_outlives_added_and_touched_files_and_a_changed_file_is_named() {
+    let (ann, ben) = (place(), place());
+    let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
+    let (from, indexes) = (
+        ann.dir.path().join("photos"),
+        ann.home().join("share-indexes"),
+    );
+    fs::create_dir_all(from.join("old")).unwrap();
+    for name in ["one", "old/two", "three"] {
+        fs::write(from.join(name), name).unwrap();
+    }
+    let touch = |name: &str| {
+        let file = fs::File::open(from.join(name)).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    };
+    let shared = ann.overlane(["share", "photos", "--json"]).json();
+    let (ticket, number) = (
+        shared["ticket"].as_str().unwrap(),
+        shared["number"].as_u64().unwrap(),
+    );
+    let single = out(&ann, &["share", "photos/one"]);
+    touch("one");
+    fs::create_dir(from.join("new")).unwrap();
+    for name in [".directory", "new/four", "old/five"] {
+        fs::write(from.join(name), "added").unwrap();
+    }
+    at_ann.running.kill();
+    let _at_ann = ann.daemon();
+    let fetches = |target: &str| {
+        out(&ben, &["fetch", ticket, "-o", target]);
+        let to = ben.dir.path().join(target);
+        assert_eq!(fs::read_dir(&to).unwrap().count(), 3);
+        assert_eq!(fs::read_dir(to.join("old")).unwrap().count(), 1);
+        assert_eq!(fs::read_to_string(to.join("one")).unwrap(), "one");
+    };
+    fetches("with-index");
+    assert_eq!(out(&ben, &["fetch", &single, "-o", "-"]), "one");
+
+    // A release wrote no index, and a backup has none.
+    let moved = ann.dir.path().join("indexes");
+    fs::rename(&indexes, &moved).unwrap();
+    assert_eq!(show(&ann, number)["state"], "live");
+    fs::rename(&moved, &indexes).unwrap();
+
+    fs::write(from.join("old/two"), "OLD/TWO").unwrap();
+    let refused = ben
+        .overlane(["fetch", ticket, "-o", "changed", "--json"])
+        .is_refused(1, "refs/refused");
+    for text in [&refused["message"], &show(&ann, number)["reason"]["text"]] {
+        let text = text.as_str().unwrap();
+        assert!(
+            text.contains("\"old/two\" in the folder: it was changed"),
+            "{text}"
+        );
+    }
+    fs::rename(&indexes, &moved).unwrap();
+    assert_eq!(show(&ann, number)["state"], "unavailable");
+    fs::rename(&moved, &indexes).unwrap();
+    fs::write(from.join("old/two"), "old/two").unwrap();
+    fetches("put-back");
+
+    out(&ann, &["ref", "drop", &number.to_string()]);
+    assert_eq!(fs::read_dir(&indexes).unwrap().count(), 0);
+}
+
+#[test]
 fn cli_a_ticket_is_printed_alone_and_again_and_a_deleted_file_is_not_live() {
     let (ann, ben) = (place(), place());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());

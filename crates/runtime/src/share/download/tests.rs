@@ -35,8 +35,11 @@ fn shared() -> (TempDir, About, Source) {
     else {
         panic!("it is shared");
     };
-    assert_eq!(summary.map(|it| (it.files, it.skipped)), Some((4, 1)));
-    let source = Source::reopen(&path, modified_ns, &about).unwrap();
+    assert_eq!(
+        summary.map(|it| (it.summary.files, it.summary.skipped)),
+        Some((4, 1))
+    );
+    let source = Source::reopen(&path, modified_ns, &about, &Default::default()).unwrap();
     (dir, about, source)
 }
 
