@@ -44,7 +44,9 @@ impl<S: LogStore> Groups<S> {
                 self.join(id, ticket, name, now)?;
                 return Ok(None);
             }
-            Ask::Post { group, bodies } => Reply::Posted(self.post(group, &bodies, now)?),
+            Ask::Post { group, bodies } => {
+                Reply::Posted(self.post(group, &bodies, now, |_, _| {})?)
+            }
             Ask::Read {
                 group,
                 from,
@@ -203,11 +205,14 @@ impl<S: LogStore> Groups<S> {
 
     /// Writes posts. They are durable here when this is answered; at a host they have numbers then,
     /// else they wait for the host's.
-    fn post(
+    ///
+    /// `record` is called for each post, and what it writes joins that post's transaction.
+    pub(super) fn post(
         &mut self,
         group: GroupId,
         bodies: &[Vec<u8>],
         now: Now,
+        mut record: impl FnMut(&mut Self, EnvelopeId),
     ) -> Result<Vec<Posted>, GroupsError> {
         let posts = bodies.len();
         if posts > POSTS_PER_ASK {
@@ -256,6 +261,7 @@ impl<S: LogStore> Groups<S> {
                 self.commit(now);
             }
             let id = self.post_with_room(log, envelope, now)?;
+            record(self, id);
             let entry = self.logs.entry_of(&log, &id);
             let seq = self.check(entry)?.map(|entry| entry.seq);
             posted.push(Posted { id, seq });

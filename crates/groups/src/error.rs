@@ -137,6 +137,11 @@ pub enum GroupsError {
     /// A leaf was invited as a host.
     #[error("this node is a leaf, so it cannot host another node's group")]
     LeafCannotHost,
+    /// The idempotency key already names other posts.
+    #[error(
+        "the idempotency key was already used for different posts to this group: use a new key"
+    )]
+    KeyReused,
 }
 
 impl Coded for GroupsError {
@@ -167,6 +172,7 @@ impl Coded for GroupsError {
             Self::Unreachable { .. } => "group/unreachable",
             Self::NotHere { .. } => "group/not_here",
             Self::Closed => "group/closed",
+            Self::KeyReused => "group/key_reused",
             Self::LeafCannotHost => "leaf/cannot_host",
         }
     }

@@ -25,12 +25,15 @@
 mod asks;
 mod book;
 mod clock;
+#[doc(hidden)]
+pub mod codes;
 mod courses;
 mod earlier;
 mod effect;
 mod error;
 mod hear;
 mod homes;
+mod idempotency;
 mod leaving;
 mod lines;
 mod open;
@@ -63,6 +66,7 @@ pub use effect::{
     Ask, AskId, CourseView, Effect, GroupEvent, GroupView, Page, PlanView, PostView, Posted, Reply,
 };
 pub use error::GroupsError;
+pub use idempotency::POST_KEY_KEPT_MS;
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
 pub use overlane_relay::log::group::GROUPS_MAX;
@@ -255,6 +259,7 @@ impl<S: LogStore> Groups<S> {
         if self.maintain_ms <= now.steady_ms {
             self.maintain_ms = now.steady_ms.saturating_add(MAINTAIN_MS);
             self.maintain(now);
+            self.prune_post_keys(now);
         }
         self.say_leaving(now);
         self.delete_left();

@@ -12,6 +12,7 @@
 //! | `97`, log | no key of this epoch or an earlier one is to be had |
 //! | `98`, log | the host that a member went over to |
 //! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
+//! | `9a`, digest of an idempotency key, index | `[1, posted_ms, digest of the bodies, post]` |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -28,6 +29,7 @@ pub(super) const EARLIER_ROWS: u8 = 0x96;
 pub(super) const FLOOR_ROWS: u8 = 0x97;
 pub(super) const HOME_ROWS: u8 = 0x98;
 pub(super) const REFUSED_ROWS: u8 = 0x99;
+pub(super) const IDEMPOTENCY_ROWS: u8 = 0x9a;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,6 +21,8 @@
 #[doc(hidden)]
 pub mod bounds;
 mod clock;
+#[doc(hidden)]
+pub mod codes;
 mod counters;
 #[doc(hidden)]
 pub mod driver;

@@ -5,6 +5,8 @@
 //! unverified mail. A refusal leaves the replay window unchanged, so the same transaction can be
 //! admitted later. A panic in a hook counts as a refusal and does not stop the node.
 
+#[doc(hidden)]
+pub mod codes;
 pub mod membership;
 
 use std::fmt;

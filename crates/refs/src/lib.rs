@@ -21,6 +21,8 @@ mod block;
 mod book;
 mod call_error;
 mod calls;
+#[doc(hidden)]
+pub mod codes;
 mod effect;
 mod epochs;
 mod error;

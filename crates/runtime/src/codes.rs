@@ -5,11 +5,8 @@ use overlane_core::catalogue::{Entry, RANDOM, entry};
 const DELEGATE: &str = "run `{overlane} key request`, then `overlane key delegate REQUEST` where the account key is, \
      then `{overlane} key accept DELEGATION`";
 
-/// The codes of dependencies that the command line does not name.
-pub const INHERITED: [&[Entry]; 2] = [
-    overlane_delivery::codes::ENTRIES,
-    crate::peer_codes::ENTRIES,
-];
+/// The codes of a dependency that the command line does not name.
+pub use overlane_delivery::codes::ENTRIES as DELIVERY;
 
 pub const ENTRIES: &[Entry] = &[
     entry(

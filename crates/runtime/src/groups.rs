@@ -190,6 +190,29 @@ impl Group {
         }
     }
 
+    /// Like [`post`](Self::post), but safe to repeat: for 7 days, the same `key` and bodies return
+    /// the first posts, also after a restart.
+    ///
+    /// # Errors
+    /// Those of [`post`](Self::post), and [`GroupsError::KeyReused`] if the bodies differ.
+    pub async fn post_once(
+        &self,
+        key: &str,
+        bodies: Vec<Vec<u8>>,
+    ) -> Result<Vec<Posted>, GroupsError> {
+        let (ask, groups) = (
+            Ask::Post {
+                group: self.id,
+                bodies,
+            },
+            &self.node.parts().groups,
+        );
+        match groups.ask_with_key(ask, Some(key.to_owned())).await? {
+            Reply::Posted(posted) => Ok(posted),
+            _ => Err(GroupsError::Closed),
+        }
+    }
+
     /// Reads up to `most` local posts, starting at number `from`. The limit is [`PAGE_MAX`]. The
     /// page can have gaps where posts have not been synced yet.
     ///

@@ -21,7 +21,6 @@ mod messages;
 mod node;
 mod outcome;
 mod overlay;
-mod peer_codes;
 mod places;
 mod profile;
 mod quota;

@@ -1,6 +1,8 @@
 //! Link signalling without I/O: offers and answers, session descriptions, the link registry and
 //! redialling. Native links, browser links and the simulator all build on it.
 
+#[doc(hidden)]
+pub mod codes;
 pub mod credential;
 pub mod error;
 pub mod fallback;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::stream::unfold;
 use overlane_runtime::Node;
@@ -15,7 +16,7 @@ use tokio::sync::watch;
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked, bytes};
+use super::extract::{Answer, Asked, bytes, idempotency_key};
 use super::json::Json;
 use super::object::Object;
 use super::state::Shared;
@@ -403,12 +404,20 @@ pub(super) async fn join(
 
 /// Posts to a group.
 #[utoipa::path(post, path = "/v1/groups/post", request_body = PostRequest,
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first posts.")),
     responses((status = 200, description = "success", body = PostedReport), Refused))]
-pub(super) async fn post(State(daemon): Shared, asked: Asked<PostRequest>) -> Answer<PostedReport> {
+pub(super) async fn post(
+    State(daemon): Shared,
+    headers: HeaderMap,
+    asked: Asked<PostRequest>,
+) -> Answer<PostedReport> {
     let Json(Object(PostRequest { group, bodies })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
     let bodies: Result<Vec<_>, _> = bodies.iter().map(|body| bytes("bodies", body)).collect();
-    let posted = group.post(bodies?).await?;
+    let posted = match idempotency_key(&headers)? {
+        Some(key) => group.post_once(&key, bodies?).await?,
+        None => group.post(bodies?).await?,
+    };
     let posts = posted.into_iter().map(|post| PostedPost {
         id: post.id.to_string(),
         seq: post.seq,

@@ -40,6 +40,8 @@ pub(crate) enum GroupInput {
 /// A request about groups, and who waits for its answer.
 pub(crate) struct GroupAsk {
     ask: Ask,
+    /// The idempotency key of a post.
+    key: Option<String>,
     reply: oneshot::Sender<Result<Reply, GroupsError>>,
 }
 
@@ -113,7 +115,15 @@ impl GroupDoor {
     }
 
     pub(crate) async fn ask(&self, ask: Ask) -> Result<Reply, GroupsError> {
-        self.request(|reply| GroupInput::Ask(GroupAsk { ask, reply }))
+        self.ask_with_key(ask, None).await
+    }
+
+    pub(crate) async fn ask_with_key(
+        &self,
+        ask: Ask,
+        key: Option<String>,
+    ) -> Result<Reply, GroupsError> {
+        self.request(|reply| GroupInput::Ask(GroupAsk { ask, key, reply }))
             .await
     }
 
@@ -180,11 +190,16 @@ impl<S: LogStore> Machine for GroupMachine<S> {
         match input {
             GroupInput::Heard(heard) => feed_groups(&mut self.groups, heard, now),
             GroupInput::Signer(signer) => self.groups.sign_with(signer),
-            GroupInput::Ask(GroupAsk { ask, reply }) => {
+            GroupInput::Ask(GroupAsk { ask, key, reply }) => {
                 let id = AskId(self.next_ask);
                 self.next_ask += 1;
                 self.asked.insert(id, reply);
-                self.groups.ask(id, ask, now);
+                match (ask, key) {
+                    (Ask::Post { group, bodies }, Some(key)) => {
+                        self.groups.post_once(id, group, &bodies, &key, now)
+                    }
+                    (ask, _) => self.groups.ask(id, ask, now),
+                }
             }
             GroupInput::Refused(group, reply) => {
                 let _ = reply.send(self.groups.refused_posts(group));

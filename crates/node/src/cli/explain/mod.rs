@@ -29,12 +29,14 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
         overlane_core::codes::ENTRIES,
         overlane_relay::codes::ENTRIES,
         overlane_storage_postgres::codes::ENTRIES,
+        overlane_peer::codes::ENTRIES,
         overlane_link::codes::ENTRIES,
+        overlane_runtime::codes::DELIVERY,
         overlane_runtime::codes::ENTRIES,
         overlane_daemon::codes::ENTRIES,
         codes::ENTRIES,
     ];
-    let crates = crates.into_iter().chain(overlane_runtime::codes::INHERITED);
+    let crates = crates.into_iter().chain(overlane_peer::codes::INHERITED);
     crates.flatten()
 }
 

@@ -239,6 +239,34 @@ fn json_fields_take_durations() {
 }
 
 #[test]
+fn a_group_post_with_a_key_is_posted_once() {
+    let place = Place::with_node();
+    let mut daemon = place.daemon();
+    assert_eq!(place.overlane(["group", "create", "team"]).code, 0);
+    let send = |key: &str, bodies: &[&str]| {
+        let headers = [JSON, &format!("Idempotency-Key: {key}")];
+        let request = json!({"group": "team", "bodies": bodies});
+        post(&place, "/v1/groups/post", &headers, request.to_string()).json()
+    };
+    let first = std::thread::scope(|scope| {
+        let sends = [(); 4].map(|()| scope.spawn(|| send("a\"b", &["61", "62"])));
+        sends.map(|it| it.join().unwrap())
+    });
+    assert!(first[0]["posts"][1]["seq"].is_u64() && first.iter().all(|it| *it == first[0]));
+    daemon.running.kill();
+    let _daemon = place.daemon();
+    assert_eq!(send(r#""a\"b""#, &["61", "62"]), first[0]);
+    for other in [&["6162"][..], &["61"], &["61", "62", "63"]] {
+        assert_eq!(send("a\"b", other)["error"], "group/key_reused");
+    }
+    send("next", &["61"]);
+    assert_eq!(
+        place.overlane(["group", "log", "team"]).out.lines().count(),
+        3
+    );
+}
+
+#[test]
 fn the_document_has_unique_operations_and_declares_durations() {
     let document = serde_json::to_value(overlane_node::api::openapi()).unwrap();
     let mut ids = BTreeSet::new();

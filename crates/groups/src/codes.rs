@@ -1,0 +1,153 @@
+//! The codes of this crate's errors, with their meanings and remedies.
+
+use overlane_core::catalogue::{DISK_OR_DAMAGE, Entry, LOGS_CORRUPT, NOTHING, START, entry};
+
+pub const ENTRIES: &[Entry] = &[
+    entry(
+        "group/alone",
+        "This node is the group's only host, so there is no other host to sync with.",
+        NOTHING,
+    ),
+    entry(
+        "group/asks_full",
+        "Too many group requests are waiting for replies from other nodes.",
+        "retry when some have finished",
+    ),
+    entry(
+        "group/bad_name",
+        "The group name is empty, too long or contains control characters.",
+        "use 1 to 64 bytes of text on one line",
+    ),
+    entry(
+        "group/closed",
+        "The node or its group worker has stopped.",
+        START,
+    ),
+    entry(
+        "group/evicted_unconfirmed",
+        "This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.",
+        "post it again if the group lacks it, and raise `groups.keep_posts`, `groups.keep_max_bytes` \
+         or `groups.keep_ms` on this node",
+    ),
+    entry(
+        "group/full",
+        "The node has reached its limit of 1,024 groups.",
+        "leave a group with `{overlane} group leave GROUP`",
+    ),
+    entry(
+        "group/in_already",
+        "The account is already in the group.",
+        NOTHING,
+    ),
+    entry(
+        "group/key_reused",
+        "The idempotency key was already used for different posts to this group. Nothing was posted.",
+        "use a new key for new posts",
+    ),
+    entry(
+        "group/known_already",
+        "This node has already joined the group.",
+        "find its local name with `{overlane} group list`",
+    ),
+    entry(
+        "group/member_key_unknown",
+        "The owner was restored from a backup and lacks the public key of a member who was added \
+         after it.",
+        "invite that member again by its did:key, or remove it; `{overlane} group list --json` \
+         lists the members",
+    ),
+    entry(
+        "group/name_taken",
+        "Another group on this node already has that name.",
+        "choose another name; when joining, use `{overlane} group join TICKET --name NAME`",
+    ),
+    entry(
+        "group/no_answer",
+        "The group's host did not reply in time.",
+        "check that the host is running and has joined the group; the node retries automatically",
+    ),
+    entry(
+        "group/no_roster",
+        "The node has joined the group but has not received the member list from a host yet.",
+        "wait until a host is reachable; `{overlane} group list` shows the last error",
+    ),
+    entry(
+        "group/no_sealing_key",
+        "The group key cannot be encrypted to this type of account.",
+        "use an Ed25519 account, the default of `overlane init`",
+    ),
+    entry(
+        "group/no_store",
+        "The node was built without a group store, so groups are disabled.",
+        "start it with `Node::open`, or call `NodeBuilder::logs_store`",
+    ),
+    entry(
+        "group/not_a_host",
+        "This node's copy of the roster does not list that node as a host.",
+        "list the hosts with `{overlane} group list`; if the host was just added, run `{overlane} \
+         group sync GROUP` first",
+    ),
+    entry(
+        "group/not_here",
+        "The host refused the request because its roster does not list this node.",
+        "ask the group's owner whether this node is still a member",
+    ),
+    entry(
+        "group/not_in",
+        "The account is not in the group.",
+        "list the members with `{overlane} group list --json`",
+    ),
+    entry(
+        "group/not_known",
+        "This node has not joined the group, or has left it.",
+        "join it with `{overlane} group join TICKET`",
+    ),
+    entry(
+        "group/not_owner",
+        "Only the group's owner can add or remove members.",
+        "ask the owner to make the change",
+    ),
+    entry(
+        "group/owner_stays",
+        "The owner cannot leave while the group has other members, because nobody else can change \
+         the roster.",
+        "remove them first with `{overlane} group remove GROUP DID`",
+    ),
+    entry(
+        "group/posts_waiting",
+        "Too many posts are waiting for the group's host to confirm them. The new post was not \
+         accepted.",
+        "retry when the host is reachable, or switch to another host with `{overlane} group sync \
+         GROUP --host DID`",
+    ),
+    entry(
+        "group/store_corrupt",
+        "A record in the group store is corrupt.",
+        LOGS_CORRUPT,
+    ),
+    entry(
+        "group/store_failed",
+        "The group store is damaged or cannot be written, so groups are unavailable.",
+        DISK_OR_DAMAGE,
+    ),
+    entry(
+        "group/store_unreadable",
+        "The group store cannot be read.",
+        "check the permissions of the home's `groups` directory, then run `{overlane} store verify`",
+    ),
+    entry(
+        "group/too_many_posts",
+        "The request contains more than 1,024 posts.",
+        "split it into smaller requests",
+    ),
+    entry(
+        "group/unreachable",
+        "The group's host is unreachable.",
+        "diagnose the route with `{overlane} doctor peer DID`",
+    ),
+    entry(
+        "leaf/cannot_host",
+        "The ticket invites this node to host a group, but a leaf hosts only the groups that it created.",
+        "ask the owner to remove this node and invite it without --host, or set `role` to \"ring\"",
+    ),
+];
