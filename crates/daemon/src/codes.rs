@@ -81,7 +81,7 @@ pub const ENTRIES: &[Entry] = &[
         "api/no_token",
         "The request has no API token, or the wrong one.",
         "send `Authorization: Bearer TOKEN` with the contents of the file api.token in the home \
-         directory",
+         directory, or with an application's token from `{overlane} app new-token NAME`",
     ),
     entry(
         "api/not_hex",

@@ -64,10 +64,10 @@ impl App {
 
     fn validate(&self) -> Result<(), DeliveryError> {
         check_namespace(self.name.as_bytes())?;
-        let is_odd = |it: char| it == '*' || it.is_whitespace() || it.is_control();
+        let is_odd = |it: char| !it.is_alphanumeric() && !"-_./:@".contains(it);
         if self.name.split('.').any(str::is_empty) || self.name.contains(is_odd) {
             return Err(invalid(format!(
-                "{:?} cannot name an application: use a namespace such as billing or com.example.shop, without spaces or *",
+                "{:?} cannot name an application: use letters, digits and - _ / : @, with single dots between them, as in com.example.shop",
                 self.name
             )));
         }

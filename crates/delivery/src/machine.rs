@@ -640,7 +640,7 @@ impl Queues {
                 Some(Response::Done)
             }
             Request::Stats => Some(Response::Stats(self.read_stats()?)),
-            Request::App(request) => Some(self.serve_app(request)?),
+            Request::App(request) => Some(Response::Apps(self.serve_app(request)?)),
             Request::As(grant, request) => self.serve_as(id, grant, *request)?,
         })
     }

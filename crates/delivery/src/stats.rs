@@ -82,7 +82,7 @@ pub struct QueueStats {
     pub blocked_senders: Vec<Did>,
     /// Those of them that are held back in undeclared namespaces.
     pub blocked_undeclared: Vec<Did>,
-    /// The applications, by name. The depths and budgets above include theirs.
+    /// The applications, by name. `outbox` and `queue` count their messages, but not their bytes.
     pub apps: Vec<crate::AppStats>,
     /// Whether a lack of disk space, and not a budget, holds senders back or would refuse a send.
     pub disk_full: bool,

@@ -37,6 +37,7 @@
 //! | [`Receiver`](delivery::Receiver) | [`Node::receiver`] | Consuming and acknowledging |
 //! | [`Outbox`](delivery::Outbox) | [`Node::outbox`] | Batches, states, cancelling and retrying |
 //! | [`ReceiveQueue`](delivery::ReceiveQueue) | [`Node::queue`] | Waiting and parked messages |
+//! | [`Apps`](delivery::Apps), [`AppHandle`](delivery::AppHandle) | [`Node::apps`], [`Node::app`] | Keeping several programs apart |
 //! | [`Contacts`](contacts::Contacts) | [`Node::contacts`] | Naming and blocking accounts |
 //!
 //! ```

@@ -13,7 +13,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Duration, timeout};
 
 use crate::builder::NodeBuilder;
-use crate::delivery::QueueClient;
+use crate::delivery::{Grant, QueueClient};
 use crate::error::NodeError;
 use crate::membership::Registrar;
 use crate::messages::Messages;
@@ -49,6 +49,8 @@ const UP_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Node {
     parts: Arc<Shared>,
+    /// The application that this handle's queues are confined to.
+    grant: Option<Arc<Grant>>,
 }
 
 struct Shared {
@@ -93,6 +95,7 @@ impl Node {
                 parts,
                 stop_listening,
             }),
+            grant: None,
         }
     }
 
@@ -354,7 +357,18 @@ impl Node {
     #[cfg(feature = "postgres")]
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + use<> {
         let weak = Arc::downgrade(&self.parts);
-        move || weak.upgrade().map(|parts| Self { parts })
+        move || weak.upgrade().map(|parts| Self { parts, grant: None })
+    }
+
+    pub(crate) fn confined(&self, grant: Arc<Grant>) -> Self {
+        Self {
+            parts: Arc::clone(&self.parts),
+            grant: Some(grant),
+        }
+    }
+
+    pub(crate) fn queues(&self) -> QueueClient {
+        self.parts().queues.with_grant(self.grant.clone())
     }
 
     pub(crate) fn parts(&self) -> &Parts {

@@ -16,6 +16,7 @@ use super::state::Shared;
 /// The fields that hold a DID, or a list of them. Other fields can hold a peer's text.
 pub(super) const FIELDS: &[&str] = &[
     "account",
+    "allow",
     "asks",
     "author",
     "by",

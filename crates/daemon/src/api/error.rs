@@ -79,6 +79,9 @@ pub enum ApiError {
     /// A TCP request has no valid token.
     #[error("missing or invalid API token")]
     NoToken,
+    /// The store that has the applications' tokens is unavailable. It has the code of that failure.
+    #[error("the token cannot be checked, because the node's queue store has failed")]
+    TokenUnchecked,
     /// Another watcher is connected.
     #[error("another watcher is already connected")]
     Watched,
@@ -222,6 +225,7 @@ impl Coded for ApiError {
             Self::HostNotAllowed => "api/host_not_allowed",
             Self::OriginNotAllowed => "api/origin_not_allowed",
             Self::NoToken => "api/no_token",
+            Self::TokenUnchecked => "delivery/store_failed",
             Self::Watched => "api/watched",
             Self::NotWatching => "api/not_watching",
             Self::Stopping => "api/stopping",
@@ -287,6 +291,7 @@ impl Coded for ApiError {
             Self::Inbox(error) => error.fault(),
             Self::NoDashboard { .. } => Fault::RefusedByBound,
             Self::NoUrl => Fault::Usage,
+            Self::TokenUnchecked => Fault::StoreFailedClosed,
             Self::TicketOfOtherNetwork { .. } => Fault::Usage,
             Self::Contact(error) => error.fault(),
             Self::Delivery(error) => error.fault(),
@@ -356,6 +361,8 @@ impl ApiError {
                 }),
                 _,
             ) if needed_bytes > budget_bytes || *used_bytes == 0 => StatusCode::PAYLOAD_TOO_LARGE,
+            (Self::Delivery(DeliveryError::UnknownApp { .. }), _) => StatusCode::NOT_FOUND,
+            (Self::Delivery(DeliveryError::Forbidden { .. }), _) => StatusCode::FORBIDDEN,
             (Self::NoToken, _) => StatusCode::UNAUTHORIZED,
             (Self::HostNotAllowed | Self::OriginNotAllowed, _) => StatusCode::FORBIDDEN,
             (

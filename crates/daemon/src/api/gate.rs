@@ -5,7 +5,8 @@
 //!
 //! - Its `Host` is on the allow list, which defeats DNS rebinding.
 //! - It has no `Origin`, or one on the allow list.
-//! - It carries the token, which only someone who can read the home knows.
+//! - It carries the token, which only someone who can read the home knows. An application's token
+//!   passes too, and is then checked and confined on every listener alike.
 //!
 //! No CORS headers are sent, so other pages cannot read a response. The dashboard's static files
 //! contain no node data and need no token, but pass the other checks. Refusals are counted by code.
@@ -23,10 +24,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use overlane_core::{Coded, Fault};
+use overlane_runtime::delivery::APP_TOKEN_PREFIX;
 use zeroize::Zeroizing;
 
 use super::error::ApiError;
@@ -160,10 +162,7 @@ impl Gate {
             return Err(ApiError::OriginNotAllowed);
         }
         let mut given = headers.get_all(AUTHORIZATION).iter();
-        let token = given.next().and_then(|it| it.to_str().ok());
-        let token = token.and_then(|it| it.split_once(' '));
-        let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let token = token.map(|(_, token)| token.trim_start());
+        let token = given.next().and_then(bearer);
         let right = token.is_some_and(|token| same(token, &self.token)) && given.next().is_none();
         right.then_some(()).ok_or(ApiError::NoToken)
     }
@@ -196,6 +195,17 @@ impl Gate {
     }
 }
 
+/// The first bearer token that has the form of an application's.
+pub(super) fn app_token(headers: &HeaderMap) -> Option<&str> {
+    let mut tokens = headers.get_all(AUTHORIZATION).iter().filter_map(bearer);
+    tokens.find(|it| it.starts_with(APP_TOKEN_PREFIX))
+}
+
+fn bearer(header: &HeaderValue) -> Option<&str> {
+    let (scheme, token) = header.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
 /// A header's value in lower case, and whether the header is duplicated.
 fn text(headers: &HeaderMap, name: HeaderName) -> (Option<String>, bool) {
     let mut all = headers.get_all(name).iter();
@@ -220,7 +230,7 @@ pub(super) struct Turned {
 }
 
 impl Turned {
-    fn count(&self, refused: &ApiError) {
+    pub(super) fn count(&self, refused: &ApiError) {
         let counter = match refused {
             ApiError::HostNotAllowed => &self.host,
             ApiError::OriginNotAllowed => &self.origin,
@@ -247,6 +257,8 @@ impl Turned {
 pub(super) struct Guard {
     pub(super) gate: Arc<Gate>,
     pub(super) turned: Arc<Turned>,
+    /// Whether the routes behind it check applications' tokens. A standby cannot.
+    pub(super) confines_apps: bool,
 }
 
 impl Guard {
@@ -268,7 +280,16 @@ impl Guard {
 
 /// Middleware that applies the gate to API requests.
 pub(super) async fn guard(State(guard): State<Guard>, request: Request, next: Next) -> Response {
-    let checked = guard.gate.check(request.headers());
+    let checked = match guard.gate.check(request.headers()) {
+        Err(ApiError::NoToken) if app_token(request.headers()).is_some() => {
+            if !guard.confines_apps {
+                let why = "only the active daemon can check an application's token".to_owned();
+                return ApiError::Standby { why }.into_response();
+            }
+            Ok(())
+        }
+        checked => checked,
+    };
     guard.let_in(checked, request, next).await
 }
 
@@ -363,8 +384,6 @@ fn read(path: &Path) -> Result<Option<Zeroizing<String>>, GateError> {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
-
     use super::*;
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! The values come from [`StatusReport`] and the report of limits at the time of the request. They
 //! therefore agree with `overlane status`, and cost nothing between requests. One table of families
-//! generates both the text and the documentation page. Labels hold only fixed words and codes,
-//! never a DID or an address, so their cardinality is bounded.
+//! generates both the text and the documentation page. Labels hold only fixed words, codes and the
+//! names of applications, never a DID or an address, so their cardinality is bounded.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use super::queue_status::{DeliveryReport, FullStatusReport};
+use super::queue_status::{AppReport, DeliveryReport, FullStatusReport};
 use super::sql_status::SqlReport;
 use super::types::{BoundReport, LaneReport, StatusReport};
 
@@ -412,6 +412,50 @@ const FAMILIES: &[Family] = &[
         |sample| of_delivery(sample, |it| one(it.blocked_senders.len() as f64)),
     ),
     gauge(
+        "app_outbox_messages",
+        &["app"],
+        "Pending messages of an application",
+        |sample| of_apps(sample, |it| it.outbox.messages as f64),
+    ),
+    gauge(
+        "app_outbox_used_ratio",
+        &["app"],
+        "The used fraction of an application's outbox budget",
+        |sample| {
+            of_apps(sample, |it| {
+                it.outbox.bytes as f64 / it.outbox.max_bytes as f64
+            })
+        },
+    ),
+    gauge(
+        "app_queue_messages",
+        &["app"],
+        "Unacknowledged received messages of an application",
+        |sample| of_apps(sample, |it| it.queue.messages as f64),
+    ),
+    gauge(
+        "app_queue_used_ratio",
+        &["app"],
+        "The used fraction of an application's budget in the receive queue",
+        |sample| {
+            of_apps(sample, |it| {
+                it.queue.bytes as f64 / it.queue.max_bytes as f64
+            })
+        },
+    ),
+    gauge(
+        "app_blocked_senders",
+        &["app"],
+        "Senders that wait because their share of an application's budget is full",
+        |sample| of_apps(sample, |it| it.blocked_senders.len() as f64),
+    ),
+    counter(
+        "app_refused_messages",
+        &["app"],
+        "Messages from senders that an application does not allow",
+        |sample| of_apps(sample, |it| it.refused as f64),
+    ),
+    gauge(
         "outbox_destinations",
         &["code"],
         "Destinations with pending messages, by the reason why they wait, or none",
@@ -696,6 +740,11 @@ fn of_bounds(sample: &Sample, value: fn(&BoundReport) -> u64) -> Vec<Value> {
 
 fn of_delivery(sample: &Sample, values: fn(&DeliveryReport) -> Vec<Value>) -> Vec<Value> {
     sample.delivery.as_ref().map_or_else(Vec::new, values)
+}
+
+fn of_apps(sample: &Sample, value: fn(&AppReport) -> f64) -> Vec<Value> {
+    let apps = sample.delivery.iter().flat_map(|it| &it.apps);
+    apps.map(|it| (vec![it.name.clone()], value(it))).collect()
 }
 
 fn of_sql(sample: &Sample, values: fn(&SqlReport) -> Vec<Value>) -> Vec<Value> {

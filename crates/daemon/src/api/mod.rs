@@ -9,6 +9,8 @@
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `GET /v1/urls` | [`UrlsReport`] |
+//! | `GET /v1/apps` | [`AppsReport`] |
+//! | `POST /v1/apps` with [`AddAppRequest`], `DELETE /v1/apps`, `POST /v1/apps/token` | [`AppChanged`] |
 //! | `GET /v1/contacts` | [`ContactsReport`] |
 //! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock` | [`ContactChanged`] |
 //! | `GET /v1/peers` | [`FullPeersReport`], which extends [`PeersReport`] |
@@ -61,10 +63,12 @@
 //! another user is refused by its credentials. On TCP, if that is switched on, [`Gate`] stands before it.
 
 mod advertised;
+mod apps;
 mod backup;
 mod body;
 mod caller;
 mod client;
+mod confine;
 mod contact_names;
 mod contacts;
 mod dashboard;
@@ -105,6 +109,7 @@ mod urls;
 pub use crate::home::ALLOWED_MAX;
 pub use crate::words::{counted, instant};
 pub use advertised::AdvertisedReport;
+pub use apps::{AddAppRequest, AppChanged, AppsReport, ByteSize};
 #[doc(hidden)]
 pub use backup::BackupLine;
 pub use client::{Call, Client, ClientError, Connection, Lines};
@@ -132,7 +137,7 @@ pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use mode::{FullHealthReport, ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
 pub use overlay::{InvitationReport, InviteReport, InviteRequest, MemberReport, OverlayReport};
-pub use queue_status::{BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
+pub use queue_status::{AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
 pub use references::{
     DropRequest, FetchLine, FetchRequest, FileReport, RawPart, ReasonReport, ReferenceReport,
     ReferencesReport, RevokeRequest, ShareRequest, SharedContent, SharedReport, TicketReport,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use overlane_core::Did;
-use overlane_runtime::delivery::{DeliveryError, Depth, QueueStats};
+use overlane_runtime::delivery::{AppDepth, AppStats, DeliveryError, Depth, QueueStats};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -53,6 +53,12 @@ pub struct DeliveryReport {
     pub parked: u64,
     /// Senders that wait because their share of the receive queue is full.
     pub blocked_senders: Vec<String>,
+    /// Those of them that wait in namespaces of no application.
+    #[serde(default)]
+    pub blocked_undeclared: Vec<String>,
+    /// The applications. `outbox` and `queue` count their messages, but not their bytes.
+    #[serde(default)]
+    pub apps: Vec<AppReport>,
     /// Whether a lack of disk space holds senders back or would refuse a send.
     #[serde(default)]
     pub disk_full: bool,
@@ -75,6 +81,64 @@ pub struct DepthReport {
     pub max_bytes: u64,
     /// The age of the oldest message; zero if the queue is empty.
     pub oldest_age_ms: u64,
+}
+
+/// An application and its queues.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AppReport {
+    /// It owns this namespace and those below `NAME.`.
+    pub name: String,
+    /// The DIDs that may send to it. If this is empty, any node may.
+    pub allow: Vec<String>,
+    /// The pending messages that were sent since it was declared.
+    pub outbox: AppDepthReport,
+    /// Why they are waiting, as an error code.
+    pub problem: Option<String>,
+    /// Its unacknowledged messages in the receive queue.
+    pub queue: AppDepthReport,
+    /// Senders that wait because their share of its budget is full.
+    pub blocked_senders: Vec<String>,
+    /// Messages from senders that it does not allow, since the node started.
+    pub refused: u64,
+}
+
+/// How full an application's part of a queue is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AppDepthReport {
+    /// Messages in it.
+    pub messages: u64,
+    /// Bytes charged to its budget.
+    pub bytes: u64,
+    /// Its budget.
+    pub max_bytes: u64,
+}
+
+impl AppReport {
+    /// Whether it has used four fifths of its outbox budget.
+    pub fn outbox_is_nearly_full(&self) -> bool {
+        self.outbox.bytes.saturating_mul(5) >= self.outbox.max_bytes.saturating_mul(4)
+    }
+}
+
+impl From<&AppStats> for AppReport {
+    fn from(stats: &AppStats) -> Self {
+        let depth = |of: AppDepth| AppDepthReport {
+            messages: of.messages,
+            bytes: of.bytes,
+            max_bytes: of.budget_bytes,
+        };
+        Self {
+            name: stats.app.name.clone(),
+            allow: stats.app.senders.iter().map(Did::to_string).collect(),
+            outbox: depth(stats.outbox),
+            problem: stats.problem.map(str::to_owned),
+            queue: depth(stats.queue),
+            blocked_senders: stats.blocked_senders.iter().map(Did::to_string).collect(),
+            refused: stats.refused,
+        }
+    }
 }
 
 /// The pending messages to one destination.
@@ -147,6 +211,12 @@ impl From<QueueStats> for DeliveryReport {
             retrying: stats.retrying,
             parked: stats.parked,
             blocked_senders: stats.blocked_senders.iter().map(Did::to_string).collect(),
+            blocked_undeclared: stats
+                .blocked_undeclared
+                .iter()
+                .map(Did::to_string)
+                .collect(),
+            apps: stats.apps.iter().map(AppReport::from).collect(),
             disk_full: stats.disk_full,
             expired_bytes: stats.expired_bytes,
             counters: counters

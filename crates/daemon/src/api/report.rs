@@ -133,6 +133,21 @@ pub(super) fn streams(peer: &Peer) -> StreamsReport {
     }
 }
 
+/// Names the applications that are full. The node stays healthy, because it serves the others.
+fn full_apps(full: &FullStatusReport) -> String {
+    let mut text = String::new();
+    for app in full.delivery.iter().flat_map(|it| &it.apps) {
+        let name = &app.name;
+        if !app.blocked_senders.is_empty() {
+            text += &format!("; the receive queue of the application {name} is full");
+        }
+        if app.outbox_is_nearly_full() {
+            text += &format!("; the outbox of the application {name} is full or nearly full");
+        }
+    }
+    text
+}
+
 /// Whether the node is healthy, which requires working stores.
 pub(super) fn health(full: &FullStatusReport) -> HealthReport {
     let status = &full.node;
@@ -181,7 +196,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
         }
         (None, None) => HealthReport {
             healthy: true,
-            why: counted(up, "link"),
+            why: counted(up, "link") + &full_apps(full),
             links: up,
         },
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::HttpBody;
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::EXPECT;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -24,6 +24,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::caller::Caller;
+use super::confine::Confiner;
 use super::error::{ApiError, Refused};
 use super::extract::REQUEST_MAX_BYTES;
 use super::gate::{self, Gate, Guard, by_address};
@@ -35,7 +36,7 @@ use super::state::dashboard::ProblemCheck;
 use super::state::watching::Watching;
 use super::state::{Daemon, OpenedStore, Renewal, Shared, stopped};
 use super::{
-    backup, body, contact_names, contacts, dashboard, delivery, groups, handlers, inbox,
+    apps, backup, body, contact_names, contacts, dashboard, delivery, groups, handlers, inbox,
     references, share_copies, story, streams, upload,
 };
 use crate::home::Home;
@@ -197,6 +198,8 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
             handlers::drop_peer
         ))
         .routes(routes!(contacts::list, contacts::add, contacts::remove))
+        .routes(routes!(apps::list_apps, apps::add_app, apps::remove_app))
+        .routes(routes!(apps::replace_app_token))
         .routes(routes!(contacts::block))
         .routes(routes!(contacts::unblock))
         .routes(routes!(super::overlay::show_overlay))
@@ -261,16 +264,30 @@ async fn document() -> Response {
     Json(openapi()).into_response()
 }
 
-fn router(daemon: Arc<Daemon>) -> Router {
+fn all_routes() -> Router<Arc<Daemon>> {
     let (router, _) = routes().split_for_parts();
     router
         .fallback(|| async { ApiError::NoSuchRequest })
         .method_not_allowed_fallback(|| async { ApiError::WrongMethod })
-        .layer(middleware::from_fn_with_state(
-            Arc::clone(&daemon),
-            around_route,
-        ))
+}
+
+fn router(daemon: Arc<Daemon>) -> Router {
+    let confiner = Confiner::new(Arc::clone(&daemon), |confined| {
+        let around = middleware::from_fn_with_state(Arc::clone(&confined), around_route);
+        all_routes().layer(around).with_state(confined)
+    });
+    all_routes()
+        .layer(middleware::from_fn_with_state(confiner, by_token))
         .with_state(daemon)
+}
+
+/// Takes a request with an application's token away from the node's own routes.
+async fn by_token(State(confiner): State<Arc<Confiner>>, request: Request, next: Next) -> Response {
+    let token = gate::app_token(request.headers()).map(str::to_owned);
+    match token {
+        Some(token) => confiner.serve(&token, request).await.into_response(),
+        None => around_route(State(Arc::clone(&confiner.daemon)), request, next).await,
+    }
 }
 
 /// Refuses a body that no route can read, and names the contacts in the response. It is one
@@ -299,6 +316,7 @@ fn serve_tcp(daemon: &Arc<Daemon>, listener: TcpListener, gate: Gate) {
     let guard = Guard {
         gate: Arc::new(gate),
         turned: Arc::clone(&daemon.turned),
+        confines_apps: true,
     };
     let guarded = middleware::from_fn_with_state(guard.clone(), gate::guard);
     let for_all = middleware::from_fn_with_state(guard, gate::guard_page);

@@ -58,6 +58,7 @@ impl StandbyApi {
         let guard = Guard {
             gate: Arc::new(gate),
             turned: Arc::default(),
+            confines_apps: false,
         };
         let guarded = middleware::from_fn_with_state(guard, gate::guard);
         let (router, limits) = (self.router().layer(guarded), ServerLimits::default());

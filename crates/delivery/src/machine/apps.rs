@@ -6,7 +6,7 @@
 use std::mem::take;
 
 use super::Queues;
-use crate::apps::{AppDepth, AppRequest, AppStats, Grant, owns};
+use crate::apps::{App, AppDepth, AppRequest, AppStats, Grant, owns};
 use crate::outbox::Operation;
 use crate::{
     DeliveryError, Filter, LeaseToken, MessageId, QueueStats, Request, RequestId, Response,
@@ -32,12 +32,32 @@ impl Grant {
 }
 
 impl Queues {
-    pub(super) fn serve_app(&mut self, request: AppRequest) -> Result<Response, DeliveryError> {
+    /// Serves a request for a node that is not running, and commits it. Unlike a
+    /// [`flush`](Self::flush), this transmits and expires nothing.
+    ///
+    /// # Errors
+    /// The request is invalid, or the store fails.
+    pub fn change_apps(&mut self, request: AppRequest) -> Result<Vec<App>, DeliveryError> {
+        if let Some(failure) = self.failure.clone() {
+            return Err(failure.into());
+        }
+        let changed = self.serve_app(request).and_then(|apps| {
+            self.queue.count_all(&mut self.cx)?;
+            self.cx.rows.commit()?;
+            Ok(apps)
+        });
+        if let Err(DeliveryError::StoreFailed(error)) = &changed {
+            self.fail(error.clone());
+        }
+        changed
+    }
+
+    pub(super) fn serve_app(&mut self, request: AppRequest) -> Result<Vec<App>, DeliveryError> {
         let cx = &mut self.cx;
         let app = match request {
             AppRequest::Authenticate(token) => {
                 let found = cx.apps.declared.iter().filter(|it| it.token == token);
-                return Ok(Response::Apps(found.map(|it| it.app.clone()).collect()));
+                return Ok(found.map(|it| it.app.clone()).collect());
             }
             AppRequest::Add(app, token) => {
                 let name = app.name.clone();
@@ -64,7 +84,7 @@ impl Queues {
         };
         self.queue.retry_blocked();
         self.end_lapsed_grants();
-        Ok(Response::Apps(app.into_iter().collect()))
+        Ok(app.into_iter().collect())
     }
 
     fn check_grant(&mut self, grant: &Grant) -> Result<(), DeliveryError> {
@@ -183,7 +203,6 @@ impl Queues {
         Ok(response)
     }
 
-    /// Adds each application's statistics, and its budgets to the totals.
     pub(super) fn report_apps(&self, stats: &mut QueueStats) {
         let cx = &self.cx;
         for declared in &cx.apps.declared {
@@ -191,7 +210,7 @@ impl Queues {
             let (messages, problem) = self.outbox.backlog_of(declared.name());
             let outbox = AppDepth {
                 messages,
-                bytes: cx.apps.outbox_bytes(number, cx.outbox_bytes),
+                bytes: cx.outbox_used(number),
                 budget_bytes: cx.outbox_budget(number),
             };
             let queue = AppDepth {
@@ -199,9 +218,6 @@ impl Queues {
                 bytes: declared.totals.bytes,
                 budget_bytes: cx.queue_budget(number),
             };
-            for (total, own) in [(&mut stats.outbox, outbox), (&mut stats.queue, queue)] {
-                total.budget_bytes = total.budget_bytes.saturating_add(own.budget_bytes);
-            }
             stats.apps.push(AppStats {
                 app,
                 outbox,
@@ -223,7 +239,12 @@ impl super::Context {
         own.unwrap_or(self.limits.outbox_bytes)
     }
 
-    /// The same in the receive queue.
+    /// The bytes that are charged to that budget.
+    pub(crate) fn outbox_used(&self, app: u64) -> u64 {
+        self.apps.outbox_bytes(app, self.outbox_bytes)
+    }
+
+    /// The budget in the receive queue.
     pub(crate) fn queue_budget(&self, app: u64) -> u64 {
         let own = self.apps.get(app).and_then(|it| it.app.queue_bytes);
         own.unwrap_or(self.limits.queue_bytes)

@@ -97,7 +97,7 @@ impl Outbox {
         (messages, needed_bytes): (usize, u64),
         room_bytes: u64,
     ) -> Result<(), DeliveryError> {
-        let used_bytes = cx.apps.outbox_bytes(app, cx.outbox_bytes);
+        let used_bytes = cx.outbox_used(app);
         let budget_bytes = cx.outbox_budget(app);
         let answered = self.answered.get(&to) > Some(&cx.now.steady_ms);
         let own = self.to(to).filter(|it| {

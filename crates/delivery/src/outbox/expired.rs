@@ -65,7 +65,7 @@ pub(super) fn evict(cx: &mut Context, key: &[u8]) -> Stored {
 
 /// Evicts rows until the rest fits the budget and takes no more disk space than it leaves free.
 pub(super) fn trim(cx: &mut Context) -> Stored {
-    let used = cx.apps.outbox_bytes(UNDECLARED, cx.outbox_bytes);
+    let used = cx.outbox_used(UNDECLARED);
     while cx.expired_bytes > cx.limits.outbox_bytes.saturating_sub(used)
         || (cx.expired_bytes > 0 && cx.expired_bytes > cx.rows.room())
     {

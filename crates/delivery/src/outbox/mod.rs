@@ -23,6 +23,7 @@ use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::replay::Now;
 
+use crate::apps::UNDECLARED;
 use crate::clock::{Clock, Step};
 use crate::id::{ConversationId, conversation_id};
 use crate::machine::Context;
@@ -418,7 +419,7 @@ impl Outbox {
             self.advance_bulk(cx)?;
         }
         expired::trim(cx)?;
-        self.high_water_bytes = self.high_water_bytes.max(cx.outbox_bytes);
+        self.high_water_bytes = self.high_water_bytes.max(cx.outbox_used(UNDECLARED));
         let due = self
             .timers
             .iter()
@@ -507,8 +508,8 @@ impl Outbox {
         stats.expired_bytes = cx.expired_bytes;
         stats.outbox = Depth {
             messages: stats.destinations.iter().map(|it| it.messages).sum(),
-            bytes: cx.outbox_bytes,
-            high_water_bytes: self.high_water_bytes.max(cx.outbox_bytes),
+            bytes: cx.outbox_used(UNDECLARED),
+            high_water_bytes: self.high_water_bytes.max(cx.outbox_used(UNDECLARED)),
             budget_bytes: cx.limits.outbox_bytes,
             oldest_age_ms: stats.destinations.first().map_or(0, |it| it.oldest_age_ms),
         };

@@ -148,6 +148,12 @@ impl ReceiveQueue {
         Ok(true)
     }
 
+    /// Moves all that are left.
+    pub(crate) fn count_all(&mut self, cx: &mut Context) -> Stored {
+        while self.count_backlog(cx)? {}
+        self.pages.write(cx)
+    }
+
     /// Moves the incomplete messages of a new application to it.
     pub(crate) fn adopt_partials(&mut self, cx: &mut Context, app: u64) -> Stored {
         for (from, first) in self.intake.partials() {

@@ -86,7 +86,7 @@ impl ReceiveQueue {
 
     /// Ends a round: serves consumers, writes, and answers senders.
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
-        self.high_water_bytes = self.high_water_bytes.max(self.bytes(cx));
+        self.high_water_bytes = self.high_water_bytes.max(self.pages.totals.bytes);
         let counting = self.count_backlog(cx)?;
         self.store_waiting(cx)?;
         self.serve(cx)?;
@@ -128,8 +128,8 @@ impl ReceiveQueue {
     pub(crate) fn report(&self, cx: &Context, stats: &mut QueueStats) {
         stats.queue = Depth {
             messages: self.pages.totals.messages,
-            bytes: self.bytes(cx),
-            high_water_bytes: self.high_water_bytes.max(self.bytes(cx)),
+            bytes: self.pages.totals.bytes,
+            high_water_bytes: self.high_water_bytes.max(self.pages.totals.bytes),
             budget_bytes: cx.limits.queue_bytes,
             oldest_age_ms: 0,
         };

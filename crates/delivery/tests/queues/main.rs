@@ -8,6 +8,7 @@
 )]
 
 mod acks;
+mod apps;
 mod backoff;
 mod bounded;
 mod calls;

@@ -1,5 +1,6 @@
 //! Command-line arguments and their help.
 
+mod apps;
 mod bench;
 mod contacts;
 mod delivery;
@@ -21,6 +22,7 @@ use clap::{Args, Parser, Subcommand};
 use overlane_node::api::ClassName;
 use overlane_node::input::parse_duration;
 
+pub(super) use apps::App;
 pub(super) use bench::Bench;
 pub(super) use contacts::Contact;
 use delivery::RECV_HELP;
@@ -147,6 +149,9 @@ pub(super) enum Command {
     /// Name, list and block other accounts
     #[command(subcommand, after_help = "Example: overlane contact add bob TICKET")]
     Contact(Contact),
+    /// Give a program its own order, budgets and API token
+    #[command(subcommand, after_help = "Example: overlane app add billing")]
+    App(App),
     /// Share a file or folder and print its ticket
     ///
     /// The node serves it from its current path, also after a restart, until you run

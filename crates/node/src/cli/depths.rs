@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use indicatif::HumanDuration;
 use overlane_node::api::{
-    BacklogReport, Client, DeliveryReport, DepthReport, FullStatusReport, SqlReport, counted,
+    AppDepthReport, AppReport, BacklogReport, Client, DeliveryReport, DepthReport,
+    FullStatusReport, SqlReport, counted,
 };
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
@@ -42,6 +43,31 @@ pub(super) fn depth(of: &DepthReport) -> String {
         "{}, {used} of {budget}",
         messages(of.messages, of.oldest_age_ms)
     )
+}
+
+/// An application's outbox and receive queue, with what holds them up.
+pub(super) fn of_app(app: &AppReport) -> (String, String) {
+    let depth = |of: &AppDepthReport| {
+        let (used, budget) = (size(of.bytes), size(of.max_bytes));
+        format!("{}, {used} of {budget}", counted(of.messages, "message"))
+    };
+    let (mut outbox, mut queue) = (depth(&app.outbox), depth(&app.queue));
+    if let Some(code) = &app.problem {
+        outbox += &format!(" ({code})");
+    }
+    if !app.blocked_senders.is_empty() {
+        let senders = list(app.blocked_senders.iter().cloned(), ", ");
+        queue += &format!(", full for {senders}");
+    }
+    (outbox, queue)
+}
+
+/// The senders that wait in namespaces of no application. An older daemon does not list them apart.
+pub(super) fn undeclared_senders(report: &DeliveryReport) -> &[String] {
+    match report.apps.is_empty() {
+        true => &report.blocked_senders,
+        false => &report.blocked_undeclared,
+    }
 }
 
 pub(super) fn backlog(of: &BacklogReport) -> String {
@@ -97,9 +123,15 @@ pub(super) fn summary(report: &DeliveryReport) -> Text {
     if report.disk_full {
         text.line("  the disk is full or nearly full, so new messages wait");
     }
-    let blocked = report.blocked_senders.iter();
+    let blocked = undeclared_senders(report).iter();
     text.append(indented(first_few(
         blocked.map(|it| format!("full for sender {it}")),
     )));
+    for app in &report.apps {
+        let (outbox, queue) = of_app(app);
+        text.line(format_args!("application {}", app.name))
+            .line(format_args!("  outbox: {outbox}"))
+            .line(format_args!("  receive queue: {queue}"));
+    }
     text
 }

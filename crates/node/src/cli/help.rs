@@ -23,7 +23,9 @@ const EVERYDAY: &[Group] = &[
 const OTHERS: &[Group] = &[
     (
         "Messages and files",
-        &["request", "queue", "ack", "nack", "receipt", "group", "ref"],
+        &[
+            "request", "queue", "ack", "nack", "app", "receipt", "group", "ref",
+        ],
     ),
     ("Network", &["id", "peer", "member", "route"]),
     (

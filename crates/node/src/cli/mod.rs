@@ -3,6 +3,7 @@
 
 mod advertise;
 mod api;
+mod apps;
 mod args;
 mod backup;
 mod bench;
@@ -157,6 +158,7 @@ fn run(
         Command::Status => status::status(&home, &output),
         Command::Peer(peer) => peers::peer(&home, peer, &output),
         Command::Contact(args) => contacts::contact(&home, &args, &output),
+        Command::App(args) => apps::app(&home, args, &output),
         Command::Invite(asked) => overlay::invite(&home, &asked, &output),
         Command::Member(asked) => members::member(&home, &asked, &output),
         Command::Join { ticket, wait } => join::join(&home, &ticket, wait, &output),

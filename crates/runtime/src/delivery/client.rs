@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
-    ConsumerId, DeliveryError, Disposition, MessageId, NewMessage, QueueStats, QueuedMessage,
-    Request, RequestId, Response, SendStatus, Tally,
+    App, ConsumerId, DeliveryError, Disposition, Grant, MessageId, NewMessage, QueueStats,
+    QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
 };
 use tokio::sync::{Semaphore, oneshot};
 
@@ -46,7 +46,7 @@ macro_rules! from_response {
     )*};
 }
 
-from_response!(Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
+from_response!(Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
 
 impl FromResponse for () {
     fn from_response(response: Response) -> Option<Self> {
@@ -54,9 +54,9 @@ impl FromResponse for () {
     }
 }
 
-/// Does not keep the node alive.
+/// Does not keep the node alive. With a grant, every request is confined to its application.
 #[derive(Clone)]
-pub(crate) struct QueueClient(Arc<Shared>);
+pub(crate) struct QueueClient(Arc<Shared>, Option<Arc<Grant>>);
 
 struct Shared {
     worker: Option<Worker<QueueInput>>,
@@ -78,7 +78,7 @@ impl fmt::Debug for QueueClient {
 impl QueueClient {
     pub(crate) fn new(worker: Option<Worker<QueueInput>>) -> Self {
         let submitted = Arc::new(Semaphore::new(SUBMITTED_MAX_BYTES as usize));
-        Self(Arc::new(Shared {
+        let shared = Shared {
             worker,
             next_id: AtomicU64::new(0),
             submitted,
@@ -86,7 +86,12 @@ impl QueueClient {
             in_sql: OnceLock::new(),
             #[cfg(feature = "postgres")]
             sql_health: OnceLock::new(),
-        }))
+        };
+        Self(Arc::new(shared), None)
+    }
+
+    pub(crate) fn with_grant(&self, grant: Option<Arc<Grant>>) -> Self {
+        Self(Arc::clone(&self.0), grant)
     }
 
     pub(crate) fn has_store(&self) -> bool {
@@ -122,10 +127,15 @@ impl QueueClient {
 
     /// Queues a request; `None` if no worker runs. The reply is then dropped.
     pub(super) fn post(&self, mut request: Request, reply: Option<Reply>) -> Option<RequestId> {
-        if let Request::Receive { filter, .. } = &mut request
-            && filter.namespace.is_none()
-        {
-            filter.except_namespaces.extend_from_slice(self.in_sql());
+        if let Request::Receive { filter, .. } | Request::Outlook(_, filter) = &mut request {
+            // Only the bridge gets here with a filter that lies within a route.
+            let own = filter.namespace.as_deref();
+            let routes = self.in_sql().iter();
+            let others = routes.filter(|route| own.is_none_or(|own| !matches(route, own)));
+            filter.except_namespaces.extend(others.cloned());
+        }
+        if let Some(grant) = &self.1 {
+            request = Request::As(Grant::clone(grant), Box::new(request));
         }
         let id = RequestId(self.next_id());
         self.0

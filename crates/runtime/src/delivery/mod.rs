@@ -5,6 +5,7 @@
 //! [acknowledged](Received::ack), so it comes again after a crash. Side effects are exactly-once if
 //! the program commits them together with the message's id.
 
+mod apps;
 mod client;
 mod handover;
 mod outbox;
@@ -15,10 +16,12 @@ mod request;
 mod sql;
 mod sql_status;
 
+pub use apps::{APP_TOKEN_PREFIX, AppHandle, Apps};
 pub(crate) use client::QueueClient;
 pub(crate) use handover::{HandOver, Handed};
 pub use outbox::{Outbox, SendHandle};
 pub use overlane_delivery::{
+    APP_SENDERS_MAX, APPS_MAX, App, AppDepth, AppStats, Grant,
     BATCH_MAX, BATCH_MAX_BYTES, BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DELAY_MAX_MS,
     DeliveryError, Depth, DestinationStats, Disposition, Filter, Hold, KEY_MAX_BYTES, LEASES_MAX,
     LeaseToken, MailInfo, MessageId, MessageInfo, Nack, NewMessage, Outlook, QueueCounters,

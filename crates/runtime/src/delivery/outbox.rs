@@ -9,7 +9,7 @@ use crate::Node;
 impl Node {
     /// The outbox: batch sends, and the states of sent messages.
     pub fn outbox(&self) -> Outbox {
-        Outbox(self.parts().queues.clone())
+        Outbox(self.queues())
     }
 }
 

@@ -13,7 +13,7 @@ use crate::Node;
 impl Node {
     /// The receive queue. To consume messages, use [`receiver`](Self::receiver).
     pub fn queue(&self) -> ReceiveQueue {
-        ReceiveQueue(self.parts().queues.clone())
+        ReceiveQueue(self.queues())
     }
 
     /// Depths, ages and counters of the outbox and the receive queue, and whether their store failed.
@@ -21,8 +21,7 @@ impl Node {
     /// # Errors
     /// The node has no queue store, or has shut down.
     pub async fn queue_stats(&self) -> Result<QueueStats, DeliveryError> {
-        self.parts()
-            .queues
+        self.queues()
             .ask_with(Request::Stats, |stats: Box<QueueStats>| *stats)
             .await
     }

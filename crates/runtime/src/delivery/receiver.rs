@@ -23,7 +23,7 @@ use crate::Node;
 impl Node {
     /// A consumer of the receive queue. Several consumers share the messages.
     pub fn receiver(&self) -> Receiver {
-        let client = self.parts().queues.clone();
+        let client = self.queues();
         let consumer = Arc::new(Consumer {
             id: client.new_consumer(),
             client,
@@ -75,7 +75,7 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// Receives only messages in this namespace.
+    /// Receives only messages in this namespace. `tele.*` selects `tele` and every namespace below it.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.filter.namespace = Some(namespace.into());
@@ -173,8 +173,7 @@ impl Receiver {
     pub fn outlook(
         &self,
     ) -> impl Future<Output = Result<Outlook, DeliveryError>> + Send + Unpin + use<> {
-        let (client, mut filter) = (&self.consumer.client, self.filter.clone());
-        filter.except_namespaces.extend_from_slice(client.in_sql());
+        let (client, filter) = (&self.consumer.client, self.filter.clone());
         client.ask(Request::Outlook(self.consumer.id, filter))
     }
 
@@ -196,7 +195,8 @@ impl Receiver {
         wait: bool,
     ) -> Poll<Result<(), DeliveryError>> {
         if let Some(namespace) = &self.filter.namespace
-            && self.consumer.client.in_sql().contains(namespace)
+            && (self.consumer.client.in_sql().iter())
+                .any(|route| overlane_delivery::matches(route, namespace))
         {
             let namespace = namespace.clone();
             return Poll::Ready(Err(DeliveryError::RoutedToSql { namespace }));

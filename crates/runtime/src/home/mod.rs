@@ -26,6 +26,7 @@
 //!
 //! All functions here block. Call them before the async runtime starts, or from a blocking task.
 
+mod apps;
 mod backup;
 mod config;
 mod database;

@@ -26,7 +26,7 @@ use crate::api::streams::{line, lines};
 pub(super) struct ConsumerParams {
     /// Only this sender's messages.
     from: Option<String>,
-    /// Only messages in this namespace.
+    /// Only messages in this namespace. `tele.*` selects `tele` and those below it.
     namespace: Option<String>,
     /// Only messages that waited while this node was offline.
     mail: Option<bool>,

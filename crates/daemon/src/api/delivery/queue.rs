@@ -46,7 +46,7 @@ pub(super) struct ReceiveParams {
     lease: Option<Period>,
     /// Only this sender's messages.
     from: Option<String>,
-    /// Only messages in this namespace.
+    /// Only messages in this namespace. `tele.*` selects `tele` and those below it.
     namespace: Option<String>,
     /// Go on with a sender's later messages while one waits for a retry.
     unordered: Option<bool>,
@@ -271,7 +271,7 @@ pub(super) struct ListParams {
     text: Option<bool>,
     /// Only this sender's messages.
     from: Option<String>,
-    /// Only messages in this namespace.
+    /// Only messages in this namespace. `tele.*` selects `tele` and those below it.
     namespace: Option<String>,
     /// The most to list. The default is 100.
     #[param(minimum = 1, maximum = 8192)]

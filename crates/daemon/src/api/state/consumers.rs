@@ -30,18 +30,26 @@ impl Consumer {
     }
 }
 
-/// The open consumers. Their connections own them.
+/// The open consumers. Their connections own them. The number names the caller that can use them.
 #[derive(Default)]
-pub(in crate::api) struct Consumers(Mutex<Registry>);
+pub(in crate::api) struct Consumers(Arc<Mutex<Registry>>, u64);
 
 #[derive(Default)]
 struct Registry {
     opened: u64,
+    callers: u64,
     draining: bool,
-    by_name: HashMap<String, Weak<Consumer>>,
+    by_name: HashMap<(u64, String), Weak<Consumer>>,
 }
 
 impl Consumers {
+    /// A view that finds only the consumers that it has registered.
+    pub(in crate::api) fn for_another_caller(&self) -> Self {
+        let mut registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        registry.callers += 1;
+        Self(Arc::clone(&self.0), registry.callers)
+    }
+
     pub(in crate::api) fn register(&self, consumer: &Arc<Consumer>) -> String {
         let mut registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         registry.by_name.retain(|_, it| it.strong_count() > 0);
@@ -51,7 +59,7 @@ impl Consumers {
         let name = format!("{:x}-{}", now.as_micros(), registry.opened);
         registry
             .by_name
-            .insert(name.clone(), Arc::downgrade(consumer));
+            .insert((self.1, name.clone()), Arc::downgrade(consumer));
         name
     }
 
@@ -62,7 +70,7 @@ impl Consumers {
         }
         registry
             .by_name
-            .get(name)
+            .get(&(self.1, name.to_owned()))
             .and_then(Weak::upgrade)
             .ok_or(ApiError::NoSuchConsumer)
     }

@@ -91,6 +91,28 @@ pub(super) enum Edit {
 }
 
 impl Daemon {
+    /// State for one application's requests. It shares no consumer with other callers.
+    pub(super) fn with_node(&self, node: Node) -> Self {
+        Self {
+            node,
+            home: self.home.clone(),
+            store: self.store.clone(),
+            logs: self.logs.clone(),
+            stopping: self.stopping.clone(),
+            watching: Watching::new(),
+            consumers: self.consumers.for_another_caller(),
+            uploads: Uploads::default(),
+            recent_keys: RecentKeys::default(),
+            dashboard: Dashboard::default(),
+            editing: Mutex::new(()),
+            tcp: OnceLock::new(),
+            turned: Arc::clone(&self.turned),
+            admissions: Admissions::new(),
+            renewal: OnceLock::new(),
+            serve_tcp: self.serve_tcp,
+        }
+    }
+
     /// The account that a request identifies.
     pub(super) fn resolve(&self, text: &str) -> Result<Did, ApiError> {
         Ok(self.node.resolve(text)?.did)

@@ -20,7 +20,7 @@ Exit code 1 if --timeout came before --count or --exec parked a message, 5 if th
 /// Selects messages of the receive queue.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Selection {
-    /// Only messages in this namespace
+    /// Only messages in this namespace; tele.* selects tele and those below it
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) namespace: Option<String>,
     /// Only messages from this node

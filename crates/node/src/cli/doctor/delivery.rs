@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{BacklogReport, DeliveryReport, DepthReport, counted};
+use overlane_node::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, counted};
 use overlane_node::home::Home;
 
 use super::{Finding, Step};
@@ -50,6 +50,10 @@ pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Result<Vec<Ste
     }
     report.destinations.retain(|it| it.to == did);
     report.blocked_senders.retain(|it| it == did);
+    report.blocked_undeclared.retain(|it| it == did);
+    report
+        .apps
+        .retain(|app| app.blocked_senders.iter().any(|it| it == did));
     let mut steps = problems(&report.destinations, &output.overlane);
     if steps.is_empty() {
         let found = report
@@ -59,6 +63,7 @@ pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Result<Vec<Ste
         steps.push(Step::good("delivery", "check pending messages", found));
     }
     steps.extend(blocked(&report, &output.overlane));
+    steps.extend(report.apps.iter().map(|it| app(it, &output.overlane)));
     Ok(steps)
 }
 
@@ -72,6 +77,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.push(queue(report, overlane));
     steps.extend(disk_full(report, overlane));
     steps.extend(blocked(report, overlane));
+    steps.extend(report.apps.iter().map(|it| app(it, overlane)));
     steps.extend(parked(report, overlane));
     steps.extend(restore_gaps(report, overlane));
     steps
@@ -193,8 +199,9 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
 }
 
 fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
-    (!report.blocked_senders.is_empty()).then(|| {
-        let senders = list(report.blocked_senders.iter().cloned(), ", ");
+    let senders = depths::undeclared_senders(report);
+    (!senders.is_empty()).then(|| {
+        let senders = list(senders.iter().cloned(), ", ");
         let found = format!("the receive queue is full for {senders}");
         let meaning = "their messages wait in their outboxes; single transactions may be refused";
         Step::good("senders", "look for blocked senders", found).but(
@@ -203,6 +210,28 @@ fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
             make_room(report, overlane),
         )
     })
+}
+
+fn app(app: &AppReport, overlane: &str) -> Step {
+    let (name, (outbox, queue)) = (&app.name, depths::of_app(app));
+    let found = format!("application {name}: outbox {outbox}; receive queue {queue}");
+    let step = Step::good("app", "measure an application's queues", found);
+    let raise = |flag| format!("or repeat its `{overlane} app add {name}` with a larger {flag}");
+    if !app.blocked_senders.is_empty() {
+        let meaning =
+            "its senders wait, and so do the other messages of a sender that has not declared it";
+        let next = format!(
+            "consume with `{overlane} recv --namespace '{name}.*'`, {}",
+            raise("--queue-max-bytes")
+        );
+        step.but(Finding::Bad, meaning, next)
+    } else if app.outbox_is_nearly_full() {
+        let meaning = "its outbox is full or nearly full; a message that does not fit is refused";
+        let next = format!("wait for deliveries, {}", raise("--outbox-max-bytes"));
+        step.but(Finding::Warning, meaning, next)
+    } else {
+        step
+    }
 }
 
 fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {

@@ -12,9 +12,10 @@ use overlane_storage_postgres::{LogsKind, PostgresLogs, Purpose, Status};
 
 use super::{Marker, PostgresHome, ReplayStore, Tenure};
 use crate::NodeError;
+use crate::delivery::Apps;
 use crate::home::database::{document_name, save_locally};
 use crate::home::recovery::Recovered;
-use crate::home::{EditableHome, Home, StoreName, queue_stats};
+use crate::home::{EditableHome, Home, StoreName, apps, queue_stats};
 
 /// Envelopes that one query reads during a verification.
 const VERIFY_PAGE: usize = 256;
@@ -92,6 +93,11 @@ impl PostgresHome {
         }
         let (own, tenure) = (self.0.home.account_key()?.0.did(), self.take_lease()?);
         queue_stats::read(tenure.lease.queues()?, own, limits).map(Some)
+    }
+
+    pub(in crate::home) fn apps(&self, limits: QueueLimits) -> Result<Apps, NodeError> {
+        let (own, tenure) = (self.0.home.account_key()?.0.did(), self.take_lease()?);
+        apps::open(tenure.lease.queues()?, own, limits, tenure)
     }
 
     fn take_lease(&self) -> Result<Arc<Tenure>, NodeError> {

@@ -1,0 +1,167 @@
+//! Declares, lists and removes applications.
+
+use axum::extract::State;
+use overlane_core::Did;
+use overlane_runtime::delivery::{App, AppStats, Apps};
+use overlane_runtime::input::parse_size;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Asked, bad_request};
+use super::json::Json;
+use super::object::Object;
+use super::queue_status::AppReport;
+use super::state::Shared;
+
+/// A size in bytes, or with a unit such as `64MiB`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(untagged, expecting = "a size such as 1048576 or \"64MiB\"")]
+pub enum ByteSize {
+    /// Bytes.
+    Bytes(u64),
+    /// A number and a unit.
+    Text(String),
+}
+
+impl ByteSize {
+    fn bytes(&self) -> Result<u64, ApiError> {
+        match self {
+            Self::Bytes(bytes) => Ok(*bytes),
+            Self::Text(text) => parse_size(text).map_err(bad_request),
+        }
+    }
+}
+
+/// The declaration of an application.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AddAppRequest {
+    /// It owns this namespace and those below `NAME.`.
+    pub name: String,
+    /// The peers that may send to it. By default any node may.
+    #[serde(default)]
+    pub allow: Vec<String>,
+    /// Its budget in the outbox. The default is `outbox.max_bytes`.
+    pub outbox_max_bytes: Option<ByteSize>,
+    /// Its budget in the receive queue. The default is `queue.max_bytes`.
+    pub queue_max_bytes: Option<ByteSize>,
+}
+
+impl AddAppRequest {
+    /// Declares the application. `resolve` finds the peers in `allow`.
+    ///
+    /// # Errors
+    /// The request is invalid, or the queue store is unavailable.
+    pub async fn apply(
+        &self,
+        apps: &Apps,
+        resolve: impl Fn(&str) -> Result<Did, ApiError>,
+    ) -> Result<AppChanged, ApiError> {
+        let bytes = |size: &Option<ByteSize>| size.as_ref().map(ByteSize::bytes).transpose();
+        let mut app = App::new(self.name.as_str());
+        app.outbox_bytes = bytes(&self.outbox_max_bytes)?;
+        app.queue_bytes = bytes(&self.queue_max_bytes)?;
+        for peer in &self.allow {
+            app.senders.insert(resolve(peer)?);
+        }
+        let allow = app.senders.iter().map(Did::to_string).collect();
+        let token = apps.add(app).await?;
+        Ok(AppChanged {
+            name: self.name.clone(),
+            allow: Some(allow),
+            token: token.map(|it| it.as_str().to_owned()),
+        })
+    }
+}
+
+/// Names an application.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AppNameRequest {
+    /// Its name.
+    name: String,
+}
+
+/// An application that was added, changed or removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AppChanged {
+    /// Its name.
+    pub name: String,
+    /// After a declaration, the DIDs that may send to it. If this is empty, any node may.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow: Option<Vec<String>>,
+    /// Its API token, if that is new. The node cannot show it again.
+    pub token: Option<String>,
+}
+
+impl AppChanged {
+    /// The answer to a removal, or to a request for a new token.
+    pub fn new(name: &str, token: Option<&str>) -> Self {
+        Self {
+            name: name.to_owned(),
+            allow: None,
+            token: token.map(str::to_owned),
+        }
+    }
+}
+
+/// The declared applications.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AppsReport {
+    /// By name.
+    pub apps: Vec<AppReport>,
+}
+
+impl From<Vec<AppStats>> for AppsReport {
+    fn from(apps: Vec<AppStats>) -> Self {
+        let apps = apps.iter().map(AppReport::from).collect();
+        Self { apps }
+    }
+}
+
+/// Lists the applications with their queues.
+#[utoipa::path(get, path = "/v1/apps",
+    responses((status = 200, description = "success", body = AppsReport), Refused))]
+pub(super) async fn list_apps(State(daemon): Shared) -> Answer<AppsReport> {
+    Ok(Json(daemon.node.apps().list().await?.into()))
+}
+
+/// Declares an application. One that exists takes the new settings and keeps its token.
+#[utoipa::path(post, path = "/v1/apps", request_body = AddAppRequest,
+    responses((status = 200, description = "the declaration is durable", body = AppChanged), Refused))]
+pub(super) async fn add_app(
+    State(daemon): Shared,
+    asked: Asked<AddAppRequest>,
+) -> Answer<AppChanged> {
+    let Json(Object(request)) = asked?;
+    let apps = daemon.node.apps();
+    Ok(Json(request.apply(&apps, |it| daemon.resolve(it)).await?))
+}
+
+/// Removes an application and its token. Its messages stay in both queues.
+#[utoipa::path(delete, path = "/v1/apps", request_body = AppNameRequest,
+    responses((status = 200, description = "the removal is durable", body = AppChanged), Refused))]
+pub(super) async fn remove_app(
+    State(daemon): Shared,
+    asked: Asked<AppNameRequest>,
+) -> Answer<AppChanged> {
+    let Json(Object(AppNameRequest { name })) = asked?;
+    daemon.node.apps().remove(&name).await?;
+    Ok(Json(AppChanged::new(&name, None)))
+}
+
+/// Replaces an application's token.
+#[utoipa::path(post, path = "/v1/apps/token", request_body = AppNameRequest,
+    responses((status = 200, description = "the old token no longer works", body = AppChanged), Refused))]
+pub(super) async fn replace_app_token(
+    State(daemon): Shared,
+    asked: Asked<AppNameRequest>,
+) -> Answer<AppChanged> {
+    let Json(Object(AppNameRequest { name })) = asked?;
+    let token = daemon.node.apps().replace_token(&name).await?;
+    Ok(Json(AppChanged::new(&name, Some(token.as_str()))))
+}

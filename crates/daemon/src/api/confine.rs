@@ -1,0 +1,141 @@
+//! Confines the requests that carry an application's token.
+//!
+//! Invariant: such a request reaches only the routes in [`ALLOWED`]. They run on state of the
+//! application's own, whose node checks every request to the queues.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::Router;
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::http::Uri;
+use axum::response::Response;
+use axum::routing::{MethodRouter, any_service};
+use overlane_runtime::Node;
+use overlane_runtime::delivery::{DeliveryError, Grant, MessageId};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+use super::error::ApiError;
+use super::extract::bad_request;
+use super::state::Daemon;
+
+/// The methods and paths that an application may use. A route belongs here only if it does all of
+/// its work through the outbox and the receive queue.
+const ALLOWED: &[(&str, &str)] = &[
+    ("POST", "/v1/messages"),
+    ("POST", "/v1/messages/batch"),
+    ("GET", "/v1/outbox"),
+    ("DELETE", "/v1/outbox"),
+    ("POST", "/v1/outbox/retry"),
+    ("GET", "/v1/outbox/{id}"),
+    ("DELETE", "/v1/outbox/{id}"),
+    ("POST", "/v1/outbox/{id}/retry"),
+    ("GET", "/v1/consumer"),
+    ("POST", "/v1/consumer/stop"),
+    ("POST", "/v1/receive"),
+    ("POST", "/v1/ack"),
+    ("POST", "/v1/nack"),
+    ("POST", "/v1/extend"),
+    ("GET", "/v1/queue"),
+    ("POST", "/v1/queue/retry"),
+    ("POST", "/v1/request"),
+    ("POST", "/v1/reply"),
+    ("GET", "/v1/openapi.json"),
+];
+
+/// The routes whose `namespace` is the application's name by default.
+const SENDING: &[&str] = &["/v1/messages", "/v1/messages/batch", "/v1/request"];
+
+fn is_allowed(method: &str, path: &str) -> bool {
+    let is_id = |text| {
+        let text = percent_decode_str(text).decode_utf8_lossy();
+        text.parse::<MessageId>().is_ok()
+    };
+    let parts = path.split('/');
+    let pattern: Vec<_> = parts
+        .map(|it| if is_id(it) { "{id}" } else { it })
+        .collect();
+    let pattern = pattern.join("/");
+    ALLOWED.iter().any(|it| it.0 == method && it.1 == pattern)
+}
+
+fn with_namespace(uri: &Uri, namespace: &str) -> Result<Uri, ApiError> {
+    let (path, query) = (uri.path(), uri.query().unwrap_or_default());
+    let mut names = query.split('&').filter_map(|it| it.split('=').next());
+    if !SENDING.contains(&path) || names.any(|it| it == "namespace") {
+        return Ok(uri.clone());
+    }
+    let namespace = utf8_percent_encode(namespace, NON_ALPHANUMERIC);
+    let extended = format!("{path}?namespace={namespace}&{query}");
+    extended.parse().map_err(bad_request)
+}
+
+/// The applications that have used one listener.
+pub(super) struct Confiner {
+    pub(super) daemon: Arc<Daemon>,
+    /// Builds all routes on some state.
+    build: fn(Arc<Daemon>) -> Router,
+    routers: Mutex<HashMap<String, (Arc<Grant>, MethodRouter)>>,
+}
+
+impl Confiner {
+    pub(super) fn new(daemon: Arc<Daemon>, build: fn(Arc<Daemon>) -> Router) -> Arc<Self> {
+        Arc::new(Self {
+            daemon,
+            build,
+            routers: Mutex::default(),
+        })
+    }
+
+    async fn router(&self, node: Node, grant: &Arc<Grant>) -> Result<MethodRouter, ApiError> {
+        let routers = || self.routers.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = routers()
+            .get(&grant.app)
+            .filter(|it| it.0 == *grant)
+            .cloned();
+        if let Some((_, router)) = known {
+            return Ok(router);
+        }
+        let declared = self.daemon.node.apps().list().await?;
+        let mut routers = routers();
+        routers.retain(|name, (old, _)| match *name == grant.app {
+            true => **old == **grant,
+            false => declared.iter().any(|it| it.app.name == *name),
+        });
+        let (_, router) = routers.entry(grant.app.clone()).or_insert_with(|| {
+            let routes = (self.build)(Arc::new(self.daemon.with_node(node)));
+            (Arc::clone(grant), any_service(routes))
+        });
+        Ok(router.clone())
+    }
+
+    pub(super) async fn serve(
+        &self,
+        token: &str,
+        mut request: Request,
+    ) -> Result<Response, ApiError> {
+        let app = match self.daemon.node.app_of_token(token).await {
+            Ok(Some(app)) => app,
+            Ok(None) => {
+                self.daemon.turned.count(&ApiError::NoToken);
+                return Err(ApiError::NoToken);
+            }
+            // The caller is not known yet, so it learns no details.
+            Err(DeliveryError::StoreFailed(_)) => return Err(ApiError::TokenUnchecked),
+            Err(error) => return Err(error.into()),
+        };
+        let (node, grant) = app.into_parts();
+        if !is_allowed(request.method().as_str(), request.uri().path()) {
+            return Err(ApiError::Delivery(DeliveryError::Forbidden {
+                app: grant.app.clone(),
+                action: format!("use {} {}", request.method(), request.uri().path()),
+            }));
+        }
+        *request.uri_mut() = with_namespace(request.uri(), &grant.app)?;
+        // The request is routed again, which would add its path parameters twice.
+        request.extensions_mut().clear();
+        let router = self.router(node, &grant).await?;
+        Ok(Handler::<(), ()>::call(router, request, ()).await)
+    }
+}

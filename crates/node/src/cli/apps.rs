@@ -1,0 +1,131 @@
+//! `app add | list | remove | new-token`.
+//!
+//! These call the daemon if one runs. Otherwise they open the queue store under the home's lock.
+
+use axum::http::Method;
+use overlane_node::api::{AddAppRequest, ApiError, AppChanged, AppsReport, ByteSize, Client};
+use overlane_node::delivery::Apps;
+use overlane_node::home::{Home, Sources};
+use serde::Serialize;
+use serde_json::json;
+
+use super::args::App;
+use super::output::{Done, Failure, Output, Text, names};
+use super::{ask, depths, only_if_running};
+
+pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failure> {
+    let (changed, verb) = match args {
+        App::List => return list(home, output),
+        App::Add {
+            name,
+            allow,
+            outbox_max_bytes,
+            queue_max_bytes,
+        } => {
+            let mut request = AddAppRequest::default();
+            (request.name, request.allow) = (name, allow);
+            request.outbox_max_bytes = outbox_max_bytes.map(ByteSize::Bytes);
+            request.queue_max_bytes = queue_max_bytes.map(ByteSize::Bytes);
+            let changed = change(home, (Method::POST, "/v1/apps"), &request, async |apps| {
+                let contacts = names::load(home)?.list();
+                let known: Vec<_> = home.neighbours().iter().map(|it| it.did).collect();
+                let resolve = |peer: &str| {
+                    let found = contacts.resolve(peer, known.iter().copied());
+                    found.map(|it| it.did).map_err(ApiError::from)
+                };
+                Ok(request.apply(apps, resolve).await?)
+            })?;
+            let verb = changed.token.as_ref().map_or("updated", |_| "added");
+            (changed, verb)
+        }
+        App::Remove { name } => {
+            let route = (Method::DELETE, "/v1/apps");
+            let changed = change(home, route, &json!({"name": name}), async |apps| {
+                apps.remove(&name).await?;
+                Ok(AppChanged::new(&name, None))
+            })?;
+            (changed, "removed")
+        }
+        App::NewToken { name } => {
+            let route = (Method::POST, "/v1/apps/token");
+            let changed = change(home, route, &json!({"name": name}), async |apps| {
+                let token = apps.replace_token(&name).await?;
+                Ok(AppChanged::new(&name, Some(token.as_str())))
+            })?;
+            (changed, "replaced the token of")
+        }
+    };
+    output.answer(&changed, |it| describe(it, verb))?;
+    Ok(Done::Yes)
+}
+
+fn change(
+    home: &Home,
+    (method, path): (Method, &str),
+    request: &impl Serialize,
+    without_daemon: impl AsyncFnOnce(&Apps) -> Result<AppChanged, Failure>,
+) -> Result<AppChanged, Failure> {
+    let client = Client::of(home);
+    let running = ask(async { only_if_running(client.call(method, path, request).await) })?;
+    if let Some(changed) = running {
+        return Ok(changed);
+    }
+    home.require_account()?;
+    super::standby::refresh_files(home)?;
+    let settings = home.settings(&Sources::of_process())?;
+    let apps = home.apps(settings.extended.queues)?;
+    // The store blocks, which PostgreSQL's client cannot do inside a runtime. Nothing else waits.
+    let done = futures_util::FutureExt::now_or_never(without_daemon(&apps));
+    done.unwrap_or_else(|| Err(ApiError::Stopping.into()))
+}
+
+fn senders(allow: &[String]) -> String {
+    match allow {
+        [] => "any node".to_owned(),
+        allow => depths::list(allow.iter().cloned(), ", "),
+    }
+}
+
+fn describe(changed: &AppChanged, verb: &str) -> Text {
+    let mut text = Text::new(format_args!("{verb} the application {}", changed.name));
+    if let Some(allow) = &changed.allow {
+        text.field("senders", senders(allow));
+    }
+    if let Some(token) = &changed.token {
+        text.field("token", token)
+            .line("Save the token: it is not shown again. HTTP clients send it as `Authorization: Bearer TOKEN`.");
+    }
+    text
+}
+
+fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
+    let running = ask(async { only_if_running(Client::of(home).get("/v1/apps").await) })?;
+    let report: AppsReport = match running {
+        Some(report) => report,
+        None => depths::of_stopped(home)?.map_or_else(AppsReport::default, |it| it.apps.into()),
+    };
+    output.answer(&report, |report| {
+        let mut text = Text::default();
+        for app in &report.apps {
+            let (outbox, queue) = depths::of_app(app);
+            text.line(&app.name)
+                .field("outbox", outbox)
+                .field("queue", queue)
+                .field("senders", senders(&app.allow));
+            if app.refused > 0 {
+                text.field(
+                    "refused",
+                    format_args!("{} from other senders", app.refused),
+                );
+            }
+        }
+        if report.apps.is_empty() {
+            let overlane = &output.overlane;
+            text.line(format_args!(
+                "no applications; add one: {overlane} app add NAME"
+            ));
+        }
+        text
+    })?;
+    Ok(Done::Yes)
+}
