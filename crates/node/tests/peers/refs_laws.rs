@@ -11,7 +11,6 @@ use overlane_node::peer::refs::{
     ASK_WITHIN_MS, Ask, EPOCH_PAUSE_MS, ReferenceError, Reply, WAITING_MAX,
 };
 use overlane_relay::refs::SendError;
-use overlane_relay::refs::table::Local;
 use overlane_relay::refs::wire::{Body, Hardness, Outcome, Reason};
 
 use crate::mesh::FrameFaults;

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::{said, two_hosts, view};
-use crate::mesh::account;
+use crate::mesh::{self, account};
 
 /// Each removal of a member starts an epoch. The number of retained keys is bounded.
 #[test]
@@ -326,7 +326,7 @@ fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
     assert_eq!(read, [had[0].clone(), had[1].clone(), None]);
     // Once a member leaks the key, it can read that epoch.
     let roster = net.groups(1).logs().rules().roster(&log).unwrap().clone();
-    let secret = SealingSecret::of_account(&account(1)).unwrap();
+    let secret = SealingSecret::of_account(&mesh::account(1)).unwrap();
     let key = roster.key(net.nodes[1].did, &secret).unwrap();
     let to = sealing_key(2).unwrap();
     let seed = Zeroizing::new([9; 32]);
