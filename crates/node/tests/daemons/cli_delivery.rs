@@ -1,5 +1,6 @@
 //! The outbox and the receive queue through the command line and HTTP, with real daemons.
 
+mod apps;
 mod contacts;
 mod delivery_http;
 mod outbox_retry;
