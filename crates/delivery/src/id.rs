@@ -43,6 +43,11 @@ impl MessageId {
         }
     }
 
+    /// Whether both messages are in one conversation, and so arrive in the order of their ids.
+    pub fn shares_order(self, other: Self) -> bool {
+        self.conversation == other.conversation
+    }
+
     /// The id of a single transaction that did not come from an outbox.
     pub fn of_transaction(digest: TransactionDigest) -> Self {
         Self::new(digest.0.first_chunk().copied().unwrap_or_default(), 0)

@@ -682,7 +682,7 @@ fn deny(cx: &mut Context, from: Did, first: &Record, rest: &[Record]) -> Denied 
         more: false,
     };
     for record in std::iter::once(first).chain(rest) {
-        if cx.allows(from, namespace(record)) {
+        if cx.allows(from, namespace(record)) || matches!(record.role(), Role::Reply(..)) {
             denied.more = true;
             break;
         }

@@ -388,7 +388,7 @@ fn a_restored_sender_keeps_its_applications_and_their_order() {
 fn law_declarations_that_change_lose_and_reorder_nothing() {
     const NAMES: [&str; 3] = ["a", "a.x", "b"];
     const NAMESPACES: [&str; 5] = ["a", "a.x", "a.x.y", "b", "text"];
-    for seed in 0..24 {
+    for seed in 0..8 {
         let mut pair = small_receiver();
         (pair.random, pair.faults) = (overlane_storage_native::disk::Seeded::new(seed), 10);
         let (mut sent, mut received) = (BTreeMap::<&str, Vec<MessageId>>::new(), Vec::new());

@@ -137,16 +137,29 @@ pub(super) async fn send_batch(
         return Ok(format.respond(&BatchAccepted::default(), 0));
     }
     let statuses = daemon.node.outbox().send(to, messages).await?;
-    // Delivery is in order, so the newest message is the last to arrive.
-    let newest = statuses
-        .iter()
-        .rfind(|it| !it.duplicate)
-        .or(statuses.last());
-    let newest = newest.cloned().ok_or(ApiError::Stopping)?;
+    // Each conversation is in order, so its newest message is its last to arrive.
+    let (mut newest, all_repeated) = (
+        Vec::<SendStatus>::new(),
+        statuses.iter().all(|it| it.duplicate),
+    );
+    for status in statuses.iter().rev() {
+        if (all_repeated || !status.duplicate)
+            && !newest.iter().any(|it| it.id.shares_order(status.id))
+        {
+            newest.push(status.clone());
+        }
+    }
     let ended_unconfirmed =
         |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
     let wait = params.wait.unwrap_or_default().0;
-    let newest = daemon.follow(newest, Goal::Final, wait).await;
+    let followed = newest
+        .into_iter()
+        .map(|it| daemon.follow(it, Goal::Final, wait));
+    let followed = futures_util::future::join_all(followed).await;
+    let newest = followed
+        .into_iter()
+        .min_by_key(|it| it.state == SendState::Delivered.name());
+    let newest = newest.ok_or(ApiError::Stopping)?;
     let accepted = BatchAccepted {
         accepted: statuses.len() as u64,
         duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
