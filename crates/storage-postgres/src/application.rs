@@ -53,8 +53,15 @@ pub(crate) fn ids(rows: &[Row]) -> Stored<Vec<MessageId>> {
     rows.iter().map(|row| parsed(row, 0)).collect()
 }
 
-fn texts(dids: &BTreeSet<Did>) -> Vec<String> {
-    dids.iter().map(Did::to_string).collect()
+/// Lanes as the SQL functions name them.
+fn texts(lanes: &BTreeSet<SendLane>) -> Vec<String> {
+    let text = |lane: &SendLane| {
+        let app = lane.app.bytes();
+        app.fold(lane.to.to_string(), |text, byte| {
+            format!("{text}{byte:02x}")
+        })
+    };
+    lanes.iter().map(text).collect()
 }
 
 /// Where received messages go.
@@ -276,6 +283,23 @@ pub struct SendTable {
     clock: ServerClock,
 }
 
+/// The sends of one application to one destination. They keep their order and wait together.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SendLane {
+    /// The destination.
+    pub to: Did,
+    /// The application's name; empty for undeclared namespaces.
+    pub app: String,
+}
+
+fn undeclared(destinations: &BTreeSet<Did>) -> BTreeSet<SendLane> {
+    let lane = |to: &Did| SendLane {
+        to: *to,
+        app: String::new(),
+    };
+    destinations.iter().map(lane).collect()
+}
+
 impl SendTable {
     /// Connects, and fences the previous connection.
     pub fn open(lease: &Lease) -> Stored<Self> {
@@ -303,14 +327,31 @@ impl SendTable {
 
     /// The ticket, destination and id of each send that is in the outbox.
     pub fn queued(&mut self) -> Stored<Vec<(i64, Did, MessageId)>> {
-        const SQL: &str = "SELECT ticket, destination, message_id FROM overlane_node.sql_sends WHERE state = 'queued'";
+        let queued = self.queued_in_lanes()?.into_iter();
+        Ok(queued
+            .map(|(ticket, lane, id)| (ticket, lane.to, id))
+            .collect())
+    }
+
+    /// Like [`queued`](Self::queued), with each send's lane.
+    pub fn queued_in_lanes(&mut self) -> Stored<Vec<(i64, SendLane, MessageId)>> {
+        const SQL: &str = "SELECT ticket, destination, message_id, app FROM overlane_node.sql_sends WHERE state = 'queued'";
         let rows = self.writer.read(SQL, &[])?;
-        let queued = |row| Ok((column(row, 0)?, parsed(row, 1)?, parsed(row, 2)?));
+        let queued = |row| {
+            let app = String::from_utf8_lossy(column::<&[u8]>(row, 3)?).into_owned();
+            let to = parsed(row, 1)?;
+            Ok((column(row, 0)?, SendLane { to, app }, parsed(row, 2)?))
+        };
         rows.iter().map(queued).collect()
     }
 
     /// A batch of the oldest pending sends, except those to `skipped`.
     pub fn pending(&mut self, skipped: &BTreeSet<Did>) -> Stored<Vec<PendingSend>> {
+        self.pending_outside(&undeclared(skipped))
+    }
+
+    /// A batch of the oldest pending sends in other lanes than these.
+    pub fn pending_outside(&mut self, skipped: &BTreeSet<SendLane>) -> Stored<Vec<PendingSend>> {
         const SQL: &str = "SELECT * FROM overlane_node.sql_pending($1, $2, $3, $4)";
         let latest_ms = self.clock.latest_ms(&mut self.writer)?;
         let limits = (PENDING_MAX, BATCH_MAX_BYTES as i32);
@@ -352,11 +393,28 @@ impl SendTable {
 
     /// Sets the destinations that `overlane.send` refuses.
     pub fn set_congested(&mut self, destinations: &BTreeSet<Did>) -> Stored {
+        self.set_congested_lanes(&undeclared(destinations))
+    }
+
+    /// Sets the names of the node's applications.
+    pub fn set_apps(&mut self, names: &[String]) -> Stored {
+        let names: Vec<_> = names.iter().map(String::as_bytes).collect();
+        self.writer.write(&[
+            ("DELETE FROM overlane_node.sql_apps", &[]),
+            (
+                "INSERT INTO overlane_node.sql_apps SELECT unnest($1::bytea[])",
+                &[&names],
+            ),
+        ])
+    }
+
+    /// Sets the lanes that `overlane.send` refuses.
+    pub fn set_congested_lanes(&mut self, lanes: &BTreeSet<SendLane>) -> Stored {
         self.writer.write(&[
             ("DELETE FROM overlane_node.sql_congested", &[]),
             (
                 "INSERT INTO overlane_node.sql_congested SELECT unnest($1::text[])",
-                &[&texts(destinations)],
+                &[&texts(lanes)],
             ),
         ])
     }

@@ -13,6 +13,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("sql/2_receive.sql"),
     include_str!("sql/3_send.sql"),
     concat!(
+        include_str!("sql/4_apps.sql"),
         include_str!("sql/4_continuity.sql"),
         include_str!("sql/4_retries.sql"),
     ),

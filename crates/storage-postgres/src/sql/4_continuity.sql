@@ -96,7 +96,10 @@ LANGUAGE sql SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off 
         ceil(extract(epoch FROM s.expires_at - s.sent_at - unstepped.age) * 1000)::bigint
     FROM (
         SELECT *, sum(octet_length(body)) OVER (ORDER BY ticket ROWS UNBOUNDED PRECEDING) - octet_length(body) AS bytes_before
-        FROM overlane_node.sql_sends WHERE state = 'pending' AND destination <> ALL (skipped) ORDER BY ticket LIMIT max_count
+        FROM overlane_node.sql_sends WHERE state = 'pending' AND CASE
+            WHEN cardinality(skipped) = 0 OR NOT EXISTS (SELECT FROM overlane_node.sql_apps) THEN destination
+            ELSE destination || encode(overlane_node.sql_app(namespace), 'hex')
+        END <> ALL (skipped) ORDER BY ticket LIMIT max_count
     ) s, LATERAL (
         SELECT greatest('0', least(now(), to_timestamp(latest_ms / 1000::float8)) - s.sent_at - coalesce(sum(c.size), '0')) AS age
         FROM overlane_node.clock_steps c WHERE s.sent_at <= c.stepped_from AND s.ticket <= c.last_ticket
@@ -179,6 +182,7 @@ AS $$
 DECLARE
     target text := lower(btrim(send.destination, E' \t\r\n'));
     moment timestamptz := clock_timestamp();
+    own_app bytea := overlane_node.sql_app(send.namespace);
     hash bytea;
     earlier bytea;
     never_arrives boolean;
@@ -189,18 +193,25 @@ BEGIN
         hash := sha256(sha256(send.body) || convert_to(ARRAY[send.namespace, send.file_name]::text, 'UTF8'));
     END IF;
     LOOP
-        INSERT INTO overlane_node.sql_sends (sent_at, expires_at, destination, namespace, file_name, key, content, body)
+        INSERT INTO overlane_node.sql_sends (sent_at, expires_at, destination, namespace, file_name, key, content, body, app)
         VALUES (moment, moment + make_interval(secs => extract(epoch FROM send.ttl)), target, send.namespace,
-            send.file_name, send.key, hash, send.body)
-        ON CONFLICT (destination, key) WHERE key IS NOT NULL DO NOTHING
+            send.file_name, send.key, hash, send.body, own_app)
+        ON CONFLICT (destination, key, app) WHERE key IS NOT NULL DO NOTHING
         RETURNING ticket INTO issued;
         IF FOUND THEN
-            PERFORM overlane_node.sql_check_room(target, issued, octet_length(send.body));
+            IF own_app <> '' AND EXISTS (
+                SELECT FROM overlane_node.sql_congested c WHERE c.destination = target || encode(own_app, 'hex')
+            ) THEN
+                PERFORM overlane_node.sql_raise('configuration_limit_exceeded', 'delivery/outbox_full',
+                    format('too many messages of the application of %L to %s are undelivered', send.namespace, target),
+                    'Roll back and retry later. `overlane app list` shows why they wait.');
+            END IF;
+            PERFORM overlane_node.sql_check_room(CASE WHEN own_app = '' THEN target END, issued, octet_length(send.body));
             PERFORM pg_notify('overlane_sends', '');
             RETURN issued;
         END IF;
         SELECT s.ticket, s.content, s.state IN ('cancelled', 'expired', 'rejected') INTO issued, earlier, never_arrives
-        FROM overlane_node.sql_sends s WHERE s.destination = target AND s.key = send.key;
+        FROM overlane_node.sql_sends s WHERE s.destination = target AND s.key = send.key AND s.app = own_app;
         -- The row may have been pruned between the two statements.
         CONTINUE WHEN NOT FOUND;
         EXIT WHEN earlier <> hash OR NOT never_arrives;

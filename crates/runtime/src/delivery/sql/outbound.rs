@@ -1,6 +1,6 @@
 //! Moves sends from SQL into the outbox, and records their outcomes.
 //!
-//! Invariant: a send enters the outbox once, after all sends to its destination that committed before
+//! Invariant: a send enters the outbox once, after all sends in its lane that committed before
 //! it was made. Every send has an idempotency key, so submitting it again after a crash finds the
 //! first message.
 
@@ -12,9 +12,10 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use overlane_core::{Coded, Did, Fault};
 use overlane_delivery::{
-    BATCH_MAX, DeliveryError, MessageId, REMEMBERED_MS, Request, SendState, SendStatus, Until,
+    BATCH_MAX, DeliveryError, MessageId, QueueStats, REMEMBERED_MS, Request, SendState, SendStatus,
+    Until, matches,
 };
-use overlane_storage_postgres::application::{Outcome, PendingSend, SendTable};
+use overlane_storage_postgres::application::{Outcome, PendingSend, SendLane, SendTable};
 use tokio::runtime::Runtime;
 
 use super::{Ended, Link};
@@ -41,29 +42,38 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How often old outcomes are deleted on an idle node. It also finds a broken connection.
 const PRUNE: Duration = Duration::from_secs(60);
 
+/// How often the database's copy of the applications is compared with the node's.
+const APPS_CHECK: Duration = Duration::from_secs(1);
+
 type Answer = Result<Vec<SendStatus>, DeliveryError>;
 
 /// Sends in the outbox whose outcomes are awaited.
 #[derive(Default)]
 struct Watched {
-    answers: FuturesUnordered<BoxFuture<'static, (i64, Did, MessageId, Answer)>>,
-    counts: BTreeMap<Did, usize>,
+    answers: FuturesUnordered<BoxFuture<'static, (i64, SendLane, MessageId, Answer)>>,
+    counts: BTreeMap<SendLane, usize>,
 }
 
 impl Watched {
-    fn add(&mut self, queues: &QueueClient, ticket: i64, to: Did, id: MessageId) {
+    fn add(&mut self, queues: &QueueClient, ticket: i64, lane: SendLane, id: MessageId) {
         let answer = queues.ask(Request::Status(id, Until::Final));
+        *self.counts.entry(lane.clone()).or_default() += 1;
         self.answers
-            .push(answer.map(move |it| (ticket, to, id, it)).boxed());
-        *self.counts.entry(to).or_default() += 1;
+            .push(answer.map(move |it| (ticket, lane, id, it)).boxed());
     }
 
-    fn take_ended(&mut self) -> Result<Vec<Outcome>, DeliveryError> {
+    /// `made_room` is called with the lane of each.
+    fn take_ended(
+        &mut self,
+        mut made_room: impl FnMut(&SendLane),
+    ) -> Result<Vec<Outcome>, DeliveryError> {
         let mut ended = Vec::new();
         while ended.len() < BATCH_MAX
-            && let Some(Some((ticket, to, id, answer))) = self.answers.next().now_or_never()
+            && let Some(Some((ticket, lane, id, answer))) = self.answers.next().now_or_never()
         {
-            self.counts.entry(to).and_modify(|count| *count -= 1);
+            let to = lane.to;
+            made_room(&lane);
+            self.counts.entry(lane).and_modify(|count| *count -= 1);
             match answer {
                 Ok(statuses) => ended.extend(statuses.iter().map(|it| Outcome::of(ticket, it))),
                 // No node ran until the outbox had forgotten how it ended.
@@ -81,10 +91,10 @@ impl Watched {
         Ok(ended)
     }
 
-    fn congested(&self) -> impl Iterator<Item = Did> {
+    fn congested(&self) -> impl Iterator<Item = SendLane> {
         let free = UNDELIVERED_MAX.saturating_sub(self.answers.len());
         let over = self.counts.iter().filter(move |(_, count)| **count >= free);
-        over.map(|(to, _)| *to)
+        over.map(|(lane, _)| lane.clone())
     }
 }
 
@@ -98,7 +108,7 @@ fn unsent(send: &PendingSend, state: SendState, problem: Option<&'static str>) -
     }
 }
 
-/// Submits one destination's sends in order. Returns their states, and whether the outbox had room
+/// Submits one lane's sends in order. Returns their states, and whether the outbox had room
 /// for all.
 async fn submit(
     queues: &QueueClient,
@@ -159,32 +169,56 @@ fn overdue(send: &PendingSend, inherited: i64) -> Option<Outcome> {
     Some(unsent(send, state, None))
 }
 
+/// The names of the node's applications; `None` while its queues cannot tell.
+fn app_names(queues: &QueueClient, runtime: &Runtime) -> Option<Vec<String>> {
+    let stats = runtime.block_on(queues.ask::<Box<QueueStats>>(Request::Stats));
+    let stats = stats.ok().filter(|it| it.failure.is_none())?;
+    Some(stats.apps.iter().map(|it| it.app.name.clone()).collect())
+}
+
+fn lane_of(send: &PendingSend, apps: &[String]) -> SendLane {
+    let owns = |name: &&String| matches(&format!("{name}.*"), &send.message.namespace);
+    let app = apps.iter().find(owns).cloned().unwrap_or_default();
+    SendLane { to: send.to, app }
+}
+
 pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
     let queues = &link.queues;
     let mut table = SendTable::open(&link.lease)?;
     let (inherited, mut watched) = (table.last_ticket()?, Watched::default());
-    for (ticket, to, id) in table.queued()? {
-        watched.add(queues, ticket, to, id);
+    for (ticket, lane, id) in table.queued_in_lanes()? {
+        watched.add(queues, ticket, lane, id);
     }
-    // Destinations for which the outbox had no room, and those of them that are not due for a retry.
-    let (mut full, mut skipped) = (BTreeSet::new(), BTreeSet::new());
+    let (mut apps, mut apps_at) = (
+        app_names(queues, runtime).unwrap_or_default(),
+        Instant::now(),
+    );
+    table.set_apps(&apps)?;
+    // Lanes for which the outbox had no room, and those of them that are not due for a retry.
+    let (mut full, mut skipped) = (BTreeSet::<SendLane>::new(), BTreeSet::<SendLane>::new());
     let (mut retry_at, mut prune_at) = (Instant::now(), Instant::now());
     let (mut look, mut wait, mut published) = (true, WAIT_MIN, None);
     loop {
-        let mut outcomes = watched.take_ended()?;
-        for outcome in &outcomes {
-            look |= skipped.remove(&outcome.to);
-        }
+        let mut outcomes = watched.take_ended(|lane| look |= skipped.remove(lane))?;
         let now = Instant::now();
+        if now >= apps_at {
+            apps_at = now + APPS_CHECK;
+            if let Some(names) = app_names(queues, runtime).filter(|names| *names != apps) {
+                table.set_apps(&names)?;
+                (apps, look) = (names, true);
+                full.clear();
+                skipped.clear();
+            }
+        }
         if now >= retry_at && !skipped.is_empty() {
             skipped.clear();
             (look, retry_at) = (true, now + RETRY);
         }
-        let mut sends = BTreeMap::<Did, Vec<PendingSend>>::new();
+        let mut sends = BTreeMap::<SendLane, Vec<PendingSend>>::new();
         let reads = (look || now >= prune_at) && watched.answers.len() < WATCHED_MAX;
         if reads {
-            for send in table.pending(&skipped)? {
-                let due = sends.entry(send.to).or_default();
+            for send in table.pending_outside(&skipped)? {
+                let due = sends.entry(lane_of(&send, &apps)).or_default();
                 match overdue(&send, inherited) {
                     Some(outcome) => outcomes.push(outcome),
                     None => due.push(send),
@@ -192,15 +226,20 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
             }
             look = !sends.is_empty();
         }
-        let submitted = sends.iter().map(|(to, sends)| submit(queues, *to, sends));
-        for (to, result) in sends.keys().zip(runtime.block_on(join_all(submitted))) {
+        let submitted = sends
+            .iter()
+            .map(|(lane, sends)| submit(queues, lane.to, sends));
+        let mut accepted = Vec::new();
+        for (lane, result) in sends.keys().zip(runtime.block_on(join_all(submitted))) {
             let (states, had_room) = result?;
+            let pending = states.iter().filter(|it| !it.state.is_final());
+            accepted.extend(pending.filter_map(|it| Some((it.ticket, lane.clone(), it.id?))));
             outcomes.extend(states);
             if had_room {
-                full.remove(to);
+                full.remove(lane);
             } else {
-                full.insert(*to);
-                skipped.insert(*to);
+                full.insert(lane.clone());
+                skipped.insert(lane.clone());
             }
         }
         if !outcomes.is_empty() || now >= prune_at {
@@ -210,14 +249,12 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
                 prune_at = now + PRUNE;
             }
         }
-        for outcome in outcomes.iter().filter(|it| !it.state.is_final()) {
-            if let Some(id) = outcome.id {
-                watched.add(queues, outcome.ticket, outcome.to, id);
-            }
+        for (ticket, lane, id) in accepted {
+            watched.add(queues, ticket, lane, id);
         }
-        let congested: BTreeSet<_> = watched.congested().chain(full.iter().copied()).collect();
+        let congested: BTreeSet<_> = watched.congested().chain(full.iter().cloned()).collect();
         if published.as_ref() != Some(&congested) {
-            table.set_congested(&congested)?;
+            table.set_congested_lanes(&congested)?;
             published = Some(congested);
         }
         link.worked();

@@ -1,5 +1,6 @@
 //! The SQL functions against real daemons.
 
+mod apps;
 mod faults;
 
 use std::time::Duration;
