@@ -17,6 +17,9 @@ use super::{About, ShareError};
 /// The part of the target's name that fits into the temporary name.
 const STEM_MAX_BYTES: usize = 200;
 
+/// Writing to the disk starts after each this many bytes, which leaves little for the final sync.
+const WRITE_BEHIND_BYTES: u64 = 8 << 20;
+
 /// A file or folder that is being written. All methods block.
 ///
 /// ```no_run
@@ -96,7 +99,13 @@ impl Download {
                 .map_err(ShareError::unwritable(&self.partial))?,
             Sink::Folder(unpacker) => unpacker.write(bytes)?,
         }
+        let before = self.position();
         self.hasher.update(bytes);
+        if let Sink::File(file) = &self.sink
+            && before / WRITE_BEHIND_BYTES < self.position() / WRITE_BEHIND_BYTES
+        {
+            write_behind(file, before - before % WRITE_BEHIND_BYTES);
+        }
         Ok(())
     }
 
@@ -135,6 +144,15 @@ impl Download {
         }
     }
 }
+
+/// Starts to write the file's dirty pages from offset `from` on, without waiting. It is only a hint.
+#[cfg(target_os = "linux")]
+fn write_behind(file: &File, from: u64) {
+    let _ = rustix::fs::fadvise(file, from, None, rustix::fs::Advice::DontNeed);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn write_behind(_: &File, _: u64) {}
 
 fn partial_path(target: &Path, about: &About) -> PathBuf {
     let name = target.file_name().unwrap_or_default();
