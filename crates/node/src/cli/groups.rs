@@ -356,7 +356,10 @@ const POST_READ_MAX_BYTES: u64 = overlane_node::groups::POST_BODY_MAX_BYTES as u
 /// What is to be posted.
 enum Bodies {
     One(Option<Vec<u8>>),
-    Lines(Box<dyn BufRead>),
+    Lines {
+        reader: Box<dyn BufRead>,
+        started: bool,
+    },
 }
 
 impl Bodies {
@@ -366,7 +369,10 @@ impl Bodies {
         }
         let mut reader = files::open(asked.file.as_deref().unwrap_or(files::STANDARD.as_ref()))?;
         if asked.lines {
-            return Ok(Self::Lines(reader));
+            return Ok(Self::Lines {
+                reader,
+                started: false,
+            });
         }
         let mut body = Vec::new();
         let read = reader
@@ -380,13 +386,16 @@ impl Bodies {
     fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         match self {
             Self::One(body) => Ok(body.take()),
-            Self::Lines(reader) => {
+            Self::Lines { reader, started } => {
                 let mut line = Vec::new();
                 let read = reader
                     .take(POST_READ_MAX_BYTES)
                     .read_until(b'\n', &mut line);
                 if read.map_err(|cause| unreadable(&cause))? == 0 {
                     return Ok(None);
+                }
+                if !std::mem::replace(started, true) {
+                    line = super::delivery::first_text(line.into(), &[])?.into();
                 }
                 line.pop_if(|last| *last == b'\n');
                 Ok(Some(line))

@@ -28,6 +28,7 @@ pub(super) use recv::{recv, require_printable};
 pub(super) use request::request;
 pub(super) use save::{SaveDir, sync_parent};
 pub(super) use send::send_durably;
+pub(super) use stdin::first_text;
 
 fn failed(error: ClientError) -> Failure {
     Failure::of_daemon(&error)

@@ -58,16 +58,7 @@ impl StdinLines {
         if std::mem::replace(&mut self.started, true) {
             return Ok(chunk);
         }
-        let Some(chunk) = chunk else { return Ok(None) };
-        // In UTF-16, half of the line ending is in the next chunk.
-        let start = [&chunk[..], &self.partial[..]].concat();
-        let text = TextEncoding::detect(&start, None).and_then(|encoding| match encoding {
-            TextEncoding::Utf8 => encoding.to_utf8(chunk),
-            _ => Err("is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`"),
-        });
-        let refused =
-            |cause| Failure::new("cli/read", Fault::Usage, format!("standard input {cause}"));
-        text.map(Some).map_err(refused)
+        chunk.map(|it| first_text(it, &self.partial)).transpose()
     }
 
     async fn next_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
@@ -101,4 +92,17 @@ impl StdinLines {
         self.partial = chunk.split_off(end);
         Ok(Some(chunk.into()))
     }
+}
+
+/// The first lines of an input without their byte-order mark. Refuses UTF-16, in which half of the last
+/// line ending is in `rest`.
+pub(in crate::cli) fn first_text(lines: Bytes, rest: &[u8]) -> Result<Bytes, Failure> {
+    let text =
+        TextEncoding::detect(&[&lines[..], rest].concat(), None).and_then(
+            |encoding| match encoding {
+                TextEncoding::Utf8 => encoding.to_utf8(lines),
+                _ => Err("is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`"),
+            },
+        );
+    text.map_err(|cause| Failure::new("cli/read", Fault::Usage, format!("the input {cause}")))
 }
