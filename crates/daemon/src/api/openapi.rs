@@ -1,11 +1,13 @@
 //! The OpenAPI document, made from what is answered.
 
+use std::collections::BTreeMap;
+
 use utoipa::OpenApi;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::schema::{
     ArrayItems, KnownFormat, Object, ObjectBuilder, Schema, SchemaFormat, SchemaType, Type,
 };
-use utoipa::openapi::{OpenApi as Document, RefOr};
+use utoipa::openapi::{OpenApi as Document, Ref, RefOr};
 
 use super::contact_names::FIELDS as DID_FIELDS;
 use super::json::{SUFFIX, WIDE_FIELDS};
@@ -52,6 +54,9 @@ pub(super) fn complete(mut document: Document) -> Document {
             _ => each_open_object(schema, add_name_fields),
         }
     }
+    if let Some(components) = &mut document.components {
+        name_variants(&mut components.schemas);
+    }
     for item in document.paths.paths.values_mut() {
         let operations = [
             &mut item.get,
@@ -65,6 +70,51 @@ pub(super) fn complete(mut document: Document) -> Document {
             .for_each(declare_binary_bodies);
     }
     document
+}
+
+/// Makes each variant of a union a schema of its own, such as `FetchLinePart`. Client generators
+/// number anonymous variants, and drop those that refer to other schemas.
+fn name_variants(schemas: &mut BTreeMap<String, RefOr<Schema>>) {
+    let mut named = Vec::new();
+    for (union, schema) in schemas.iter_mut() {
+        let RefOr::T(Schema::OneOf(one_of)) = schema else {
+            continue;
+        };
+        for variant in &mut one_of.items {
+            let Some(tag) = tag_of(variant) else {
+                continue;
+            };
+            let mut name = union.clone();
+            for mut word in tag.split('_').map(str::chars) {
+                name.extend(word.next().map(|it| it.to_ascii_uppercase()));
+                name.extend(word);
+            }
+            let reference = RefOr::Ref(Ref::from_schema_name(name.clone()));
+            named.push((name, std::mem::replace(variant, reference)));
+        }
+    }
+    schemas.extend(named);
+}
+
+/// The value of a variant's tag, or else the name of its only field.
+fn tag_of(variant: &RefOr<Schema>) -> Option<&str> {
+    let fields = match variant {
+        RefOr::T(Schema::AllOf(parts)) => return parts.items.iter().find_map(tag_of),
+        RefOr::T(Schema::Object(object)) => &object.properties,
+        _ => return None,
+    };
+    let tag = fields.values().find_map(|field| match field {
+        RefOr::T(Schema::Object(field)) => match field.enum_values.as_deref()? {
+            [tag] => tag.as_str(),
+            _ => None,
+        },
+        _ => None,
+    });
+    tag.or(fields
+        .keys()
+        .next()
+        .filter(|_| fields.len() == 1)
+        .map(String::as_str))
 }
 
 /// Declares that each `_ms` field of a request also takes a duration as text.
