@@ -372,7 +372,7 @@ fn the_page_names_every_context_and_every_code() {
             .is_some_and(|(area, _)| areas.contains(area))
     };
     // The peer and the crates that it re-exports add codes to some of the same areas.
-    let peer = ["peer", "policy", "refs", "signal"].into_iter();
+    let peer = ["peer", "mailstore", "policy", "refs", "signal"].into_iter();
     let peer = peer.flat_map(|it| files(&root().join("crates").join(it).join("src"), ".rs"));
     let peer: String = peer.map(|it| fs::read_to_string(it).unwrap()).collect();
     let of_peer = quoted(&peer, is_code);

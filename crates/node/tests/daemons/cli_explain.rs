@@ -49,6 +49,7 @@ fn in_sources() -> BTreeSet<String> {
         "policy",
         "groups",
         "refs",
+        "mailstore",
         "signal",
         "peer",
         "link",

@@ -14,7 +14,7 @@ use overlane_core::replay::Now;
 use overlane_core::{Backoff, Did};
 use overlane_relay::inbox::Outcome;
 
-use super::store::Job;
+use super::Job;
 use super::wire::Said;
 use super::{ROUND_TICKS, TICK_MS};
 use crate::Peer;

@@ -9,9 +9,9 @@ use overlane_core::{Coded, Did, Fault};
 use overlane_relay::inbox::bounds::{CHAIN, INBOXES_MAX};
 use overlane_relay::log::Peer as LogPeer;
 
+use super::Job;
 use super::handoff::{HEIRS_SOUGHT_MAX, HEIRS_WAITING_MAX};
 use super::sender::SENDING_MAX;
-use super::store::Job;
 use crate::Peer;
 use crate::inbound::reorder::InboundLane;
 

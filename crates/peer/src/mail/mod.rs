@@ -1,8 +1,8 @@
 //! Mail: messages that other nodes hold for an offline destination.
 //!
-//! - The sender (`sender`, `ledger`, `handoff`) delivers a message or deposits it with the
+//! - The sender (`sender`, `handoff`) delivers a message or deposits it with the
 //!   destination's successors, and tracks the outcome.
-//! - A holder (`store`, `holders`) stores mail for the nodes that precede it on the ring.
+//! - A holder (`holders`, and `overlane_mailstore`) stores mail for the nodes that precede it on the ring.
 //! - The recipient (`recipient`) fetches mail and keeps it until the application reads it.
 //!
 //! The storage worker, [`Keeper`], owns the store. The peer passes it [`Work`] as
@@ -16,13 +16,11 @@
 mod fixture;
 mod handoff;
 mod holders;
-mod ledger;
 mod recipient;
 mod recovery;
 mod refused;
 mod send_queue;
 mod sender;
-mod store;
 mod subsystem;
 mod types;
 mod wire;
@@ -34,6 +32,7 @@ use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::replay::{CUSTODY_CAPACITY, Now};
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, TransactionDigest};
+use overlane_mailstore::{STORE_FAILED, claims};
 use overlane_relay::log::Peer as LogPeer;
 
 use crate::counters::count;
@@ -54,18 +53,18 @@ pub use holders::{
     ANNOUNCED_MAX, ANNOUNCED_OWNERS_MAX, CHAIN_FRESH_MS, CHAINS_KNOWN_MAX, DEPOSITS_WAITING_MAX,
     LOOKUPS_AT_ONCE, LOOKUPS_WAITING_MAX,
 };
-pub use ledger::{
+pub use overlane_mailstore::{
     ASKED_AFTER_MS, ENDED_KEPT_MS, HELD_BY_MAX, HELD_ELSEWHERE_MAX, HeldElsewhere, MailEnd,
     SILENT_FOR_MS,
+};
+pub use overlane_mailstore::{
+    FORGET_EVERY, GONE_SLOT, Holdings, Job, Keeper, OWN_SLOT, RECONCILE_WAITING_MAX,
+    RECONCILED_AT_ONCE, Told, Work,
 };
 pub use recipient::{FETCHED_MAX, FETCHED_MAX_BYTES, GATHER_MS, SIGN_AFTER_MS};
 pub use send_queue::{SAYING_ALL_MAX_BYTES, SAYING_AT_ONCE, SAYING_MAX_BYTES};
 pub use sender::{
     DELIVERED_WITHIN_MS, DEPOSITS_MAX, HELD_TOO_WITHIN_MS, HELD_WITHIN_MS, SENDING_MAX,
-};
-pub use store::{
-    FORGET_EVERY, GONE_SLOT, Holdings, Job, Keeper, OWN_SLOT, RECONCILE_WAITING_MAX,
-    RECONCILED_AT_ONCE, Told, Work,
 };
 pub use types::{Arrived, Effect, InboxError, MailEvent, MailStatus, TakeId, WaitingMail};
 pub use wire::{INBOX_NAMESPACE, Said};
@@ -81,9 +80,6 @@ pub const ADMITTED_KEPT: usize = 4_096;
 
 /// The maximum number of confirmation requests that wait for their message to arrive.
 pub const ASKED_MAX: usize = 1_024;
-
-/// The code of every refusal that a failed mail store causes.
-const STORE_FAILED: &str = "inbox/store_failed";
 
 /// Mail counters since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -577,13 +573,6 @@ impl Peer {
 fn log_peer(account: Did, slot: Option<u16>) -> LogPeer {
     let slot = slot.map_or(GONE_SLOT, u32::from);
     LogPeer { account, slot }
-}
-
-/// The destination and digest that a payload claims, unverified.
-fn claims(payload: &[u8]) -> Option<(Did, TransactionDigest)> {
-    let payload = Payload::from_frame(payload).ok()?;
-    let (stream, digest) = payload.transaction().claims().ok()?;
-    Some((stream.destination, digest))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, StreamKey, TransactionDigest};
 use overlane_relay::inbox::bounds::CHAIN;
 
-use super::store::Job;
+use super::Job;
 use super::types::{Effect, InboxError, MailEvent, TakeId, WaitingMail};
 use crate::counters::count;
 use crate::trace::{Step, trace_key};

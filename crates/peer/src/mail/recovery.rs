@@ -1,17 +1,7 @@
 //! Mail while its store is closed, and when it is reopened.
 
-use super::{Job, STORE_FAILED, Told, Work, claims};
+use super::{Job, Told};
 use crate::{Now, Peer};
-
-impl Work {
-    /// The answer to this work when there is no store to do it.
-    pub fn refusal(&self) -> Option<Told> {
-        let Job::Deposit { payload, by, .. } = &self.job else {
-            return None;
-        };
-        Some(Told::Refused(by.account, claims(payload)?.1, STORE_FAILED))
-    }
-}
 
 impl Peer {
     /// The mail store is closed. `cause` replaces an earlier one.

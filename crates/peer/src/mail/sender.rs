@@ -21,9 +21,9 @@ use overlane_core::{Class, Coded, Did, TransactionDigest};
 use overlane_delivery::REFUSED;
 use overlane_relay::inbox::{Outcome, OutcomeKind};
 
+use super::HeldElsewhere;
+use super::Job;
 use super::STORE_FAILED;
-use super::ledger::HeldElsewhere;
-use super::store::Job;
 use super::types::{Arrived, Effect, InboxError, MailEvent};
 use super::wire::Said;
 use crate::trace::Step;

@@ -6,8 +6,8 @@ use overlane_core::mail::{HoldProof, MailError};
 use overlane_core::{Coded, Did, Fault, TransactionDigest};
 use overlane_relay::inbox::OutcomeKind;
 
+use super::HeldElsewhere;
 use super::SENDING_MAX;
-use super::ledger::HeldElsewhere;
 use crate::{Delivery, SendId};
 use overlane_core::replay::{self, CUSTODY_CAPACITY};
 

@@ -89,8 +89,9 @@ const ALIASES: [(&str, &str); 7] = [
 ];
 
 /// Public module paths of `overlane-peer` whose code logs under another target.
-const PEER_ALIASES: [(&str, &str); 5] = [
+const PEER_ALIASES: [(&str, &str); 6] = [
     ("overlane_peer::groups", "overlane_groups"),
+    ("overlane_peer::inbox", "overlane_mailstore"),
     ("overlane_peer::inbox", "overlane_peer::mail"),
     ("overlane_peer::membership", "overlane_policy::membership"),
     ("overlane_peer::policy", "overlane_policy"),

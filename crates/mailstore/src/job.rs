@@ -9,7 +9,7 @@ use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::Outcome;
 use overlane_relay::log::Peer as LogPeer;
 
-use crate::mail::ledger::HeldElsewhere;
+use crate::{HeldElsewhere, STORE_FAILED, claims};
 
 /// A job for the mail store's worker.
 #[derive(Debug)]
@@ -96,6 +96,16 @@ pub struct Work {
     pub now_ms: u64,
     /// Whether an incoming message holds a dispatch slot until the job is done.
     pub holds_place: bool,
+}
+
+impl Work {
+    /// The answer to this work when there is no store to do it.
+    pub fn refusal(&self) -> Option<Told> {
+        let Job::Deposit { payload, by, .. } = &self.job else {
+            return None;
+        };
+        Some(Told::Refused(by.account, claims(payload)?.1, STORE_FAILED))
+    }
 }
 
 /// An output of the mail store's worker. It is released only once its cause is durable.

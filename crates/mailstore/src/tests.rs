@@ -3,11 +3,11 @@
 use overlane_core::mail::{MAIL_DATA_MAX_BYTES, MAIL_LIFE_DEFAULT_MS, Mail};
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::transaction::PROOF_TTL_DEFAULT_MS;
+use overlane_policy::{Decision, Policy};
 use overlane_relay::log::testkit::MemoryLogs;
 
 use super::*;
-use crate::mail::fixture::{AT, NETWORK, NOW, account, mail, sealed, signed, signer};
-use crate::policy::{Decision, Policy};
+use crate::testkit::{AT, NETWORK, NOW, account, mail, sealed, signed, signer};
 
 /// Whether the mail held here is announced to its owner once `chain` is known.
 fn announced(chain: &[Did]) -> bool {

@@ -6,7 +6,7 @@ use overlane_core::TransactionDigest;
 use overlane_relay::inbox::{Drain, Inboxes, InboxesError};
 use overlane_relay::log::{LogStore, LogsError};
 
-use crate::mail::ledger::Ledger;
+use crate::ledger::Ledger;
 
 /// The key prefix of taken mail, with when it was taken. It sorts after the inboxes' rows.
 pub(super) const TAKEN_ROWS: u8 = 0x83;

@@ -8,7 +8,11 @@
 //! Invariant: no output leaves [`Keeper::flush`] before the changes behind it are durable.
 
 mod job;
+mod ledger;
 mod rows;
+#[cfg(any(test, feature = "testkit"))]
+#[doc(hidden)]
+pub mod testkit;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
@@ -17,16 +21,18 @@ use overlane_core::identity::{Signer, VerifyContext};
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use overlane_policy::{Holding, Policies};
 use overlane_relay::inbox::{
     Bound, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes, InboxesError, Outcome,
 };
 use overlane_relay::log::{Frame as LogFrame, LogId, LogStore, Peer as LogPeer, Refusal};
 
-use super::STORE_FAILED;
-use super::claims;
-use super::ledger::{Changed, Ledger};
-use crate::policy::{Holding, Policies};
 pub use job::{Holdings, Job, Told, Work};
+pub use ledger::{
+    ASKED_AFTER_MS, ENDED_KEPT_MS, HELD_BY_MAX, HELD_ELSEWHERE_MAX, HeldElsewhere, MailEnd,
+    SILENT_FOR_MS,
+};
+use ledger::{Changed, Ledger};
 use rows::{LEDGER_ROWS, TAKEN_ROWS, key, read_ledger, read_taken};
 
 /// The maximum number of concurrent reconciliations that this node starts. The logs allow more.
@@ -43,6 +49,9 @@ pub const OWN_SLOT: u32 = u32::MAX - 1;
 
 /// The connection slot for mail whose link has closed.
 pub const GONE_SLOT: u32 = u32::MAX - 2;
+
+/// The code of every refusal that a failed mail store causes.
+pub const STORE_FAILED: &str = "inbox/store_failed";
 
 /// The storage worker for mail.
 #[derive(Debug)]
@@ -568,6 +577,13 @@ impl<S: LogStore> Keeper<S> {
             self.bad_frames += 1;
         }
     }
+}
+
+/// The destination and digest that a payload claims, unverified.
+pub fn claims(payload: &[u8]) -> Option<(Did, TransactionDigest)> {
+    let payload = Payload::from_frame(payload).ok()?;
+    let (stream, digest) = payload.transaction().claims().ok()?;
+    Some((stream.destination, digest))
 }
 
 /// The code of a reconciliation's end, if no honest holder causes it. Silence or a closed link
