@@ -6,7 +6,7 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use overlane_runtime::delivery::{DeliveryError, HEADERS_MAX_BYTES, Headers, check_headers};
-use serde::de::{DeserializeOwned, Error, MapAccess, Visitor};
+use serde::de::{DeserializeOwned, Error, MapAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::api::error::ApiError;
@@ -68,6 +68,11 @@ impl<'de> Visitor<'de> for HeaderObject {
         f.write_str("an object of header names and text values")
     }
 
+    // The default would quote the string in full.
+    fn visit_str<E: Error>(self, _: &str) -> Result<Self, E> {
+        Err(E::invalid_type(Unexpected::Other("string"), &self))
+    }
+
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
         while let Some((name, value)) = map.next_entry::<String, String>()? {
             add(&mut self.0, &name, Some(&value)).map_err(A::Error::custom)?;
@@ -79,6 +84,6 @@ impl<'de> Visitor<'de> for HeaderObject {
 
 impl<'de> Deserialize<'de> for HeaderObject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self(Headers::new()))
+        deserializer.deserialize_any(Self(Headers::new()))
     }
 }

@@ -9,6 +9,9 @@ use serde::de::IgnoredAny;
 use crate::api::body::{CBOR, VERBATIM_LINES, media_type, unsupported};
 use crate::api::error::ApiError;
 
+/// The lines in which the key of a JSON batch is looked for.
+const HEAD_LINES: usize = 4;
+
 /// The lines of a body without their LF or CRLF. They share its buffer.
 pub(super) fn lines(mut body: Bytes) -> impl Iterator<Item = Bytes> {
     std::iter::from_fn(move || {
@@ -42,6 +45,11 @@ pub(super) fn check_lines(
 
 fn is_json_document(kind: &str, body: &Bytes, is_batch: impl Fn(&[u8]) -> bool) -> bool {
     let text = body.trim_ascii();
+    // An indented batch, also if it is malformed or follows a comment.
+    let mut head = lines(body.slice_ref(text)).take(HEAD_LINES);
+    if head.any(|line| line.trim_ascii_start().starts_with(b"\"messages\":")) {
+        return true;
+    }
     if !matches!(text.first(), Some(b'{' | b'[')) {
         return false;
     }

@@ -14,10 +14,11 @@ use utoipa::IntoParams;
 use super::headers::WithHeaders;
 use super::input::new_message;
 use super::types::{MessageStatus, ReplyMessage};
+use crate::api::body::ByteString;
 use crate::api::client::ESCAPED;
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Period, RawBody, idempotency_key};
-use crate::api::json::Json;
+use crate::api::extract::{Period, RawBody, idempotency_key};
+use crate::api::format::Format;
 use crate::api::state::Shared;
 
 #[derive(Deserialize, IntoParams)]
@@ -44,10 +45,11 @@ pub(super) struct RequestParams {
         ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat fails with `request/repeated` instead of running again.")),
     request_body(content = String, content_type = "application/octet-stream"),
     responses((status = 200, description = "the reply",
-        content((ReplyMessage = "application/json"), (String = "application/octet-stream"))), Refused))]
+        content((ReplyMessage = "application/json"), (ReplyMessage = "application/cbor"), (String = "application/octet-stream"))), Refused))]
 pub(super) async fn send_request(
     State(daemon): Shared,
     params: Result<WithHeaders<RequestParams>, ApiError>,
+    format: Format,
     http: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
@@ -68,17 +70,25 @@ pub(super) async fn send_request(
     if params.raw == Some(true) {
         return Ok((raw_headers(&reply.headers), reply.body).into_response());
     }
-    let text = str::from_utf8(&reply.body).ok().map(str::to_owned);
+    let bytes = reply.body.len();
+    let (text, hex, body) = match format {
+        Format::Cbor => (None, None, Some(ByteString(reply.body))),
+        Format::Json => match str::from_utf8(&reply.body) {
+            Ok(text) => (Some(text.to_owned()), None, None),
+            Err(_) => (None, Some(HEXLOWER.encode(&reply.body)), None),
+        },
+    };
     let reply = ReplyMessage {
         id: reply.id.to_string(),
         from: to.to_string(),
         from_name: daemon.name_of(to),
         headers: reply.headers,
-        bytes: reply.body.len() as u64,
-        hex: text.is_none().then(|| HEXLOWER.encode(&reply.body)),
+        bytes: bytes as u64,
         text,
+        hex,
+        body,
     };
-    Ok(Json(reply).into_response())
+    Ok(format.respond(&reply, bytes))
 }
 
 /// A message's headers as `Overlane-Header: NAME=VALUE`, with the value percent-encoded. They are
@@ -108,16 +118,17 @@ pub(super) struct ReplyParams {
         ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of the reply, as `NAME=VALUE`."),
         ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first reply. Without a key it fails with `request/not_waiting`.")),
     request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "the reply is accepted", body = MessageStatus), Refused))]
+    responses((status = 200, description = "the reply is accepted", content((MessageStatus = "application/json"), (MessageStatus = "application/cbor"))), Refused))]
 pub(super) async fn send_reply(
     State(daemon): Shared,
     params: Result<WithHeaders<ReplyParams>, ApiError>,
+    format: Format,
     http: HeaderMap,
     body: RawBody,
-) -> Answer<MessageStatus> {
+) -> Result<Response, ApiError> {
     let WithHeaders(params, headers) = params?;
     let mut reply = new_message(body?, None, None)?;
     (reply.headers, reply.key) = (headers, idempotency_key(&http)?);
     let status = daemon.node.queue().reply(params.id.parse()?, reply).await?;
-    Ok(Json(daemon.message_status(status)))
+    Ok(format.respond(&daemon.message_status(status), 0))
 }

@@ -240,11 +240,18 @@ pub struct ReplyMessage {
     /// The body in hexadecimal, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hex: Option<String>,
+    /// In CBOR, the body is this byte string, instead of `text` or `hex`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
+    pub(super) body: Option<ByteString>,
 }
 
 impl ReplyMessage {
-    /// The body, from `text` or `hex`.
+    /// The body, from `text` or `hex`, or from the byte string of a CBOR response.
     pub fn body(&self) -> Option<Cow<'_, [u8]>> {
+        if let Some(ByteString(body)) = &self.body {
+            return Some(Cow::Borrowed(&body[..]));
+        }
         match &self.text {
             Some(text) => Some(text.as_bytes().into()),
             None => Some(HEXLOWER.decode(self.hex.as_ref()?.as_bytes()).ok()?.into()),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 
 use ciborium::Value as Cbor;
-use overlane_node::api::delivery::{BatchAccepted, MessageList, Settled};
+use overlane_node::api::delivery::{BatchAccepted, MessageList, ReplyMessage, Settled};
 use serde_json::json;
 
 use super::{JSON, post};
@@ -61,6 +61,20 @@ fn binary_bodies_travel_in_cbor() {
     let acked: Settled = ciborium::from_reader(&acked.body[..]).unwrap();
     assert_eq!(acked.settled, 3);
 
+    let request = format!("/v1/request?to={}&timeout=90s", pair.receiver.did());
+    let reply = std::thread::scope(|scope| {
+        let reply = scope.spawn(|| post(&pair.here, &request, &CBOR[1..], "ping"));
+        let asked = post(&pair.there, "/v1/receive?raw=true&wait=90s", &[], "");
+        let target = format!("/v1/reply?id={}", asked.header("overlane-id"));
+        post(&pair.there, &target, &[], [0, 255]);
+        reply.join().unwrap()
+    });
+    let reply: ReplyMessage = ciborium::from_reader(&reply.body[..]).unwrap();
+    assert_eq!(
+        (reply.body().unwrap().to_vec(), reply.hex),
+        (vec![0, 255], None)
+    );
+
     // The list has no end, so only counting while parsing gives this error.
     let endless = [&b"\xa1\x68messages\x9f"[..], &[0xa0; 9_000]].concat();
     let trailing = [&batch[..], &[0]].concat();
@@ -80,7 +94,7 @@ fn a_batch_is_understood_or_refused_by_name() {
     let target = format!("/v1/messages/batch?to={}&wait=90s", pair.receiver.did());
     let batch = json!({"messages": [{"text": "é"}, {"text": "b"}]});
     let (compact, indented) = (batch.to_string(), format!("{batch:#}\n"));
-    let refused: [(&[&str], Vec<u8>, &str); 12] = [
+    let refused: [(&[&str], Vec<u8>, &str); 13] = [
         (&[FORM], indented.clone().into(), "application/json"),
         (&[FORM], compact.clone().into(), "application/json"),
         (&[PLAIN], compact.clone().into(), "application/json"),
@@ -88,6 +102,11 @@ fn a_batch_is_understood_or_refused_by_name() {
         (
             &[],
             utf16(&format!("\u{feff}{indented}")),
+            "application/json",
+        ),
+        (
+            &[],
+            format!("// orders\n{indented}").into(),
             "application/json",
         ),
         (&[], b"[\n 1,\n 2\n]".into(), "application/json"),
