@@ -66,6 +66,11 @@ pub const ENTRIES: &[Entry] = &[
          and resend only the missing ones with new keys",
     ),
     entry(
+        "delivery/headers_dropped",
+        "The destination got the body without its headers, as a release older than 0.3.0 does.",
+        "do not resend; upgrade the destination",
+    ),
+    entry(
         "delivery/key_reused",
         "The idempotency key already names a different message to this destination. The new \
          message was not sent.",

@@ -13,7 +13,7 @@ use std::time::Duration;
 use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    BATCH_MAX_BYTES, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
+    BATCH_MAX_BYTES, HEADERS_DROPPED, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
 };
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio_postgres::types::FromSql;
@@ -159,7 +159,7 @@ impl MessageTable {
             each(messages, |it| lane(it.from)),
         );
         let append: (_, Params<'_>) = (
-            "SELECT overlane_node.sql_append($1, $2, $3, $4, $5, $6, $7)",
+            "SELECT overlane_node.sql_append($1, $2, $3, $4, $5, $6, $7, $8)",
             &[
                 &self.namespace,
                 &each(messages, |it| it.id.to_string()),
@@ -168,6 +168,7 @@ impl MessageTable {
                 &each(messages, |it| it.source.received_ms.cast_signed()),
                 &names,
                 &each(messages, |it| &it.body[..]),
+                &each(messages, header_lines),
             ],
         );
         let park: (_, Params<'_>) = (
@@ -222,6 +223,13 @@ impl MessageTable {
     }
 }
 
+/// A message's headers in their stored form, if it has any.
+fn header_lines(message: &QueuedMessage) -> Option<Vec<u8>> {
+    let headers = message.headers().into_iter();
+    let lines: Vec<_> = headers.map(|it| format!("{}={}", it.0, it.1)).collect();
+    (!lines.is_empty()).then(|| lines.join("\n").into_bytes())
+}
+
 /// 62 bits of the sender's DID, which is a hash. Two senders with one lane would share a worker.
 fn lane(sender: Did) -> i64 {
     let head = sender.0.first_chunk().copied().unwrap_or_default();
@@ -253,7 +261,7 @@ pub struct Outcome {
     pub state: SendState,
     /// Its id, if the outbox accepted it.
     pub id: Option<MessageId>,
-    /// Why it failed, as an error code.
+    /// Why it failed, or that its headers were dropped, as an error code.
     pub problem: Option<&'static str>,
 }
 
@@ -270,7 +278,9 @@ impl Outcome {
                 SendState::Queued
             },
             id: Some(status.id),
-            problem: status.problem.filter(|_| is_final),
+            problem: (status.problem)
+                .or(status.headers_dropped.then_some(HEADERS_DROPPED))
+                .filter(|_| is_final),
         }
     }
 }
@@ -362,6 +372,10 @@ impl SendTable {
             let mut message = NewMessage::new(column::<Vec<u8>>(row, 5)?);
             (message.namespace, message.file_name) = (column(row, 2)?, column(row, 3)?);
             (message.key, message.ttl_ms) = (column(row, 4)?, unsigned(row, 7)?);
+            let lines =
+                String::from_utf8_lossy(column::<Option<&[u8]>>(row, 8)?.unwrap_or_default());
+            let headers = lines.lines().filter_map(|line| line.split_once('='));
+            message.headers = headers.map(|it| (it.0.into(), it.1.into())).collect();
             Ok(PendingSend {
                 ticket: column(row, 0)?,
                 to: parsed(row, 1)?,

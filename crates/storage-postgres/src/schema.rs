@@ -14,6 +14,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("sql/3_send.sql"),
     concat!(
         include_str!("sql/4_apps.sql"),
+        include_str!("sql/4_headers.sql"),
         include_str!("sql/4_continuity.sql"),
         include_str!("sql/4_retries.sql"),
     ),

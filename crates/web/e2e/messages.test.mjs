@@ -244,6 +244,26 @@ export default [
     },
   },
   {
+    name: "headers, requests and self",
+    async run(world) {
+      const tab = await world.tab();
+      const seen = await tab.run(async (node) => {
+        await node.send("self", "job", { headers: Object.fromEntries([["__proto__", "é"]]) });
+        const job = await node.receive();
+        await job.ack();
+        const asked = node.request("self", "ping", { headers: { a: "1" }, timeoutMs: 60_000 });
+        const request = await node.receive();
+        await request.reply(new Blob(["pong"]), { headers: { b: "2" } });
+        const reply = await asked;
+        return [Object.entries(job.headers ?? {}), request.request, request.headers, reply.text(), reply.headers];
+      });
+      assert.deepEqual(seen, [[["__proto__", "é"]], true, { a: "1" }, "pong", { b: "2" }]);
+      const unanswered = tab.run((node) => node.request("self", "x", { namespace: "none", timeoutMs: 60_000 }));
+      await assert.rejects(unanswered, { code: "request/no_consumer" });
+      await assert.rejects(tab.run((node) => node.send("self", "x", { headers: { "a b": "" } })), { code: "delivery/bad_header" });
+    },
+  },
+  {
     name: "bad input has the node's error codes",
     async run(world) {
       const tab = await world.tab();

@@ -1,7 +1,7 @@
 // The interface of bindings.js, which wasm-bindgen generates from the overlane-web crate.
 import type {
-  GroupInfo, MessageInfo, NackOptions, NodeEvent, NodeOptions, Post, ReceiveOptions, Selection, SendOptions, SendStatus,
-  Status, TicketInfo, Usage,
+  GroupInfo, MessageInfo, NackOptions, NodeEvent, NodeOptions, Post, ReceiveOptions, Reply, Selection, SendOptions,
+  SendStatus, Status, TicketInfo, Usage,
 } from "./records.js";
 
 type Bytes = Uint8Array<ArrayBuffer>;
@@ -29,6 +29,8 @@ export interface WebNode {
   wake(): void;
   close(): Promise<void>;
   send(to: string, messages: Outgoing[]): Promise<SendStatus[]>;
+  ask(to: string, message: Outgoing, signal?: AbortSignal): Promise<Omit<Reply, "text">>;
+  reply(id: string, message: Outgoing): Promise<SendStatus[]>;
   sendStatus(id: string, until: "now" | "settled" | "final", signal?: AbortSignal): Promise<SendStatus>;
   cancel(id: string): Promise<SendStatus>;
   cancelAll(to: string): Promise<{ messages: number; unconfirmed: number }>;

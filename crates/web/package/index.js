@@ -19,6 +19,8 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").OpenOptions} OpenOptions
  * @typedef {import("./records.js").Post} Post
  * @typedef {import("./records.js").ReceiveOptions} ReceiveOptions
+ * @typedef {import("./records.js").Reply} Reply
+ * @typedef {import("./records.js").RequestOptions} RequestOptions
  * @typedef {import("./records.js").Selection} Selection
  * @typedef {import("./records.js").SendOptions} SendOptions
  * @typedef {import("./records.js").SendState} SendState

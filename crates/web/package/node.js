@@ -5,13 +5,15 @@ import { Group } from "./group.js";
 
 /** @import { Received, WebNode } from "./bindings.js" */
 /** @import { Events } from "./events.js" */
-/** @import { Abortable, Body, CodedError, Message, ReceiveOptions, Selection, SendOptions } from "./records.js" */
+/** @import { Abortable, Body, CodedError, Message, ReceiveOptions, Reply, RequestOptions, Selection, SendOptions } from "./records.js" */
 
 /** After these events the network may have changed, or timers may have been suspended. */
 const WAKE_EVENTS = ["online", "pageshow", "resume", "visibilitychange"];
 
 /** The consumer of `receive`. Each iterator has its own, with a higher number. */
 const SINGLE_CONSUMER = 1;
+
+const REQUEST_TIMEOUT_MS = 5000;
 
 /** A peer that runs in this tab. `open` returns one. A peer argument is a DID, a `did:key` or a peer ID. */
 export class OverlaneNode {
@@ -98,14 +100,32 @@ export class OverlaneNode {
    */
   sendBatch(to, messages) {
     return call(() => {
-      const headers = messages.map(({ body, key, namespace, fileName, ttlMs, receipt }) => (
-        { key, namespace, ttlMs, alone: receipt, fileName: fileName ?? (body instanceof File ? body.name : undefined) }
+      const options = messages.map(({ body, key, namespace, fileName, ttlMs, receipt, headers }) => (
+        { key, namespace, ttlMs, headers, alone: receipt, fileName: fileName ?? (body instanceof File ? body.name : undefined) }
       ));
       return this.#bodies.submit(
         messages.map(({ body }) => body),
-        (bodies) => this.#node.send(to, bodies.map((body, n) => ({ ...headers[n], body }))),
+        (bodies) => this.#node.send(this.#peer(to), bodies.map((body, n) => ({ ...options[n], body }))),
       );
     });
+  }
+
+  /**
+   * Sends a request and resolves to its reply. Rejects with `request/offline`, `request/no_consumer` or `request/timed_out`.
+   * @param {string} to
+   * @param {Body} body
+   * @param {RequestOptions} [options]
+   * @returns {Promise<Reply>}
+   */
+  async request(to, body, { namespace, headers, timeoutMs = REQUEST_TIMEOUT_MS, signal } = {}) {
+    const options = { namespace, headers, ttlMs: timeoutMs };
+    const reply = await call(() => this.#bodies.submit([body], ([body]) => this.#node.ask(this.#peer(to), { ...options, body }, signal)));
+    return { ...reply, text: () => decodeText(reply.body) };
+  }
+
+  /** @param {string} to A peer, or `self`. */
+  #peer(to) {
+    return to === "self" ? this.did : to;
   }
 
   /**
@@ -204,9 +224,13 @@ export class OverlaneNode {
     const giveBack = () => unread?.length ? this.#node.settle(unread.splice(0).map(({ id }) => id), "unread", consumer) : undefined;
     try {
       while ((unread = await callUnlessClosed(() => this.#node.receive(request, signal)))) {
+        const leasedAt = performance.now();
         while (unread.length > 0 && !this.#events.ended) {
           signal?.throwIfAborted();
-          yield this.#message(/** @type {Received} */ (unread.shift()), unordered ? undefined : giveBack);
+          const received = /** @type {Received} */ (unread.shift());
+          // The node deletes a request that has expired while it waited here.
+          if (received.timeoutMs !== undefined && (received.timeoutMs -= performance.now() - leasedAt) <= 0) continue;
+          yield this.#message(received, unordered ? undefined : giveBack);
         }
       }
     } finally {
@@ -225,6 +249,9 @@ export class OverlaneNode {
       ...received,
       text: () => decodeText(received.body),
       ack: () => this.ack([received.id]),
+      reply: async (body, { headers } = {}) => void (
+        await call(() => this.#bodies.submit([body], ([body]) => this.#node.reply(received.id, { headers, body })))
+      ),
       nack: async (options = {}) => void (await call(() => Promise.all([this.#node.nack([received.lease], options), giveBack?.()]))),
       extend: async (leaseMs) => (await call(() => this.#node.extend([received.lease], leaseMs))).length === 0,
     };

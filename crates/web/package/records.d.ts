@@ -50,6 +50,22 @@ export interface SendOptions {
   ttlMs?: number | undefined;
   /** Sign the message on its own, so that `receipt` can prove its delivery. */
   receipt?: boolean | undefined;
+  /** Sealed with the body; 1 KiB in all. A destination older than 0.3.0 gets only the body. */
+  headers?: Record<string, string> | undefined;
+}
+
+export interface RequestOptions extends Pick<SendOptions, "namespace" | "headers">, Abortable {
+  /** How long to wait for the reply: 5000 by default, an hour at most. No consumer gets the request after that. */
+  timeoutMs?: number | undefined;
+}
+
+export interface Reply {
+  /** The request's id. */
+  id: string;
+  body: Uint8Array<ArrayBuffer>;
+  headers?: Record<string, string>;
+  /** Decodes the body as UTF-8. */
+  text(): string;
 }
 
 export type SendState =
@@ -74,6 +90,10 @@ export interface SendStatus {
   problem?: string;
   /** The nodes that hold a copy while the destination is offline. */
   heldBy?: { did: string; untilMs: number }[];
+  /** Set if the destination gets the body without its headers, as one older than 0.3.0 does. */
+  headersDropped?: true;
+  /** Set while that is unknown, because the destination has not answered. */
+  headersInDoubt?: true;
   namespace?: string;
   fileName?: string;
   bytes?: number;
@@ -111,6 +131,12 @@ export interface MessageInfo {
   namespace: string;
   /** Chosen by the sender, so treat it as untrusted text. */
   fileName?: string;
+  /** Absent if it has none. */
+  headers?: Record<string, string>;
+  /** Set if its sender waits for a `reply`. */
+  request?: true;
+  /** For a leased request, how much longer its sender waits. */
+  timeoutMs?: number;
   /** 1 for the first delivery to a consumer. */
   attempt: number;
   /** How many attempts have failed. */
@@ -134,6 +160,8 @@ export interface Message extends MessageInfo {
   text(): string;
   /** Deletes the message from the queue, and resolves when that is durable. */
   ack(): Promise<void>;
+  /** Answers a request and acknowledges it in the same commit. Rejects with `request/not_waiting` if it has expired. */
+  reply(body: Body, options?: Pick<SendOptions, "headers">): Promise<void>;
   /** Counts a failure and retries the message with backoff. The fifth failure parks it. Does nothing once the lease has ended. */
   nack(options?: NackOptions): Promise<void>;
   /** Lets a timed lease end this long from now. Resolves to false if it had already ended. */

@@ -1,8 +1,8 @@
 //! Sends headers only to a destination that accepts them, and remembers where they were dropped.
 //!
 //! A destination that is online is asked first. For an offline one whose features are unknown, each
-//! mail has a *twin* that goes ahead of it with the headers. An older node discards the twin. A newer
-//! one stores it, discards the stripped copy as a duplicate, and reports the offsets as intact.
+//! mail has a *twin* that goes ahead of it with the headers. Release 0.2.0 discards the twin. A newer
+//! node stores it, discards the stripped copy as a duplicate, and reports the offsets as intact.
 //! Requests and replies are never stripped.
 
 use super::Outbox;
@@ -17,6 +17,9 @@ use crate::wire::{Ack, Bundle, Record};
 use crate::{
     BUNDLE_BYTES, MAIL_BUNDLE_BYTES, REMEMBERED_MS, SendState, SendStatus, Source, TTL_MAX_MS,
 };
+
+/// The code that stands for [`SendStatus::headers_dropped`] where a state has only a problem.
+pub const HEADERS_DROPPED: &str = "delivery/headers_dropped";
 
 impl Outbox {
     /// Notes what an acknowledgement says about its sender, before it takes effect.

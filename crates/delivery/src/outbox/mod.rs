@@ -38,6 +38,7 @@ use bulk::Bulk;
 pub(crate) use bulk::Operation;
 use calls::Calls;
 use conversation::{Conversation, Ended, Head, Page};
+pub use headers::HEADERS_DROPPED;
 pub(crate) use repair::repair;
 pub(crate) use transmit::REDEPOSIT;
 

@@ -310,8 +310,9 @@ impl Conversation {
             }
             return Ok(false);
         }
+        // A node without a queue would show a mailed twin to its user.
         if first >= self.tx.twinned_to
-            && !(online && older)
+            && !older
             && let Some((twin, span)) =
                 self.bundle(cx, first, MAIL_BUNDLE_BYTES, |it| !it.is_call())?
         {

@@ -131,6 +131,11 @@ fn a_node_without_a_queue_gets_the_body() {
     pair.run(4);
     assert_eq!(pair.old_node.as_deref().unwrap(), ["one", "two"]);
     assert_eq!(ids.map(|id| fate(&mut pair, id)), [DROPPED, INTACT]);
+
+    pair.linked = false;
+    send(&mut pair, traced("three"));
+    pair.run(2);
+    assert!(pair.mails[&B].iter().map(|it| &it.body[..]).eq([&b"three"[..]]));
 }
 
 #[test]

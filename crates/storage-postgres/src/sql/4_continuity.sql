@@ -89,11 +89,12 @@ END $$;
 -- `latest_ms` bounds the present, in case the clock has stepped since the node last compared it.
 DROP FUNCTION overlane_node.sql_pending;
 CREATE FUNCTION overlane_node.sql_pending(skipped text[], max_count integer, max_bytes integer, latest_ms bigint)
-RETURNS TABLE (ticket bigint, destination text, namespace text, file_name text, key text, body bytea, age_ms bigint, remaining_ms bigint)
+RETURNS TABLE (ticket bigint, destination text, namespace text, file_name text, key text, body bytea, age_ms bigint, remaining_ms bigint,
+    headers bytea)
 LANGUAGE sql SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
     SELECT s.ticket, s.destination, s.namespace, s.file_name, coalesce(s.key, 'sql/' || s.nonce), s.body,
         (extract(epoch FROM unstepped.age) * 1000)::bigint,
-        ceil(extract(epoch FROM s.expires_at - s.sent_at - unstepped.age) * 1000)::bigint
+        ceil(extract(epoch FROM s.expires_at - s.sent_at - unstepped.age) * 1000)::bigint, s.headers
     FROM (
         SELECT *, sum(octet_length(body)) OVER (ORDER BY ticket ROWS UNBOUNDED PRECEDING) - octet_length(body) AS bytes_before
         FROM overlane_node.sql_sends WHERE state = 'pending' AND CASE
@@ -122,7 +123,7 @@ DECLARE
     failed bigint;
 BEGIN
     UPDATE overlane_node.sql_sends s
-    SET body = NULL, state = u.state, message_id = u.id, problem = u.problem,
+    SET body = NULL, headers = NULL, state = u.state, message_id = u.id, problem = u.problem,
         ended = CASE WHEN u.state = 'delivered' THEN nextval('overlane_node.sql_delivered')
             WHEN u.final THEN nextval('overlane_node.sql_failed') END,
         ended_at = CASE WHEN u.final THEN now() END
@@ -164,9 +165,9 @@ LANGUAGE sql AS $$
         USING unnest(lanes, refusals) WITH ORDINALITY r (lane, refusal, number), overlane_node.sql_namespaces n
         WHERE r.refusal IS NOT NULL AND n.id = space
             AND (m.namespace, m.lane, m.position) = (space, r.lane, n.last_position - cardinality(lanes) + r.number)
-        RETURNING m.namespace, m.lane, m.position, m.received_at, m.id, m.sender, m.body, m.file_name,
+        RETURNING m.namespace, m.lane, m.position, m.received_at, m.id, m.sender, m.body, m.headers, m.file_name,
             'the database cannot store the file name, which is now percent-encoded: ' || r.refusal
-    ) INSERT INTO overlane_node.sql_parked (namespace, lane, position, received_at, id, sender, body, file_name, error)
+    ) INSERT INTO overlane_node.sql_parked (namespace, lane, position, received_at, id, sender, body, headers, file_name, error)
     SELECT * FROM refused
 $$;
 
@@ -188,6 +189,9 @@ DECLARE
     never_arrives boolean;
     issued bigint;
 BEGIN
+    IF target = 'self' THEN
+        SELECT encode(n.did, 'hex') INTO target FROM overlane_node.node n;
+    END IF;
     PERFORM overlane_node.sql_check_send(target, send.body, send.namespace, send.key, send.ttl, send.file_name);
     IF send.key IS NOT NULL THEN
         hash := sha256(sha256(send.body) || convert_to(ARRAY[send.namespace, send.file_name]::text, 'UTF8'));

@@ -144,7 +144,8 @@ DECLARE
 BEGIN
     FOR granted IN
         SELECT pair.variant, acl.grantee::regrole AS role
-        FROM (VALUES ('overlane.fail', 'overlane.nack'), ('overlane.receive', 'overlane.receive_unordered')) pair (name, variant)
+        FROM (VALUES ('overlane.fail', 'overlane.nack'), ('overlane.receive', 'overlane.receive_unordered'),
+            ('overlane.receive', 'overlane.headers'), ('overlane.send', 'overlane.send_with_headers')) pair (name, variant)
         JOIN pg_proc p ON p.oid = pair.name::regproc, aclexplode(p.proacl) acl
         WHERE acl.grantee <> 0
     LOOP

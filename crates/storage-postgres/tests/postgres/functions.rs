@@ -9,7 +9,7 @@ use overlane_delivery::{BODY_MAX_BYTES, KEY_MAX_BYTES, MessageId, SendState, TTL
 use overlane_storage_postgres::application::{
     MessageTable, Outcome, SendTable, route, set_retry_delay,
 };
-use overlane_storage_postgres::testkit::{OWNER, TestDatabase};
+use overlane_storage_postgres::testkit::TestDatabase;
 use overlane_storage_postgres::{Cause, Lease};
 use postgres::fallible_iterator::FallibleIterator;
 use postgres::{Client, NoTls, SimpleQueryMessage};
@@ -375,7 +375,22 @@ fn bad_arguments_are_refused_at_once_at_the_limits_of_the_outbox() {
         ("send_status(7)".into(), "sql/unknown_ticket"),
         ("send('ben', 'x')".into(), "sql/bad_argument"),
         (format!("send_text('{PEER}', NULL)"), "sql/bad_argument"),
-        (format!("send('{}', 'x')", OWNER.did), "send/to_itself"),
+        (
+            format!("send_with_headers('{PEER}', 'x', '[]')"),
+            "delivery/bad_header",
+        ),
+        (
+            format!(r#"send_with_headers('{PEER}', 'x', '{{"a b": "c"}}')"#),
+            "delivery/bad_header",
+        ),
+        (
+            format!(r#"send_with_headers('{PEER}', 'x', '{{"a": "1\nb=2"}}')"#),
+            "delivery/bad_header",
+        ),
+        (
+            format!("send_with_headers('{PEER}', 'x', jsonb_build_object('a', repeat('v', 1016)))"),
+            "delivery/bad_header",
+        ),
         (
             format!("send_text('{PEER}', repeat('x', {BODY_MAX_BYTES} + 1))"),
             "delivery/too_large",

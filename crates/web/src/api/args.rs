@@ -1,8 +1,9 @@
 //! Reads arguments from JavaScript. Nothing is coerced: a value of the wrong type is an error that names it.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use js_sys::{Array, Reflect, Uint8Array};
+use js_sys::{Array, Object, Reflect, Symbol, Uint8Array};
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::identity::AccountKey;
@@ -50,6 +51,21 @@ impl Arg {
 
     pub(super) fn text(&self) -> Result<String> {
         self.1.as_string().ok_or_else(|| self.expected("a string"))
+    }
+
+    /// The fields of a plain object of strings. A `Map` or a `Headers` would seem empty, so it is refused.
+    pub(super) fn texts(&self) -> Result<BTreeMap<String, String>> {
+        let invalid = || self.expected("a plain object of strings");
+        let object: &Object = self.1.unchecked_ref();
+        if !self.1.is_object() || Reflect::has(object, &Symbol::iterator()) != Ok(false) {
+            return Err(invalid());
+        }
+        let field = |entry: JsValue| {
+            let entry: Array = entry.unchecked_into();
+            let texts = entry.get(0).as_string().zip(entry.get(1).as_string());
+            texts.ok_or_else(invalid)
+        };
+        Object::entries(object).iter().map(field).collect()
     }
 
     pub(super) fn flag(&self) -> Result<bool> {

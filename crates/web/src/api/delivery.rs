@@ -58,6 +58,25 @@ impl WebNode {
         self.request(request(), JsValue::UNDEFINED)
     }
 
+    /// Sends a request, whose `ttlMs` is its timeout, and resolves to the reply.
+    pub fn ask(&self, to: JsValue, message: JsValue, signal: JsValue) -> Promise {
+        let request = || {
+            let (to, key) = Arg("to", to).peer()?;
+            key.into_iter().for_each(|key| self.node.learn(key));
+            Ok(Request::Call(to, new_message(&Arg("options", message))?))
+        };
+        self.request(request(), signal)
+    }
+
+    /// Answers a request, and acknowledges it in the same commit.
+    pub fn reply(&self, id: JsValue, message: JsValue) -> Promise {
+        let request = || {
+            let reply = new_message(&Arg("options", message))?;
+            Ok(Request::Reply(Arg("id", id).parsed()?, reply))
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
     /// The state of a sent message: `now`, once it is `settled`, or once it is `final`.
     #[wasm_bindgen(js_name = sendStatus)]
     pub fn send_status(&self, id: JsValue, until: JsValue, signal: JsValue) -> Promise {
@@ -231,6 +250,7 @@ fn new_message(arg: &Arg) -> Result<NewMessage> {
     if let Some(namespace) = arg.get("namespace").optional(Arg::text)? {
         message.namespace = namespace;
     }
+    message.headers = (arg.get("headers").optional(Arg::texts)?).unwrap_or_default();
     message.key = arg.get("key").optional(Arg::text)?;
     message.file_name = arg.get("fileName").optional(Arg::text)?;
     message.ttl_ms = (arg.get("ttlMs").optional(Arg::number)?).unwrap_or(message.ttl_ms);

@@ -7,7 +7,9 @@ use std::thread::LocalKey;
 
 use js_sys::{Array, Object, Reflect, Uint8Array};
 use overlane_core::{Did, Fault};
-use overlane_delivery::{Depth, MessageId, PART_BYTES, QueuedMessage, Response, SendStatus};
+use overlane_delivery::{
+    Depth, Headers, MessageId, PART_BYTES, QueuedMessage, Response, SendStatus,
+};
 use overlane_peer::groups::{GroupView, Page, Reply};
 use wasm_bindgen::prelude::*;
 
@@ -180,6 +182,9 @@ pub(super) async fn response(node: &Node, response: Response, is_leased: bool) -
         Response::Statuses(statuses) => list(statuses, send_status),
         Response::Messages(messages) => self::messages(node, messages, is_leased).await?,
         Response::Ids(ids) => list(ids, text),
+        Response::Reply(it) => {
+            object! {"id": message_id(it.id), "body": bytes(&it.body), "headers": headers(it.headers)}
+        }
         Response::Tally(it) => {
             object! {"messages": number(it.messages), "unconfirmed": number(it.unconfirmed)}
         }
@@ -190,6 +195,15 @@ pub(super) async fn response(node: &Node, response: Response, is_leased: bool) -
         }
         _ => JsValue::UNDEFINED,
     })
+}
+
+/// `undefined` if there are none. Assigning the fields one by one would treat `__proto__` specially.
+fn headers(headers: Headers) -> JsValue {
+    if headers.is_empty() {
+        return JsValue::UNDEFINED;
+    }
+    let entries = list(headers, |it| list([it.0, it.1], JsValue::from));
+    Object::from_entries(&entries).map_or(JsValue::UNDEFINED, Into::into)
 }
 
 pub(super) fn send_status(status: SendStatus) -> JsValue {
@@ -208,6 +222,8 @@ pub(super) fn send_status(status: SendStatus) -> JsValue {
         "duplicate": status.duplicate,
         "problem": status.problem,
         "heldBy": holds,
+        "headersDropped": status.headers_dropped.then_some(true),
+        "headersInDoubt": status.headers_in_doubt.then_some(true),
     };
     let Some(info) = status.info else {
         return object;
@@ -244,6 +260,9 @@ async fn messages(node: &Node, messages: Vec<QueuedMessage>, is_leased: bool) ->
             "bytes": number(message.bytes),
             "namespace": recent(&NAMESPACE, message.namespace()),
             "fileName": message.file_name(),
+            "headers": headers(message.headers()),
+            "request": message.is_request().then_some(true),
+            "timeoutMs": message.timeout_ms.map(number),
             "attempt": message.attempt,
             "sealed": message.source.sealed,
             "mail": message.source.mail.is_some(),

@@ -99,6 +99,21 @@ async fn lease(
     }
 }
 
+/// SQL has no reply, so a request finds no consumer here. Returns the other messages, if there are any.
+fn decline_requests(queues: &QueueClient, mut leased: Unread) -> Option<Unread> {
+    let (requests, others): (Vec<_>, Vec<_>) =
+        leased.messages.by_ref().partition(|it| it.is_request());
+    for request in requests {
+        queues.post(Request::Decline(request.id), None);
+        queues.post(
+            Request::Settle(vec![request.id], Disposition::Ack, None),
+            None,
+        );
+    }
+    leased.messages = others.into_iter();
+    (leased.messages.len() > 0).then_some(leased)
+}
+
 /// Counts a failure of a large message that failed alone, as when a proxy limits the size of requests.
 /// The queue parks it after `queue.max_failures` of them. An outage counts once, because the table must
 /// be opened again before the next attempt.
@@ -162,7 +177,7 @@ pub(super) fn run(
         if let Some(acking) = acking.take() {
             runtime.block_on(acking)?;
         }
-        let Some(mut leased) = leased else {
+        let Some(mut leased) = leased.and_then(|it| decline_requests(queues, it)) else {
             link.worked();
             continue;
         };

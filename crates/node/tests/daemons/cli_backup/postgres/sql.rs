@@ -325,3 +325,29 @@ fn cli_a_namespace_that_cannot_go_to_sql_is_refused_in_the_configuration() {
         );
     }
 }
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn headers_go_from_sql_to_the_node_itself_and_a_request_finds_no_consumer() {
+    let mut service = Service::new();
+    service.start(&[], &[JOBS]);
+    let send = |trace: u8, kind: &str| {
+        format!(
+            r#"SELECT overlane.send_with_headers('self', 'x',
+                '{{"traceparent": "{trace}", "Kind": "{kind}"}}', 'jobs', 'key')::text"#
+        )
+    };
+    let ticket = service.query(&send(1, "a=é")).remove(0);
+    assert_eq!(service.outcome(&ticket), "delivered");
+    assert_eq!(service.query(&send(2, "a=é")), [ticket]);
+    assert!(service.sql.query(&send(1, "other"), &[]).is_err());
+    service.sql = service.database.session();
+    let has_headers = r#"SELECT overlane.headers(id) = '{"traceparent": "1", "Kind": "a=é"}'
+        FROM overlane.receive('jobs')"#;
+    eventually(|| service.holds(has_headers));
+
+    let request = "request self x --namespace jobs --timeout 90s --json";
+    let refused = service.place.overlane(request.split(' '));
+    refused.is_refused(3, "request/no_consumer");
+    assert_eq!(service.consume(1), ["x"]);
+}
