@@ -8,6 +8,7 @@
 //! Some messages cannot wait as a single transaction: a large one, a file, or one whose signature
 //! and mail have expired. For those one bundle is mailed, which any newer node acknowledges.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::ops::Range;
 
@@ -76,6 +77,9 @@ pub(super) struct Singles {
     absent: bool,
     /// Whether `busy` is a twin on its way to the holders.
     twin: bool,
+    /// Messages with headers that have a receipt, and until when they wait for a report on those.
+    confirmed: BTreeSet<u64>,
+    pub(super) report_due_ms: Option<u64>,
 }
 
 /// What is known of the mail to a destination that has never acknowledged anything.
@@ -165,6 +169,16 @@ impl Conversation {
     }
 
     pub(super) fn transmit_singles(&mut self, cx: &mut Context, due: bool) -> Stored {
+        let singles = &mut self.tx.singles;
+        if singles
+            .report_due_ms
+            .take_if(|it| *it <= cx.now.steady_ms)
+            .is_some()
+        {
+            for offset in take(&mut singles.confirmed) {
+                self.finish_one(cx, offset, SendState::Delivered)?;
+            }
+        }
         if self.tx.singles.busy.is_some() {
             return Ok(());
         }
@@ -397,8 +411,7 @@ impl Conversation {
             }
             Input::Confirmed(_, carrier) => {
                 if let Some((offset, _)) = self.find_signed(cx, |it| it == carrier)? {
-                    self.finish_one(cx, offset, SendState::Delivered)?;
-                    self.tx.hurry();
+                    self.handle_single_receipt(cx, offset)?;
                 }
             }
             Input::Result(_, token, ref outcome) => {
@@ -412,6 +425,19 @@ impl Conversation {
             }
             _ => {}
         }
+        Ok(())
+    }
+
+    /// A receipt does not say whether the destination took the twin, so that is asked first.
+    fn handle_single_receipt(&mut self, cx: &mut Context, offset: u64) -> Stored {
+        let extended = self.record(cx, offset)?.is_some_and(|it| it.is_extended());
+        if !extended || self.is_older(cx)? {
+            self.finish_one(cx, offset, SendState::Delivered)?;
+        } else if self.tx.singles.confirmed.insert(offset) {
+            self.probe(cx);
+            self.tx.singles.report_due_ms = Some(cx.after(ANSWER_MS));
+        }
+        self.tx.hurry();
         Ok(())
     }
 

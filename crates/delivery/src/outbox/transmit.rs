@@ -153,7 +153,7 @@ impl Transmitter {
     }
 
     pub(super) fn next_due_ms(&self) -> Option<u64> {
-        [self.due_ms, self.deposit_at_ms]
+        [self.due_ms, self.deposit_at_ms, self.singles.report_due_ms]
             .into_iter()
             .flatten()
             .min()

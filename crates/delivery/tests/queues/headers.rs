@@ -124,6 +124,26 @@ fn law_a_stranger_gets_mailed_headers_or_the_sender_is_told() {
 }
 
 #[test]
+fn a_receipt_that_overtakes_the_report_does_not_count_the_headers_as_dropped() {
+    for answers in [true, false] {
+        let mut pair = Pair::strangers();
+        pair.linked = false;
+        let id = send(&mut pair, traced("one"));
+        pair.run(2);
+        let carrier = pair.signed[0].source.carrier;
+        if answers {
+            pair.fetch(B);
+            pair.b.actions.clear();
+            pair.linked = true;
+        }
+        pair.a.input(Input::Confirmed(B, carrier));
+        assert_eq!(fate(&mut pair, id), (SendState::Held, false, true));
+        pair.run(4);
+        assert_eq!(fate(&mut pair, id), if answers { INTACT } else { DROPPED });
+    }
+}
+
+#[test]
 fn a_node_without_a_queue_gets_the_body() {
     let mut pair = Pair::strangers();
     pair.old_node = Some(Vec::new());
@@ -135,7 +155,12 @@ fn a_node_without_a_queue_gets_the_body() {
     pair.linked = false;
     send(&mut pair, traced("three"));
     pair.run(2);
-    assert!(pair.mails[&B].iter().map(|it| &it.body[..]).eq([&b"three"[..]]));
+    assert!(
+        pair.mails[&B]
+            .iter()
+            .map(|it| &it.body[..])
+            .eq([&b"three"[..]])
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Sends a request and waits for its reply, and replies to a received request.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue};
@@ -56,9 +56,14 @@ pub(super) async fn send_request(
     let WithHeaders(params, headers) = params?;
     let to = daemon.destination(&params.to).await?;
     let message = new_message(body?, params.namespace, None)?;
+    let timeout = params.timeout.map_or(REQUEST_TIMEOUT_DEFAULT, |it| it.0);
+    let started = Instant::now();
+    daemon.await_dial(to, timeout / 2).await;
+    let waited_ms = started.elapsed().min(timeout / 2).as_millis();
+    let waited = Duration::from_millis(u64::try_from(waited_ms).unwrap_or_default());
     let mut request = (daemon.node.outbox().request(to, message.body))
         .namespace(message.namespace)
-        .timeout(params.timeout.map_or(REQUEST_TIMEOUT_DEFAULT, |it| it.0));
+        .timeout(timeout.saturating_sub(waited));
     for (name, value) in headers {
         request = request.header(name, value);
     }
