@@ -43,7 +43,7 @@ fn rows(disk: &Disk, folder: &str, forged: bool) -> Option<u8> {
 
 fn forge_checksum(frame: &mut [u8]) {
     let lengths = frame[48..60].as_chunks().0.iter();
-    let end = lengths.fold(84, |end, it| end + u32::from_be_bytes(*it) as usize);
+    let end = lengths.fold(84_usize, |end, it| end + u32::from_be_bytes(*it) as usize);
     let check = XxHash3_128::oneshot(&frame[24..end.min(frame.len())]);
     frame[8..24].copy_from_slice(&check.to_be_bytes());
 }
