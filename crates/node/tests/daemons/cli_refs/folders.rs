@@ -129,7 +129,10 @@ fn cli_a_ticket_outlives_added_and_touched_files_and_a_changed_file_is_named() {
     fs::write(from.join("old/two"), "old/two").unwrap();
     fetches("put-back");
 
-    out(&ann, &["ref", "drop", &number.to_string()]);
+    out(
+        &ann,
+        &["ref", "revoke", &number.to_string(), "--reason", "done"],
+    );
     assert_eq!(fs::read_dir(&indexes).unwrap().count(), 0);
 }
 
