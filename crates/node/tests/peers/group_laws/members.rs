@@ -226,6 +226,8 @@ fn group_a_roster_is_renewed_by_its_owner_and_serves_nobody_after_its_end() {
     net.join(1, ticket);
     let ticket = net.invite(0, group, 2);
     net.join(2, ticket);
+    // The other host fetches the last roster.
+    net.run_for(EVERY_MS);
     let Ok(Reply::Groups(views)) = net.asked(0, Ask::List) else {
         panic!("it has a group")
     };

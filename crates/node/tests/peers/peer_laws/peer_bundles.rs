@@ -35,7 +35,7 @@ fn other_content_under_a_bundle_id_is_dropped() {
     // On a message that is not sealed, the prefix means nothing.
     mesh.submit(0, outgoing(b"plain"));
     mesh.settle();
-    assert_eq!(mesh.peer(1).engine().counters().first, 1);
+    assert_eq!(mesh.peer(1).engine().counters().link_local, 1);
     assert_eq!(mesh.taken_once(1).len(), 1);
     assert_eq!(mesh.nodes[1].taken[0].body, b"plain");
 }
