@@ -1,4 +1,4 @@
-//! What this node's user asks for.
+//! Handles the user's requests.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +16,11 @@ use super::{
 };
 use crate::Now;
 
-/// Parts of a log that make room for one post of this node's user, or are let go of in one maintenance.
+/// The maximum number of eviction batches that one post waits for when it needs room in its log.
 const ROOM_PARTS_MAX: usize = 64;
 
 impl<S: LogStore> Groups<S> {
-    /// Does what is asked; no reply yet where other nodes are waited for.
+    /// Handles a request. Returns `None` if the reply must wait for other nodes.
     pub(super) fn try_ask(
         &mut self,
         id: AskId,
@@ -138,7 +138,7 @@ impl<S: LogStore> Groups<S> {
         self.ticket(group)
     }
 
-    /// Keeps the key of one that is on the roster, where it is not known here.
+    /// Stores the sealing key of a listed member, if the owner lacks it.
     fn note_member(&mut self, group: GroupId, account: Did, key: Option<SealingKey>) {
         let log = LogId::group(group);
         let own = self.did;
@@ -192,7 +192,7 @@ impl<S: LogStore> Groups<S> {
         group.joining.push(id);
         self.waiting += 1;
         self.groups.insert(log, group);
-        // One that was left may be joined again: what of it is not deleted yet stays.
+        // A group that was left may be joined again. Its posts that are not deleted yet remain.
         self.stop_leaving(log);
         if self.left.remove(&log) {
             let row = super::rows::key(super::rows::LEFT_ROWS, &log, &[]);
@@ -203,8 +203,8 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    /// Writes posts. They are durable here when this is answered; at a host they have numbers then,
-    /// else they wait for the host's.
+    /// Writes posts, which are durable here by the time of the reply. A host numbers them at once;
+    /// elsewhere they wait for the host's numbers.
     ///
     /// `record` is called for each post, and what it writes joins that post's transaction.
     pub(super) fn post(
@@ -238,7 +238,7 @@ impl<S: LogStore> Groups<S> {
         let key = known.has(&author).then(|| known.key().cloned()).flatten();
         let key = key.ok_or(not_in)?;
         let hosts = known.is_host(&author);
-        // What was written before and waited is numbered before it.
+        // Earlier posts that are still waiting must be numbered first.
         while self.groups.get(&log).is_some_and(|it| it.numbers_waiting) {
             self.commit(now);
             self.number_what_waits(now);
@@ -246,7 +246,7 @@ impl<S: LogStore> Groups<S> {
                 return Err(GroupsError::StoreFailed { cause });
             }
         }
-        // All of them are made before any is kept: one that is too long takes none along.
+        // All are built before any is stored, so that one oversized post leaves none behind.
         let mut envelopes = Vec::with_capacity(posts);
         for body in bodies {
             let drawn = self.draw();
@@ -272,8 +272,9 @@ impl<S: LogStore> Groups<S> {
         Ok(posted)
     }
 
-    /// Posts. A log that has more than is kept of it by now makes room a part at a time
-    /// ([`EVICTED_PER_CALL`](overlane_relay::log::bounds::EVICTED_PER_CALL)): so many parts are waited for, and no more.
+    /// Stores a post. A log over its retention limit evicts one batch at a time
+    /// ([`EVICTED_PER_CALL`](overlane_relay::log::bounds::EVICTED_PER_CALL)), and this waits for at
+    /// most [`ROOM_PARTS_MAX`] batches.
     pub(super) fn post_with_room(
         &mut self,
         log: LogId,

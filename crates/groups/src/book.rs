@@ -1,4 +1,4 @@
-//! One group, and where this node stands with each of its hosts.
+//! The state of one group, with its sync state for each host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,69 +12,70 @@ use super::earlier::{Asking, EarlierRosters};
 use super::rows::GroupRow;
 use crate::Now;
 
-/// A group of this node's.
+/// A group that this node belongs to or hosts.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) row: GroupRow,
     pub(super) roster: Option<Verified<Roster>>,
-    /// Keys of epochs.
+    /// The group keys, by epoch.
     pub(super) keys: BTreeMap<u64, GroupKey>,
-    /// No key of this epoch or an earlier one is waited for, but those that are here.
+    /// No missing key of this epoch or an earlier one is awaited.
     pub(super) floor: u64,
-    /// At a host: the rosters of epochs that are over.
+    /// At a host: the rosters of past epochs.
     pub(super) earlier: EarlierRosters,
-    /// At the owner: the keys that the group's key is sealed to.
+    /// At the owner: the members' sealing keys, to which the group key is wrapped.
     pub(super) members: BTreeMap<Did, SealingKey>,
     pub(super) courses: BTreeMap<Did, Course>,
-    /// At a host: who is told of news.
+    /// At a host: the members to notify of new posts.
     pub(super) followers: BTreeMap<Did, Follower>,
-    /// Of a member that numbers for itself: the host that it asks. Kept in a row.
+    /// The primary host of a member that numbers posts itself. It is stored in a row.
     pub(super) home: Option<Did>,
-    /// Posts waited for the number of a host that is asked no more: they are to be numbered here.
+    /// Whether posts still wait for a former host's numbers, and must be numbered here.
     pub(super) numbers_waiting: bool,
-    /// Who waits for the first roster.
+    /// The join requests that wait for the first roster.
     pub(super) joining: Vec<AskId>,
-    /// Below this number nothing is missing that the host has.
+    /// This node has all of the host's posts below this number.
     pub(super) complete_to: u64,
 }
 
-/// Where this node stands with one host.
+/// The sync state for one host.
 #[derive(Debug, Default)]
 pub(super) struct Course {
-    /// When it is asked next, by the steady clock.
+    /// When the next sync is due, on the monotonic clock.
     pub(super) due_ms: u64,
     pub(super) stage: Stage,
-    /// Something happened here meanwhile: it is asked again.
+    /// Whether a local change during this sync calls for another.
     pub(super) again: bool,
-    /// It said meanwhile that there is something new: it is asked again once what that costs is paid.
+    /// Whether the host announced new posts during this sync. The next then follows after a pause
+    /// that reflects its cost.
     pub(super) news: bool,
     pub(super) failures: u32,
     pub(super) error: Option<String>,
-    /// Since when it has given no answer, by the steady clock.
+    /// Since when the host has not answered, on the monotonic clock.
     pub(super) failing_since_ms: Option<u64>,
-    /// When the last one ended, by the steady clock.
+    /// When the last attempt ended, on the monotonic clock.
     pub(super) ended_ms: u64,
-    /// When the last one settled, by the wall clock.
+    /// When the last sync completed, on the wall clock.
     pub(super) settled_ms: Option<u64>,
     pub(super) wants: Vec<Want>,
-    /// Posts that it said it holds, and their bytes.
+    /// The number and bytes of the posts that the host reported.
     pub(super) there: (u64, u64),
-    /// It was not due before then, by the steady clock, when it was asked for a plan.
+    /// When the next sync was due before a plan was requested, on the monotonic clock.
     pub(super) resumes_ms: Option<u64>,
-    /// How far it was asked for rosters of epochs that are over.
+    /// The progress of fetching past rosters from this host.
     pub(super) asking: Asking,
 }
 
-/// What is done with a host.
+/// The current step of a sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Stage {
     #[default]
     Idle,
-    /// It was greeted at this time of the steady clock.
+    /// The host was greeted at this time, on the monotonic clock.
     Greeting(u64),
-    /// It answered; others reconcile first.
+    /// The host answered, and the reconciliation waits for its turn.
     Ready,
-    /// It is found out what reconciling would move.
+    /// A dry run is finding what a reconciliation would transfer.
     Planning,
     Syncing,
 }
@@ -86,12 +87,12 @@ pub(super) enum Want {
     Plan(AskId),
 }
 
-/// Who is told of news.
+/// A member that a host notifies of new posts.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Follower {
-    /// Until when, by the steady clock.
+    /// When its subscription ends, on the monotonic clock.
     pub(super) until_ms: u64,
-    /// It was told, and has not asked since.
+    /// Whether it was notified and has not synced since.
     pub(super) told: bool,
 }
 
@@ -118,13 +119,13 @@ impl Group {
         roster.map_or(0, |roster| roster.subject().revision())
     }
 
-    /// Whether the account is a member, by the roster in force.
+    /// Whether the current roster lists the account as a member.
     pub(super) fn has(&self, account: &Did) -> bool {
         let roster = self.roster.as_ref();
         roster.is_some_and(|roster| roster.subject().has(account))
     }
 
-    /// The hosts, by the roster in force, or by the ticket until one has come.
+    /// The hosts in the current roster, or in the ticket until a roster arrives.
     pub(super) fn hosts(&self) -> &[Did] {
         match &self.roster {
             Some(roster) => roster.subject().hosts(),
@@ -136,21 +137,21 @@ impl Group {
         self.roster.is_some() && self.hosts().contains(account)
     }
 
-    /// The key that posts are sealed under now.
+    /// The key of the current epoch.
     pub(super) fn key(&self) -> Option<&GroupKey> {
         self.keys.get(&self.roster.as_ref()?.subject().epoch())
     }
 
-    /// Whether a host has given no answer for so long that others are asked.
+    /// Whether a host has been silent long enough to try the others.
     pub(super) fn is_gone(&self, host: &Did, gone_ms: u64, now: Now) -> bool {
         let course = self.courses.get(host);
         let since_ms = course.and_then(|course| course.failing_since_ms);
         since_ms.is_some_and(|since_ms| since_ms.saturating_add(gone_ms) <= now.steady_ms)
     }
 
-    /// The nodes that this one greets: the hosts that it reconciles with, the others that it
-    /// brings its own roster to, whoever may have the first roster, whoever may stand in for a home
-    /// that is gone, and whom its user asks about.
+    /// The nodes to greet: hosts to reconcile with or to give the roster to, nodes that may have
+    /// the first roster, replacements for a failed primary host, and hosts that the user's requests
+    /// name.
     pub(super) fn counterparts(
         &self,
         own: &Did,

@@ -13,7 +13,8 @@ use super::Groups;
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
-    /// Advances the store's clock. After a step, checks the rosters and asks every host at once.
+    /// Advances the store's clock. After a step, checks the rosters and syncs with every host at
+    /// once.
     pub(super) fn note(&mut self, now: Now) {
         self.last = now;
         if self.failure.is_some() {

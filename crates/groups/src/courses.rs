@@ -1,4 +1,4 @@
-//! Where this node stands with each host, and what it does next.
+//! Schedules and runs the syncs with each host.
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
@@ -14,14 +14,14 @@ use super::{
 };
 use crate::Now;
 
-/// What a reconciliation costs this side is paid with a pause: milliseconds for so many items.
+/// A sync that a host triggers first waits this many milliseconds, plus one for this many posts.
 const PAUSE_ITEMS: u64 = 100;
 
 impl<S: LogStore> Groups<S> {
-    /// Notes that a request waits for a host, and asks the host now.
+    /// Queues a request for a host, and makes its sync due now.
     pub(super) fn want(&mut self, log: LogId, host: Did, want: Want, now: Now) {
         if let Some(group) = self.groups.get_mut(&log) {
-            // Another host than is asked by itself is asked for this alone.
+            // A host that is not synced with regularly is contacted only for this request.
             let course = group.courses.entry(host).or_insert_with(|| Course {
                 due_ms: u64::MAX,
                 ..Course::default()
@@ -39,7 +39,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Goes on with what is due; whether a reconciliation began.
+    /// Starts the syncs that are due. Returns whether that left changes to commit.
     pub(super) fn go_on(&mut self, now: Now) -> bool {
         if self.failure.is_some() {
             return false;
@@ -73,7 +73,7 @@ impl<S: LogStore> Groups<S> {
         let due = courses.filter_map(|course| match course.stage {
             Stage::Idle => Some(course.due_ms),
             Stage::Greeting(since_ms) => Some(since_ms.saturating_add(GREETING_MS)),
-            // Its turn comes when another has ended.
+            // A ready sync starts when another ends, not on a timer.
             Stage::Ready | Stage::Planning | Stage::Syncing => None,
         });
         due.min()
@@ -179,7 +179,7 @@ impl<S: LogStore> Groups<S> {
         course.due_ms = course.due_ms.min(due_ms);
     }
 
-    /// How often a host can have this node reconcile is bounded by what that costs it.
+    /// The pause that limits how often a host can make this node reconcile. It grows with the log.
     fn news_pause_ms(&mut self, log: &LogId) -> u64 {
         let size = self.logs.size(log);
         let (items, _) = self.check(size).unwrap_or_default();
@@ -196,15 +196,15 @@ impl<S: LogStore> Groups<S> {
 
     pub(super) fn synced(&mut self, log: LogId, with: Did, report: Report, now: Now) {
         let end = report.end.clone().unwrap_or(End::GaveUp(Bound::Idle));
-        // It goes on at once where it came further, and there alone.
+        // A sync that hit a limit resumes at once, but only if it made progress.
         let moved = matches!(end, End::GaveUp(Bound::Rounds | Bound::Bytes))
             && report.received.saturating_add(report.sent) > 0;
         let news_pause_ms = self.news_pause_ms(&log);
         let jitter_ms = self.jitter_ms();
-        // Its author came with a roster that this node has not seen yet.
+        // The post's author joined with a roster that this node has not seen yet.
         let refused = |it: &overlane_recon::Refused| it.why == "group/not_a_member";
         let behind = report.refused_here.iter().any(refused);
-        // Its numbers are not those that it had when this node followed it.
+        // The host has renumbered its log since this node began to follow it.
         let anew = |it: &overlane_recon::Refused| is_numbered_anew(&it.why);
         let anew = report.refused_here.iter().any(anew);
         self.take_refusals(log, with, &report, now);
@@ -247,7 +247,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// All that the host has is here.
+    /// Records that this node has all of the host's posts.
     fn complete(&mut self, log: LogId, with: Did) {
         let numbering = self.logs.numbering(&log);
         let next = self.logs.next_seq(&log);
@@ -268,7 +268,7 @@ impl<S: LogStore> Groups<S> {
             .push(Effect::Event(GroupEvent::Complete { group, to }));
     }
 
-    /// Nothing comes through to a node: what is under way with it ends.
+    /// A node is unreachable, so everything in progress with it ends.
     pub(super) fn lost(&mut self, node: Did, code: &str, now: Now) {
         if let Some(line) = self.lines.get_mut(&node) {
             line.clear();
@@ -302,7 +302,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// What was tried with a host came to nothing: it is tried again after a pause.
+    /// An attempt with a host failed, and is retried with backoff.
     pub(super) fn failed(&mut self, log: LogId, host: Did, code: &str, now: Now) {
         let jitter_ms = self.jitter_ms();
         let Some(course) = self.course(&log, &host) else {
@@ -330,7 +330,7 @@ impl<S: LogStore> Groups<S> {
         self.set_courses(log, now);
     }
 
-    /// Who joined is told once every node that may have the roster was tried.
+    /// Answers the join requests once every node that may have the roster has been tried.
     fn joins_failed(&mut self, log: LogId) {
         let group = self.groups.get_mut(&log);
         let Some(group) = group.filter(|it| it.roster.is_none()) else {
@@ -342,7 +342,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Tells who joined how the group is known here now.
+    /// Answers join requests with the current view of the group.
     pub(super) fn answer_joins(&mut self, log: LogId, joins: Vec<AskId>) {
         for id in joins {
             self.waiting = self.waiting.saturating_sub(1);
@@ -358,7 +358,7 @@ impl<S: LogStore> Groups<S> {
         self.held.push(Effect::Answer(id, answer));
     }
 
-    /// Every request that waits for another node; nothing waits any more.
+    /// Removes and returns every request that waits for another node.
     pub(super) fn forget_waiting(&mut self) -> Vec<AskId> {
         let mut ids = Vec::new();
         for group in self.groups.values_mut() {
@@ -372,7 +372,7 @@ impl<S: LogStore> Groups<S> {
         ids
     }
 
-    /// Has a host asked again soon: something waits here for it.
+    /// Makes a sync due now, because there are local changes for the host.
     pub(super) fn ask_soon(&mut self, log: &LogId, now: Now) {
         let home = self.home(log);
         let Some(group) = self.groups.get_mut(log) else {
@@ -391,7 +391,7 @@ impl<S: LogStore> Groups<S> {
         self.groups.get_mut(log)?.courses.get_mut(host)
     }
 
-    /// Keeps nodes that began together apart.
+    /// Jitter, so that nodes that started together do not sync together.
     fn jitter_ms(&mut self) -> u64 {
         let drawn = self.draw();
         let number = drawn.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
@@ -400,7 +400,7 @@ impl<S: LogStore> Groups<S> {
 }
 
 impl Course {
-    /// Whether a request for a plan waits for it.
+    /// Whether a request for a plan is waiting.
     fn plans(&self) -> bool {
         self.wants.iter().any(|it| matches!(it, Want::Plan(_)))
     }

@@ -1,15 +1,19 @@
-//! Keys of epochs that began and ended while a member was away.
+//! Recovers the keys of epochs that began and ended while a member was offline.
 //!
-//! A roster carries the key of its own epoch alone. So hosts keep the last roster of every epoch that is over, and
-//! give it to members that are on it: each finds its own wrapped key there, and a host finds nothing that it did not
-//! see before. Whoever was not in the group then is not on that roster, and is given nothing.
+//! A roster carries only the key of its own epoch. Hosts therefore keep the last roster of every
+//! past epoch, and send it to the members that it lists. Each member finds its own wrapped key
+//! there, and a host learns nothing new. An account that was not in the group then is not on that
+//! roster, and gets nothing.
 //!
-//! A node asks from the newest epoch that it lacks downward, one at a time, until it has all or is told that there is
-//! no more for it: the host's next roster below does not list it. Law (while it was in): a member that comes back has the
-//! key of every epoch that it had it of before, and of those it was in without a break up to now, as far back as its host
-//! keeps their rosters ([`EARLIER_MAX`], [`EARLIER_MAX_BYTES`]). Those it was away in before a break do not come.
+//! A node requests the epochs that it lacks one at a time, newest first, until it has them all or
+//! the host's next older roster does not list it.
 //!
-//! A key that came is kept as it stood in its roster, sealed to the account: a start opens it again, and no post is read.
+//! Invariant: a returning member keeps every key that it had, and gets those of its current
+//! unbroken membership, as far back as its host keeps rosters ([`EARLIER_MAX`],
+//! [`EARLIER_MAX_BYTES`]). It does not get keys that it missed before a break in its membership.
+//!
+//! A key is stored as it appears in its roster, sealed to the account. Each start unwraps it again,
+//! without reading any post.
 
 use std::collections::BTreeMap;
 
@@ -29,38 +33,38 @@ use super::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, PAUSE_MS};
 const RETRY_MISSED: Backoff = Backoff::new(PAUSE_MS, PAUSE_MS << 16);
 use crate::Now;
 
-/// Rosters of epochs that are over which a host keeps of one group; beyond it the oldest is let go of.
+/// The maximum number of past rosters that a host keeps per group. The oldest is evicted first.
 pub const EARLIER_MAX: usize = KEYS_MAX;
 
-/// Bytes of them.
+/// The byte limit of those rosters.
 pub const EARLIER_MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// The rosters of epochs that are over, as a host keeps them: by epoch.
+/// A host's index of past rosters, by epoch.
 #[derive(Debug, Default)]
 pub(super) struct EarlierRosters {
     kept: BTreeMap<u64, Kept>,
     bytes: usize,
 }
 
-/// What is known of one of them.
+/// The metadata of a past roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Kept {
     pub(super) revision: u64,
     pub(super) bytes: usize,
-    /// Whether it is known to be the last of its epoch; another host may know a later one if not.
+    /// Whether it is known to be the last of its epoch. If not, another host may have a later one.
     pub(super) last: bool,
 }
 
-/// How far one host was asked for such rosters.
+/// The progress of fetching past rosters from one host.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Asking {
-    /// The epoch that it was asked for, and has not answered.
+    /// The epoch of the unanswered request.
     asked: Option<u64>,
-    /// It was asked for all that is lacked from this epoch on.
+    /// Every missing epoch from this one upwards has been requested.
     below: Option<u64>,
-    /// How often it did not have what it was asked for since the epoch in force began.
+    /// How often the host lacked a requested roster during the current epoch.
     missed: u32,
-    /// When it is asked again after that, by the steady clock.
+    /// When to retry after that, on the monotonic clock.
     due_ms: u64,
 }
 
@@ -72,8 +76,8 @@ pub(super) struct EarlierRow {
 }
 
 impl EarlierRosters {
-    /// Puts one in, in place of an older one of its epoch. Returns the epochs that make room, which may be its own;
-    /// none if what is kept is as new.
+    /// Inserts a roster, replacing an older one of its epoch. Returns the evicted epochs, which may
+    /// include its own, or `None` if the stored roster is at least as new.
     pub(super) fn put(&mut self, epoch: u64, new: Kept) -> Option<Vec<u64>> {
         match self.kept.get(&epoch) {
             Some(old) if old.revision > new.revision => return None,
@@ -104,7 +108,7 @@ impl EarlierRosters {
         self.kept.get(&epoch).is_some_and(|it| it.last)
     }
 
-    /// The newest epoch at or below this one of which a roster is kept.
+    /// The newest epoch with a stored roster, at or below this one.
     fn at_or_below(&self, epoch: u64) -> Option<u64> {
         let mut below = self.kept.range(..=epoch);
         below.next_back().map(|(epoch, _)| *epoch)
@@ -116,7 +120,8 @@ impl EarlierRosters {
 }
 
 impl Asking {
-    /// The host does not have what was asked for. It may come to have it: it is asked again after a pause that grows.
+    /// The host lacks the requested roster. It may get it later, so the request is retried with
+    /// backoff.
     fn missed(&mut self, now: Now) {
         let pause_ms = RETRY_MISSED.next_ms(&mut self.missed);
         self.due_ms = now.steady_ms.saturating_add(pause_ms);
@@ -124,7 +129,8 @@ impl Asking {
 }
 
 impl Group {
-    /// The least revision of a roster that this node wants: a member was not in before it was invited.
+    /// The lowest roster revision that this node needs. A member needs none from before its
+    /// invitation.
     fn least_earlier(&self, own: &Did) -> u64 {
         match self.is_host(own) {
             true => 0,
@@ -132,7 +138,7 @@ impl Group {
         }
     }
 
-    /// The newest epoch before the one in force, and below `below`, that this node wants to know a roster of.
+    /// The newest past epoch below `below` whose roster this node needs.
     fn lacks(&self, own: &Did, below: u64) -> Option<u64> {
         let current = self.roster.as_ref()?.subject().epoch();
         let keeps = self.is_host(own);
@@ -146,11 +152,13 @@ impl Group {
         (1..current.min(below)).rev().take(KEYS_MAX).find(lacks)
     }
 
-    /// Whether the key of this epoch may still come: posts of it are not shown to who follows until it is known.
+    /// Whether this epoch's key may still arrive. Until that is decided, in-order reads stop at its
+    /// posts.
     pub(super) fn awaits_key(&self, own: &Did, epoch: u64) -> bool {
         let current = self.roster.as_ref().map(|it| it.subject().epoch());
         let over = current.is_some_and(|current| epoch < current);
-        // A host that has the epoch's last roster has looked for its key there; without another host nobody is asked.
+        // A host with the epoch's last roster has already looked there. Without another host,
+        // nobody can be asked.
         let asks = self.hosts().iter().any(|host| host != own)
             && !(self.is_host(own) && self.earlier.is_sure(epoch));
         asks && over && epoch > self.floor && self.has(own) && !self.keys.contains_key(&epoch)
@@ -158,7 +166,7 @@ impl Group {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// At a host: keeps the roster that was in force, once its epoch is over.
+    /// At a host: stores the previous roster if its epoch has ended.
     pub(super) fn keep_before(&mut self, log: LogId, before: &Verified<Roster>) {
         let Some(now) = self.groups.get(&log).and_then(|it| it.roster.as_ref()) else {
             return;
@@ -166,7 +174,8 @@ impl<S: LogStore> Groups<S> {
         if before.subject().epoch() >= now.subject().epoch() {
             return;
         }
-        // Revisions have no gap: what comes right before the first roster of an epoch is the last of the one before.
+        // Revisions are consecutive, so the one just before an epoch's first is the last of the
+        // previous epoch.
         let last = before.subject().revision().checked_add(1) == Some(now.subject().revision());
         self.keep_earlier(log, before, last);
         if let Some(group) = self.groups.get_mut(&log) {
@@ -176,7 +185,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Keeps the roster of an epoch that is over; whether there is room for it.
+    /// Stores the roster of a past epoch. Returns whether there was room.
     fn keep_earlier(&mut self, log: LogId, roster: &Verified<Roster>, last: bool) -> bool {
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
@@ -204,7 +213,7 @@ impl<S: LogStore> Groups<S> {
         !gone.contains(&epoch)
     }
 
-    /// Asks a host that was greeted for what this node lacks, if it was not asked yet, or not lately.
+    /// Requests missing rosters from a greeted host, unless it was asked recently.
     pub(super) fn ask_for_earlier(&mut self, log: LogId, host: Did, now: Now) {
         let Some(course) = self.course(&log, &host) else {
             return;
@@ -240,7 +249,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// A member or a host asks for the roster of an epoch that is over.
+    /// Answers a member's or host's request for a past roster.
     pub(super) fn asked_for_earlier(&mut self, from: Did, log: LogId, epoch: u64, revision: u64) {
         let access = self.access(&log, &from);
         if access == Access::None {
@@ -253,7 +262,7 @@ impl<S: LogStore> Groups<S> {
             Some(Ok(row)) => row.map(|it| it.roster),
             None => None,
         };
-        // Who was in the group then is shown to hosts, and to those who were.
+        // A past roster is shown only to hosts and to the accounts that it lists.
         let shown = |it: Roster| {
             let it = it.subject();
             it.revision() >= revision && (access == Access::Holder || it.has(&from))
@@ -277,7 +286,7 @@ impl<S: LogStore> Groups<S> {
         Ok(first.and_then(|(_, row)| from_slice(&row).ok()))
     }
 
-    /// A host gives the roster of an epoch that is over.
+    /// Handles a past roster from a host.
     pub(super) fn heard_earlier(&mut self, from: Did, bytes: &[u8], now: Now) {
         match self.try_earlier(from, bytes, now) {
             Ok(()) => self.counters.earlier += 1,
@@ -287,7 +296,7 @@ impl<S: LogStore> Groups<S> {
 
     fn try_earlier(&mut self, from: Did, bytes: &[u8], now: Now) -> Result<(), GroupsError> {
         let own = self.did;
-        // What needs no signature to be of no use here comes first.
+        // The cheap checks come before the signature check.
         let claimed: Roster = from_slice(bytes).map_err(GroupError::from)?;
         let (group, epoch) = (claimed.group(), claimed.subject().epoch());
         let log = LogId::group(group);
@@ -299,7 +308,7 @@ impl<S: LogStore> Groups<S> {
         let least = known.least_earlier(&own);
         let asked = asked.filter(|asked| epoch <= *asked && (least..current).contains(&found));
         let asked = asked.ok_or(GroupError::OldRevision { current, found })?;
-        // It counts whatever the time: a key for what was posted then comes of it, and nothing else.
+        // Its expiry does not matter: it only yields the key for posts of its own epoch.
         let context = VerifyContext {
             network: self.network,
             now_ms: claimed.life().issued_ms,
@@ -309,7 +318,7 @@ impl<S: LogStore> Groups<S> {
         let has_room = self.keep_earlier(log, &roster, from == owner);
         let known = self.groups.get(&log);
         let has_key = known.is_some_and(|it| it.keys.contains_key(&epoch));
-        // Nobody gives what lies between, and before it was in there is nothing for a member.
+        // No host will supply the skipped epochs, and a member has no keys from before it joined.
         if !has_key || !keeps && epoch < asked {
             self.raise_floor(log, asked);
         }
@@ -328,7 +337,7 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    /// A host has no roster of this epoch or an earlier one for this node.
+    /// The host has no roster of this epoch or an earlier one for this node.
     pub(super) fn told_no_earlier(&mut self, from: Did, log: LogId, epoch: u64, now: Now) {
         let asked = self.course(&log, &from).and_then(|it| it.asking.asked);
         if asked != Some(epoch) {
@@ -340,7 +349,7 @@ impl<S: LogStore> Groups<S> {
         self.held.push(Effect::Event(GroupEvent::Keys { group }));
     }
 
-    /// There is no more at this host for now.
+    /// Stops requesting past rosters from this host until the next retry.
     fn denied_earlier(&mut self, log: LogId, host: Did, now: Now) {
         if let Some(Course { asking, .. }) = self.course(&log, &host) {
             asking.asked = None;
@@ -349,7 +358,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// No key of this epoch or an earlier one is waited for any more.
+    /// Stops waiting for the keys of this epoch and earlier ones.
     pub(super) fn raise_floor(&mut self, log: LogId, epoch: u64) {
         let group = self.groups.get_mut(&log);
         let Some(group) = group.filter(|it| it.floor < epoch) else {
@@ -394,7 +403,7 @@ mod tests {
         }
     }
 
-    /// Many small ones, and few large ones: the oldest epochs make room.
+    /// With many small rosters or a few large ones, the oldest epochs are evicted.
     #[test]
     fn law_rosters_of_epochs_that_are_over_are_bounded_in_number_and_bytes() {
         for (bytes, most) in [(1, EARLIER_MAX), (30_000, EARLIER_MAX_BYTES / 30_000)] {
@@ -404,7 +413,7 @@ mod tests {
             }
             let next = most as u64 + 1;
             assert_eq!(earlier.put(next, kept(next, bytes)), Some(vec![1]));
-            // One that is older than all finds no room, and takes none away.
+            // A roster older than all others evicts only itself.
             assert_eq!(earlier.put(1, kept(1, bytes)), Some(vec![1]));
             assert_eq!(earlier.epochs().next(), Some(2));
             assert_eq!(earlier.bytes, most * bytes);

@@ -1,4 +1,4 @@
-//! What is asked about groups, what comes of it, and what they want done.
+//! The requests, replies, effects and events of groups.
 
 use overlane_core::group::GroupId;
 use overlane_core::seal::SealingKey;
@@ -9,109 +9,110 @@ use overlane_relay::log::EnvelopeId;
 
 use super::{GroupNumbers, GroupTicket, GroupsError};
 
-/// Names a request until it is answered.
+/// Identifies a request until it is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AskId(pub u64);
 
-/// Something to be done about groups.
+/// A request about groups.
 #[derive(Debug, Clone)]
 pub enum Ask {
-    /// Make a group that this node owns; it hosts it, and so may others.
+    /// Create a group that this node owns and hosts.
     Create {
-        /// What it is called.
+        /// Its name.
         name: String,
-        /// Who else is to host it.
+        /// Further hosts.
         hosts: Vec<Did>,
     },
-    /// Put an account on the roster, and give a ticket for it.
+    /// Add an account to the roster, and return a ticket for it.
     Invite {
         /// The group.
         group: GroupId,
-        /// Who.
+        /// The account.
         account: Did,
-        /// The key to seal the group's key to: a member's. A host alone needs none, and reads nothing.
+        /// The member's sealing key, to which the group key is wrapped. A node that only hosts
+        /// needs none, and cannot read posts.
         member: Option<SealingKey>,
         /// Whether it hosts the group.
         hosts: bool,
     },
-    /// Take an account off the roster, and begin an epoch without it.
+    /// Remove an account from the roster, and begin an epoch without it.
     Remove {
         /// The group.
         group: GroupId,
-        /// Who.
+        /// The account.
         account: Did,
     },
-    /// Be part of a group, as its roster says.
+    /// Join a group, in the role that its roster gives this node.
     Join {
-        /// The group.
+        /// The invitation.
         ticket: GroupTicket,
-        /// What it is called here, if not as its owner calls it.
+        /// A local name that replaces the owner's name for the group.
         name: Option<String>,
     },
-    /// Write to a group.
+    /// Post to a group.
     Post {
         /// The group.
         group: GroupId,
-        /// What each post says.
+        /// The body of each post.
         bodies: Vec<Vec<u8>>,
     },
-    /// Read posts that are here.
+    /// Read stored posts.
     Read {
         /// The group.
         group: GroupId,
-        /// From which number on.
+        /// The first post number.
         from: u64,
-        /// How many at most; [`PAGE_MAX`](super::PAGE_MAX) in any case.
+        /// The maximum number of posts, capped at [`PAGE_MAX`](super::PAGE_MAX).
         most: usize,
-        /// Whether to end before the first number that may be missing still: what is read so comes in
-        /// order, also while the host's posts come in.
+        /// Whether to stop before the first number that may still be missing. Posts are then read
+        /// in order even while a sync is in progress.
         complete: bool,
     },
     /// Reconcile with a host now.
     Sync {
         /// The group.
         group: GroupId,
-        /// With whom, if not with the host that this node follows.
+        /// The host, if not the one that this node follows.
         with: Option<Did>,
     },
-    /// Say what that would cost.
+    /// Estimate the cost of reconciling.
     Plan {
         /// The group.
         group: GroupId,
-        /// With whom, if not with the host that this node follows.
+        /// The host, if not the one that this node follows.
         with: Option<Did>,
     },
-    /// Be part of a group no more, and delete what is here of it.
+    /// Leave a group, and delete its local data.
     Leave {
         /// The group.
         group: GroupId,
     },
-    /// Every group that this node has.
+    /// List this node's groups.
     List,
-    /// What groups come to.
+    /// Get the totals and counters.
     Numbers,
 }
 
-/// What comes of a request.
+/// The reply to a request.
 #[derive(Debug, Clone)]
 pub enum Reply {
-    /// The group as it is now.
+    /// The current view of the group.
     Group(Box<GroupView>),
-    /// A ticket for whoever was invited.
+    /// The ticket for the invited account.
     Ticket(Box<GroupTicket>),
     /// Posts that are durable here.
     Posted(Vec<Posted>),
     /// Posts.
     Page(Page),
-    /// How the reconciliation ended.
+    /// The host, and the report of the reconciliation.
     Synced(Did, Box<Report>),
-    /// What it would cost.
+    /// The estimated cost of reconciling.
     Planned(PlanView),
     /// The groups.
     Groups(Vec<GroupView>),
-    /// It is left.
+    /// The group was left.
     Left,
-    /// What groups come to.
+    /// The totals and counters.
     Numbers(GroupNumbers),
 }
 
@@ -234,23 +235,23 @@ pub struct CourseView {
     pub error: Option<String>,
 }
 
-/// Something to do or to know.
+/// An output of [`Groups`](crate::Groups).
 #[derive(Debug)]
 pub enum Effect {
-    /// Say this, and tell with `handle_said` what became of it.
+    /// Send this message, and report the result with `handle_said`.
     Say {
-        /// To whom.
+        /// The destination.
         to: Did,
         /// The message.
         data: Data,
     },
-    /// The oldest message is taken: what came of it is durable.
+    /// The oldest received message has been durably processed.
     Taken,
-    /// What comes of a request.
+    /// The reply to a request.
     Answer(AskId, Result<Reply, GroupsError>),
-    /// Something worth watching.
+    /// An event for observers.
     Event(GroupEvent),
-    /// The store failed: nothing more is done until the node is started again.
+    /// The store failed. Nothing more is done until it is reopened.
     Failed {
         /// The store's error message.
         cause: String,

@@ -1,4 +1,4 @@
-//! Why something that was asked about groups was not done.
+//! The errors of group operations.
 
 use overlane_core::group::{GroupError, GroupId};
 use overlane_core::{Coded, Did, Fault};

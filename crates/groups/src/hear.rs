@@ -1,4 +1,4 @@
-//! What other nodes say.
+//! Handles messages from other nodes.
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
@@ -40,10 +40,10 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Frames of logs, from those who are on the log's roster.
+    /// Handles log frames, which only accounts on the log's roster may send.
     fn heard_frames(&mut self, from: Did, frames: &[FrameBytes<'_>], now: Now) {
-        // A group's log is shared by authors, and a member brings what it wrote alone: by which connection says
-        // no more. The shares of slots are for inboxes, which strangers write to.
+        // A group's log is divided among authors, and a member brings only its own posts, so its
+        // connection does not matter. Connection slots are for inboxes, which strangers write to.
         let peer = Peer {
             account: from,
             slot: 0,
@@ -54,7 +54,7 @@ impl<S: LogStore> Groups<S> {
                 continue;
             };
             if self.access(&log, &from) == Access::None {
-                // Whatever else is in the message: one short answer for it.
+                // One short reply covers the rest of the message too.
                 return self.turn_away(from, log);
             }
             if self.logs.is_full() {
@@ -74,7 +74,7 @@ impl<S: LogStore> Groups<S> {
 
     fn greeted_by(&mut self, from: Did, log: LogId, revision: u64, follows: bool, now: Now) {
         if self.access(&log, &from) == Access::None {
-            // One that this node asks for the first roster may bring it.
+            // A node that this one asks for the first roster may be bringing it.
             let waits = self.groups.get(&log).is_some_and(|group| {
                 let known = group.row.owner == from || group.row.hosts.contains(&from);
                 group.roster.is_none() && known
@@ -109,7 +109,7 @@ impl<S: LogStore> Groups<S> {
         self.say(from, &greeted);
     }
 
-    /// Tells those who follow that there is something new, once until they have asked.
+    /// Notifies the followers of new posts, each once until it syncs again.
     pub(super) fn spread_news(&mut self, log: LogId, author: &Did, now: Now) {
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
@@ -135,7 +135,7 @@ impl<S: LogStore> Groups<S> {
         self.logs.rules().access(log, node)
     }
 
-    /// One that asks is told of what is new after that.
+    /// A follower that syncs is notified of the next new post again.
     fn heard_follower(&mut self, log: LogId, from: Did) {
         let follower = self
             .groups
@@ -147,7 +147,7 @@ impl<S: LogStore> Groups<S> {
     }
 }
 
-/// The log that a frame says it is of; the rest of it is not looked at.
+/// The log that a frame claims to belong to. The rest of the frame is not decoded.
 fn log_of(frame: &[u8]) -> Option<LogId> {
     let mut reader = Reader::new(frame);
     reader.array().ok()?;

@@ -1,16 +1,18 @@
-//! Which host a member asks, and what it does when that one is gone.
+//! A member's choice of host, and failover.
 //!
-//! A member asks one host, its **home**. While it follows it, its posts have that host's numbers, and what it writes waits
-//! for them. A home that has given no answer for [`GONE_MS`](super::GONE_MS), or as
-//! long as its user says, is gone: then the other hosts are greeted too,
-//! and the first that answers is the home from there on. Two hosts number apart, so the member keeps the numbers it has,
-//! numbers for itself what comes, and reconciles in the space that all holders share. The same happens when the roster
-//! lists the home no more, when the home numbered anew, and when the user asks for another host. Whom a member went over
-//! to is kept: it is asked after a restart, too.
+//! A member syncs with one **primary host** (`home`). While it follows that host, its log uses the
+//! host's post numbers, and its own posts wait for them. A primary that has been silent for
+//! [`GONE_MS`](super::GONE_MS), or the configured time, has failed. The other hosts are then
+//! greeted too, and the first to answer becomes the primary. Hosts number independently, so the
+//! member keeps the numbers that it has, numbers new posts itself, and reconciles in the space that
+//! all holders share. The same happens when the roster drops the primary, when the primary
+//! renumbers its log, and when the user picks another host. The choice is stored, and survives a
+//! restart.
 //!
-//! Law (none waits for ever): what waited for the number of a host that is asked no more is numbered here then, in the
-//! order it was written, and goes to the next host; an envelope has one name everywhere, so what the old host had taken
-//! already comes once. What no host takes any more is refused by name.
+//! Invariant: no post waits forever. Posts that waited for a former primary's numbers are numbered
+//! here, in the order they were written, and go to the next host. A post has the same id
+//! everywhere, so one that the old host had already taken is not duplicated. A post that no host
+//! accepts is recorded as refused.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,8 @@ use super::{Effect, GroupEvent, Groups, GroupsError};
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
-    /// The hosts that a group is asked of now, after its roster, its home or what is known of them changed.
+    /// Recomputes the hosts to sync with, after the roster, the primary host or a host's state
+    /// changed.
     pub(super) fn set_courses(&mut self, log: LogId, now: Now) {
         let home = self.home(&log);
         let own = self.did;
@@ -54,7 +57,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// The host that a member asks; none at a host, which asks all others.
+    /// A member's primary host. A host has none, because it syncs with all others.
     pub(super) fn home(&mut self, log: &LogId) -> Option<Did> {
         match self.logs.numbering(log) {
             Ok(Numbering::Of(host)) => Some(host),
@@ -74,7 +77,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Whether this node reconciles with the host, and does not only bring it the roster.
+    /// Whether this node reconciles with the host, instead of only sending it the roster.
     pub(super) fn reconciles(&mut self, log: &LogId, host: &Did) -> bool {
         let home = self.home(log);
         let Some(group) = self.groups.get(log) else {
@@ -84,7 +87,7 @@ impl<S: LogStore> Groups<S> {
         both || (group.is_host(host) && home == Some(*host))
     }
 
-    /// The host that a request is about.
+    /// The host that a request is for.
     pub(super) fn host_for(
         &mut self,
         group: GroupId,
@@ -108,7 +111,8 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// A host answered. One that is not the home becomes it, if the home is gone or the user wants that.
+    /// A host answered. It becomes the primary if the current one has failed or the user asked for
+    /// it.
     pub(super) fn answered(&mut self, log: LogId, from: Did, now: Now) {
         let home = self.home(&log);
         let (own, gone_ms) = (self.did, self.host_gone_ms);
@@ -125,12 +129,12 @@ impl<S: LogStore> Groups<S> {
         if stands_in && (gone || wanted) {
             self.go_over(log, from, now);
         } else if !stands_in {
-            // Who might have stood in for it is asked no more.
+            // The possible replacements are no longer needed.
             self.set_courses(log, now);
         }
     }
 
-    /// From here on this member asks that host, and numbers for itself.
+    /// Makes `host` this member's primary. From now on the member numbers posts itself.
     pub(super) fn go_over(&mut self, log: LogId, host: Did, now: Now) {
         tracing::info!(group = %GroupId(log.0), %host, "switched to another host of the group");
         self.counters.went_over += 1;
@@ -141,7 +145,7 @@ impl<S: LogStore> Groups<S> {
         }
         self.number_here(log);
         self.set_courses(log, now);
-        // What the old numbers held back from who follows can be read now.
+        // Posts that in-order reads held back under the old numbering can be read now.
         let next = self.logs.next_seq(&log);
         if let Ok(to) = self.check(next) {
             let group = GroupId(log.0);
@@ -150,7 +154,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Numbers a log here from now on, and what waits for another's number too.
+    /// Switches a log to local numbering, including the posts that wait for a host's number.
     pub(super) fn number_here(&mut self, log: LogId) {
         let held = self.logs.hold(log);
         if self.check(held).is_ok()
@@ -160,8 +164,8 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Numbers what waited for the number of a host that is asked no more, as much as a transaction takes. What waits is
-    /// read from the store, so this comes after a commit. Whether anything was done.
+    /// Numbers the posts that waited for a former primary, as many as fit in a transaction. It
+    /// reads them from the store, so it must follow a commit. Returns whether there was any work.
     pub(super) fn number_what_waits(&mut self, now: Now) -> bool {
         let own = self.own();
         let groups = self.groups.iter().filter(|it| it.1.numbers_waiting);
@@ -180,15 +184,15 @@ impl<S: LogStore> Groups<S> {
         !logs.is_empty()
     }
 
-    /// A member that numbers for itself lets go of what it wrote and a host refuses for good: it is told, as of what
-    /// waits for a number.
+    /// At a member that numbers posts itself: deletes its own posts that the host refuses
+    /// permanently, and reports them like refused posts that waited for a number.
     pub(super) fn take_refusals(&mut self, log: LogId, with: Did, report: &Report, now: Now) {
         let own = self.did;
         let hosts = self.groups.get(&log).is_none_or(|it| it.is_host(&own));
         if hosts || self.home(&log) != Some(with) {
             return;
         }
-        // What lies below was numbered by a host that was followed: it was posted, whatever this one says.
+        // Posts below this number were accepted by an earlier host, whatever this one says.
         let taken = self.groups.get(&log).map_or(0, |it| it.complete_to);
         for refused in &report.refused_by_peer {
             // An evicted post did arrive.
@@ -237,7 +241,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// What waits for a number for longer than any host would still take it is refused.
+    /// Refuses the waiting posts that are too old for any host to accept.
     pub(super) fn give_up_waiting(&mut self, log: LogId, now: Now) {
         let now_ms = self.logs.age_now_ms(now.wall_ms);
         let before_ms = now_ms.saturating_sub(POST_AGE_MAX_MS);
@@ -245,7 +249,7 @@ impl<S: LogStore> Groups<S> {
         let _ = self.check(given_up);
     }
 
-    /// A link to a host is gone: whether it can still be reached is asked soon.
+    /// A link to a host went down, so its reachability is checked soon.
     pub(super) fn link_lost(&mut self, host: Did, now: Now) {
         let soon_ms = now.steady_ms.saturating_add(super::PAUSE_MS);
         for group in self.groups.values_mut() {

@@ -1,9 +1,8 @@
-//! That this node left a group: said to its owner until that answers.
+//! Notifies a group's owner that this node has left, until the owner confirms it.
 //!
-//! Who leaves is taken off the roster by the owner, and by nobody else. So the word waits, durably, for one that is
-//! away, and is said again after a pause that doubles and whenever the owner is linked. The owner's answer, once
-//! its new roster is in force, is that the group is not here for who left; it answers the same to one that is on no
-//! roster.
+//! Only the owner can remove a member from the roster. The notice is therefore stored, and resent
+//! with exponential backoff and whenever the owner links. Once its new roster is durable, the owner
+//! replies `NotHere`, as it does to any account that is not on the roster.
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
@@ -14,25 +13,25 @@ use super::wire::Said;
 use super::{Groups, RETRY};
 use crate::Now;
 
-/// Groups that were left whose owner has not answered; the one whose word is given up first makes room.
+/// The maximum number of unconfirmed leave notices. The one that expires first is evicted.
 pub const LEAVING_MAX: usize = 64;
 
-/// How long the owner of a group is told that this node left it, in milliseconds: 31 days.
+/// How long a leave notice is retried, in milliseconds: 31 days.
 pub const LEAVING_MS: u64 = 31 * 24 * 3_600 * 1_000;
 
-/// A group that was left.
+/// An unconfirmed leave notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Leaving {
     owner: Did,
-    /// By the store's time.
+    /// When it expires, on the store's clock.
     until_ms: u64,
-    /// When it is said next, by the steady clock.
+    /// When it is next sent, on the monotonic clock.
     due_ms: u64,
     tries: u32,
 }
 
 impl<S: LogStore> Groups<S> {
-    /// A group was left: its owner is told from now on.
+    /// Starts notifying the owner that this node has left.
     pub(super) fn leaves(&mut self, log: LogId, owner: Did, now: Now) {
         if self.leaving.len() >= LEAVING_MAX {
             let first = self.leaving.iter().min_by_key(|it| it.1.until_ms);
@@ -52,7 +51,7 @@ impl<S: LogStore> Groups<S> {
         self.say_leaving(now);
     }
 
-    /// Says what is due.
+    /// Sends the notices that are due, and drops expired ones.
     pub(super) fn say_leaving(&mut self, now: Now) {
         let now_ms = self.logs.age_now_ms(now.wall_ms);
         let over = |it: &Leaving| it.until_ms < now_ms;
@@ -78,14 +77,14 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// A node answers that a group is not here for this one: from the owner of one that was left, that is the end.
+    /// Handles `NotHere`. From the owner of a group that was left, it is the confirmation.
     pub(super) fn has_left(&mut self, from: Did, log: LogId) {
         if self.leaving.get(&log).is_some_and(|it| it.owner == from) {
             self.stop_leaving(log);
         }
     }
 
-    /// An owner is linked: what is to be said to it is said now.
+    /// An owner linked, so its notices are sent now.
     pub(super) fn leaving_linked(&mut self, owner: Did, now: Now) {
         for leaving in self.leaving.values_mut().filter(|it| it.owner == owner) {
             leaving.due_ms = now.steady_ms;

@@ -3,8 +3,8 @@
 //! [`Groups`] carries log frames (`overlane_relay::log`) between the members and hosts of groups,
 //! in application transactions of its own namespace. It hosts the logs of groups whose rosters list
 //! this node as a host, and follows the others. It reads no clock and uses no randomness. Its store
-//! blocks on the disk, so it runs on its own thread next to the peer (`runtime::groups`); tests
-//! drive it on virtual time.
+//! blocks on the disk, so it runs on its own thread next to the peer; tests drive it on virtual
+//! time.
 //!
 //! Invariants:
 //!
@@ -97,61 +97,61 @@ pub const PAGE_MAX: usize = 256;
 /// The maximum number of group requests that wait for other nodes.
 pub const ASKS_WAITING_MAX: usize = 64;
 
-/// Keys of earlier epochs that are kept of one group; beyond it the oldest is let go of.
+/// The maximum number of epoch keys kept per group. The oldest is evicted first.
 pub const KEYS_MAX: usize = 1_024;
 
-/// Messages to one node that are on their way to its lane.
+/// The maximum number of messages in flight to one node.
 pub const IN_HAND_MAX: usize = 8;
 
-/// Nodes with something that waits to be said to them.
+/// The maximum number of nodes with queued outgoing messages.
 pub const LINES_MAX: usize = 1_024;
 
-/// Words that wait to be said to one node, frames of logs not counted.
+/// The maximum number of control messages queued for one node. Log frames do not count.
 pub const WORDS_MAX: usize = 256;
 
-/// Bytes of them.
+/// The byte limit of those messages.
 pub const WORDS_MAX_BYTES: usize = 256 * 1024;
 
-/// Answers on their way to nodes that are on no roster here; more are not given.
+/// The maximum number of replies in flight to nodes that are on no roster here. More are dropped.
 pub const STRAYS_MAX: usize = 16;
 
-/// Reconciliations that this node drives at a time: fewer than what a host drives before it
-/// answers no other, so that two hosts never wait for each other.
+/// The maximum number of concurrent reconciliations that this node starts. It is below a host's
+/// total limit, so two hosts never wait for each other.
 pub const SYNCS_MAX: usize = 3;
 
 /// How long a host may take to answer a greeting, in milliseconds.
 pub const GREETING_MS: u64 = 10_000;
 
-/// How often a host is asked without a reason, in milliseconds.
+/// The interval of periodic syncs with a host, in milliseconds.
 pub const EVERY_MS: u64 = 60_000;
 
-/// The first pause after a failure, in milliseconds; each doubles the last, up to [`EVERY_MS`].
+/// The first backoff after a failure, in milliseconds. It doubles up to [`EVERY_MS`].
 pub const PAUSE_MS: u64 = 1_000;
 
 /// Retries of requests to a host or an owner.
 const RETRY: Backoff = Backoff::new(PAUSE_MS, EVERY_MS);
 
-/// How long the host that a member asks may give no answer before the others are asked, in milliseconds, unless its
-/// user says otherwise ([`Groups::set_host_gone_ms`]).
+/// How long a member's primary host may be silent before failover, in milliseconds. See
+/// [`Groups::set_host_gone_ms`].
 pub const GONE_MS: u64 = 30_000;
 
-/// The least that a user may make of it: a host that is started anew in a moment is waited for.
+/// The shortest failover timeout, which still outlasts a host's quick restart.
 pub const GONE_MIN_MS: u64 = PAUSE_MS;
 
-/// The most: a day.
+/// The longest failover timeout: a day.
 pub const GONE_MAX_MS: u64 = 24 * 3_600 * 1_000;
 
-/// How long a follower is told of news after it asked, in milliseconds.
+/// How long after its greeting a follower is notified of new posts, in milliseconds.
 pub const FOLLOW_MS: u64 = 5 * 60_000;
 
-/// How often what is too old is let go of, in milliseconds.
+/// The interval of maintenance, which deletes expired data, in milliseconds.
 pub const MAINTAIN_MS: u64 = 60_000;
 
-/// How soon after one the next comes while a log has more than is kept of it, in milliseconds.
+/// The shorter interval while a log exceeds its retention limit, in milliseconds.
 pub const TRIM_AGAIN_MS: u64 = 1_000;
 
-/// How many parts of at most [`EVICTED_PER_CALL`](overlane_relay::log::bounds::EVICTED_PER_CALL) posts the logs of all
-/// groups let go of in one maintenance, as each is a write of its own.
+/// The maximum number of eviction batches per maintenance, over all groups. Each is a separate
+/// write of up to [`EVICTED_PER_CALL`](overlane_relay::log::bounds::EVICTED_PER_CALL) posts.
 pub const TRIM_PARTS_MAX: usize = 4;
 
 const _: () = assert!(WORDS_MAX_BYTES > overlane_core::wire::bounds::DATA_MAX_BYTES);
@@ -163,13 +163,13 @@ const _: () = assert!(GONE_MIN_MS <= GONE_MS && GONE_MS <= GONE_MAX_MS);
 const _: () = assert!(GONE_MAX_MS < overlane_relay::log::group::POST_AGE_MAX_MS);
 const _: () = assert!(POSTS_PER_ASK <= POSTS_WAITING_MAX);
 
-/// All that a node knows of groups.
+/// The state of all of a node's groups.
 #[derive(Debug)]
 pub struct Groups<S: LogStore> {
     did: Did,
     network: NetworkId,
     signer: Arc<Signer>,
-    /// Opens what is sealed to this account; none for an account that has no such key.
+    /// Unwraps group keys; `None` for a kind of account without a sealing key.
     secret: Option<SealingSecret>,
     logs: Logs<S, GroupRules>,
     groups: BTreeMap<LogId, Group>,
@@ -177,19 +177,19 @@ pub struct Groups<S: LogStore> {
     left: BTreeSet<LogId>,
     /// Groups that were left, whose owner has not answered.
     leaving: BTreeMap<LogId, Leaving>,
-    /// What is drawn comes from it; nobody else knows it.
+    /// The secret from which nonces, keys and jitter are derived.
     seed: Zeroizing<[u8; 32]>,
     drawn: u64,
     lines: BTreeMap<Did, Line>,
     strays: usize,
     /// Requests that wait for other nodes.
     waiting: usize,
-    /// Waits for the next transaction.
+    /// Effects that wait for the next commit.
     held: Vec<Effect>,
     out: VecDeque<Effect>,
     opened_ms: u64,
     maintain_ms: u64,
-    /// How long a home may give no answer.
+    /// How long a primary host may be silent before failover.
     host_gone_ms: u64,
     leaf: bool,
     /// The latest reading of both clocks.
@@ -199,9 +199,9 @@ pub struct Groups<S: LogStore> {
 }
 
 impl<S: LogStore> Groups<S> {
-    // What happened.
+    // Inputs.
 
-    /// A message in [`GROUPS_NAMESPACE`] was admitted. [`Effect::Taken`] says when its place is free.
+    /// A message in [`GROUPS_NAMESPACE`] was admitted. [`Effect::Taken`] frees its dispatch slot.
     pub fn handle_message(&mut self, from: Did, body: &[u8], now: Now) {
         self.note(now);
         if self.failure.is_none() {
@@ -211,7 +211,7 @@ impl<S: LogStore> Groups<S> {
         self.held.push(Effect::Taken);
     }
 
-    /// A node is linked, or linked once more: what was to be asked of it is asked at once.
+    /// A link to a node came up, so any sync with it is due at once.
     pub fn handle_linked(&mut self, peer: Did, now: Now) {
         self.note(now);
         for group in self.groups.values_mut() {
@@ -226,7 +226,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// No link leads to a node any more.
+    /// The last link to a node went down.
     pub fn handle_unlinked(&mut self, peer: Did, now: Now) {
         self.note(now);
         if self.failure.is_none() {
@@ -235,7 +235,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// A message is in a lane, or did not come so far for the reason of this code.
+    /// A send finished: its message is in a lane, or it failed with this code.
     pub fn handle_said(&mut self, to: Did, result: Result<(), &'static str>, now: Now) {
         self.note(now);
         match self.lines.get_mut(&to).filter(|line| line.in_hand > 0) {
@@ -248,7 +248,7 @@ impl<S: LogStore> Groups<S> {
         self.forget_line(to);
     }
 
-    /// Time passed. Called at [`poll_timeout`](Self::poll_timeout) or later.
+    /// Handles timers. Call it at [`poll_timeout`](Self::poll_timeout) or later.
     pub fn handle_timeout(&mut self, now: Now) {
         self.note(now);
         if self.failure.is_some() {
@@ -265,9 +265,9 @@ impl<S: LogStore> Groups<S> {
         self.delete_left();
     }
 
-    // What its user wants.
+    // Commands.
 
-    /// Signs with this from now on.
+    /// Replaces the signer.
     pub fn sign_with(&mut self, signer: Arc<Signer>) {
         self.signer = signer;
         // A roster may have waited for a delegation of the right date.
@@ -279,18 +279,18 @@ impl<S: LogStore> Groups<S> {
         self.leaf = leaf;
     }
 
-    /// How long the host that a member asks may give no answer before it goes over to another, in milliseconds: within
-    /// [`GONE_MIN_MS`] and [`GONE_MAX_MS`], whatever is given.
+    /// Sets how long a member's primary host may be silent before failover, in milliseconds. The
+    /// value is clamped to [`GONE_MIN_MS`] and [`GONE_MAX_MS`].
     pub fn set_host_gone_ms(&mut self, host_gone_ms: u64) {
         self.host_gone_ms = host_gone_ms.clamp(GONE_MIN_MS, GONE_MAX_MS);
     }
 
-    /// How much of each group's log is kept here from now on; [`Retention::GROUP`] unless this is called.
+    /// Sets the retention of every group's log. The default is [`Retention::GROUP`].
     pub fn set_retention(&mut self, retention: Retention) {
         self.logs.rules().set_retention(retention);
     }
 
-    /// Asks for something. The answer comes as [`Effect::Answer`], once it is durable.
+    /// Makes a request. The reply comes as [`Effect::Answer`], once it is durable.
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         self.note(now);
         let asked = match &self.failure {
@@ -307,15 +307,15 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    // What it wants done.
+    // Outputs.
 
-    /// Whether what it holds is to be flushed before it takes more in.
+    /// Whether it must be flushed before it takes more input.
     pub fn is_full(&self) -> bool {
         self.logs.is_full()
     }
 
-    /// Makes all that happened durable in one transaction, lets go of what waited for that, and goes
-    /// on with what is due.
+    /// Commits pending writes, releases the outputs that depend on them, and starts the work that
+    /// is due.
     pub fn flush(&mut self, now: Now) {
         self.note(now);
         self.commit(now);
@@ -326,12 +326,12 @@ impl<S: LogStore> Groups<S> {
         self.pump();
     }
 
-    /// The next thing to do, until there is nothing.
+    /// The next effect. Call it until it returns `None`.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.out.pop_front()
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is next due, by the steady clock.
+    /// When [`handle_timeout`](Self::handle_timeout) is next due, on the monotonic clock.
     pub fn poll_timeout(&self) -> Option<u64> {
         if self.failure.is_some() {
             return None;
@@ -352,12 +352,12 @@ impl<S: LogStore> Groups<S> {
         due.into_iter().flatten().min()
     }
 
-    /// The logs, to look into or to break.
+    /// The underlying logs, for inspection and fault injection.
     pub fn logs(&mut self) -> &mut Logs<S, GroupRules> {
         &mut self.logs
     }
 
-    /// The store, to open it again.
+    /// Returns the store, so that it can be reopened.
     pub fn into_store(self) -> S {
         self.logs.into_store()
     }
@@ -375,7 +375,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Takes what the logs tell.
+    /// Handles an event from the logs.
     fn follow(&mut self, event: Event, now: Now) {
         match event {
             Event::Kept { log, entry } => {
@@ -400,7 +400,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// After a failure of the store nothing is promised any more.
+    /// Fails closed: every pending request gets the store's error.
     fn fail(&mut self, error: &LogsError<S::Error>) {
         let cause = error.to_string();
         let refusal = GroupsError::StoreFailed {
@@ -423,7 +423,7 @@ impl<S: LogStore> Groups<S> {
         self.out.push_back(Effect::Failed { cause });
     }
 
-    /// Passes a failure of the store on, and gives a refusal back.
+    /// Converts a log error, and fails closed if it is the store's.
     fn check<T>(&mut self, result: Result<T, LogsError<S::Error>>) -> Result<T, GroupsError> {
         result.map_err(|error| match error {
             LogsError::Peer(refusal) => refusal.into(),
@@ -442,7 +442,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// 32 bytes that nobody foresees, never the same twice.
+    /// 32 unpredictable bytes that never repeat.
     fn draw(&mut self) -> Zeroizing<[u8; 32]> {
         let drawn = blake3::keyed_hash(&self.seed, &self.drawn.to_be_bytes());
         self.drawn = self.drawn.wrapping_add(1);
@@ -450,7 +450,7 @@ impl<S: LogStore> Groups<S> {
     }
 }
 
-/// Whether text is the name of a group.
+/// Whether the text is a valid group name.
 fn is_name(name: &str) -> bool {
     (1..=NAME_MAX_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
 }

@@ -1,4 +1,4 @@
-//! What waits to be said, node by node.
+//! The queues of outgoing messages, one per node.
 
 use std::collections::VecDeque;
 
@@ -9,19 +9,20 @@ use overlane_relay::log::{LogId, LogStore};
 use super::wire::{FRAME_HEAD_BYTES, FRAMES_BYTES, FRAMES_PER_MESSAGE, FrameBytes, Said};
 use super::{Effect, Groups, IN_HAND_MAX, LINES_MAX, STRAYS_MAX, WORDS_MAX, WORDS_MAX_BYTES};
 
-/// What waits to be said to one node.
+/// The outgoing queue for one node.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     words: VecDeque<Data>,
     words_bytes: usize,
-    /// The first frame of the next message: it found no room in the last.
+    /// A frame that did not fit in the previous message, and begins the next.
     pub(super) frame: Option<Vec<u8>>,
-    /// Messages on their way to its lane.
+    /// The number of messages in flight.
     pub(super) in_hand: usize,
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Has something said to a node of one of this node's groups; whether there is room for it.
+    /// Queues a control message for a node of one of this node's groups. Returns whether there was
+    /// room.
     pub(super) fn say(&mut self, to: Did, said: &Said<'_>) -> bool {
         if !self.lines.contains_key(&to) && self.lines.len() >= LINES_MAX {
             self.counters.not_said += 1;
@@ -41,7 +42,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Tells a node that is on no roster here that there is nothing for it; nothing is kept of it.
+    /// Replies `NotHere` to a node that is on no roster here, without keeping state for it.
     pub(super) fn turn_away(&mut self, stranger: Did, log: LogId) {
         self.counters.turned_away += 1;
         if self.strays >= STRAYS_MAX {
@@ -54,8 +55,8 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Says what waits, within what may be on its way to each node. What is said is durable: words
-    /// and frames come of what was flushed.
+    /// Sends queued messages, up to each node's in-flight limit. It follows a flush, so everything
+    /// that they report is durable.
     pub(super) fn pump(&mut self) {
         if self.failure.is_some() {
             return;
@@ -74,7 +75,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// A node that nothing waits for takes no place.
+    /// Removes a node's queue if it is idle.
     pub(super) fn forget_line(&mut self, node: Did) {
         let done = |line: &Line| line.in_hand == 0 && !line.has_something();
         if self.lines.get(&node).is_some_and(done) {
@@ -132,7 +133,7 @@ impl Line {
         self.words.len() < WORDS_MAX && bytes <= WORDS_MAX_BYTES
     }
 
-    /// Lets go of all that waits.
+    /// Drops everything that is queued.
     pub(super) fn clear(&mut self) {
         self.words.clear();
         self.words_bytes = 0;
@@ -183,7 +184,7 @@ mod tests {
         Groups::open(MemoryLogs::default(), own, NOW).unwrap()
     }
 
-    /// A member that asks for a large roster again and again, and takes none.
+    /// A member requests a large roster repeatedly, and reads none.
     #[test]
     fn law_what_waits_for_one_node_is_bounded_in_bytes() {
         let mut groups = groups();
@@ -199,7 +200,7 @@ mod tests {
             "a short one fits"
         );
         assert_eq!(groups.counters.not_said, (WORDS_MAX - most) as u64);
-        // What left, and what was given up, makes room.
+        // Sent and dropped messages free their room.
         groups.pump();
         assert!(groups.say(to, &Said::Roster(&roster)));
         groups.lost(to, "link/closed", NOW);

@@ -1,4 +1,4 @@
-//! What a store holds of groups.
+//! Loads groups from their store.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,27 +22,27 @@ use super::rows::{
 use super::{GONE_MS, GroupCounters, Groups};
 use crate::Now;
 
-/// Who a node is, for its groups.
+/// A node's identity and secrets, as groups need them.
 #[derive(Debug)]
 pub struct Own {
-    /// What it signs with.
+    /// Signs posts and rosters.
     pub signer: Arc<Signer>,
-    /// What opens what is sealed to its account; none for an account of a kind that has no such key.
+    /// Unwraps group keys; `None` for a kind of account without a sealing key.
     pub secret: Option<SealingSecret>,
-    /// 32 bytes drawn at random for this start: nonces and keys come from them.
+    /// 32 fresh random bytes, from which nonces and keys are derived.
     pub seed: Zeroizing<[u8; 32]>,
 }
 
-/// The store of logs holds what are no groups, or cannot be read.
+/// An error opening the group store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// It cannot be read.
+    /// The store cannot be read.
     #[error("cannot read the group store: {cause}")]
     Store {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
-    /// A row is not what this node wrote.
+    /// A row cannot be decoded.
     #[error("group store is corrupt: cannot decode group row {key}")]
     Corrupt {
         /// The row's key, in hexadecimal.
@@ -64,10 +64,10 @@ impl Coded for OpenError {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// The groups that `store` holds.
+    /// Loads the groups in `store`.
     ///
     /// # Errors
-    /// [`OpenError`]
+    /// The store is unreadable or corrupt.
     pub fn open(mut store: S, own: Own, now: Now) -> Result<Self, OpenError> {
         let (did, network) = (own.signer.did(), own.signer.network());
         let mut rules = GroupRules::new(network, Retention::GROUP);
@@ -109,7 +109,7 @@ impl<S: LogStore> Groups<S> {
         };
         let logs: Vec<_> = this.groups.keys().copied().collect();
         for log in logs {
-            // It may have ended before all that waited was numbered.
+            // The last run may have stopped before all waiting posts were numbered.
             let numbers = this.logs.numbering(&log);
             if let Some(group) = this.groups.get_mut(&log) {
                 group.numbers_waiting = matches!(numbers, Ok(Numbering::Own));
@@ -177,7 +177,7 @@ fn read<S: LogStore>(
         }
     }
     for (log, group) in &mut groups {
-        // Of one group at a time: together they may be large.
+        // One group at a time, because together they may be large.
         let earlier = store.rows(&super::rows::key(EARLIER_ROWS, log, &[]));
         for (key, value) in earlier.map_err(unreadable)? {
             let read = earlier_roster(&key, &value);
@@ -201,8 +201,8 @@ fn earlier_roster(key: &[u8], value: &[u8]) -> Option<(u64, Kept)> {
     Some((epoch, kept))
 }
 
-/// A group as it was kept. Its roster was verified when it came, so it is read as of its own
-/// beginning; whether it is over by now is looked at where it counts.
+/// Decodes a stored group. Its roster was verified on arrival, so it is checked as of its issue
+/// time here. Expiry is checked where it matters.
 fn group(
     network: NetworkId,
     key: &[u8],

@@ -1,9 +1,9 @@
-//! What a reconciliation would move, found before it is done.
+//! Plans: dry runs that find what a reconciliation would transfer.
 //!
-//! A plan goes through the rounds of the reconciliation with its host, and names stand in place of posts: so what it says is
-//! what the reconciliation then takes, as long as nothing else is posted. It moves no post. One of more than
-//! [`PLAN_ITEMS_MAX`](overlane_relay::log::bounds::PLAN_ITEMS_MAX) that would come is told as what it came to, and the rest
-//! is estimated by how many posts the host says it holds.
+//! A plan runs the reconciliation's rounds with ids in place of posts. It transfers no post, and is
+//! exact as long as nothing else is posted. It stops at
+//! [`PLAN_ITEMS_MAX`](overlane_relay::log::bounds::PLAN_ITEMS_MAX) incoming posts, and estimates
+//! the rest from the number of posts that the host reports.
 
 use overlane_core::Did;
 use overlane_recon::{Bound, Differences, End, plan};
@@ -15,7 +15,7 @@ use super::{Groups, PlanView, Reply};
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
-    /// A plan has ended.
+    /// Handles the result of a plan.
     pub(super) fn planned(&mut self, log: LogId, with: Did, planned: &Planned, now: Now) {
         let end = planned.report.end.clone();
         let end = end.unwrap_or(End::GaveUp(Bound::Idle));
@@ -60,7 +60,7 @@ impl<S: LogStore> Groups<S> {
         course.failures = 0;
         course.error = None;
         match resumes_ms {
-            // Nothing but the plan was wanted.
+            // Only the plan was requested, so the regular schedule resumes.
             Some(at_ms) if course.wants.is_empty() && !course.again && !course.news => {
                 course.rests(now, at_ms.saturating_sub(now.steady_ms));
             }
@@ -69,13 +69,13 @@ impl<S: LogStore> Groups<S> {
         for want in plans {
             self.answer_want(want, Ok(Reply::Planned(view)));
         }
-        // Another host than is asked by itself was asked for this alone.
+        // A host that was contacted only for this plan is dropped again.
         self.set_courses(log, now);
     }
 }
 
 impl PlanView {
-    /// More would come than was named: what is told is the least.
+    /// Raises the figures of a truncated plan to the best known lower bounds.
     fn at_least(&mut self, numbering: Numbering, here_bytes: u64, there_bytes: u64) {
         self.receive = self.receive.max(self.there.saturating_sub(self.here));
         let bytes = there_bytes.saturating_sub(here_bytes);
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!((view.receive, view.receive_bytes), (50_000, 5_000_000));
         assert_eq!((view.send, view.send_bytes), (3, 300));
         assert!(view.rounds >= 20 && view.bytes > 1_000, "{view:?}");
-        // A host that holds less than it named says nothing that takes away from that.
+        // A host that reports fewer posts than it listed does not lower the figures.
         let mut less = PlanView { there: 5, ..named };
         less.at_least(Numbering::Of(Did([1; 20])), 1_000, 500);
         assert_eq!(

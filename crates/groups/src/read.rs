@@ -1,4 +1,4 @@
-//! Reading what is here of a group.
+//! Reads a group's stored posts.
 
 use overlane_core::group::{GroupId, Post};
 use overlane_relay::log::{Entry, LogId, LogStore, LogsError, Numbering};
@@ -6,11 +6,11 @@ use overlane_relay::log::{Entry, LogId, LogStore, LogsError, Numbering};
 use super::book::Group;
 use super::{Groups, GroupsError, PAGE_MAX, Page, PostView};
 
-/// Bytes of posts after which a page ends.
+/// A page ends once its posts exceed this size.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
 impl<S: LogStore> Groups<S> {
-    /// Posts from number `from` on, each opened if this node has its epoch's key.
+    /// Reads posts from number `from` on, decrypting each one whose epoch's key is known.
     pub(super) fn page(
         &mut self,
         group: GroupId,
@@ -50,7 +50,7 @@ impl<S: LogStore> Groups<S> {
             let post = self.view_post(known, group, entry, &envelope);
             let current = known.roster.as_ref().map_or(0, |it| it.subject().epoch());
             if complete && (post.epoch > current || known.awaits_key(&self.did, post.epoch)) {
-                // Its key comes with a roster, or after one, that is on its way here.
+                // Its key is in a roster that has yet to arrive.
                 next = None;
                 break;
             }
@@ -74,7 +74,7 @@ impl<S: LogStore> Groups<S> {
     }
 }
 
-/// What is known of a post that does not read.
+/// The view of a post from its log entry alone.
 fn unread(entry: &Entry) -> PostView {
     PostView {
         seq: entry.seq,

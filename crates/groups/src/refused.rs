@@ -1,7 +1,7 @@
 //! This node's own posts that no host accepted.
 //!
-//! Law (refused by name): a post that leaves this node without a host's acknowledgement is recorded in the transaction that
-//! removes it, so its author can find out even if nobody was watching.
+//! Invariant: a post that is removed without a host's acknowledgement is recorded in the
+//! transaction that removes it, so its author can find out even if nobody was watching.
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};

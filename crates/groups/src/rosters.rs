@@ -1,4 +1,4 @@
-//! Rosters: made and changed by the owner, taken from whoever brings a newer one.
+//! Rosters. The owner creates and changes them, and a newer one is accepted from any node.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +23,10 @@ use super::{
 };
 use crate::Now;
 
-/// Envelopes of a log that was left that one call deletes.
+/// The number of posts that one call deletes from the log of a group that was left.
 const DELETED_PER_CALL: usize = 256;
 
-/// What a roster says, before it is signed.
+/// The content of a roster before it is signed.
 pub(super) struct Draft {
     pub(super) nonce: [u8; 16],
     pub(super) revision: u64,
@@ -36,7 +36,7 @@ pub(super) struct Draft {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Signs a roster, and puts it in force here.
+    /// Signs a roster and installs it.
     pub(super) fn sign_roster(
         &mut self,
         group: GroupId,
@@ -75,7 +75,7 @@ impl<S: LogStore> Groups<S> {
         self.put_in_force(log, roster, None, now)
     }
 
-    /// A roster that another node brings.
+    /// Handles a roster from another node.
     pub(super) fn heard_roster(&mut self, from: Did, bytes: &[u8], now: Now) {
         let taken = self.try_roster(from, bytes, now);
         match taken {
@@ -86,7 +86,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     fn try_roster(&mut self, from: Did, bytes: &[u8], now: Now) -> Result<bool, GroupsError> {
-        // What needs no signature to be of no use here comes first.
+        // The cheap checks come before the signature check.
         let claimed: Roster = from_slice(bytes).map_err(GroupError::from)?;
         let group = claimed.group();
         let log = LogId::group(group);
@@ -108,7 +108,8 @@ impl<S: LogStore> Groups<S> {
         Ok(true)
     }
 
-    /// Puts a roster in force: from here on it says who is served, and whom this node asks.
+    /// Installs a roster. From now on it decides who is served and which hosts this node syncs
+    /// with.
     fn put_in_force(
         &mut self,
         log: LogId,
@@ -142,7 +143,7 @@ impl<S: LogStore> Groups<S> {
                 group.followers.remove(&follower);
             }
         }
-        // A host that is none any more is told, so that it serves nobody who is not listed now.
+        // A removed host gets the roster too, so that it stops serving removed members.
         let tells = |it: &Group| it.row.owner == own || it.is_host(&own);
         let gone = before.filter(|_| self.groups.get(&log).is_some_and(tells));
         let gone = gone.unwrap_or_default();
@@ -154,7 +155,7 @@ impl<S: LogStore> Groups<S> {
                 }
             }
         }
-        // The others hear of it when they are greeted, which is now.
+        // The other hosts get it with a greeting, which is due now.
         if let Some(group) = self.groups.get_mut(&log) {
             for course in group.courses.values_mut() {
                 course.due_ms = course.due_ms.min(now.steady_ms);
@@ -169,8 +170,8 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    /// At the owner: whom a roster of its own leaves out, no later one takes in again. It may come from
-    /// others, to one that was put back from a copy.
+    /// At the owner: forgets the members that this roster omits, so that no later roster restores
+    /// them. An owner that was restored from a backup may get its own roster from other nodes.
     fn take_members(&mut self, log: LogId, roster: &Verified<Roster>) {
         let own = self.did;
         let owned = self.groups.get_mut(&log).filter(|it| it.row.owner == own);
@@ -185,7 +186,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Opens the key of the roster's epoch, if this node is a member, and keeps it.
+    /// Unwraps and stores the key of the roster's epoch, if this node is a member.
     pub(super) fn take_key(&mut self, log: LogId, roster: &Verified<Roster>) {
         let Some(secret) = self.secret.as_ref() else {
             return;
@@ -220,8 +221,8 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Says whose numbers the log has here: this node's own at a host, else those of the host that it
-    /// went over to, of the one that brought the roster, or of the first.
+    /// Chooses whose numbering the log uses. A host uses its own. A member prefers its chosen
+    /// primary host, then the host that sent the roster, then the first listed.
     fn number(&mut self, log: LogId, from: Option<Did>) -> Result<(), GroupsError> {
         let numbering = self.logs.numbering(&log);
         let numbering = self.check(numbering)?;
@@ -248,7 +249,7 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    /// Keeps what is known of a group.
+    /// Stages a group's rows.
     pub(super) fn keep_group(&mut self, log: LogId) {
         let Some(group) = self.groups.get(&log) else {
             return;
@@ -289,7 +290,7 @@ impl<S: LogStore> Groups<S> {
         self.left.insert(log);
     }
 
-    /// Deletes some of a log that was left.
+    /// Deletes one batch of posts from the log of a group that was left.
     pub(super) fn delete_left(&mut self) {
         let Some(log) = self.left.first().copied() else {
             return;
@@ -317,14 +318,14 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// The owner of a group is asked to take a node off its roster.
+    /// A member asks the owner to remove it from the roster.
     pub(super) fn asked_to_remove(&mut self, from: Did, log: LogId, now: Now) {
         if self.access(&log, &from) == Access::None {
             return self.turn_away(from, log);
         }
         let group = GroupId(log.0);
         match self.remove(group, from, now) {
-            // Told once that is durable; until then it asks again.
+            // The reply is sent once the removal is durable. Until then the member retries.
             Ok(()) => drop(self.say(from, &Said::NotHere(log))),
             Err(error) => {
                 tracing::warn!(%group, %from, %error, "cannot remove a departing member from the roster");
@@ -332,7 +333,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Takes an account off the roster, and begins an epoch without it.
+    /// Removes an account from the roster, and begins an epoch without it.
     pub(super) fn remove(
         &mut self,
         group: GroupId,
@@ -359,7 +360,8 @@ impl<S: LogStore> Groups<S> {
         self.sign_roster(group, draft, now)
     }
 
-    /// What the owner's next roster says, unless something is changed: of `about` its user says what.
+    /// The owner's next roster, as a copy of the current one. The key of `about` may be unknown,
+    /// because the caller changes that entry.
     pub(super) fn next_draft(
         &self,
         group: GroupId,
@@ -386,8 +388,8 @@ impl<S: LogStore> Groups<S> {
         })
     }
 
-    /// Signs rosters of this node's own again before they end, or if they are dated ahead, lets go of what is too old, and
-    /// stops serving groups whose roster has ended.
+    /// Renews this node's own rosters that are half expired or dated ahead, deletes expired data,
+    /// and stops serving groups whose roster has expired.
     pub(super) fn maintain(&mut self, now: Now) {
         self.logs.forget_idle(now.wall_ms);
         let groups = &self.groups;
@@ -398,7 +400,7 @@ impl<S: LogStore> Groups<S> {
         for log in logs {
             let expired = self.logs.expire(&log, now.wall_ms);
             match self.check(expired) {
-                // One part a minute would not keep up with a busy group.
+                // One batch a minute would not keep up with a busy group.
                 Ok(true) => self.maintain_ms = now.steady_ms.saturating_add(TRIM_AGAIN_MS),
                 Ok(false) => {}
                 Err(_) => return,
@@ -425,11 +427,12 @@ impl<S: LogStore> Groups<S> {
                 tracing::warn!(group = %GroupId(log.0), %error, "cannot restore the group's roster");
             }
             let half_ms = life.issued_ms.saturating_add(life.ttl_ms / 2);
-            // Signed while this node's clock was ahead: nobody takes it before then, and who it leaves out stays in.
+            // It was signed while this node's clock was ahead. Others refuse it until that date, so
+            // its removals have no effect.
             let ahead = is_ahead(life, now) || is_ahead(roster.delegation().life(), now);
             // A clock that was never set would replace a good roster by an expired one.
             let ahead = ahead && now.wall_ms >= EARLIEST_MS;
-            // One that was put back from a copy is told by its hosts first what it has forgotten.
+            // An owner restored from a backup must first get any newer roster from its hosts.
             let told = self.opened_ms.saturating_add(MAINTAIN_MS) <= now.steady_ms;
             let again = half_ms <= now.wall_ms
                 || ahead && told && !is_ahead(self.signer.delegation().life(), now);
@@ -441,8 +444,8 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// A log of which less is kept from now on lets go of what is too much, however little comes: of all logs so many
-    /// parts in each maintenance, and the next is soon while there is more.
+    /// Evicts from a log that exceeds a lowered retention limit, even if nothing is posted. All
+    /// logs share the `parts` batches of one maintenance, and the next comes soon if more remains.
     fn trim(&mut self, log: &LogId, parts: &mut usize, now: Now) -> Result<(), GroupsError> {
         while *parts > 0 {
             let more = self.logs.trim(log);
@@ -468,7 +471,7 @@ impl<S: LogStore> Groups<S> {
 }
 
 impl Group {
-    /// Everybody on the roster but the owner.
+    /// The number of accounts on the roster besides the owner.
     pub(super) fn others(&self) -> usize {
         let Some(roster) = &self.roster else {
             return 0;

@@ -1,16 +1,16 @@
-//! What is kept of groups beside their logs, in rows of the same store.
+//! The rows that groups keep beside their logs, in the same store.
 //!
 //! | key | value |
 //! |---|---|
 //! | `90`, log | `[name, owner, least revision, hosts, roster or null]` |
 //! | `91`, log, epoch | the epoch's key, sealed to this account |
-//! | `92`, log, account | the key to seal to a member, at the group's owner |
-//! | `94`, log | below this number nothing is missing that the host has |
-//! | `93`, log | empty: a log that was left, and is being deleted |
-//! | `95`, log | `[owner, until_ms]`: a group that was left, whose owner has not answered |
-//! | `96`, log, epoch | `[whether it is the last, roster]`: at a host, the last roster of an epoch that is over |
-//! | `97`, log | no key of this epoch or an earlier one is to be had |
-//! | `98`, log | the host that a member went over to |
+//! | `92`, log, account | at the owner: a member's sealing key |
+//! | `93`, log | empty: the group was left, and its log is being deleted |
+//! | `94`, log | this node has all of the host's posts below this number |
+//! | `95`, log | `[owner, until_ms]`: a leave notice that the owner has not confirmed |
+//! | `96`, log, epoch | `[is last, roster]`: at a host, the latest known roster of a past epoch |
+//! | `97`, log | missing keys of this epoch and earlier ones are unavailable |
+//! | `98`, log | a member's primary host after a failover |
 //! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
 //! | `9a`, digest of an idempotency key, index | `[1, posted_ms, digest of the bodies, post]` |
 
@@ -48,7 +48,7 @@ pub(super) fn key(kind: u8, log: &LogId, rest: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The log that a row of this key is of, and what stands behind.
+/// Splits a row's key into its log and the rest.
 pub(super) fn of_key(key: &[u8]) -> Option<(LogId, &[u8])> {
     let (log, rest) = key.get(1..)?.split_first_chunk()?;
     Some((LogId(*log), rest))

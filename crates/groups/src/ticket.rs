@@ -1,6 +1,6 @@
-//! Tickets: which group, and where it is hosted, as a line of text.
+//! Group tickets: a line of text that names a group and its hosts.
 //!
-//! A ticket is no secret and gives no right: who may read and write is on the roster.
+//! A ticket is not secret and grants nothing. The roster decides who may read and write.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,13 +16,13 @@ use super::NAME_MAX_BYTES;
 /// The maximum length of a ticket's URL, in bytes.
 pub const GROUP_TICKET_URL_MAX_BYTES: usize = 256;
 
-/// Heads, network, group, owner, revision, hosts, name, address, and the sum.
+/// CBOR heads, network, group, owner, revision, hosts, name, URL and checksum.
 const TICKET_MAX_BYTES: usize =
     64 + 32 + 21 + GROUP_HOSTS_MAX * 21 + NAME_MAX_BYTES + GROUP_TICKET_URL_MAX_BYTES + SUM_BYTES;
 
 const PREFIX: &str = "group:";
 
-/// Bytes that notice a slip of the pen.
+/// The length of the checksum, which detects copying errors.
 const SUM_BYTES: usize = 4;
 
 const SUM_CONTEXT: &str = "overlane group ticket sum";

@@ -1,4 +1,4 @@
-//! What is shown of groups.
+//! Views and counters of groups.
 
 use overlane_core::group::GroupId;
 use overlane_relay::log::{LogId, LogStore, Numbering};
@@ -62,7 +62,7 @@ pub struct GroupNumbers {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// What groups come to.
+    /// The current totals and counters.
     pub fn numbers(&self) -> GroupNumbers {
         GroupNumbers {
             groups: self.groups.len(),
@@ -79,7 +79,7 @@ impl<S: LogStore> Groups<S> {
         self.counters
     }
 
-    /// Why the store failed, if it did.
+    /// The error, if the store has failed.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }

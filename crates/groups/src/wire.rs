@@ -1,4 +1,4 @@
-//! What the nodes of a group say to each other, each in one application transaction.
+//! The wire messages of groups. Each travels in one application transaction.
 
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
@@ -9,16 +9,16 @@ use overlane_relay::log::bounds::FRAME_MAX_BYTES;
 /// The namespace that groups travel in.
 pub const GROUPS_NAMESPACE: &str = "overlane/groups";
 
-/// The most frames of logs in one message.
+/// The maximum number of log frames in one message.
 pub const FRAMES_PER_MESSAGE: usize = 1_024;
 
-/// The tag, the heads of arrays and of the body, and the namespace.
+/// A message's overhead: its tag, the CBOR heads and the namespace.
 const AROUND_BYTES: usize = 32 + GROUPS_NAMESPACE.len();
 
-/// What a frame in a message has besides its bytes: the head of a byte string.
+/// A frame's overhead within a message: the head of a byte string.
 pub(super) const FRAME_HEAD_BYTES: usize = 3;
 
-/// Bytes that frames of one message may have together, heads included.
+/// The maximum size of the frames in one message, including their heads.
 pub(super) const FRAMES_BYTES: usize = DATA_MAX_BYTES - AROUND_BYTES;
 
 const _: () = assert!(
@@ -26,27 +26,26 @@ const _: () = assert!(
     "every frame of a log fits a transaction"
 );
 
-/// One message about groups.
+/// A wire message of the group protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Said<'a> {
     /// `[0, frames]`: frames of logs, in this order.
     Frames(Vec<FrameBytes<'a>>),
-    /// `[1, log, revision, follows]`: I have this revision of the roster; zero for none. Tell me of
-    /// news if I follow.
+    /// `[1, log, revision, follows]`: I have this revision of the roster, or zero for none.
     Greet {
         /// The group's log.
         log: LogId,
-        /// The revision of the roster in force there.
+        /// The revision of the sender's roster.
         revision: u64,
-        /// Whether news are wanted.
+        /// Whether the sender subscribes to notifications of new posts.
         follows: bool,
     },
-    /// `[2, log, revision, entries, bytes]`: the answer, and how much of the log is here.
+    /// `[2, log, revision, entries, bytes]`: the reply to a greeting, with the size of the log.
     Greeted {
         /// The group's log.
         log: LogId,
-        /// The revision of the roster in force there.
+        /// The revision of the sender's roster.
         revision: u64,
         /// Envelopes held.
         entries: u64,
@@ -55,23 +54,23 @@ pub enum Said<'a> {
     },
     /// `[3, roster]`: a newer roster than yours.
     Roster(&'a [u8]),
-    /// `[4, log]`: there is something new since you asked last.
+    /// `[4, log]`: there are new posts since your last sync.
     News(LogId),
-    /// `[5, log]`: take me off the roster.
+    /// `[5, log]`: remove me from the roster.
     Leave(LogId),
-    /// `[6, log]`: not kept here, or not for you.
+    /// `[6, log]`: the group is unknown here, or its roster does not list you.
     NotHere(LogId),
-    /// `[7, log, epoch, revision]`: give me the last roster of this epoch, or of the next below that you
-    /// have, if it is of this revision or a later one.
+    /// `[7, log, epoch, revision]`: send the last roster of this epoch, or of the nearest earlier
+    /// one that you have, if it has at least this revision.
     AskEarlier {
         /// The group's log.
         log: LogId,
         /// The epoch.
         epoch: u64,
-        /// The least revision.
+        /// The lowest acceptable revision.
         revision: u64,
     },
-    /// `[8, roster]`: the last roster of an epoch that is over, to one that asked.
+    /// `[8, roster]`: the requested roster of a past epoch.
     Earlier(&'a [u8]),
     /// `[9, log, epoch]`: none of this epoch or an earlier one for you.
     NoEarlier {
@@ -88,12 +87,12 @@ pub enum Said<'a> {
 pub struct FrameBytes<'a>(pub &'a [u8]);
 
 impl<'a> Said<'a> {
-    /// What the body of a message in [`GROUPS_NAMESPACE`] says.
+    /// Decodes the body of a message in [`GROUPS_NAMESPACE`].
     pub fn read(body: &'a [u8]) -> Result<Self, CborError> {
         from_slice(body)
     }
 
-    /// The data of the transaction that says it.
+    /// Encodes it as the data of a transaction.
     pub fn to_data(&self) -> Result<Data, CborError> {
         let body = to_vec(self);
         let namespace = Namespace::new(GROUPS_NAMESPACE).unwrap_or_default();

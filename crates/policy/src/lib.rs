@@ -169,7 +169,7 @@ impl Coded for PolicyRefusal {
     }
 }
 
-/// The policy of a node, or none.
+/// A node's policy hooks, contacts and overlay membership, as its parts consult them.
 #[derive(Clone, Default)]
 #[doc(hidden)]
 pub struct Policies {
@@ -262,7 +262,7 @@ impl Policies {
         let Some(policy) = &self.hooks else {
             return Ok(());
         };
-        // Whatever a hook leaves half done is its own.
+        // A hook that panics is responsible for its own state.
         match catch_unwind(AssertUnwindSafe(|| hook(policy.as_ref()))) {
             Ok(Decision::Allow) => Ok(()),
             Ok(Decision::Refuse) => Err(refused),

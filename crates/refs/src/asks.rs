@@ -1,4 +1,4 @@
-//! What the application asks of its references.
+//! Handles the application's requests about references.
 
 use overlane_core::Did;
 use overlane_relay::refs::SendError;
@@ -11,16 +11,16 @@ use super::{
     References, Reply, TICKETS_MAX, TakenBack, Token,
 };
 
-/// The context of a ticket's digest.
+/// The key derivation context of a ticket's digest.
 const TICKET_CONTEXT: &str = "overlane reference ticket";
 
-/// What is kept of a ticket's secret: whoever reads the store cannot use it.
+/// The stored form of a ticket's secret. A reader of the store cannot redeem it.
 pub fn ticket_digest(secret: &[u8; 32]) -> [u8; 32] {
     blake3::derive_key(TICKET_CONTEXT, secret)
 }
 
 impl References {
-    /// Asks for something. The answer comes as [`Effect::Answer`], once it is durable.
+    /// Makes a request. The reply comes as [`Effect::Answer`], once it is durable.
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         if let Some(cause) = &self.failure {
             let cause = cause.clone();
@@ -51,7 +51,7 @@ impl References {
             Ask::Admit(kept, digest) => self.admit(kept, digest),
             Ask::Redeem(peer, secret) => match self.redeem(id, peer, secret, now_ms) {
                 Some(answer) => answer,
-                // It is answered once an epoch has begun, or is given up.
+                // It is answered once an epoch begins, or the attempt times out.
                 None => return,
             },
         };
@@ -61,12 +61,12 @@ impl References {
         };
         self.hold_answer(at, id, answer);
         if let Some(object) = attached {
-            // Whoever answers is known by now.
+            // The service is attached now, so its waiting calls can be delivered.
             self.hand_out_waiting(object);
         }
     }
 
-    /// Lets go of `handles` handles of a reference.
+    /// Releases `handles` handles of a reference.
     pub fn let_go_of(&mut self, local: Local, handles: u32, now: Now) {
         if self.failure.is_none() {
             let now_ms = self.at(now);
@@ -108,7 +108,7 @@ impl References {
         Ok(Reply::Promise(promise))
     }
 
-    /// What a reference is worth.
+    /// The state of a reference.
     pub(super) fn state(&self, local: Local) -> RefState {
         let Local::Object(object) = local else {
             return RefState::Live;
@@ -152,7 +152,8 @@ impl References {
         Ok(())
     }
 
-    /// As [`answer`](Self::answer), unless the answer speaks of what the application does not hold.
+    /// Like [`answer`](Self::answer), but refuses an outcome with references that the application
+    /// does not hold.
     fn answer_held(
         &mut self,
         call: super::CallId,

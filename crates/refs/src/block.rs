@@ -10,7 +10,7 @@ use overlane_core::wire::cbor::to_vec;
 /// The namespace of blocks. It ends in the version of the format.
 pub const BLOCKS_NAMESPACE: &str = "overlane/refs/block/1";
 
-/// Names the blocks of one call.
+/// Identifies the blocks of one call.
 pub type BlockId = [u8; 16];
 
 /// One block, as the body `id`, `index`, `bytes`.

@@ -1,9 +1,9 @@
-//! The nodes that references are shared with: which link of the tables is whose, which epoch it is
-//! in, and what is to be said there.
+//! The remote nodes that references are shared with: each one's link in the tables, its epoch and
+//! its outgoing queue.
 //!
-//! Law (said within bounds): what waits for a node is at most its unacknowledged frames, each once,
-//! and one of each kind that counts for nothing: a newer one takes the place of the older. What
-//! waits when the last link goes is forgotten; the outbox of the tables has it still.
+//! Invariant: a node's queue holds at most its unacknowledged frames, each once, and the newest
+//! unnumbered message of each kind. The queue is dropped when the node becomes unreachable; the
+//! tables' outbox still has the frames.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,23 +14,23 @@ use overlane_relay::refs::wire::{Epoch, Seq};
 
 use super::{AskId, IN_HAND_MAX};
 
-/// One other node.
+/// The state for one remote node.
 #[derive(Debug)]
 pub(super) struct Far {
     pub(super) did: Did,
-    /// The highest epoch that ever was or was asked for.
+    /// The highest epoch that has begun with this node.
     pub(super) floor: Epoch,
-    /// Its door, as long as an epoch lasts.
+    /// Its bootstrap object, while an epoch lasts.
     pub(super) door: Option<LocalObject>,
-    /// Whether a link leads there.
+    /// Whether there is a direct link.
     pub(super) linked: bool,
     /// Whether a route through relays is open.
     pub(super) relayed: bool,
-    /// The epoch this node asked for, until it begins.
+    /// This node's request for an epoch, until the epoch begins.
     pub(super) asked: Option<Asked>,
-    /// When an epoch last began at its wish.
+    /// When an epoch last began at the remote node's request.
     pub(super) began_ms: Option<u64>,
-    /// The highest sequence of a message of its, in this life of the process.
+    /// The highest sequence among its messages since this process started.
     pub(super) newest: u64,
     queue: Queue,
     in_hand: usize,
@@ -42,17 +42,17 @@ pub(super) struct Asked {
     pub(super) epoch: Epoch,
     pub(super) again_ms: u64,
     pub(super) until_ms: u64,
-    /// Who waits for it, and for what ticket.
+    /// The requests that wait for it, each with its ticket's secret.
     pub(super) waiting: Vec<(AskId, [u8; 32])>,
 }
 
-/// Something to say to one node.
+/// A queued message for one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Saying {
     Begin(Epoch),
     Begun(Epoch),
     Numbered(Seq, Arc<[u8]>),
-    /// A frame that counts for nothing, by its tag.
+    /// An unnumbered frame, with its tag.
     Other(u8, Arc<[u8]>),
 }
 
@@ -88,7 +88,7 @@ impl Queue {
 }
 
 impl Saying {
-    /// What a newer one takes the place of.
+    /// The kind within which a newer message replaces an older one.
     fn kind(&self) -> Option<u8> {
         match self {
             Self::Numbered(..) => None,
@@ -98,7 +98,7 @@ impl Saying {
         }
     }
 
-    /// A frame of the tables. One without a number tells its kind in its second byte.
+    /// Wraps a frame of the tables. An unnumbered frame has its tag in the second byte.
     pub(super) fn frame(seq: Option<Seq>, bytes: Arc<[u8]>) -> Self {
         match seq {
             Some(seq) => Self::Numbered(seq, bytes),
@@ -127,14 +127,14 @@ impl Far {
         self.linked || self.relayed
     }
 
-    /// Something to say, if anybody hears it.
+    /// Queues a message, if the node is reachable.
     pub(super) fn say(&mut self, saying: Saying) {
         if self.is_reachable() {
             self.queue.push(saying);
         }
     }
 
-    /// What to say next, as long as not too much is on its way.
+    /// The next message to send, unless too many are in flight.
     pub(super) fn next(&mut self) -> Option<Saying> {
         if !self.is_reachable() || self.in_hand >= IN_HAND_MAX {
             return None;
@@ -144,12 +144,12 @@ impl Far {
         Some(saying)
     }
 
-    /// What was said last is in a lane, or lost.
+    /// A send finished, successfully or not.
     pub(super) fn said(&mut self) {
         self.in_hand = self.in_hand.saturating_sub(1);
     }
 
-    /// Nobody hears anything any more.
+    /// Drops the queued messages.
     pub(super) fn forget_sayings(&mut self) {
         self.queue = Queue::default();
     }
@@ -160,7 +160,7 @@ impl Far {
     }
 }
 
-/// All of them.
+/// All remote nodes.
 #[derive(Debug, Default)]
 pub(super) struct Book {
     fars: BTreeMap<LinkId, Far>,
@@ -169,14 +169,14 @@ pub(super) struct Book {
 }
 
 impl Book {
-    /// One that a store kept.
+    /// Adds a node that was loaded from the store.
     pub(super) fn load(&mut self, link: LinkId, far: Far) {
         self.next_link = self.next_link.max(link.0.saturating_add(1));
         self.by_did.insert(far.did, link);
         self.fars.insert(link, far);
     }
 
-    /// A new one, under a number that no other has had in this life.
+    /// Adds a new node, under a link id that this process has not used.
     pub(super) fn add(&mut self, did: Did) -> LinkId {
         let link = LinkId(self.next_link);
         self.load(link, Far::new(did, Epoch(0), None));
@@ -213,7 +213,7 @@ impl Book {
         self.fars.iter_mut().map(|(&link, far)| (link, far))
     }
 
-    /// When the next request to begin an epoch is due again.
+    /// When the next request for an epoch must be retried or abandoned.
     pub(super) fn due_ms(&self) -> Option<u64> {
         let asked = self.fars.values().filter_map(|far| far.asked.as_ref());
         asked.map(|asked| asked.again_ms.min(asked.until_ms)).min()

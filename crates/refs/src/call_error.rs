@@ -1,4 +1,4 @@
-//! Why a call has no answer.
+//! The errors of calls.
 
 use bytes::Bytes;
 use overlane_core::{Coded, Fault};
@@ -38,7 +38,7 @@ impl Coded for CallError {
         }
     }
 
-    /// An answer that is no is the other side's, as what it misbehaves is: exit code 1.
+    /// A rejection is attributed to the other side, like misbehaviour, which gives exit code 1.
     fn fault(&self) -> Fault {
         match self {
             Self::Broken(TakenBack { reason, .. }) => match *reason {
@@ -53,7 +53,7 @@ impl Coded for CallError {
     }
 }
 
-/// What happened to what was called, before its owner's words.
+/// Describes what happened to the call's target. The owner's own explanation follows it.
 fn words(reason: Reason) -> &'static str {
     match reason {
         Reason::DISCONNECTED => "the reference is lost",

@@ -1,4 +1,4 @@
-//! Calls of others to objects of this node, kept until they are answered; and the door.
+//! Incoming calls, which are stored until they are answered, and the bootstrap object.
 
 use overlane_relay::refs::table::{LinkId, Local, LocalObject, LocalPromise, Source};
 use overlane_relay::refs::wire::{Body, Epoch, Outcome, Reason, Seq};
@@ -8,15 +8,15 @@ use super::rows::{CallRow, Key};
 use super::wire::Knock;
 use super::{CALLS_MAX, Call, CallId, Effect, ReferenceError, References, Reply};
 
-/// A call that is not answered.
+/// An unanswered call.
 #[derive(Debug)]
 pub(super) struct OpenCall {
     pub(super) row: CallRow,
-    /// Whether its service has it, in this life of the process.
+    /// Whether this process has delivered it to its service.
     pub(super) begun: bool,
 }
 
-/// A message to an object of the application, as the tables tell it.
+/// A message that the tables deliver to an object of the application.
 pub(super) struct Delivered {
     pub(super) from: Source,
     pub(super) target: LocalObject,
@@ -27,11 +27,11 @@ pub(super) struct Delivered {
 /// The answer to a caller that the policy refuses.
 const NOT_ACCEPTED: &str = "the owner does not accept this account; ask it to add you as a contact";
 
-/// Stands for the link of calls that no frame brought.
+/// The placeholder link of local calls, which no frame carried.
 const NO_LINK: LinkId = LinkId(u32::MAX);
 
 impl References {
-    /// A call came, in the frame and at the place of `named`.
+    /// Handles an incoming call. `named` identifies its frame and its index there.
     pub(super) fn delivered(
         &mut self,
         named: Option<(LinkId, Seq, u32)>,
@@ -78,7 +78,7 @@ impl References {
         }
     }
 
-    /// Calls that waited for their service go to it.
+    /// Delivers the calls that waited for this service.
     pub(super) fn hand_out_waiting(&mut self, target: LocalObject) {
         let waits = |call: &OpenCall| call.row.target == target && !call.begun;
         let waiting = self.calls.iter().filter(|(_, call)| waits(call));
@@ -88,7 +88,7 @@ impl References {
         }
     }
 
-    /// A call's answer, and with it the end of the call.
+    /// Answers a call and deletes it.
     pub(super) fn answer(
         &mut self,
         id: CallId,
@@ -114,7 +114,7 @@ impl References {
         }
     }
 
-    /// Sends a ticket's secret to a node's door.
+    /// Sends a ticket's secret to a node's bootstrap object.
     pub(super) fn knock(
         &mut self,
         link: LinkId,
@@ -130,7 +130,7 @@ impl References {
         self.send(door.into(), &secret, &[], now_ms)
     }
 
-    /// A call to the door: it is answered here, in the commit that it came in.
+    /// Answers a call to the bootstrap object, in the commit that received it.
     fn knocked(&mut self, body: &Body<Local>, result: Option<LocalPromise>, now_ms: u64) {
         let outcome = match Knock::read(&body.bytes) {
             Ok(Knock::Redeem(secret)) => self.redeemed(&secret),
@@ -160,7 +160,7 @@ impl References {
         }
     }
 
-    /// Resolves the promise of an answer, if anybody has it.
+    /// Resolves a call's result promise, if it has one.
     fn answer_at_once(
         &mut self,
         result: Option<LocalPromise>,
@@ -172,20 +172,21 @@ impl References {
         };
         use overlane_relay::refs::SendError;
         let resolved = match self.tables.resolve(result, outcome, now_ms) {
-            // What the answer speaks of was taken back for good meanwhile, or let go of.
+            // A reference in the answer was hard-revoked or released meanwhile.
             Err(SendError::Taboo | SendError::NotHeld) => {
                 let broken = Outcome::broken(Reason::UNDELIVERABLE);
                 self.tables.resolve(result, broken, now_ms)
             }
             resolved => resolved,
         };
-        // Who asked may be gone: then nobody is left to be answered.
+        // The caller may be gone, in which case no answer is needed.
         if let Ok(step) = resolved {
             self.follow(step, now_ms);
         }
     }
 
-    /// Gives a call to its service. The row keeps its handles, so that it can be given once more.
+    /// Delivers a call to its service. The row keeps its own handles, so that it can be
+    /// redelivered.
     fn hand_out(&mut self, id: CallId, again: bool) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
@@ -195,7 +196,7 @@ impl References {
             from, target, body, ..
         } = call.row.clone();
         for &local in body.refs() {
-            // It holds one, so there is one more.
+            // This cannot fail, because the row holds a handle.
             let _ = self.tables.retain(local);
         }
         let body = map_body(body, |local| self.handle(local));
@@ -212,7 +213,7 @@ impl References {
         })));
     }
 
-    /// Lets go of what a message spoke of.
+    /// Releases the references in a message.
     fn give_back(&mut self, body: &Body<Local>, now_ms: u64) {
         for &local in body.refs() {
             self.release(local, 1, now_ms);

@@ -1,4 +1,4 @@
-//! What is asked about references, what is answered, and what they want done.
+//! The requests, replies and effects of references.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,67 +10,68 @@ use overlane_relay::refs::wire::{Body, Hardness, Outcome, Reason, Slot};
 
 use super::{CallId, ReferenceError, Token};
 
-/// Names one request until it is answered.
+/// Identifies a request until it is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AskId(pub u64);
 
-/// Names one commit until it is known to be durable.
+/// Identifies a commit until its result is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommitId(pub u64);
 
-/// Something the application wants of its references.
+/// A request about references.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ask {
-    /// A new object, whose calls are answered from now on. Answered by [`Reply::Handle`].
+    /// Export a new object, whose calls are delivered from now on. Answered by [`Reply::Handle`].
     Export,
-    /// Calls of a kept object of this node's own are answered from now on, those that waited first.
+    /// Attach a service to a stored object of this node. Waiting calls are delivered first.
     /// Answered by [`Reply::Handle`].
     Attach(Token),
-    /// A call. Answered by [`Reply::Promise`], and by [`Effect::Became`] in the end.
+    /// Make a call. Answered by [`Reply::Promise`], and eventually by [`Effect::Became`].
     Send {
-        /// What is called: an object, or what a promise becomes.
+        /// The target: an object, or a promise of one.
         target: Local,
         /// The application's bytes.
         bytes: Vec<u8>,
-        /// The references they speak of.
+        /// The references passed with them.
         refs: Vec<Local>,
     },
-    /// The answer to a call. Answered by [`Reply::Done`].
+    /// Answer a call. Answered by [`Reply::Done`].
     Answer {
         /// The call.
         call: CallId,
-        /// What its caller gets.
+        /// The result for its caller.
         outcome: Outcome<Local>,
     },
-    /// Takes an object of this node's own back. Answered by [`Reply::Done`].
+    /// Revoke one of this node's objects. Answered by [`Reply::Done`].
     Revoke {
         /// The object.
         object: LocalObject,
-        /// Whether its identity goes too.
+        /// Whether it also loses its identity.
         hardness: Hardness,
-        /// Why, as a number.
+        /// The reason code.
         reason: Reason,
-        /// Why, in words.
+        /// A human-readable explanation.
         text: String,
     },
-    /// Keeps a reference over restarts. Answered by [`Reply::Kept`].
+    /// Store a reference across restarts. Answered by [`Reply::Kept`].
     Keep {
         /// The reference.
         local: Local,
-        /// What to know it by.
+        /// The application's note for recognising it.
         note: Vec<u8>,
     },
-    /// A handle of a kept reference. Answered by [`Reply::Handle`].
+    /// Get a handle of a stored reference. Answered by [`Reply::Handle`].
     Restore(Token),
-    /// Keeps a reference no longer. Answered by [`Reply::Done`].
+    /// Delete a stored reference. Answered by [`Reply::Done`].
     Forget(Token),
-    /// Whoever shows the secret behind this digest gets this kept reference. Answered by [`Reply::Done`].
+    /// Grant a stored reference to any node that presents the secret with this digest. Answered by
+    /// [`Reply::Done`].
     Admit(Token, [u8; 32]),
-    /// What another node gives for a secret. Answered by [`Reply::Promise`].
+    /// Redeem a ticket's secret at another node. Answered by [`Reply::Promise`].
     Redeem(Did, [u8; 32]),
 }
 
-/// What comes of a request, once that is durable.
+/// The reply to a request, once it is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// It is done.
@@ -79,7 +80,7 @@ pub enum Reply {
     Handle(Handle),
     /// The promise of an answer, which the application holds.
     Promise(LocalPromise),
-    /// The number under which a reference is kept.
+    /// The token of a stored reference.
     Kept(Token),
 }
 
@@ -88,7 +89,7 @@ pub enum Reply {
 pub struct Handle {
     /// The reference.
     pub local: Local,
-    /// What it is worth now.
+    /// Its current state.
     pub state: RefState,
 }
 
@@ -115,70 +116,70 @@ pub struct TakenBack {
 /// A call to an object of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
-    /// What its answer names.
+    /// The id that its answer must name.
     pub id: CallId,
     /// The object.
     pub target: LocalObject,
-    /// Who sent it, or passed it on; `None` for this node's own application.
+    /// The node that sent or forwarded it; `None` for this node's own application.
     pub from: Option<Did>,
-    /// What it says. Each reference is a handle.
+    /// Its content. Each reference is a handle.
     pub body: Body<Handle>,
-    /// Whether it may have been handed out before, by a process that ended since.
+    /// Whether an earlier process may already have delivered it.
     pub again: bool,
 }
 
-/// Something that references want done, in the order given.
+/// An output of [`References`](crate::References). Effects must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Sign it and send it there, and say with `handle_said` when that is over.
+    /// Sign and send this message, and call `handle_said` when the send finishes.
     Say {
-        /// Where to.
+        /// The destination.
         peer: Did,
-        /// What.
+        /// The message.
         data: Data,
     },
-    /// A request is answered.
+    /// The reply to a request.
     Answer(AskId, Result<Reply, ReferenceError>),
     /// Answer this with [`Ask::Answer`].
     Call(Box<Call>),
-    /// A promise that the application holds became something. Each reference is a handle.
+    /// A promise that the application holds was resolved. Each reference is a handle.
     Became {
         /// The promise.
         promise: LocalPromise,
-        /// What it became.
+        /// Its resolution.
         outcome: Outcome<Handle>,
     },
-    /// A reference that the application holds is worth something else now.
+    /// The state of a reference that the application holds has changed.
     State {
         /// The reference.
         object: LocalObject,
-        /// What it is worth.
+        /// Its new state.
         state: RefState,
     },
-    /// Nobody can call the object any more.
+    /// The object can no longer be called, so its service can stop.
     Detach(LocalObject),
-    /// What was shared with a node is lost.
+    /// The references shared with a node are lost.
     Ended {
         /// The node.
         peer: Did,
         /// The stable code of the cause.
         code: &'static str,
-        /// The cause in words.
+        /// A human-readable cause.
         text: String,
     },
     /// The store failed: everything is refused from now on.
     Failed {
-        /// What it said.
+        /// The store's error message.
         cause: String,
     },
-    /// A message is done with: its place on the application's side is free.
+    /// The oldest received message has been durably processed, so its dispatch slot is free.
     Taken,
 }
 
 /// A commit: all of these changes become durable, or none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commit {
-    /// What its result names.
+    /// The id that its result must name.
     pub id: CommitId,
     /// The rows.
     pub changes: Vec<Change>,
@@ -212,7 +213,7 @@ impl fmt::Display for TakenBack {
     }
 }
 
-/// `outcome` with another kind of name.
+/// Maps the references in `outcome`.
 pub(super) fn map_outcome<R, S>(outcome: Outcome<R>, name: impl FnMut(R) -> S) -> Outcome<S> {
     let mut name = name;
     match outcome {
@@ -223,7 +224,7 @@ pub(super) fn map_outcome<R, S>(outcome: Outcome<R>, name: impl FnMut(R) -> S) -
     }
 }
 
-/// `body` with another kind of name.
+/// Maps the references in `body`.
 pub(super) fn map_body<R, S>(body: Body<R>, mut name: impl FnMut(R) -> S) -> Body<S> {
     let slots = body.slots.into_iter().map(|slot| match slot {
         Slot::Ref(of) => Slot::Ref(name(of)),

@@ -1,12 +1,13 @@
-//! How two nodes agree on an epoch, and how one ends.
+//! How two nodes agree on an epoch, which is one reference session, and how it ends.
 //!
-//! Who wants something asks for an epoch higher than any it knows of, and again until it begins; the
-//! other says that it has begun. Of two that ask at once the higher stands. An epoch is never used
-//! again, also not after a lost store: it is at least the millisecond in which it was asked for. A
-//! node that is asked for a later one than it is in has been forgotten, and forgets too.
+//! The initiator requests an epoch higher than any it knows, and repeats that until the other node
+//! confirms it. If both request at once, the higher wins. An epoch is never reused, even after a
+//! store is lost, because it is at least the millisecond of its request. A request for a later
+//! epoch than the current one means that the other node has lost its state, so this node drops its
+//! own.
 //!
-//! Law (epoch pause): at another node's wish an epoch begins at most once a pause, so that one that
-//! asks again and again makes no more work than that.
+//! Invariant: another node can begin at most one epoch per [`EPOCH_PAUSE_MS`], which bounds the
+//! work that repeated requests cause.
 
 use overlane_core::{Coded, Did};
 use overlane_relay::refs::table::{LinkId, LocalObject};
@@ -22,7 +23,7 @@ use super::{
 };
 
 impl References {
-    /// A node lets an epoch begin.
+    /// Handles a node's request to begin an epoch.
     pub(super) fn asked_to_begin(&mut self, from: Did, epoch: Epoch, limits: Limits, now_ms: u64) {
         let Some(link) = self.link_to(from) else {
             self.counters.refused_begins += 1;
@@ -36,7 +37,7 @@ impl References {
             .began_ms
             .map_or(0, |at_ms| at_ms.saturating_add(EPOCH_PAUSE_MS));
         if far.door.is_some() && epoch <= floor {
-            // It did not hear that this one has begun, or is behind: then it is told which one is.
+            // It missed the confirmation, or is behind and must learn the current epoch.
             let saying = if epoch == floor {
                 Saying::Begun(floor)
             } else {
@@ -45,7 +46,7 @@ impl References {
             return self.say(link, saying);
         }
         if epoch <= floor {
-            // One that is over. The next is later.
+            // That epoch has ended, so this node proposes a later one.
             return self.ask_for_epoch(link, now_ms);
         }
         if far.asked.as_ref().is_some_and(|asked| asked.epoch > epoch) {
@@ -65,7 +66,7 @@ impl References {
         self.say(link, Saying::Begun(epoch));
     }
 
-    /// An epoch that this node asked for has begun.
+    /// Handles the confirmation of an epoch that this node requested.
     pub(super) fn has_begun(&mut self, from: Did, epoch: Epoch, limits: Limits, now_ms: u64) {
         let Some(link) = self.book.link(from) else {
             return;
@@ -76,7 +77,7 @@ impl References {
         }
     }
 
-    /// A frame of the tables came.
+    /// Handles a frame of the tables.
     pub(super) fn receive(&mut self, from: Did, frame: &[u8], now_ms: u64) {
         let link = self.book.link(from);
         let far = link.and_then(|link| self.book.far(link));
@@ -88,7 +89,8 @@ impl References {
             (link, _) => {
                 self.counters.stale += 1;
                 let asked = far.and_then(|far| far.asked.as_ref());
-                // One that this node asked for, and does not know yet to have begun, is not over.
+                // A requested epoch may have begun before its confirmation arrives, so it is not
+                // closed.
                 let asked = asked.map(|asked| asked.epoch);
                 if let Some(close) = over(frame, asked) {
                     match link {
@@ -100,7 +102,7 @@ impl References {
         }
     }
 
-    /// To a node that nothing is shared with: what it speaks of is over.
+    /// Sends a CLOSE frame to a node that no references are shared with.
     pub(super) fn say_stray(&mut self, peer: Did, frame: &[u8]) {
         if self.strays >= STRAYS_MAX || !(self.linked.contains(&peer) || self.can_relay()) {
             return;
@@ -111,7 +113,7 @@ impl References {
         }
     }
 
-    /// Has an epoch begin, for a ticket that waits for it.
+    /// Queues a ticket's redemption until an epoch begins, and requests one if necessary.
     pub(super) fn wait_for_epoch(
         &mut self,
         link: LinkId,
@@ -136,7 +138,7 @@ impl References {
         Ok(())
     }
 
-    /// Says again what was asked and not answered; gives up what was asked too long ago.
+    /// Retries unanswered epoch requests, and fails those that have timed out.
     pub(super) fn ask_again(&mut self, now_ms: u64) {
         let mut given_up = Vec::new();
         let mut again = Vec::new();
@@ -162,7 +164,7 @@ impl References {
         }
     }
 
-    /// The link of a node, with a place made for it if it is new.
+    /// The link of a node. A new node gets one, at the limit by evicting an idle node.
     pub(super) fn link_to(&mut self, did: Did) -> Option<LinkId> {
         if did == self.did {
             return None;
@@ -184,7 +186,7 @@ impl References {
         Some(link)
     }
 
-    /// The epoch of a link is over.
+    /// Handles the end of a link's epoch.
     pub(super) fn ended(&mut self, link: LinkId, cause: &LinkError, now_ms: u64) {
         self.count_end(cause);
         let Some(far) = self.book.far_mut(link) else {
@@ -210,7 +212,7 @@ impl References {
             return;
         }
         let Some(after) = far.floor.0.checked_add(1) else {
-            // The other node used up all numbers there are.
+            // The other node has exhausted the epoch numbers.
             return;
         };
         let epoch = Epoch(after.max(now_ms));
@@ -250,7 +252,7 @@ impl References {
         }
     }
 
-    /// The other node has begun a later epoch than this one.
+    /// Ends the current epoch, because the other node has begun a later one.
     fn end_for_later(&mut self, link: LinkId, epoch: Epoch, now_ms: u64) {
         let later = Frame::Resume(Resume {
             epoch,
@@ -262,7 +264,7 @@ impl References {
         self.follow(step, now_ms);
     }
 
-    /// This node's door: made when the first other node needs it, and the same for all.
+    /// This node's bootstrap object. It is created on first use and shared by all nodes.
     fn door(&mut self) -> LocalObject {
         if let Some(door) = self.numbers.door {
             return door;
@@ -273,8 +275,8 @@ impl References {
         door
     }
 
-    /// Whether nothing is shared with a node but the doors. What one that only ever knocked in vain left behind, or was
-    /// answered, is nothing: anybody can do that, and never acknowledge it.
+    /// Whether only the bootstrap objects are shared with a node. Failed redemptions and their
+    /// answers do not count, because any node can cause those and never acknowledge them.
     pub(super) fn is_idle(&self, link: LinkId, door: Option<LocalObject>) -> bool {
         if door.is_none() || !self.tables.has_introduced(link) {
             return true;
@@ -298,7 +300,7 @@ impl References {
     }
 }
 
-/// What to answer to a frame of an epoch that is over, or never was here. A CLOSE is not answered.
+/// The CLOSE that answers a frame of an ended or unknown epoch. A CLOSE itself gets no answer.
 fn over(frame: &[u8], asked: Option<Epoch>) -> Option<Vec<u8>> {
     let epoch = match Frame::from_bytes(frame) {
         Ok(Frame::Close(_)) | Err(_) => return None,

@@ -1,4 +1,4 @@
-//! Why something that was asked about references was not done.
+//! The errors of reference operations.
 
 use overlane_core::{Coded, Did, Fault};
 use overlane_relay::refs;

@@ -1,4 +1,4 @@
-//! What is noted of files beside the kept references to them, and what is asked about a file.
+//! File sharing: the notes stored with references to files, and the calls that a file answers.
 
 use std::path::PathBuf;
 
@@ -114,7 +114,7 @@ pub const IS_FOLDER: &str = "this is a folder; fetching it needs a newer version
 /// A call to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wanted {
-    /// What it is.
+    /// Its metadata.
     About,
     /// Like `About`, from a node that can unpack a folder.
     Folder,
@@ -131,7 +131,7 @@ pub enum Wanted {
         at: u64,
         /// How many, up to [`RANGE_PARTS_MAX`].
         parts: u8,
-        /// Names the blocks.
+        /// Identifies the blocks.
         id: [u8; 16],
     },
 }
@@ -235,7 +235,7 @@ impl<'a> Decode<'a> for Wanted {
     }
 }
 
-/// Text that is judged before it is copied.
+/// Reads text, checking its length before it is copied.
 fn short(reader: &mut Reader<'_>, most: usize) -> Result<String, CborError> {
     let at = reader.at();
     let text = reader.text()?;

@@ -88,27 +88,27 @@ pub const TICKETS_MAX: usize = 16;
 /// The maximum number of unanswered calls per caller. Further calls are refused as busy.
 pub const CALLS_MAX: usize = 256;
 
-/// Requests that wait until an epoch with one node begins.
+/// The maximum number of requests that wait for an epoch with one node.
 pub const WAITING_MAX: usize = 64;
 
-/// Messages to one node that are on their way to its lane.
+/// The maximum number of messages in flight to one node.
 pub const IN_HAND_MAX: usize = 16;
 
-/// Answers on their way to nodes that references are not shared with; more are not given.
+/// The maximum number of replies in flight to nodes that no references are shared with. More are
+/// dropped.
 pub const STRAYS_MAX: usize = 16;
 
-/// How often an epoch is asked for, in milliseconds.
+/// The interval at which an epoch request is retried, in milliseconds.
 pub const ASK_AGAIN_MS: u64 = 1_000;
 
-/// How long an epoch is asked for, in milliseconds.
+/// The timeout of an epoch request, in milliseconds.
 pub const ASK_WITHIN_MS: u64 = 30_000;
 
-/// How long an epoch lasts at least before another begins at the other node's wish, in milliseconds.
+/// The minimum time between two epochs that another node requests, in milliseconds.
 pub const EPOCH_PAUSE_MS: u64 = 1_000;
 
-/// How long a frame may stay unacknowledged while its node is linked, in milliseconds. A node that
-/// was killed counts as linked until its link is known to be gone, and what is shared with it must
-/// outlast that.
+/// How long a frame may stay unacknowledged while its node is linked, in milliseconds. A killed
+/// node counts as linked until its link times out, and the shared references must outlast that.
 pub const ACK_DEADLINE_MS: u64 = 180_000;
 
 const _: () = assert!(
@@ -125,7 +125,7 @@ pub fn limits() -> Limits {
     }
 }
 
-/// All that a node knows of references.
+/// The state of all of a node's references.
 #[derive(Debug)]
 pub struct References {
     /// Decides whose calls are accepted.
@@ -133,8 +133,8 @@ pub struct References {
     did: Did,
     limits: Limits,
     tables: Tables,
-    /// What the tables' clock shows when the steady clock shows zero. It goes on from the wall
-    /// clock of the start, and never jumps.
+    /// The offset from the monotonic clock to the tables' clock, which starts at the wall clock and
+    /// never jumps.
     base_ms: u64,
     linked: BTreeSet<Did>,
     book: Book,
@@ -146,7 +146,7 @@ pub struct References {
     calls: BTreeMap<CallId, OpenCall>,
     calls_of: BTreeMap<Source, usize>,
     attached: BTreeSet<LocalObject>,
-    /// What owners said when they took an object back.
+    /// The reason and explanation of each revoked object.
     said: BTreeMap<LocalObject, (Reason, Arc<[u8]>)>,
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     held: Vec<Held>,
@@ -157,12 +157,12 @@ pub struct References {
     counters: ReferenceCounters,
 }
 
-/// What waits for a commit.
+/// An output that waits for a commit.
 #[derive(Debug)]
 enum Held {
     Tell(Effect),
     Say(LinkId, Saying),
-    /// To a node that nothing is shared with.
+    /// A frame for a node that no references are shared with.
     SayStray(Did, Vec<u8>),
 }
 
@@ -173,11 +173,10 @@ impl References {
         self.policies = policies;
     }
 
-    // What happened.
+    // Inputs.
 
-    /// A message about references from another node was admitted; `sequence` is that of its
-    /// transaction, which grows in the order they were signed. [`Effect::Taken`] says when its place on
-    /// the application's side is free.
+    /// A reference message from another node was admitted. `sequence` is its transaction's, and
+    /// grows in signing order. [`Effect::Taken`] frees its dispatch slot.
     pub fn handle_message(&mut self, from: Did, sequence: u64, body: &[u8], now: Now) {
         if self.failure.is_some() {
             return self.out.push_back(Effect::Taken);
@@ -191,13 +190,13 @@ impl References {
                     self.receive(from, frame, now_ms);
                 }
             }
-            // Nothing is what no frame is: it ends what is shared.
+            // An empty frame is malformed too, so the tables end the epoch.
             Err(_) => self.receive(from, &[], now_ms),
         }
         self.hold(Effect::Taken);
     }
 
-    /// A node is linked, or linked once more.
+    /// A link to a node came up. Another may be up already.
     pub fn handle_linked(&mut self, peer: Did, now: Now) {
         let was_offline = self.linked.is_empty();
         self.linked.insert(peer);
@@ -218,7 +217,7 @@ impl References {
         }
     }
 
-    /// No link leads to a node any more.
+    /// The last link to a node went down.
     pub fn handle_unlinked(&mut self, peer: Did, now: Now) {
         self.linked.remove(&peer);
         if let Some(link) = self.book.link(peer) {
@@ -226,7 +225,8 @@ impl References {
         }
     }
 
-    /// What was to be said to `peer` is in a lane, or was lost: if it matters it is said again.
+    /// A send to `peer` finished, successfully or not. A lost message is retransmitted if it
+    /// matters.
     pub fn handle_said(&mut self, peer: Did) {
         match self
             .book
@@ -238,7 +238,7 @@ impl References {
         }
     }
 
-    /// A commit became durable, or it is not known whether it did.
+    /// A commit finished. After an error, it is unknown whether it is durable.
     pub fn handle_committed(&mut self, id: CommitId, result: Result<(), String>) {
         let Some((_, held)) = self.writing.take_if(|(writing, _)| *writing == id) else {
             return;
@@ -252,7 +252,7 @@ impl References {
         }
     }
 
-    /// Time passed. Called at [`poll_timeout`](Self::poll_timeout) or later.
+    /// Handles timers. Call it at [`poll_timeout`](Self::poll_timeout) or later.
     pub fn handle_timeout(&mut self, now: Now) {
         if self.failure.is_some() {
             return;
@@ -270,9 +270,9 @@ impl References {
         self.ask_again(now_ms);
     }
 
-    // What it wants done.
+    // Outputs.
 
-    /// The next thing to do.
+    /// The next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if self.writing.is_none() && !self.held.is_empty() && !self.is_dirty() {
             let held = std::mem::take(&mut self.held);
@@ -282,7 +282,7 @@ impl References {
         next.or_else(|| self.next_saying())
     }
 
-    /// The next commit, once there is nothing else to do and none is on its way.
+    /// The next commit, unless one is outstanding. Poll it after the effects.
     pub fn poll_commit(&mut self) -> Option<Commit> {
         if self.writing.is_some() || self.failure.is_some() || !self.is_dirty() {
             return None;
@@ -301,7 +301,7 @@ impl References {
         })
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is next due, by the steady clock.
+    /// When [`handle_timeout`](Self::handle_timeout) is next due, on the monotonic clock.
     pub fn poll_timeout(&self) -> Option<u64> {
         if self.failure.is_some() {
             return None;
@@ -321,8 +321,8 @@ impl References {
         quiet && (self.failure.is_some() || !self.is_dirty())
     }
 
-    /// Whether a frame says nothing that was overtaken. Only a RESUME does: what it says of its sender
-    /// was so when it was signed, and is a rollback if it is taken for how things are now.
+    /// Returns `false` for a RESUME that a later message has overtaken. It describes its sender at
+    /// the time of signing, and would look like a rollback now. Other frames tolerate reordering.
     fn is_in_order(&mut self, from: Did, sequence: u64, frame: &[u8]) -> bool {
         const RESUME: Option<&u8> = Some(&2);
         let link = self.book.link(from);
@@ -369,8 +369,8 @@ impl References {
         self.held.push(Held::Tell(effect));
     }
 
-    /// An answer comes before what came of the request: a call to what was taken back has its outcome
-    /// at once, and whoever waits for that must know of the promise by then.
+    /// Queues a reply ahead of the request's other effects. A call to a revoked object resolves at
+    /// once, and the caller must know the promise by then.
     fn hold_answer(&mut self, at: usize, id: AskId, answer: Result<Reply, ReferenceError>) {
         let answer = Held::Tell(Effect::Answer(id, answer));
         self.held.insert(at.min(self.held.len()), answer);
@@ -380,7 +380,7 @@ impl References {
         self.held.push(Held::Say(link, saying));
     }
 
-    /// What is durable is said and told.
+    /// Releases the outputs of a durable commit.
     fn let_go(&mut self, held: Vec<Held>) {
         for held in held {
             match held {
@@ -446,7 +446,7 @@ impl References {
         }
     }
 
-    /// Takes what one transaction of the tables did.
+    /// Applies the result of one step of the tables.
     fn follow(&mut self, step: Step, now_ms: u64) {
         self.count(&step.counts);
         for transmit in step.transmits {
@@ -513,7 +513,7 @@ impl References {
         *ends = ends.saturating_add(1);
     }
 
-    /// One handle, and what it is worth.
+    /// A handle with the reference's current state.
     fn handle(&self, local: Local) -> Handle {
         Handle {
             local,
@@ -521,7 +521,7 @@ impl References {
         }
     }
 
-    /// An object was taken back by its owner, or lost: whoever holds it is told.
+    /// An object was revoked or lost. Updates its stored references and notifies the application.
     fn taken_back(&mut self, object: LocalObject, reason: Reason, text: &Arc<[u8]>) {
         self.said.insert(object, (reason, Arc::clone(text)));
         let local = Local::Object(object);
@@ -538,8 +538,8 @@ impl References {
         self.hold(Effect::State { object, state });
     }
 
-    /// Nobody else holds an object of the application's: it is gone if the application does not
-    /// either.
+    /// No other node holds this object of the application. It is dropped unless the application
+    /// does.
     fn unreferenced(&mut self, object: LocalObject) {
         if self.tables.object(object).is_none() {
             self.said.remove(&object);

@@ -1,4 +1,5 @@
-//! References as a store kept them: what the process that ended held and did not keep is let go of.
+//! Loads references from their store, and releases those that the previous process held without
+//! storing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,20 +15,20 @@ use super::calls::OpenCall;
 use super::rows::{FarRow, Key, Numbers};
 use super::{Now, ReferenceCounters, References};
 
-/// Why what a store kept are no references.
+/// An error loading the reference store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The rows of the tables.
+    /// The rows of the tables are corrupt.
     #[error("reference store is corrupt: {0}")]
     Tables(#[from] LoadError),
-    /// A row of the node's.
+    /// A row of the node's own state is corrupt.
     #[error("reference store is corrupt: cannot decode a row: {0}")]
     Row(CborError),
-    /// A row speaks of what the tables do not know.
+    /// A row refers to something that the tables do not have.
     #[error("reference store is corrupt: a row refers to {what} that does not exist")]
     Stray {
-        /// Of what.
+        /// The kind of the missing item.
         what: &'static str,
     },
 }
@@ -42,14 +43,14 @@ impl Coded for OpenError {
     }
 }
 
-/// What the reason [`Reason::SERVICE_ENDED`] is told with.
+/// The explanation that accompanies [`Reason::SERVICE_ENDED`].
 const SERVICE_ENDED: &[u8] = b"the program that offered it ended";
 
 impl References {
-    /// The references of the node `did` that a store kept in these rows, or none to begin with.
+    /// Loads the references of node `did` from a store's rows, which are empty for a new store.
     ///
     /// # Errors
-    /// The rows are no references, or contradict each other. Nothing of them may be used then.
+    /// The rows are malformed or inconsistent. None of them may be used then.
     pub fn open(did: Did, limits: Limits, rows: &[Row], now: Now) -> Result<Self, OpenError> {
         let mut of_node = Vec::new();
         let mut of_tables = Vec::new();
@@ -119,8 +120,8 @@ impl References {
         Ok(())
     }
 
-    /// What the process that ended had, and nobody kept, is let go of; what it alone answered for is
-    /// taken back.
+    /// Releases the handles that the previous process did not store, and revokes its unstored
+    /// services.
     fn settle_with_the_past(&mut self, now: Now) -> Result<(), OpenError> {
         let now_ms = self.at(now);
         let links: Vec<_> = self.tables.links().collect();
@@ -155,7 +156,7 @@ impl References {
             }
             self.release(local, concern.handles - due, now_ms);
         }
-        // Nobody is linked yet, and nobody waits for anything.
+        // No node is linked yet, and no request is waiting.
         self.held.clear();
         Ok(())
     }
@@ -167,7 +168,7 @@ impl References {
             .filter(|(_, call)| call.row.target == object);
         let of_it: Vec<_> = of_it.map(|(&id, _)| id).collect();
         let (hardness, reason) = (Hardness::Soft, Reason::SERVICE_ENDED);
-        // One that was taken back before stays so.
+        // An object that is already revoked keeps its reason.
         if let Ok(step) = self
             .tables
             .revoke(object, hardness, reason, SERVICE_ENDED, now_ms)
@@ -183,8 +184,8 @@ impl References {
         }
     }
 
-    /// The handles that outlived the process: of what is kept, of calls that are not answered, of
-    /// doors.
+    /// The handles that outlive a process: those of stored references, unanswered calls and
+    /// bootstrap objects.
     fn expected_handles(&self) -> BTreeMap<Local, u32> {
         let kept = self.kept.values().map(|row| row.local);
         let calls = self

@@ -19,7 +19,7 @@ impl References {
         self.fail(writing.unwrap_or_default(), cause);
     }
 
-    /// The kept objects that this node offers and has not revoked, each with its note.
+    /// The stored objects that this node exports and has not revoked, each with its note.
     pub fn offered(&self) -> impl Iterator<Item = (Token, LocalObject, &[u8])> {
         let live = self.kept.iter().filter(|(_, row)| row.taken_back.is_none());
         live.filter_map(|(&token, row)| Some((token, self.own(row.local)?, &row.note[..])))

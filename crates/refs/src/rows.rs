@@ -1,5 +1,4 @@
-//! What a node keeps about references besides their tables, in rows of the same store and the same
-//! commits.
+//! The rows that a node keeps beside the reference tables, in the same store and the same commits.
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
@@ -8,15 +7,15 @@ use overlane_relay::refs::wire::{Body, Epoch, Reason, Seq};
 
 use super::NOTE_MAX_BYTES;
 
-/// What the names of these rows begin with: the head of a pair, and `"node"`. Those of the tables
-/// begin with a number.
+/// The key prefix of these rows: the CBOR head of a pair, then `"node"`. The tables' keys have a
+/// number there.
 const PREFIX: [u8; 6] = *b"\x82\x64node";
 
 /// Identifies a stored reference across restarts. Tokens are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// What names a call for as long as it is open: the frame that brought it, and its place there.
+/// Identifies an open call by the frame that carried it and its index there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId {
     pub(super) link: LinkId,
@@ -25,7 +24,7 @@ pub struct CallId {
     pub(super) index: u32,
 }
 
-/// The name of a row.
+/// The key of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Numbers,
@@ -34,7 +33,7 @@ pub(super) enum Key {
     Call(CallId),
 }
 
-/// Numbers of this node.
+/// The node's counters and its bootstrap object.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Numbers {
     pub(super) next_kept: u64,
@@ -46,11 +45,11 @@ pub(super) struct Numbers {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeptRow {
     pub(super) local: Local,
-    /// What whoever keeps it wrote down to know it again.
+    /// The application's note for recognising it.
     pub(super) note: Vec<u8>,
-    /// What its owner said when it was taken back.
+    /// The reason and explanation, if it was revoked.
     pub(super) taken_back: Option<(Reason, Vec<u8>)>,
-    /// The digests of the secrets that lead to it.
+    /// The digests of its tickets' secrets.
     pub(super) tickets: Vec<[u8; 32]>,
 }
 
@@ -72,7 +71,7 @@ pub(super) struct CallRow {
 }
 
 impl Key {
-    /// The row's name, if it is not one of the tables.
+    /// Decodes a key. Returns `None` for a row of the tables.
     pub(super) fn read(key: &[u8]) -> Option<Result<Self, CborError>> {
         key.strip_prefix(&PREFIX).map(from_slice)
     }
@@ -83,7 +82,7 @@ impl Key {
         key
     }
 
-    /// The row as it is from now on.
+    /// The change that sets this row to `value`.
     pub(super) fn holds(self, value: &impl Encode) -> Change {
         Change {
             key: self.to_bytes(),
@@ -91,7 +90,7 @@ impl Key {
         }
     }
 
-    /// The row is gone.
+    /// The change that deletes this row.
     pub(super) fn is_gone(self) -> Change {
         Change {
             key: self.to_bytes(),

@@ -1,7 +1,7 @@
-//! Tickets: a reference as a line of text, for whoever is to have it.
+//! Tickets: a reference as a line of text.
 //!
-//! A ticket is a bearer's: who shows its secret gets the reference. The secret has 32 bytes that
-//! nobody can guess, and the node keeps only its digest.
+//! A ticket is a bearer token: any node that presents its secret gets the reference. The secret is
+//! 32 random bytes, and the issuing node stores only its digest.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,12 +15,12 @@ pub const TICKET_URL_MAX_BYTES: usize = 256;
 /// The maximum length of a ticket, in characters.
 pub const TICKET_MAX_CHARS: usize = PREFIX.len() + 2 * TICKET_MAX_BYTES;
 
-/// Heads, the Did, the secret, the address, and the sum.
+/// CBOR heads, DID, secret, URL and checksum.
 const TICKET_MAX_BYTES: usize = 1 + 21 + 34 + 3 + TICKET_URL_MAX_BYTES + SUM_BYTES;
 
 const PREFIX: &str = "ref:";
 
-/// Bytes that notice a slip of the pen.
+/// The length of the checksum, which detects copying errors.
 const SUM_BYTES: usize = 4;
 
 const SUM_CONTEXT: &str = "overlane reference ticket sum";
@@ -77,7 +77,7 @@ impl FromStr for Ticket {
     }
 }
 
-/// The secret stays off logs.
+/// Omits the secret, so that it stays out of logs.
 impl fmt::Debug for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ticket")

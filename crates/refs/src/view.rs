@@ -1,4 +1,4 @@
-//! What is seen of a node's references.
+//! Views and counters of references.
 
 use std::collections::BTreeMap;
 
@@ -86,17 +86,17 @@ impl References {
         &self.counters
     }
 
-    /// Why the store failed, if it did.
+    /// The error, if the store has failed.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
-    /// Services that are offered.
+    /// The number of exported services.
     pub fn exports(&self) -> usize {
         self.attached.len()
     }
 
-    /// Calls that are not answered.
+    /// The number of unanswered calls.
     pub fn open_calls(&self) -> usize {
         self.calls.len()
     }
@@ -115,7 +115,7 @@ impl References {
         })
     }
 
-    /// Everything that is kept, in the order it was kept.
+    /// All stored references, oldest first.
     pub fn kept(&self) -> impl Iterator<Item = KeptView> {
         self.kept.iter().map(|(&id, row)| {
             let own = self.own(row.local);
@@ -138,7 +138,7 @@ impl References {
         })
     }
 
-    /// One that was taken back for good, and whose object is forgotten, is remembered here.
+    /// The row remembers a hard revocation after the tables have forgotten the object.
     fn kept_state(&self, local: Local, row: &super::rows::KeptRow) -> RefState {
         let known = match local {
             Local::Object(object) => self.tables.object(object),

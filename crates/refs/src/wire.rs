@@ -1,4 +1,4 @@
-//! What two nodes say to each other about references, each in one application transaction.
+//! The wire messages of references. Each travels in one application transaction.
 
 use overlane_core::seal::SEALED_OVERHEAD_BYTES;
 use overlane_core::transaction::{Data, Message, Namespace};
@@ -7,8 +7,8 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 use overlane_relay::refs::Limits;
 use overlane_relay::refs::wire::{Epoch, FRAME_MAX_BYTES};
 
-/// Names that begin so belong to the node itself: no application sends under one, and what comes
-/// under one never reaches an application.
+/// The prefix of the namespaces that are reserved for the node itself. No application sends or
+/// receives messages in them.
 pub const RESERVED_NAMESPACES: &str = "overlane/";
 
 /// The namespace that references travel in.
@@ -18,7 +18,7 @@ pub const REFERENCES_NAMESPACE: &str = "overlane/refs";
 /// version of the format.
 pub const SEALED_REFERENCES_NAMESPACE: &str = "overlane/refs/sealed/1";
 
-/// The tag, the heads of two arrays and of the body, and the namespace.
+/// A message's overhead: its tag, the CBOR heads and the namespace.
 const AROUND_A_FRAME_BYTES: usize = 32 + REFERENCES_NAMESPACE.len();
 
 const _: () = assert!(
@@ -30,24 +30,24 @@ const _: () = assert!(
     "every frame of references fits a transaction, also when sealed"
 );
 
-/// One message about references.
+/// A wire message of the reference protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Said<'a> {
-    /// Let this epoch begin.
+    /// Requests this epoch.
     Begin(Epoch, Limits),
-    /// It has begun here.
+    /// Confirms that this epoch has begun.
     Begun(Epoch, Limits),
     /// A frame of the tables.
     Frame(&'a [u8]),
 }
 
 impl<'a> Said<'a> {
-    /// What the body of a message in [`REFERENCES_NAMESPACE`] says.
+    /// Decodes the body of a message in [`REFERENCES_NAMESPACE`].
     pub(super) fn read(body: &'a [u8]) -> Result<Self, CborError> {
         from_slice(body)
     }
 
-    /// The data of the transaction that says it.
+    /// Encodes it as the data of a transaction.
     pub(super) fn to_data(self) -> Result<Data, CborError> {
         let body = to_vec(&self);
         let namespace = Namespace::new(REFERENCES_NAMESPACE).unwrap_or_default();
@@ -81,10 +81,10 @@ impl<'a> Decode<'a> for Said<'a> {
     }
 }
 
-/// A call to the door of a node: the object that each end gives the other to begin with.
+/// A call to a node's bootstrap object, which each end gives the other when an epoch begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Knock {
-    /// Whoever knows this secret gets the reference that it stands for.
+    /// Exchanges a ticket's secret for its reference.
     Redeem([u8; 32]),
 }
 

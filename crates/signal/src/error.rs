@@ -1,4 +1,4 @@
-//! Why a link could not be had, and why one ended.
+//! The errors of opening and using a link, and the reasons why one ends.
 
 use overlane_core::lane::{CloseReason, SendError};
 use overlane_core::ring::RingError;
@@ -11,7 +11,7 @@ use super::transport::{Ended, TransportError};
 use crate::LinkId;
 use crate::registry::{EndReason, HandshakeError};
 
-/// Why a call on links failed.
+/// An error of a link operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
     /// No such link, or one that is down.
@@ -22,7 +22,7 @@ pub enum LinkError {
     Lane {
         /// The link.
         link: LinkId,
-        /// Why.
+        /// The lane's error.
         error: SendError,
     },
     /// The connection could not be made.
@@ -31,68 +31,68 @@ pub enum LinkError {
     /// The peer's offer or answer is refused.
     #[error(transparent)]
     Signal(#[from] SignalError),
-    /// The peer could not be asked.
+    /// The peer's signalling endpoint could not be reached.
     #[error(transparent)]
     Http(#[from] HttpError),
     /// The peer refused this node's offer.
     #[error("{url} refused the offer: {message} ({code})")]
     RefusedByPeer {
-        /// Where it was asked.
+        /// The URL that was dialled.
         url: String,
         /// The peer's code.
         code: String,
-        /// The peer's words.
+        /// The peer's explanation.
         message: String,
     },
     /// The link did not open in time.
     #[error("cannot open a link to {peer}: {reason}")]
     NotOpened {
-        /// Who answered.
+        /// The peer that answered.
         peer: Did,
-        /// How far it came.
+        /// Why the attempt ended.
         reason: DownReason,
     },
     /// The peer is this node itself.
     #[error("the URL points to this node: use another node's URL")]
     Itself,
-    /// Another node's signature than the one that was asked, or that brought the offer.
+    /// The signer is not the node that was dialled, or that sent the offer.
     #[error("expected a signature by {wanted}, found one by {found}")]
     OtherSigner {
-        /// Who was to sign.
+        /// The expected signer.
         wanted: Did,
-        /// Who did.
+        /// The actual signer.
         found: Did,
     },
-    /// The node could not be asked by way of the ring, or declined.
+    /// The node could not be reached via the ring, or declined.
     #[error(transparent)]
     Ring(#[from] RingError),
-    /// Both sides offered at the same time, and the other one's offer stands.
+    /// Both sides offered at the same time, and the peer's offer wins.
     #[error("{peer} dialled this node at the same time; its link is used instead")]
     Crossed {
         /// The peer.
         peer: Did,
     },
-    /// The policy of the program that embeds this node.
+    /// The embedding program's policy refused the link.
     #[error(transparent)]
     Policy(#[from] PolicyRefusal),
-    /// No place for another link.
+    /// The link limit is reached.
     #[error("too many links (limit {max}): raise links.max or drop a peer")]
     LinksFull {
-        /// The bound.
+        /// The limit.
         max: usize,
     },
-    /// No place for another handshake.
+    /// The handshake limit is reached.
     #[error("too many handshakes in progress (limit {max}): retry later")]
     HandshakesFull {
-        /// The bound.
+        /// The limit.
         max: usize,
     },
-    /// The source of the offer has as many places as are left for all others.
+    /// The offer's source has used its share of a limit.
     #[error("too many {places} from this address ({held}): retry later")]
     ShareFull {
-        /// Places that the source holds.
+        /// The number of slots that the source holds.
         held: usize,
-        /// What they are places for: handshakes, or links.
+        /// The kind of slot: "handshakes" or "links".
         places: &'static str,
     },
     /// The node is shutting down.
@@ -144,13 +144,13 @@ impl Coded for LinkError {
     }
 }
 
-/// Why a link generation is down.
+/// Why a link is down.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DownReason {
-    /// The session ended, and says why.
+    /// The link's session ended for this reason.
     #[error(transparent)]
     Session(#[from] CloseReason),
-    /// The connection ended under it.
+    /// The underlying connection ended.
     #[error(transparent)]
     Transport(#[from] Ended),
     /// A frame could not be handed to the connection.
@@ -162,7 +162,7 @@ pub enum DownReason {
         /// The code of the frame's refusal.
         code: &'static str,
     },
-    /// Another link to the same peer took its place.
+    /// Another link to the same peer superseded it.
     #[error("replaced by link {by} to the same peer")]
     Replaced {
         /// The other link.
@@ -186,7 +186,7 @@ impl DownReason {
         cause.unwrap_or(Self::Session(reason))
     }
 
-    /// Whether another attempt may do better: the network lost something, or the peer was slow.
+    /// Whether a retry may succeed: the network lost packets, or the peer was slow.
     #[doc(hidden)]
     pub const fn may_pass(&self) -> bool {
         matches!(

@@ -26,20 +26,20 @@ pub const URL_MAX_BYTES: usize = 512;
 
 const _: () = assert!(REFUSAL_CODE_MAX_BYTES + REFUSAL_MESSAGE_MAX_BYTES < SIGNAL_MAX_BYTES);
 
-/// What a node that refuses an offer says: the stable code, and words for a person.
+/// A node's refusal of an offer: a stable code and a human-readable message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// The stable code.
     pub code: String,
-    /// Words.
+    /// The explanation.
     pub message: String,
-    /// Who refuses, so that a dialler whose offer crossed another knows whose link to wait for. It
-    /// is not proved, and used for nothing else.
+    /// The refusing node, so that a dialler whose offer crossed another knows whose link to wait
+    /// for. It is not authenticated, and used for nothing else.
     pub refuser: Did,
 }
 
 impl Refusal {
-    /// The refusal that tells of `error`.
+    /// The refusal that reports `error`.
     pub fn of(error: &(impl Coded + std::fmt::Display), refuser: Did) -> Self {
         let mut message: String = error.to_string();
         message.retain(|letter| !may_disorder(letter));
@@ -55,7 +55,7 @@ impl Refusal {
 }
 
 impl Refusal {
-    /// The error of the one who was refused at `url`.
+    /// The dialler's error for this refusal from `url`.
     #[doc(hidden)]
     pub fn into_error(self, url: &str) -> LinkError {
         let crossed = LinkError::Crossed { peer: self.refuser };
@@ -94,8 +94,8 @@ impl<'a> Decode<'a> for Refusal {
     }
 }
 
-/// Whether a letter can move a terminal's cursor, or show others in another order or not at all:
-/// controls, line and paragraph separators, and the formatting that turns or hides text.
+/// Whether a character can move a terminal's cursor, or reorder or hide text: controls, line and
+/// paragraph separators, and bidirectional or invisible formatting.
 fn may_disorder(letter: char) -> bool {
     letter.is_control()
         || matches!(
@@ -114,7 +114,7 @@ pub fn printable(text: &str) -> String {
     letters.take(URL_MAX_BYTES).collect()
 }
 
-/// Bounded text that cannot move a terminal's cursor or turn what stands beside it.
+/// Reads text that is bounded and safe to print in a terminal.
 fn words(
     reader: &mut Reader<'_>,
     max_bytes: usize,
@@ -128,29 +128,29 @@ fn words(
     Ok(text.to_owned())
 }
 
-/// Why a node could not be asked.
+/// Why a node's signalling endpoint could not be reached.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HttpError {
     /// Not the URL of a node.
     #[error("invalid node URL {url:?}: {cause}")]
     Url {
-        /// What was given.
+        /// The text that was given.
         url: String,
         /// What is wrong with it.
         cause: String,
     },
-    /// Nobody answered there.
+    /// The request got no response.
     #[error("cannot reach {url}: {cause}")]
     Unreachable {
-        /// Where.
+        /// The URL.
         url: String,
-        /// The platform's words.
+        /// The platform's error message.
         cause: String,
     },
-    /// Somebody answered who does not speak this protocol.
+    /// The server does not speak this protocol.
     #[error("{url} is not an Overlane node (HTTP status {status})")]
     NotANode {
-        /// Where.
+        /// The URL.
         url: String,
         /// The status of the HTTP response.
         status: u16,

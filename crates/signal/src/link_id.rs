@@ -1,9 +1,9 @@
-//! The name of one connection generation.
+//! Link ids.
 
 use std::fmt;
 
-/// One admitted connection generation. Numbers rise within a process and are never reused, so a
-/// late event of a closed link can never be taken for one of its successor's.
+/// Identifies one connection. Ids increase within a process and are never reused, so a late event
+/// of a closed link cannot be mistaken for one of its successor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 

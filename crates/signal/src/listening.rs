@@ -1,17 +1,17 @@
-//! Where a node takes offers, as it says in the descriptions that it signs: a port, of the address that its link
-//! leads to.
+//! The signalling port that a node announces in its session descriptions.
 //!
-//! Law **its own address**: a peer names a port alone. The address is the one that the link to it leads to: the peer's,
-//! or that of the NAT or relay that it is behind. What is said is under the delegatee's signature, as all of a description.
+//! Invariant: a peer announces only a port. The address is the one that its link leads to: the
+//! peer's own, or that of its NAT or relay. The delegatee's signature covers the port, like the
+//! rest of the description.
 
 use std::num::NonZeroU16;
 
 use super::sdp::SdpError;
 
-/// The attribute of a description that says the port. Who does not know it passes over it (RFC 8866, section 5.13).
+/// The attribute with the port. Parsers ignore unknown attributes (RFC 8866, section 5.13).
 const ATTRIBUTE: &str = "x-overlane-listens";
 
-/// A description that says the port as well. It is the last line, and as short as a candidate.
+/// Appends the port to a description, as a last line that is no longer than a candidate.
 pub fn told(sdp: String, port: Option<NonZeroU16>) -> String {
     match port {
         Some(port) => format!("{}\r\na={ATTRIBUTE}:{port}\r\n", sdp.trim_end()),
@@ -19,7 +19,7 @@ pub fn told(sdp: String, port: Option<NonZeroU16>) -> String {
     }
 }
 
-/// The port in a description that was checked.
+/// The port that a validated description announces.
 pub fn said(sdp: &str) -> Option<NonZeroU16> {
     sdp.lines().find_map(|line| {
         let (name, value) = line.strip_prefix("a=")?.split_once(':')?;
@@ -27,10 +27,10 @@ pub fn said(sdp: &str) -> Option<NonZeroU16> {
     })
 }
 
-/// The port that an attribute says; `None` of another attribute.
+/// Parses the port attribute. Returns `None` for any other attribute.
 ///
 /// # Errors
-/// [`SdpError::Listens`] if it is no port in its one form.
+/// [`SdpError::Listens`] if the value is not a port in canonical form.
 pub(super) fn port(name: &str, value: &str) -> Result<Option<NonZeroU16>, SdpError> {
     if name != ATTRIBUTE {
         return Ok(None);

@@ -1,18 +1,18 @@
 //! The kinds of path that a link can take.
 
-/// The way a link's datagrams take, as its two sides told it in their candidates.
+/// The path of a link's datagrams, according to the candidates of its two ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkPath {
     /// From socket to socket.
     Host,
     /// From socket to socket, through a NAT.
     Reflexive,
-    /// By way of a TURN server.
+    /// Through a TURN server.
     Relayed,
 }
 
 impl LinkPath {
-    /// As it is shown.
+    /// A human-readable description.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Host => "direct",

@@ -14,15 +14,34 @@ pub enum HandshakeError {
     /// The offer or answer is invalid.
     Signal(SignalError),
     /// A node other than the expected one signed it.
-    OtherSigner { wanted: Did, found: Did },
+    OtherSigner {
+        /// The expected signer.
+        wanted: Did,
+        /// The actual signer.
+        found: Did,
+    },
     /// Both sides offered at once, and the peer's offer wins.
-    Crossed { peer: Did },
+    Crossed {
+        /// The peer.
+        peer: Did,
+    },
     /// The link limit is reached.
-    LinksFull { max: usize },
+    LinksFull {
+        /// The limit.
+        max: usize,
+    },
     /// The handshake limit is reached.
-    HandshakesFull { max: usize },
+    HandshakesFull {
+        /// The limit.
+        max: usize,
+    },
     /// The offer's source has used its share of a limit.
-    ShareFull { held: usize, places: &'static str },
+    ShareFull {
+        /// The number of slots that the source holds.
+        held: usize,
+        /// The kind of slot: "handshakes" or "links".
+        places: &'static str,
+    },
     /// The node is shutting down.
     ShuttingDown,
 }
@@ -54,10 +73,16 @@ impl From<SignalError> for HandshakeError {
 pub enum EndReason {
     /// The peer sent an invalid payload frame.
     #[error("closed by this node after a payload protocol violation ({code})")]
-    Payload { code: &'static str },
+    Payload {
+        /// The code of the frame's refusal.
+        code: &'static str,
+    },
     /// Another link to the same peer supersedes it.
     #[error("replaced by link {by} to the same peer")]
-    Replaced { by: LinkId },
+    Replaced {
+        /// The other link.
+        by: LinkId,
+    },
     /// The node is shutting down.
     #[error("the node is shutting down")]
     ShuttingDown,

@@ -1,7 +1,7 @@
-//! When to dial a configured peer again.
+//! The backoff for redialling a configured peer.
 //!
-//! Five tries two seconds apart, then pauses that double up to a minute, each spread by up to a fifth so that
-//! nodes that lost the same peer do not come back at once.
+//! It makes five tries two seconds apart, then doubles the pause up to a minute. Up to 20 % of
+//! jitter keeps nodes that lost the same peer from returning at once.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use overlane_core::{Backoff, Coded};
 
 use super::error::LinkError;
 
-/// Tries two seconds apart after a peer was lost or a dial failed.
+/// The number of quick tries after a peer was lost or a dial failed.
 const QUICK_TRIES: u32 = 5;
-/// Pause before a quick try, and the least between two dials of a peer.
+/// The pause before a quick try, and the minimum between two dials of a peer.
 pub const QUICK_PAUSE_MS: u64 = 2_000;
-/// The longest pause, without its spread.
+/// The longest pause, before jitter.
 const PAUSE_MAX_MS: u64 = 60_000;
-/// A pause is longer by at most this part of itself.
+/// Jitter adds at most the pause divided by this.
 const JITTER_PART: u64 = 5;
 
 /// Counts the tries since the peer was last linked.
@@ -25,7 +25,7 @@ pub struct Redial {
 }
 
 impl Redial {
-    /// The pause before the next try; `random` spreads it.
+    /// The pause before the next try. `random` supplies the jitter.
     pub fn pause(&mut self, random: u64) -> Duration {
         let doublings = self.tries.saturating_add(1).saturating_sub(QUICK_TRIES);
         let base_ms = Backoff::new(QUICK_PAUSE_MS, PAUSE_MAX_MS).delay_ms(doublings);

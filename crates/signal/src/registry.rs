@@ -1,8 +1,8 @@
-//! Which links there are, and who gives way to whom.
+//! The table of a node's links, which decides between competing links to one peer.
 //!
-//! Values only: it is asked under a lock and never waits. Bounds: handshakes under way in each
-//! direction, peers linked, and so sockets open. No source fills the handshakes or the links that
-//! peers begin ([`Source`]).
+//! It is used under a lock and never blocks. It limits the handshakes in each direction and the
+//! linked peers, and so the open sockets. No single [`Source`] can fill the slots for incoming
+//! handshakes or links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,10 +19,10 @@ pub trait Handle {
     /// Why a link ends; a transport may have reasons of its own.
     type Reason: From<EndReason>;
 
-    /// Ends it in order, for a reason of this node's own.
+    /// Closes it gracefully, for a local reason.
     fn end(&self, reason: Self::Reason);
 
-    /// Ends it at once.
+    /// Aborts it.
     fn cut(&self, reason: Self::Reason);
 }
 
@@ -38,14 +38,14 @@ impl<H: Handle> Handle for Arc<H> {
     }
 }
 
-/// How far a link came.
+/// The state of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// Its session is not open.
     Opening,
     /// Its session is open.
     Up,
-    /// It gives way, or was told to end.
+    /// It is superseded or closing.
     Leaving,
 }
 
@@ -54,12 +54,12 @@ pub enum Stage {
 pub enum Direction {
     /// This node offered.
     Outbound,
-    /// The peer offered, from there.
+    /// The peer offered, from this source.
     Inbound(Source),
 }
 
 impl Direction {
-    /// Whether both count against one bound.
+    /// Whether both count against the same limit.
     const fn is_as(self, other: Self) -> bool {
         matches!(
             (self, other),
@@ -73,7 +73,7 @@ struct Entry<H> {
     direction: Direction,
     stage: Stage,
     peer: Option<(Did, Mark)>,
-    /// There once the session runs.
+    /// Set once the session runs.
     link: Option<H>,
 }
 
@@ -97,6 +97,7 @@ pub struct Registry<H> {
 }
 
 impl<H: Handle + Clone> Registry<H> {
+    /// An empty registry. `handshakes_max` applies to each direction.
     pub fn new(peers_max: usize, handshakes_max: usize) -> Self {
         Self {
             peers_max,
@@ -107,13 +108,13 @@ impl<H: Handle + Clone> Registry<H> {
         }
     }
 
-    /// A place for a handshake, and the number of the link it may lead to.
+    /// Takes a handshake slot, and returns the id of the link that may result.
     pub fn begin(&mut self, direction: Direction) -> Result<LinkId, HandshakeError> {
         if self.shutting_down {
             return Err(HandshakeError::ShuttingDown);
         }
-        // A link that gives way holds its socket until it has ended: it counts here, so that a peer
-        // that offers again and again cannot make sockets grow.
+        // A closing link holds its socket until it has ended. It counts here, so that repeated
+        // offers cannot make the number of sockets grow.
         let under_way = self.entries.values();
         let under_way = under_way.filter(|entry| entry.stage != Stage::Up);
         let under_way = under_way.map(|entry| entry.direction);
@@ -141,7 +142,7 @@ impl<H: Handle + Clone> Registry<H> {
         Ok(id)
     }
 
-    /// Whether a handshake with this peer may go on; nothing changes.
+    /// Checks whether a handshake with this peer may continue, without changing anything.
     pub fn may_admit(&self, id: LinkId, peer: Did, mark: Mark) -> Result<(), HandshakeError> {
         if self.shutting_down {
             return Err(HandshakeError::ShuttingDown);
@@ -165,8 +166,8 @@ impl<H: Handle + Clone> Registry<H> {
         Ok(())
     }
 
-    /// The peer of a handshake is proved. What gives way to it and is not open ends; what it gives
-    /// way to refuses it.
+    /// Records a handshake's authenticated peer. It ends competing handshakes that it beats, and
+    /// fails if another link beats it.
     pub fn admit(&mut self, id: LinkId, peer: Did, mark: Mark) -> Result<(), HandshakeError> {
         self.may_admit(id, peer, mark)?;
         self.replace(id, peer, Stage::Opening);
@@ -176,10 +177,10 @@ impl<H: Handle + Clone> Registry<H> {
         Ok(())
     }
 
-    /// The session of an admitted handshake runs.
+    /// Attaches the running session of an admitted handshake.
     ///
     /// # Errors
-    /// It gave way in the meantime.
+    /// It was superseded meanwhile.
     pub fn attach(&mut self, id: LinkId, peer: Did, link: H) -> Result<(), HandshakeError> {
         if self.shutting_down {
             return Err(HandshakeError::ShuttingDown);
@@ -195,7 +196,8 @@ impl<H: Handle + Clone> Registry<H> {
         Ok(())
     }
 
-    /// The session is open. Every other link to the same peer gives way; or this one does, and ends.
+    /// The session is open. It supersedes every other link to the same peer, or else is superseded
+    /// and ends. Returns whether it is up.
     pub fn up(&mut self, id: LinkId) -> bool {
         let admitted = self
             .entries
@@ -216,7 +218,7 @@ impl<H: Handle + Clone> Registry<H> {
         true
     }
 
-    /// Every link ends, and no other begins.
+    /// Closes every link, and refuses new ones.
     pub fn shut_down(&mut self) {
         self.shutting_down = true;
         for entry in self.entries.values_mut() {
@@ -224,14 +226,14 @@ impl<H: Handle + Clone> Registry<H> {
         }
     }
 
-    /// A link is to end.
+    /// Closes a link gracefully.
     pub fn leave(&mut self, id: LinkId, reason: H::Reason) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.end(reason);
         }
     }
 
-    /// A link ends at once.
+    /// Aborts a link.
     pub fn cut(&mut self, id: LinkId, reason: H::Reason) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.stage = Stage::Leaving;
@@ -241,17 +243,17 @@ impl<H: Handle + Clone> Registry<H> {
         }
     }
 
-    /// A link, or a handshake, holds nothing any more.
+    /// Removes a link or handshake that has ended.
     pub fn remove(&mut self, id: LinkId) {
         self.entries.remove(&id);
     }
 
-    /// A link that is open, also while it gives way.
+    /// The handle of a running link, even a closing one.
     pub fn link(&self, id: LinkId) -> Option<H> {
         self.entries.get(&id)?.link.clone()
     }
 
-    /// The link that stands to `peer`.
+    /// The link that is up to `peer`.
     pub fn up_to(&self, peer: Did) -> Option<LinkId> {
         let mut entries = self.entries.iter();
         let up = |entry: &Entry<H>| {
@@ -275,7 +277,7 @@ impl<H: Handle + Clone> Registry<H> {
             .collect()
     }
 
-    /// How many other peers there are with a link, open or not, of a direction that `counts`.
+    /// The number of other peers with a link, open or not, whose direction satisfies `counts`.
     fn peers_but(&self, peer: Did, counts: impl Fn(Direction) -> bool) -> usize {
         let entries = self.entries.values();
         let peers = entries.filter(|entry| counts(entry.direction));
@@ -284,7 +286,7 @@ impl<H: Handle + Clone> Registry<H> {
         others.len()
     }
 
-    /// Another link to `peer`, open or not, that stands against one with this mark.
+    /// Another link to `peer`, open or not, that beats one with this mark.
     fn stands_against(&self, id: LinkId, peer: Did, mark: Mark) -> Option<LinkId> {
         // A link from a time when the clock was ahead would otherwise outrank every later one.
         let outranks = |it: Mark| it.stands_against(&mark) && !it.is_misdated_beside(&mark);
@@ -374,7 +376,7 @@ mod tests {
         let other = registry.begin(from(2)).unwrap();
         assert!(registry.begin(from(3)).is_ok());
         assert!(registry.begin(Direction::Outbound).is_ok());
-        // A link that is up holds no place of a handshake.
+        // A link that is up holds no handshake slot.
         registry.admit(other, did(2), mark(2, 0)).unwrap();
         assert!(registry.up(other));
         registry.remove(begun[0]);
@@ -400,7 +402,7 @@ mod tests {
         let refused = Err(HandshakeError::ShareFull { held, places });
         assert_eq!(link(from(1), 3), refused);
         assert_eq!(link(from(2), 3), Ok(()));
-        // This node's own choice is nobody's share.
+        // An outbound link counts against no source's share.
         assert_eq!(link(Direction::Outbound, 4), Ok(()));
     }
 

@@ -7,21 +7,21 @@
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 
-/// Offers of the two sides issued within this long of each other cross: neither had heard of the
-/// other's. A handshake takes less; a node that lost its links and dials again takes longer.
+/// Offers from the two sides cross if they are issued within this time: neither knew of the other.
+/// A handshake takes less time, and redialling after a lost link takes more.
 pub const CROSSING_MS: u64 = 2_000;
 
 /// More than the dates of two live offers can differ.
 const MISDATED_MS: u64 = 4 * CLOCK_SKEW_MS;
 
-/// What an offer is judged by. All of it is signed.
+/// The signed fields by which competing offers are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
-    /// Who offered.
+    /// The offering node.
     pub offerer: Did,
-    /// When.
+    /// The offer's date, in Unix milliseconds.
     pub issued_ms: u64,
-    /// Settles the rest.
+    /// Breaks ties.
     pub nonce: [u8; 32],
 }
 
@@ -31,10 +31,10 @@ impl Mark {
         self.issued_ms > live.issued_ms.saturating_add(MISDATED_MS)
     }
 
-    /// Whether the link of this offer stands where the other also is.
+    /// Whether this offer's link wins against the other's.
     ///
-    /// Of one side's offers the newer stands, and of two sides' that do not cross: the older link
-    /// is one that somebody no longer had.
+    /// Of crossing offers, the one from the smaller DID wins. Otherwise the newer wins, because one
+    /// side must have lost the older link.
     pub fn stands_against(&self, other: &Self) -> bool {
         let crossing = self.issued_ms.abs_diff(other.issued_ms) <= CROSSING_MS;
         if self.offerer != other.offerer && crossing {

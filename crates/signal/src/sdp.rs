@@ -1,13 +1,14 @@
-//! What a session description may hold before the WebRTC crate's parser sees it.
+//! Validates a session description before the WebRTC crate's parser sees it.
 //!
-//! Law (one connection, one proof): a description that passes has exactly one section, it carries
-//! data channels, and exactly one SHA-256 fingerprint stands in it. The delegatee signs the
-//! description, so the fingerprint that DTLS proves is the one that the signer named.
+//! Invariants:
 //!
-//! Law (one reading): the parser reads the same lines and words as the check. It is lenient where
-//! RFC 8866 is not: it skips a carriage return before a line, trims what stands around a value, and
-//! parts words at any Unicode space. So a description holds printable ASCII alone, each line begins
-//! with one letter and `=`, and no space stands around its value.
+//! - **One connection, one proof.** A valid description has exactly one section, for data channels,
+//!   and exactly one SHA-256 fingerprint. The delegatee signs the description, so the fingerprint
+//!   that DTLS proves is the one that the signer named.
+//! - **One reading.** The parser sees the same lines and words as the check. It is more lenient
+//!   than RFC 8866: it skips a carriage return before a line, trims values, and splits words at any
+//!   Unicode space. So a description must be printable ASCII, each line must begin with one letter
+//!   and `=`, and no value may have spaces around it.
 
 use std::net::IpAddr;
 
@@ -22,7 +23,7 @@ pub use description::{CANDIDATES_MAX, Description};
 #[doc(hidden)]
 pub use description::{Candidate, write_local};
 
-/// The most lines of a session description.
+/// The maximum number of lines in a session description.
 pub const SDP_MAX_LINES: usize = 96;
 
 /// The most `a=candidate` lines that this node writes, and that [`check`] accepts.
@@ -40,8 +41,8 @@ const _: () = assert!(SDP_MAX_CANDIDATES < SDP_MAX_LINES);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint(pub [u8; 32]);
 
-/// Which addresses a peer may name as its own. A socket on loopback is never made to
-/// send a datagram elsewhere, nor one on a network to its own loopback.
+/// The addresses that a peer may claim as its own. A loopback socket is never made to send
+/// elsewhere, nor a network socket to its own loopback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
     /// Loopback addresses only.
@@ -63,7 +64,7 @@ impl Reach {
     /// Whether `address` is within this reach.
     #[doc(hidden)]
     pub fn allows(self, address: IpAddr) -> bool {
-        // An IPv4 address in IPv6 dress goes where the IPv4 address goes.
+        // An IPv4-mapped IPv6 address reaches the IPv4 address.
         let address = address.to_canonical();
         match self {
             Self::Loopback => address.is_loopback(),
@@ -97,7 +98,7 @@ pub fn check(sdp: &str, reach: Reach) -> Result<Fingerprint, SdpError> {
     found.whole()
 }
 
-/// What the lines read so far held.
+/// The fields seen in the lines so far.
 #[derive(Debug, Default)]
 struct Found {
     sections: usize,
@@ -276,13 +277,13 @@ pub enum SdpError {
     /// A candidate that is not in the form of RFC 8839.
     #[error("malformed ICE candidate")]
     Candidate,
-    /// A candidate over something else than UDP.
+    /// A candidate with a transport other than UDP.
     #[error("ICE candidate uses a transport other than UDP")]
     CandidateTransport,
-    /// A candidate that gives a name where an address belongs.
+    /// A candidate with a host name instead of an address.
     #[error("ICE candidate has a host name instead of an IP address")]
     CandidateName,
-    /// The port that its node takes offers on, more than once, or not as a number from 1 to 65535.
+    /// The signalling port is repeated, or is not a number from 1 to 65535.
     #[error("session description has a duplicate or invalid signalling port")]
     Listens,
     /// A candidate that this node must not send to.
@@ -448,8 +449,8 @@ mod tests {
         }
     }
 
-    /// Each of these is another candidate or section to the crate's parser, and was none to a check
-    /// that read lines and words its own way.
+    /// The crate's parser reads each of these as another candidate or section, which a check with
+    /// its own tokenising would miss.
     #[test]
     fn law_nothing_is_hidden_from_the_check_that_the_parser_sees() {
         const AWAY: &str = "candidate:1 1 udp 2130706431 10.0.0.1 40000 typ host";

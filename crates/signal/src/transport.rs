@@ -1,4 +1,4 @@
-//! How a transport fails.
+//! The errors of link transports.
 
 use overlane_core::tunnel::{PeerKey, TunnelError};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
@@ -12,19 +12,19 @@ pub enum Ended {
     /// The other side closed it.
     #[error("the peer closed the connection")]
     Closed,
-    /// Nothing was heard for too long, or the handshake of the transport failed.
+    /// The peer was silent for too long, or the transport's handshake failed.
     #[error("the peer stopped responding")]
     Lost,
-    /// Its socket is closed, as its host says: the process ended without a word.
+    /// The peer's host reports its socket as closed: the process exited without closing the link.
     #[error("the peer's process exited without closing the link")]
     Vanished,
     /// The certificate is not the one whose fingerprint was signed.
     #[error("the peer's certificate does not match its signed fingerprint")]
     WrongCertificate,
-    /// It goes by way of a TURN server, and links are to be direct.
+    /// It would use a TURN server, but links must be direct.
     #[error("the link would be relayed by a TURN server, and links.require is \"direct\"")]
     Relayed,
-    /// The other side opened a channel that is none of the four.
+    /// The peer opened a data channel other than the four lanes.
     #[error("the peer opened an unexpected data channel")]
     ForeignChannel,
 }
@@ -68,7 +68,7 @@ pub fn tunnel_key(description: &str) -> Result<PeerKey, TransportError> {
     })
 }
 
-/// Why a transport refused.
+/// An error of a transport operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
     /// No connection could be made: no socket, no file descriptor, no certificate.
@@ -80,9 +80,9 @@ pub enum TransportError {
     /// The WebRTC stack refused.
     #[error("cannot {action}: {cause}")]
     Negotiation {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// The stack's words.
+        /// The stack's error message.
         cause: String,
     },
     /// The send buffer stayed full.
@@ -92,7 +92,7 @@ pub enum TransportError {
     SendDeadline {
         /// The channel.
         class: Class,
-        /// How long was waited.
+        /// The timeout, in milliseconds.
         deadline_ms: u64,
     },
     /// Longer than [`FRAME_MAX_BYTES`].

@@ -27,7 +27,7 @@ pub struct IssuedInvitation {
 }
 
 impl IssuedInvitation {
-    /// Its public name.
+    /// Its public id.
     pub fn id(&self) -> InvitationId {
         InvitationId::of(&self.key)
     }

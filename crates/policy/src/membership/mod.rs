@@ -1,13 +1,15 @@
 //! Membership of a private overlay, without I/O.
 //!
 //! [`Membership`] is one node's view of who belongs. A driver passes it the credential of each
-//! verified offer and answer, and each roster from `Peer::poll_roster`.
-//! After a change it saves [`Membership::to_bytes`], publishes the value through the [`Gate`] and
-//! calls `Peer::handle_membership_changed`.
+//! verified offer and answer, and each roster from `Peer::poll_roster`. After a change it saves
+//! [`Membership::to_bytes`], publishes the value through the [`Gate`] and calls
+//! `Peer::handle_membership_changed`.
 //!
-//! Law (used once): the driver saves an admission before it answers the offer, so no restart makes
-//! a used invitation valid again. Law (removed for good): only an invitation issued after a removal
-//! admits that account again.
+//! Invariants:
+//!
+//! - The driver saves an admission before it answers the offer, so no restart makes a used
+//!   invitation valid again.
+//! - Only an invitation issued after a removal admits that account again.
 
 mod error;
 mod file;
@@ -114,7 +116,7 @@ impl Membership {
         self.account == self.overlay.owner
     }
 
-    /// Whether the owner has admitted this node. A removed node is not told, except by refusals.
+    /// Whether the owner has admitted this node. A removed node finds out only through refusals.
     pub fn is_admitted(&self) -> bool {
         self.is_owner() || self.pass.is_some() || !self.roster().standing(self.account).removed
     }
@@ -297,7 +299,8 @@ impl Membership {
         }
     }
 
-    /// Checks that the credential is for this overlay, and notes an admission that is news here.
+    /// Checks that the credential is for this overlay, and records an admission that is new to this
+    /// node.
     fn take_pass<'c>(
         &mut self,
         peer: Did,

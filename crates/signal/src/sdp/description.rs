@@ -45,7 +45,9 @@ const ATTRIBUTES_KEPT: [&str; 9] = [
 /// A UDP candidate with a literal address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate {
+    /// The kind of path that it offers.
     pub kind: LinkPath,
+    /// Its address and port.
     pub address: SocketAddr,
     priority: u32,
 }
@@ -109,6 +111,7 @@ impl Candidate {
         }
     }
 
+    /// Its address, without the port.
     pub fn ip(&self) -> IpAddr {
         self.address.ip()
     }
