@@ -26,9 +26,9 @@ impl<S: LogStore> Groups<S> {
         }
         self.maintain_ms = now.steady_ms;
         let courses = self.groups.values_mut().flat_map(|it| &mut it.courses);
-        for (_, course) in courses {
-            (course.failures, course.resumes_ms) = (0, None);
-            course.due_ms = now.steady_ms;
+        for (_, sync) in courses {
+            (sync.failures, sync.resumes_ms) = (0, None);
+            sync.due_ms = now.steady_ms;
         }
     }
 
@@ -46,7 +46,7 @@ impl<S: LogStore> Groups<S> {
             Some(new) => {
                 let (group, old) = (GroupId(post.log.0), post.id);
                 tracing::info!(%group, %old, %new, "signed a post again that a wrong clock had dated");
-                self.ask_soon(&post.log, now);
+                self.sync_soon(&post.log, now);
             }
             None => self.refuse_post(post.log, post.id, TOO_OLD, now),
         }

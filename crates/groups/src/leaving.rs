@@ -32,7 +32,7 @@ pub(super) struct Leaving {
 
 impl<S: LogStore> Groups<S> {
     /// Starts notifying the owner that this node has left.
-    pub(super) fn leaves(&mut self, log: LogId, owner: Did, now: Now) {
+    pub(super) fn start_leaving(&mut self, log: LogId, owner: Did, now: Now) {
         if self.leaving.len() >= LEAVING_MAX {
             let first = self.leaving.iter().min_by_key(|it| it.1.until_ms);
             if let Some(first) = first.map(|it| *it.0) {
@@ -48,11 +48,11 @@ impl<S: LogStore> Groups<S> {
         let row = key(LEAVING_ROWS, &log, &[]);
         self.logs.put_row(row, Some(to_vec(&leaving)));
         self.leaving.insert(log, leaving);
-        self.say_leaving(now);
+        self.send_leave_notices(now);
     }
 
     /// Sends the notices that are due, and drops expired ones.
-    pub(super) fn say_leaving(&mut self, now: Now) {
+    pub(super) fn send_leave_notices(&mut self, now: Now) {
         let now_ms = self.logs.age_now_ms(now.wall_ms);
         let over = |it: &Leaving| it.until_ms < now_ms;
         let over: Vec<LogId> = self
@@ -73,12 +73,12 @@ impl<S: LogStore> Groups<S> {
             }
         }
         for (owner, log) in due {
-            self.say(owner, &Said::Leave(log));
+            self.send(owner, &Said::Leave(log));
         }
     }
 
     /// Handles `NotHere`. From the owner of a group that was left, it is the confirmation.
-    pub(super) fn has_left(&mut self, from: Did, log: LogId) {
+    pub(super) fn confirm_left(&mut self, from: Did, log: LogId) {
         if self.leaving.get(&log).is_some_and(|it| it.owner == from) {
             self.stop_leaving(log);
         }
@@ -90,7 +90,7 @@ impl<S: LogStore> Groups<S> {
             leaving.due_ms = now.steady_ms;
             leaving.tries = 0;
         }
-        self.say_leaving(now);
+        self.send_leave_notices(now);
     }
 
     pub(super) fn stop_leaving(&mut self, log: LogId) {

@@ -22,27 +22,27 @@
 //! members. A host notifies each follower of new posts once, until that follower has asked for
 //! them.
 
-mod asks;
-mod book;
 mod clock;
 #[doc(hidden)]
 pub mod codes;
-mod courses;
-mod earlier;
 mod effect;
 mod error;
-mod hear;
-mod homes;
+mod failover;
 mod idempotency;
+mod inbound;
 mod leaving;
-mod lines;
 mod open;
+mod past_rosters;
 mod plans;
 mod read;
 mod refused;
 mod repair;
+mod requests;
 mod rosters;
 mod rows;
+mod send_queue;
+mod state;
+mod sync;
 mod ticket;
 mod view;
 mod wire;
@@ -61,7 +61,6 @@ use overlane_relay::log::group::GroupRules;
 use overlane_relay::log::{Event, LogId, LogStore, Logs, LogsError, Peer, Retention};
 use zeroize::Zeroizing;
 
-pub use earlier::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use effect::{
     Ask, AskId, CourseView, Effect, GroupEvent, GroupView, Page, PlanView, PostView, Posted, Reply,
 };
@@ -70,6 +69,7 @@ pub use idempotency::POST_KEY_KEPT_MS;
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
 pub use overlane_relay::log::group::GROUPS_MAX;
+pub use past_rosters::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
 pub use repair::repair;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
@@ -78,9 +78,9 @@ pub use wire::{FRAMES_PER_MESSAGE, GROUPS_NAMESPACE};
 #[doc(hidden)]
 pub use wire::{FrameBytes, Said};
 
-use book::Group;
 use leaving::Leaving;
-use lines::Line;
+use send_queue::SendQueue;
+use state::Group;
 
 /// The longest name of a group, in bytes.
 pub const NAME_MAX_BYTES: usize = 64;
@@ -180,7 +180,7 @@ pub struct Groups<S: LogStore> {
     /// The secret from which nonces, keys and jitter are derived.
     seed: Zeroizing<[u8; 32]>,
     drawn: u64,
-    lines: BTreeMap<Did, Line>,
+    lines: BTreeMap<Did, SendQueue>,
     strays: usize,
     /// Requests that wait for other nodes.
     waiting: usize,
@@ -206,7 +206,7 @@ impl<S: LogStore> Groups<S> {
         self.note(now);
         if self.failure.is_none() {
             self.logs.confirm_clock();
-            self.hear(from, body, now);
+            self.dispatch_message(from, body, now);
         }
         self.held.push(Effect::Taken);
     }
@@ -215,10 +215,10 @@ impl<S: LogStore> Groups<S> {
     pub fn handle_linked(&mut self, peer: Did, now: Now) {
         self.note(now);
         for group in self.groups.values_mut() {
-            if let Some(course) = group.courses.get_mut(&peer) {
-                course.failures = 0;
-                course.resumes_ms = None;
-                course.due_ms = now.steady_ms;
+            if let Some(sync) = group.courses.get_mut(&peer) {
+                sync.failures = 0;
+                sync.resumes_ms = None;
+                sync.due_ms = now.steady_ms;
             }
         }
         if self.failure.is_none() {
@@ -238,14 +238,14 @@ impl<S: LogStore> Groups<S> {
     /// A send finished: its message is in a lane, or it failed with this code.
     pub fn handle_said(&mut self, to: Did, result: Result<(), &'static str>, now: Now) {
         self.note(now);
-        match self.lines.get_mut(&to).filter(|line| line.in_hand > 0) {
-            Some(line) => line.in_hand -= 1,
+        match self.lines.get_mut(&to).filter(|queue| queue.in_flight > 0) {
+            Some(queue) => queue.in_flight -= 1,
             None => self.strays = self.strays.saturating_sub(1),
         }
         if let (Err(code), None) = (result, &self.failure) {
             self.lost(to, code, now);
         }
-        self.forget_line(to);
+        self.remove_idle_queue(to);
     }
 
     /// Handles timers. Call it at [`poll_timeout`](Self::poll_timeout) or later.
@@ -261,7 +261,7 @@ impl<S: LogStore> Groups<S> {
             self.maintain(now);
             self.prune_post_keys(now);
         }
-        self.say_leaving(now);
+        self.send_leave_notices(now);
         self.delete_left();
     }
 
@@ -298,7 +298,7 @@ impl<S: LogStore> Groups<S> {
                 let cause = cause.clone();
                 Err(GroupsError::StoreFailed { cause })
             }
-            None => self.try_ask(id, ask, now),
+            None => self.handle_request(id, ask, now),
         };
         match asked {
             Ok(None) => {}
@@ -319,7 +319,7 @@ impl<S: LogStore> Groups<S> {
     pub fn flush(&mut self, now: Now) {
         self.note(now);
         self.commit(now);
-        if self.go_on(now) {
+        if self.start_due_work(now) {
             self.commit(now);
         }
         self.out.extend(std::mem::take(&mut self.held));
@@ -345,7 +345,7 @@ impl<S: LogStore> Groups<S> {
         let due = [
             Some(self.maintain_ms),
             logs,
-            self.courses_due_ms(),
+            self.syncs_due_ms(),
             left,
             leaving,
         ];
@@ -380,7 +380,7 @@ impl<S: LogStore> Groups<S> {
         match event {
             Event::Kept { log, entry } => {
                 self.counters.kept += 1;
-                self.spread_news(log, &entry.author, now);
+                self.notify_followers(log, &entry.author, now);
                 self.out.push_back(Effect::Event(GroupEvent::Kept {
                     group: GroupId(log.0),
                     seq: entry.seq,

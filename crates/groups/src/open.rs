@@ -12,13 +12,13 @@ use overlane_relay::log::group::GroupRules;
 use overlane_relay::log::{LogId, LogStore, Logs, Numbering, Retention, Row};
 use zeroize::Zeroizing;
 
-use super::book::Group;
-use super::earlier::{EarlierRow, Kept};
 use super::leaving::Leaving;
+use super::past_rosters::{EarlierRow, RosterInfo};
 use super::rows::{
     COMPLETE_ROWS, EARLIER_ROWS, FLOOR_ROWS, GROUP_ROWS, GroupRow, HOME_ROWS, KEY_ROWS,
     LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, of_key,
 };
+use super::state::Group;
 use super::{GONE_MS, GroupCounters, Groups};
 use crate::Now;
 
@@ -114,7 +114,7 @@ impl<S: LogStore> Groups<S> {
             if let Some(group) = this.groups.get_mut(&log) {
                 group.numbers_waiting = matches!(numbers, Ok(Numbering::Own));
             }
-            this.set_courses(log, now);
+            this.update_syncs(log, now);
         }
         Ok(this)
     }
@@ -188,12 +188,12 @@ fn read<S: LogStore>(
     Ok(groups)
 }
 
-fn earlier_roster(key: &[u8], value: &[u8]) -> Option<(u64, Kept)> {
+fn earlier_roster(key: &[u8], value: &[u8]) -> Option<(u64, RosterInfo)> {
     let (_, epoch) = of_key(key)?;
     let epoch = u64::from_be_bytes(epoch.try_into().ok()?);
     let row: EarlierRow = from_slice(value).ok()?;
     let roster: Roster = from_slice(&row.roster).ok()?;
-    let kept = Kept {
+    let kept = RosterInfo {
         revision: roster.subject().revision(),
         bytes: row.roster.len(),
         last: row.last,

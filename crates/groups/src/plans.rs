@@ -10,7 +10,7 @@ use overlane_recon::{Bound, Differences, End, plan};
 use overlane_relay::log::bounds::{PLAN_ITEMS_MAX, RECON_MAX_BYTES};
 use overlane_relay::log::{LogId, LogStore, Numbering, Planned};
 
-use super::book::{Stage, Want};
+use super::state::{HostRequest, Stage};
 use super::{Groups, PlanView, Reply};
 use crate::Now;
 
@@ -33,10 +33,10 @@ impl<S: LogStore> Groups<S> {
         else {
             return;
         };
-        let Some(course) = self.course(&log, &with) else {
+        let Some(sync) = self.sync(&log, &with) else {
             return;
         };
-        let (there, there_bytes) = course.there;
+        let (there, there_bytes) = sync.there;
         let mut view = PlanView {
             with,
             here,
@@ -52,25 +52,25 @@ impl<S: LogStore> Groups<S> {
         if cut {
             view.at_least(numbering, here_bytes, there_bytes);
         }
-        let plans = course
-            .wants
-            .extract_if(.., |it| matches!(it, Want::Plan(_)));
+        let plans = sync
+            .requests
+            .extract_if(.., |it| matches!(it, HostRequest::Plan(_)));
         let plans: Vec<_> = plans.collect();
-        let resumes_ms = course.resumes_ms.take().filter(|at| *at > now.steady_ms);
-        course.failures = 0;
-        course.error = None;
+        let resumes_ms = sync.resumes_ms.take().filter(|at| *at > now.steady_ms);
+        sync.failures = 0;
+        sync.error = None;
         match resumes_ms {
             // Only the plan was requested, so the regular schedule resumes.
-            Some(at_ms) if course.wants.is_empty() && !course.again && !course.news => {
-                course.rests(now, at_ms.saturating_sub(now.steady_ms));
+            Some(at_ms) if sync.requests.is_empty() && !sync.again && !sync.news => {
+                sync.go_idle(now, at_ms.saturating_sub(now.steady_ms));
             }
-            _ => course.stage = Stage::Ready,
+            _ => sync.stage = Stage::Ready,
         }
         for want in plans {
-            self.answer_want(want, Ok(Reply::Planned(view)));
+            self.answer_request(want, Ok(Reply::Planned(view)));
         }
         // A host that was contacted only for this plan is dropped again.
-        self.set_courses(log, now);
+        self.update_syncs(log, now);
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_group_a_plan_of_more_than_may_be_named_says_at_least() {
+    fn law_group_a_truncated_plan_gives_lower_bounds() {
         let mut view = PlanView {
             with: Did([1; 20]),
             here: 10,

@@ -3,7 +3,7 @@
 use overlane_core::group::{GroupId, Post};
 use overlane_relay::log::{Entry, LogId, LogStore, LogsError, Numbering};
 
-use super::book::Group;
+use super::state::Group;
 use super::{Groups, GroupsError, PAGE_MAX, Page, PostView};
 
 /// A page ends once its posts exceed this size.

@@ -11,11 +11,11 @@ use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, Numbering};
 
-use super::book::Group;
-use super::earlier::earlier_row;
+use super::past_rosters::earlier_row;
 use super::rows::{
     COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS, MEMBER_ROWS, key,
 };
+use super::state::Group;
 use super::wire::Said;
 use super::{
     Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, MAINTAIN_MS, REFUSED_KEPT_MS, REFUSED_MAX,
@@ -72,11 +72,11 @@ impl<S: LogStore> Groups<S> {
         if let Some(known) = self.groups.get_mut(&log) {
             known.members = members;
         }
-        self.put_in_force(log, roster, None, now)
+        self.install_roster(log, roster, None, now)
     }
 
     /// Handles a roster from another node.
-    pub(super) fn heard_roster(&mut self, from: Did, bytes: &[u8], now: Now) {
+    pub(super) fn handle_roster(&mut self, from: Did, bytes: &[u8], now: Now) {
         let taken = self.try_roster(from, bytes, now);
         match taken {
             Ok(true) => self.counters.rosters += 1,
@@ -104,13 +104,13 @@ impl<S: LogStore> Groups<S> {
             now_ms: now.wall_ms,
         };
         let roster = Roster::read(bytes, &context)?;
-        self.put_in_force(log, roster, Some(from), now)?;
+        self.install_roster(log, roster, Some(from), now)?;
         Ok(true)
     }
 
     /// Installs a roster. From now on it decides who is served and which hosts this node syncs
     /// with.
-    fn put_in_force(
+    fn install_roster(
         &mut self,
         log: LogId,
         roster: Verified<Roster>,
@@ -128,12 +128,12 @@ impl<S: LogStore> Groups<S> {
             group.row.roster = Some(roster.to_bytes());
             group.roster = Some(roster);
         }
-        self.keep_group(log);
+        self.store_group(log);
         if let Some(last) = last {
-            self.keep_before(log, &last);
+            self.store_previous_roster(log, &last);
         }
         self.number(log, from)?;
-        self.set_courses(log, now);
+        self.update_syncs(log, now);
         let own = self.did;
         let followers = self.groups.get(&log).map(|it| it.followers.keys().copied());
         for follower in followers.into_iter().flatten().collect::<Vec<_>>() {
@@ -151,15 +151,15 @@ impl<S: LogStore> Groups<S> {
             for host in gone {
                 let still = self.groups.get(&log).is_some_and(|it| it.is_host(&host));
                 if !still && host != own {
-                    self.say(host, &Said::Roster(&bytes));
+                    self.send(host, &Said::Roster(&bytes));
                 }
             }
         }
         // The other hosts get it with a greeting, which is due now.
         if let Some(group) = self.groups.get_mut(&log) {
-            for course in group.courses.values_mut() {
-                course.due_ms = course.due_ms.min(now.steady_ms);
-                course.again = true;
+            for sync in group.courses.values_mut() {
+                sync.due_ms = sync.due_ms.min(now.steady_ms);
+                sync.again = true;
             }
             let joins = std::mem::take(&mut group.joining);
             self.answer_joins(log, joins);
@@ -250,7 +250,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Stages a group's rows.
-    pub(super) fn keep_group(&mut self, log: LogId) {
+    pub(super) fn store_group(&mut self, log: LogId) {
         let Some(group) = self.groups.get(&log) else {
             return;
         };
@@ -319,14 +319,14 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// A member asks the owner to remove it from the roster.
-    pub(super) fn asked_to_remove(&mut self, from: Did, log: LogId, now: Now) {
+    pub(super) fn handle_leave(&mut self, from: Did, log: LogId, now: Now) {
         if self.access(&log, &from) == Access::None {
-            return self.turn_away(from, log);
+            return self.reject_stranger(from, log);
         }
         let group = GroupId(log.0);
         match self.remove(group, from, now) {
             // The reply is sent once the removal is durable. Until then the member retries.
-            Ok(()) => drop(self.say(from, &Said::NotHere(log))),
+            Ok(()) => drop(self.send(from, &Said::NotHere(log))),
             Err(error) => {
                 tracing::warn!(%group, %from, %error, "cannot remove a departing member from the roster");
             }

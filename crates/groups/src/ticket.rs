@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_a_group_ticket_has_one_form_is_bounded_and_notices_a_slip() {
+    fn law_group_tickets_are_bounded_and_checksummed() {
         let ticket = GroupTicket {
             network: NetworkId(u32::MAX),
             group: GroupId([7; 32]),

@@ -94,18 +94,18 @@ impl<S: LogStore> Groups<S> {
             Numbering::Own => None,
             Numbering::Of(host) => Some(host),
         };
-        let asks = self.home(log);
+        let asks = self.primary_host(log);
         let id = GroupId(log.0);
         let group = self.groups.get(log);
         let group = group.ok_or(GroupsError::NotKnown { group: id })?;
         let roster = group.roster.as_ref();
         let members = roster.map(|it| it.subject().members().iter().map(|it| it.member).collect());
-        let courses = group.courses.iter().map(|(with, course)| CourseView {
+        let courses = group.courses.iter().map(|(with, sync)| CourseView {
             with: *with,
-            stage: course.stage.name(),
-            settled_ms: course.settled_ms,
-            failures: course.failures,
-            error: course.error.clone(),
+            stage: sync.stage.name(),
+            settled_ms: sync.settled_ms,
+            failures: sync.failures,
+            error: sync.error.clone(),
         });
         Ok(GroupView {
             group: id,

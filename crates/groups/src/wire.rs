@@ -13,13 +13,13 @@ pub const GROUPS_NAMESPACE: &str = "overlane/groups";
 pub const FRAMES_PER_MESSAGE: usize = 1_024;
 
 /// A message's overhead: its tag, the CBOR heads and the namespace.
-const AROUND_BYTES: usize = 32 + GROUPS_NAMESPACE.len();
+const OVERHEAD_BYTES: usize = 32 + GROUPS_NAMESPACE.len();
 
 /// A frame's overhead within a message: the head of a byte string.
 pub(super) const FRAME_HEAD_BYTES: usize = 3;
 
 /// The maximum size of the frames in one message, including their heads.
-pub(super) const FRAMES_BYTES: usize = DATA_MAX_BYTES - AROUND_BYTES;
+pub(super) const FRAMES_BYTES: usize = DATA_MAX_BYTES - OVERHEAD_BYTES;
 
 const _: () = assert!(
     FRAME_MAX_BYTES + FRAME_HEAD_BYTES <= FRAMES_BYTES,
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_group_messages_have_one_form_and_the_largest_fit_a_transaction() {
+    fn law_group_messages_round_trip_and_fit() {
         let log = LogId([7; 32]);
         let frame = vec![7; FRAME_MAX_BYTES];
         let small = [9; 10];

@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hook_allows_unless_it_says_otherwise_and_one_that_panics_refuses() {
+    fn hooks_allow_by_default_and_a_panic_refuses() {
         let peer = Did([7; 20]);
         let link = Connecting {
             peer,

@@ -5,7 +5,7 @@ use overlane_relay::refs::wire::{Body, Epoch, Outcome, Reason, Seq};
 
 use super::effect::map_body;
 use super::rows::{CallRow, Key};
-use super::wire::Knock;
+use super::wire::BootstrapCall;
 use super::{CALLS_MAX, Call, CallId, Effect, ReferenceError, References, Reply};
 
 /// An unanswered call.
@@ -45,21 +45,21 @@ impl References {
             result,
         } = delivered;
         if let Source::Link(link) = from
-            && let Some(far) = self.book.far(link)
-            && self.policies.accept(far.did).is_err()
+            && let Some(remote) = self.remotes.get(link)
+            && self.policies.accept(remote.did).is_err()
         {
             self.counters.calls_refused += 1;
-            self.give_back(&body, now_ms);
+            self.release_refs(&body, now_ms);
             let refusal = Outcome::Rejected(Body::data(NOT_ACCEPTED.as_bytes()));
             return self.answer_at_once(result, refusal, now_ms);
         }
-        if self.numbers.door == Some(target) {
-            return self.knocked(&body, result, now_ms);
+        if self.numbers.bootstrap == Some(target) {
+            return self.answer_bootstrap(&body, result, now_ms);
         }
         let open = self.calls_of.get(&from).copied().unwrap_or_default();
         if open >= CALLS_MAX {
             self.counters.calls_refused += 1;
-            self.give_back(&body, now_ms);
+            self.release_refs(&body, now_ms);
             return self.answer_at_once(result, Outcome::broken(Reason::BUSY), now_ms);
         }
         let id = self.call_id(named);
@@ -74,17 +74,17 @@ impl References {
         self.calls_of.insert(from, open + 1);
         self.calls.insert(id, OpenCall { row, begun: false });
         if self.attached.contains(&target) {
-            self.hand_out(id, false);
+            self.deliver_call(id, false);
         }
     }
 
     /// Delivers the calls that waited for this service.
-    pub(super) fn hand_out_waiting(&mut self, target: LocalObject) {
+    pub(super) fn deliver_waiting(&mut self, target: LocalObject) {
         let waits = |call: &OpenCall| call.row.target == target && !call.begun;
         let waiting = self.calls.iter().filter(|(_, call)| waits(call));
         let waiting: Vec<_> = waiting.map(|(&id, _)| id).collect();
         for id in waiting {
-            self.hand_out(id, true);
+            self.deliver_call(id, true);
         }
     }
 
@@ -99,13 +99,13 @@ impl References {
             return Err(ReferenceError::NoSuchCall);
         };
         self.change(Key::Call(id).is_gone());
-        self.one_call_less(row.from);
+        self.uncount_call(row.from);
         self.answer_at_once(row.result, outcome, now_ms);
-        self.give_back(&row.body, now_ms);
+        self.release_refs(&row.body, now_ms);
         Ok(Reply::Done)
     }
 
-    pub(super) fn one_call_less(&mut self, from: super::Source) {
+    pub(super) fn uncount_call(&mut self, from: super::Source) {
         if let Some(open) = self.calls_of.get_mut(&from) {
             *open = open.saturating_sub(1);
             if *open == 0 {
@@ -115,37 +115,37 @@ impl References {
     }
 
     /// Sends a ticket's secret to a node's bootstrap object.
-    pub(super) fn knock(
+    pub(super) fn call_bootstrap(
         &mut self,
         link: LinkId,
         secret: [u8; 32],
         now_ms: u64,
     ) -> Result<Reply, ReferenceError> {
-        let far = self.book.far(link);
-        let Some((peer, door)) = far.map(|far| (far.did, far.door)) else {
+        let remote = self.remotes.get(link);
+        let Some((peer, bootstrap)) = remote.map(|remote| (remote.did, remote.bootstrap)) else {
             return Err(ReferenceError::PeersFull);
         };
-        let door = door.ok_or(ReferenceError::NoAnswer { peer })?;
-        let secret = overlane_core::wire::cbor::to_vec(&Knock::Redeem(secret));
-        self.send(door.into(), &secret, &[], now_ms)
+        let bootstrap = bootstrap.ok_or(ReferenceError::NoAnswer { peer })?;
+        let secret = overlane_core::wire::cbor::to_vec(&BootstrapCall::Redeem(secret));
+        self.send(bootstrap.into(), &secret, &[], now_ms)
     }
 
     /// Answers a call to the bootstrap object, in the commit that received it.
-    fn knocked(&mut self, body: &Body<Local>, result: Option<LocalPromise>, now_ms: u64) {
-        let outcome = match Knock::read(&body.bytes) {
-            Ok(Knock::Redeem(secret)) => self.redeemed(&secret),
+    fn answer_bootstrap(&mut self, body: &Body<Local>, result: Option<LocalPromise>, now_ms: u64) {
+        let outcome = match BootstrapCall::read(&body.bytes) {
+            Ok(BootstrapCall::Redeem(secret)) => self.redeemed(&secret),
             Err(_) => Outcome::broken(Reason::UNKNOWN_TICKET),
         };
-        self.give_back(body, now_ms);
+        self.release_refs(body, now_ms);
         self.answer_at_once(result, outcome, now_ms);
     }
 
     fn redeemed(&mut self, secret: &[u8; 32]) -> Outcome<Local> {
-        let kept = self.tickets.get(&super::asks::ticket_digest(secret));
+        let kept = self.tickets.get(&super::requests::ticket_digest(secret));
         match kept.and_then(|id| self.kept.get(id)) {
             Some(row) => {
                 self.counters.tickets_redeemed += 1;
-                match &row.taken_back {
+                match &row.revoked {
                     Some((reason, said)) => Outcome::Broken {
                         reason: *reason,
                         error: said.as_slice().into(),
@@ -187,7 +187,7 @@ impl References {
 
     /// Delivers a call to its service. The row keeps its own handles, so that it can be
     /// redelivered.
-    fn hand_out(&mut self, id: CallId, again: bool) {
+    fn deliver_call(&mut self, id: CallId, again: bool) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
@@ -202,7 +202,7 @@ impl References {
         let body = map_body(body, |local| self.handle(local));
         let from = match from {
             Source::App => None,
-            Source::Link(link) => self.book.far(link).map(|far| far.did),
+            Source::Link(link) => self.remotes.get(link).map(|remote| remote.did),
         };
         self.hold(Effect::Call(Box::new(Call {
             id,
@@ -214,7 +214,7 @@ impl References {
     }
 
     /// Releases the references in a message.
-    fn give_back(&mut self, body: &Body<Local>, now_ms: u64) {
+    fn release_refs(&mut self, body: &Body<Local>, now_ms: u64) {
         for &local in body.refs() {
             self.release(local, 1, now_ms);
         }
@@ -224,13 +224,16 @@ impl References {
         match named {
             Some((link, seq, index)) => CallId {
                 link,
-                epoch: self.book.far(link).map_or(Epoch(0), |far| far.floor),
+                epoch: self
+                    .remotes
+                    .get(link)
+                    .map_or(Epoch(0), |remote| remote.floor),
                 seq,
                 index,
             },
             None => {
                 self.numbers.next_own_call = self.numbers.next_own_call.saturating_add(1);
-                self.keep_numbers();
+                self.store_numbers();
                 CallId {
                     link: NO_LINK,
                     epoch: Epoch(0),

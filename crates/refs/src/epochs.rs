@@ -14,64 +14,71 @@ use overlane_relay::refs::table::{LinkId, LocalObject};
 use overlane_relay::refs::wire::{Close, Epoch, Frame, Resume, Seq};
 use overlane_relay::refs::{Limits, LinkError};
 
-use super::book::{Asked, Saying};
+use super::remotes::{EpochRequest, Queued};
 use super::rows::Key;
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{
-    ASK_AGAIN_MS, ASK_WITHIN_MS, AskId, EPOCH_PAUSE_MS, Effect, FARS_MAX, Held, ReferenceError,
+    ASK_AGAIN_MS, ASK_WITHIN_MS, AskId, Deferred, EPOCH_PAUSE_MS, Effect, FARS_MAX, ReferenceError,
     References, STRAYS_MAX, WAITING_MAX,
 };
 
 impl References {
     /// Handles a node's request to begin an epoch.
-    pub(super) fn asked_to_begin(&mut self, from: Did, epoch: Epoch, limits: Limits, now_ms: u64) {
+    pub(super) fn handle_begin(&mut self, from: Did, epoch: Epoch, limits: Limits, now_ms: u64) {
         let Some(link) = self.link_to(from) else {
             self.counters.refused_begins += 1;
             return;
         };
-        let Some(far) = self.book.far(link) else {
+        let Some(remote) = self.remotes.get(link) else {
             return;
         };
-        let floor = far.floor;
-        let pause_ends_ms = far
+        let floor = remote.floor;
+        let pause_ends_ms = remote
             .began_ms
             .map_or(0, |at_ms| at_ms.saturating_add(EPOCH_PAUSE_MS));
-        if far.door.is_some() && epoch <= floor {
+        if remote.bootstrap.is_some() && epoch <= floor {
             // It missed the confirmation, or is behind and must learn the current epoch.
-            let saying = if epoch == floor {
-                Saying::Begun(floor)
+            let queued = if epoch == floor {
+                Queued::Begun(floor)
             } else {
-                Saying::Begin(floor)
+                Queued::Begin(floor)
             };
-            return self.say(link, saying);
+            return self.enqueue(link, queued);
         }
         if epoch <= floor {
             // That epoch has ended, so this node proposes a later one.
-            return self.ask_for_epoch(link, now_ms);
+            return self.request_epoch(link, now_ms);
         }
-        if far.asked.as_ref().is_some_and(|asked| asked.epoch > epoch) {
+        if remote
+            .asked
+            .as_ref()
+            .is_some_and(|asked| asked.epoch > epoch)
+        {
             return;
         }
         if now_ms < pause_ends_ms {
             self.counters.refused_begins += 1;
             return;
         }
-        if far.door.is_some() {
+        if remote.bootstrap.is_some() {
             self.end_for_later(link, epoch, now_ms);
         }
-        if let Some(far) = self.book.far_mut(link) {
-            far.began_ms = Some(now_ms);
+        if let Some(remote) = self.remotes.get_mut(link) {
+            remote.began_ms = Some(now_ms);
         }
         self.begin(link, epoch, limits, now_ms);
-        self.say(link, Saying::Begun(epoch));
+        self.enqueue(link, Queued::Begun(epoch));
     }
 
     /// Handles the confirmation of an epoch that this node requested.
-    pub(super) fn has_begun(&mut self, from: Did, epoch: Epoch, limits: Limits, now_ms: u64) {
-        let Some(link) = self.book.link(from) else {
+    pub(super) fn handle_begun(&mut self, from: Did, epoch: Epoch, limits: Limits, now_ms: u64) {
+        let Some(link) = self.remotes.link(from) else {
             return;
         };
-        let asked = self.book.far(link).and_then(|far| far.asked.as_ref());
+        let asked = self
+            .remotes
+            .get(link)
+            .and_then(|remote| remote.asked.as_ref());
         if asked.is_some_and(|asked| asked.epoch == epoch) {
             self.begin(link, epoch, limits, now_ms);
         }
@@ -79,23 +86,23 @@ impl References {
 
     /// Handles a frame of the tables.
     pub(super) fn receive(&mut self, from: Did, frame: &[u8], now_ms: u64) {
-        let link = self.book.link(from);
-        let far = link.and_then(|link| self.book.far(link));
-        match (link, far.map(|far| far.door.is_some())) {
+        let link = self.remotes.link(from);
+        let remote = link.and_then(|link| self.remotes.get(link));
+        match (link, remote.map(|remote| remote.bootstrap.is_some())) {
             (Some(link), Some(true)) => {
                 let step = self.tables.handle_frame(link, frame, now_ms);
                 self.follow(step, now_ms);
             }
             (link, _) => {
                 self.counters.stale += 1;
-                let asked = far.and_then(|far| far.asked.as_ref());
+                let asked = remote.and_then(|remote| remote.asked.as_ref());
                 // A requested epoch may have begun before its confirmation arrives, so it is not
                 // closed.
                 let asked = asked.map(|asked| asked.epoch);
                 if let Some(close) = over(frame, asked) {
                     match link {
-                        Some(link) => self.say(link, Saying::frame(None, close.into())),
-                        None => self.held.push(Held::SayStray(from, close)),
+                        Some(link) => self.enqueue(link, Queued::frame(None, close.into())),
+                        None => self.held.push(Deferred::SendStray(from, close)),
                     }
                 }
             }
@@ -103,11 +110,11 @@ impl References {
     }
 
     /// Sends a CLOSE frame to a node that no references are shared with.
-    pub(super) fn say_stray(&mut self, peer: Did, frame: &[u8]) {
+    pub(super) fn send_stray(&mut self, peer: Did, frame: &[u8]) {
         if self.strays >= STRAYS_MAX || !(self.linked.contains(&peer) || self.can_relay()) {
             return;
         }
-        if let Ok(data) = Said::Frame(frame).to_data() {
+        if let Ok(data) = WireMessage::Frame(frame).to_data() {
             self.strays += 1;
             self.out.push_back(Effect::Say { peer, data });
         }
@@ -121,14 +128,18 @@ impl References {
         secret: [u8; 32],
         now_ms: u64,
     ) -> Result<(), ReferenceError> {
-        if self.book.far(link).is_some_and(|far| far.asked.is_none()) {
-            self.ask_for_epoch(link, now_ms);
+        if self
+            .remotes
+            .get(link)
+            .is_some_and(|remote| remote.asked.is_none())
+        {
+            self.request_epoch(link, now_ms);
         }
-        let Some(far) = self.book.far_mut(link) else {
+        let Some(remote) = self.remotes.get_mut(link) else {
             return Err(ReferenceError::PeersFull);
         };
-        let peer = far.did;
-        let Some(asked) = &mut far.asked else {
+        let peer = remote.did;
+        let Some(asked) = &mut remote.asked else {
             return Err(ReferenceError::NoAnswer { peer });
         };
         if asked.waiting.len() >= WAITING_MAX {
@@ -139,16 +150,16 @@ impl References {
     }
 
     /// Retries unanswered epoch requests, and fails those that have timed out.
-    pub(super) fn ask_again(&mut self, now_ms: u64) {
+    pub(super) fn retry_epochs(&mut self, now_ms: u64) {
         let mut given_up = Vec::new();
         let mut again = Vec::new();
-        for (link, far) in self.book.iter_mut() {
-            let Some(asked) = &mut far.asked else {
+        for (link, remote) in self.remotes.iter_mut() {
+            let Some(asked) = &mut remote.asked else {
                 continue;
             };
             if asked.until_ms <= now_ms {
-                let peer = far.did;
-                let waiting = far.asked.take().map(|asked| asked.waiting);
+                let peer = remote.did;
+                let waiting = remote.asked.take().map(|asked| asked.waiting);
                 given_up.extend(waiting.into_iter().flatten().map(|(ask, _)| (ask, peer)));
             } else if asked.again_ms <= now_ms {
                 asked.again_ms = now_ms.saturating_add(ASK_AGAIN_MS);
@@ -156,7 +167,7 @@ impl References {
             }
         }
         for (link, epoch) in again {
-            self.say(link, Saying::Begin(epoch));
+            self.enqueue(link, Queued::Begin(epoch));
         }
         for (ask, peer) in given_up {
             let refused = Err(ReferenceError::NoAnswer { peer });
@@ -169,19 +180,19 @@ impl References {
         if did == self.did {
             return None;
         }
-        if let Some(link) = self.book.link(did) {
+        if let Some(link) = self.remotes.link(did) {
             return Some(link);
         }
-        if self.book.len() >= FARS_MAX {
-            let idle = self.book.iter().find(|(link, far)| {
-                !far.linked && far.asked.is_none() && self.is_idle(*link, far.door)
+        if self.remotes.len() >= FARS_MAX {
+            let idle = self.remotes.iter().find(|(link, remote)| {
+                !remote.linked && remote.asked.is_none() && self.is_idle(*link, remote.bootstrap)
             });
             let (idle, _) = idle?;
-            self.forget_far(idle);
+            self.forget_remote(idle);
         }
-        let link = self.book.add(did);
-        if let Some(far) = self.book.far_mut(link) {
-            far.linked = self.linked.contains(&did);
+        let link = self.remotes.add(did);
+        if let Some(remote) = self.remotes.get_mut(link) {
+            remote.linked = self.linked.contains(&did);
         }
         Some(link)
     }
@@ -189,13 +200,13 @@ impl References {
     /// Handles the end of a link's epoch.
     pub(super) fn ended(&mut self, link: LinkId, cause: &LinkError, now_ms: u64) {
         self.count_end(cause);
-        let Some(far) = self.book.far_mut(link) else {
+        let Some(remote) = self.remotes.get_mut(link) else {
             return;
         };
-        let (peer, door) = (far.did, far.door.take());
-        self.keep_far(link);
-        if let Some(door) = door {
-            self.release(door.into(), 1, now_ms);
+        let (peer, bootstrap) = (remote.did, remote.bootstrap.take());
+        self.store_remote(link);
+        if let Some(bootstrap) = bootstrap {
+            self.release(bootstrap.into(), 1, now_ms);
         }
         self.hold(Effect::Ended {
             peer,
@@ -204,50 +215,57 @@ impl References {
         });
     }
 
-    fn ask_for_epoch(&mut self, link: LinkId, now_ms: u64) {
-        let Some(far) = self.book.far_mut(link) else {
+    fn request_epoch(&mut self, link: LinkId, now_ms: u64) {
+        let Some(remote) = self.remotes.get_mut(link) else {
             return;
         };
-        if far.asked.is_some() || far.door.is_some() {
+        if remote.asked.is_some() || remote.bootstrap.is_some() {
             return;
         }
-        let Some(after) = far.floor.0.checked_add(1) else {
+        let Some(after) = remote.floor.0.checked_add(1) else {
             // The other node has exhausted the epoch numbers.
             return;
         };
         let epoch = Epoch(after.max(now_ms));
-        far.asked = Some(Asked {
+        remote.asked = Some(EpochRequest {
             epoch,
             again_ms: now_ms.saturating_add(ASK_AGAIN_MS),
             until_ms: now_ms.saturating_add(ASK_WITHIN_MS),
             waiting: Vec::new(),
         });
-        self.say(link, Saying::Begin(epoch));
+        self.enqueue(link, Queued::Begin(epoch));
     }
 
     fn begin(&mut self, link: LinkId, epoch: Epoch, limits: Limits, now_ms: u64) {
-        let door = self.door();
-        let theirs = match self.tables.open_link(link, epoch, limits, door, now_ms) {
+        let bootstrap = self.bootstrap();
+        let theirs = match self
+            .tables
+            .open_link(link, epoch, limits, bootstrap, now_ms)
+        {
             Ok(theirs) => theirs,
             Err(error) => {
                 tracing::error!(%error, "cannot start a reference session");
                 return;
             }
         };
-        let waiting = self.book.far_mut(link).and_then(|far| {
-            far.floor = epoch;
-            far.door = Some(theirs);
-            far.asked.take().map(|asked| asked.waiting)
+        let waiting = self.remotes.get_mut(link).and_then(|remote| {
+            remote.floor = epoch;
+            remote.bootstrap = Some(theirs);
+            remote.asked.take().map(|asked| asked.waiting)
         });
         self.counters.begins += 1;
-        self.keep_far(link);
-        if self.book.far(link).is_some_and(|far| !far.is_reachable()) {
+        self.store_remote(link);
+        if self
+            .remotes
+            .get(link)
+            .is_some_and(|remote| !remote.is_reachable())
+        {
             let step = self.tables.handle_disconnected(link);
             self.follow(step, now_ms);
         }
         for (ask, secret) in waiting.unwrap_or_default() {
             let at = self.held.len();
-            let sent = self.knock(link, secret, now_ms);
+            let sent = self.call_bootstrap(link, secret, now_ms);
             self.hold_answer(at, ask, sent);
         }
     }
@@ -265,20 +283,20 @@ impl References {
     }
 
     /// This node's bootstrap object. It is created on first use and shared by all nodes.
-    fn door(&mut self) -> LocalObject {
-        if let Some(door) = self.numbers.door {
-            return door;
+    fn bootstrap(&mut self) -> LocalObject {
+        if let Some(bootstrap) = self.numbers.bootstrap {
+            return bootstrap;
         }
-        let door = self.tables.export();
-        self.numbers.door = Some(door);
-        self.keep_numbers();
-        door
+        let bootstrap = self.tables.export();
+        self.numbers.bootstrap = Some(bootstrap);
+        self.store_numbers();
+        bootstrap
     }
 
     /// Whether only the bootstrap objects are shared with a node. Failed redemptions and their
     /// answers do not count, because any node can cause those and never acknowledge them.
-    pub(super) fn is_idle(&self, link: LinkId, door: Option<LocalObject>) -> bool {
-        if door.is_none() || !self.tables.has_introduced(link) {
+    pub(super) fn is_idle(&self, link: LinkId, bootstrap: Option<LocalObject>) -> bool {
+        if bootstrap.is_none() || !self.tables.has_introduced(link) {
             return true;
         }
         self.tables.link(link).is_none_or(|view| {
@@ -290,13 +308,13 @@ impl References {
         })
     }
 
-    fn forget_far(&mut self, link: LinkId) {
+    fn forget_remote(&mut self, link: LinkId) {
         if let Ok(step) = self.tables.end_epoch(link, 0) {
             self.follow(step, 0);
         }
-        self.book.remove(link);
+        self.remotes.remove(link);
         self.routes.forget(link);
-        self.change(Key::Far(link).is_gone());
+        self.change(Key::Remote(link).is_gone());
     }
 }
 

@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_notes_and_calls_of_files_have_one_form_and_names_are_bounded() {
+    fn law_file_notes_and_calls_round_trip() {
         let about = About {
             name: "notes.txt".to_owned(),
             size: 7,

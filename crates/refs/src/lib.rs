@@ -16,9 +16,7 @@
 //!   restarts too. Its answer and its removal share one commit.
 //! - **Its own link alone.** A peer's protocol violation ends only the references shared with it.
 
-mod asks;
 mod block;
-mod book;
 mod call_error;
 mod calls;
 #[doc(hidden)]
@@ -30,6 +28,8 @@ mod error;
 pub mod files;
 mod open;
 mod recovery;
+mod remotes;
+mod requests;
 mod routes;
 mod rows;
 mod ticket;
@@ -62,13 +62,13 @@ pub use view::{FarView, KeptView, ReferenceCounters};
 pub use wire::{REFERENCES_NAMESPACE, RESERVED_NAMESPACES, SEALED_REFERENCES_NAMESPACE};
 
 #[doc(hidden)]
-pub use asks::ticket_digest;
+pub use requests::ticket_digest;
 
-use book::{Book, Saying};
 use calls::OpenCall;
 use effect::map_outcome;
-use rows::{FarRow, KeptRow, Key, Numbers};
-use wire::Said;
+use remotes::{Queued, Remotes};
+use rows::{KeptRow, Key, Numbers, RemoteRow};
+use wire::WireMessage;
 
 /// The maximum number of nodes that references are shared with.
 pub const FARS_MAX: usize = 1_024;
@@ -137,7 +137,7 @@ pub struct References {
     /// never jumps.
     base_ms: u64,
     linked: BTreeSet<Did>,
-    book: Book,
+    remotes: Remotes,
     routes: routes::Routes,
     strays: usize,
     numbers: Numbers,
@@ -149,8 +149,8 @@ pub struct References {
     /// The reason and explanation of each revoked object.
     said: BTreeMap<LocalObject, (Reason, Arc<[u8]>)>,
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    held: Vec<Held>,
-    writing: Option<(CommitId, Vec<Held>)>,
+    held: Vec<Deferred>,
+    writing: Option<(CommitId, Vec<Deferred>)>,
     next_commit: u64,
     failure: Option<String>,
     out: VecDeque<Effect>,
@@ -159,11 +159,11 @@ pub struct References {
 
 /// An output that waits for a commit.
 #[derive(Debug)]
-enum Held {
-    Tell(Effect),
-    Say(LinkId, Saying),
+enum Deferred {
+    Emit(Effect),
+    Send(LinkId, Queued),
     /// A frame for a node that no references are shared with.
-    SayStray(Did, Vec<u8>),
+    SendStray(Did, Vec<u8>),
 }
 
 impl References {
@@ -182,10 +182,10 @@ impl References {
             return self.out.push_back(Effect::Taken);
         }
         let now_ms = self.at(now);
-        match Said::read(body) {
-            Ok(Said::Begin(epoch, limits)) => self.asked_to_begin(from, epoch, limits, now_ms),
-            Ok(Said::Begun(epoch, limits)) => self.has_begun(from, epoch, limits, now_ms),
-            Ok(Said::Frame(frame)) => {
+        match WireMessage::read(body) {
+            Ok(WireMessage::Begin(epoch, limits)) => self.handle_begin(from, epoch, limits, now_ms),
+            Ok(WireMessage::Begun(epoch, limits)) => self.handle_begun(from, epoch, limits, now_ms),
+            Ok(WireMessage::Frame(frame)) => {
                 if self.is_in_order(from, sequence, frame) {
                     self.receive(from, frame, now_ms);
                 }
@@ -201,12 +201,12 @@ impl References {
         let was_offline = self.linked.is_empty();
         self.linked.insert(peer);
         let now_ms = self.at(now);
-        if let Some(link) = self.book.link(peer)
-            && let Some(far) = self.book.far_mut(link)
+        if let Some(link) = self.remotes.link(peer)
+            && let Some(remote) = self.remotes.get_mut(link)
         {
-            (far.linked, far.relayed) = (true, false);
+            (remote.linked, remote.relayed) = (true, false);
             self.routes.forget(link);
-            let shared = far.door.is_some();
+            let shared = remote.bootstrap.is_some();
             if shared && self.failure.is_none() {
                 let step = self.tables.handle_connected(link, now_ms);
                 self.follow(step, now_ms);
@@ -220,7 +220,7 @@ impl References {
     /// The last link to a node went down.
     pub fn handle_unlinked(&mut self, peer: Did, now: Now) {
         self.linked.remove(&peer);
-        if let Some(link) = self.book.link(peer) {
+        if let Some(link) = self.remotes.link(peer) {
             self.disconnect(link, self.at(now));
         }
     }
@@ -229,11 +229,11 @@ impl References {
     /// matters.
     pub fn handle_said(&mut self, peer: Did) {
         match self
-            .book
+            .remotes
             .link(peer)
-            .and_then(|link| self.book.far_mut(link))
+            .and_then(|link| self.remotes.get_mut(link))
         {
-            Some(far) => far.said(),
+            Some(remote) => remote.send_done(),
             None => self.strays = self.strays.saturating_sub(1),
         }
     }
@@ -246,7 +246,7 @@ impl References {
         match result {
             Ok(()) => {
                 self.counters.commits += 1;
-                self.let_go(held);
+                self.release_outputs(held);
             }
             Err(cause) => self.fail(held, cause),
         }
@@ -267,7 +267,7 @@ impl References {
             let step = self.tables.handle_timeout(now_ms);
             self.follow(step, now_ms);
         }
-        self.ask_again(now_ms);
+        self.retry_epochs(now_ms);
     }
 
     // Outputs.
@@ -276,10 +276,10 @@ impl References {
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if self.writing.is_none() && !self.held.is_empty() && !self.is_dirty() {
             let held = std::mem::take(&mut self.held);
-            self.let_go(held);
+            self.release_outputs(held);
         }
         let next = self.out.pop_front();
-        next.or_else(|| self.next_saying())
+        next.or_else(|| self.next_send())
     }
 
     /// The next commit, unless one is outstanding. Poll it after the effects.
@@ -308,7 +308,7 @@ impl References {
         }
         let due = [
             self.tables.poll_timeout(),
-            self.book.due_ms(),
+            self.remotes.due_ms(),
             self.routes.due_ms(),
         ];
         let due_ms = due.into_iter().flatten().min()?;
@@ -325,12 +325,12 @@ impl References {
     /// the time of signing, and would look like a rollback now. Other frames tolerate reordering.
     fn is_in_order(&mut self, from: Did, sequence: u64, frame: &[u8]) -> bool {
         const RESUME: Option<&u8> = Some(&2);
-        let link = self.book.link(from);
-        let Some(far) = link.and_then(|link| self.book.far_mut(link)) else {
+        let link = self.remotes.link(from);
+        let Some(remote) = link.and_then(|link| self.remotes.get_mut(link)) else {
             return true;
         };
-        let overtaken = sequence <= far.newest;
-        far.newest = far.newest.max(sequence);
+        let overtaken = sequence <= remote.newest;
+        remote.newest = remote.newest.max(sequence);
         if overtaken && frame.get(1) == RESUME {
             self.counters.stale += 1;
             return false;
@@ -350,52 +350,52 @@ impl References {
         self.changes.insert(change.key, change.value);
     }
 
-    fn keep_numbers(&mut self) {
+    fn store_numbers(&mut self) {
         self.change(Key::Numbers.holds(&self.numbers));
     }
 
-    fn keep_far(&mut self, link: LinkId) {
-        if let Some(far) = self.book.far(link) {
-            let row = FarRow {
-                did: far.did,
-                floor: far.floor,
-                door: far.door,
+    fn store_remote(&mut self, link: LinkId) {
+        if let Some(remote) = self.remotes.get(link) {
+            let row = RemoteRow {
+                did: remote.did,
+                floor: remote.floor,
+                bootstrap: remote.bootstrap,
             };
-            self.change(Key::Far(link).holds(&row));
+            self.change(Key::Remote(link).holds(&row));
         }
     }
 
     fn hold(&mut self, effect: Effect) {
-        self.held.push(Held::Tell(effect));
+        self.held.push(Deferred::Emit(effect));
     }
 
     /// Queues a reply ahead of the request's other effects. A call to a revoked object resolves at
     /// once, and the caller must know the promise by then.
     fn hold_answer(&mut self, at: usize, id: AskId, answer: Result<Reply, ReferenceError>) {
-        let answer = Held::Tell(Effect::Answer(id, answer));
+        let answer = Deferred::Emit(Effect::Answer(id, answer));
         self.held.insert(at.min(self.held.len()), answer);
     }
 
-    fn say(&mut self, link: LinkId, saying: Saying) {
-        self.held.push(Held::Say(link, saying));
+    fn enqueue(&mut self, link: LinkId, queued: Queued) {
+        self.held.push(Deferred::Send(link, queued));
     }
 
     /// Releases the outputs of a durable commit.
-    fn let_go(&mut self, held: Vec<Held>) {
+    fn release_outputs(&mut self, held: Vec<Deferred>) {
         for held in held {
             match held {
-                Held::Tell(effect) => self.out.push_back(effect),
-                Held::Say(link, saying) => {
-                    if let Some(far) = self.book.far_mut(link) {
-                        far.say(saying);
+                Deferred::Emit(effect) => self.out.push_back(effect),
+                Deferred::Send(link, queued) => {
+                    if let Some(remote) = self.remotes.get_mut(link) {
+                        remote.enqueue(queued);
                     }
                 }
-                Held::SayStray(peer, frame) => self.say_stray(peer, &frame),
+                Deferred::SendStray(peer, frame) => self.send_stray(peer, &frame),
             }
         }
     }
 
-    fn fail(&mut self, held: Vec<Held>, cause: String) {
+    fn fail(&mut self, held: Vec<Deferred>, cause: String) {
         let refusal = ReferenceError::StoreFailed {
             cause: cause.clone(),
         };
@@ -403,17 +403,17 @@ impl References {
         let waiting = std::mem::take(&mut self.held);
         for held in held.into_iter().chain(waiting) {
             match held {
-                Held::Tell(Effect::Answer(ask, _)) => {
+                Deferred::Emit(Effect::Answer(ask, _)) => {
                     let refused = Effect::Answer(ask, Err(refusal.clone()));
                     self.out.push_back(refused);
                 }
-                Held::Tell(Effect::Taken) => self.out.push_back(Effect::Taken),
+                Deferred::Emit(Effect::Taken) => self.out.push_back(Effect::Taken),
                 _ => {}
             }
         }
-        for (_, far) in self.book.iter_mut() {
-            far.forget_sayings();
-            let waiting = far.asked.take().map(|asked| asked.waiting);
+        for (_, remote) in self.remotes.iter_mut() {
+            remote.clear_queue();
+            let waiting = remote.asked.take().map(|asked| asked.waiting);
             for (ask, _) in waiting.unwrap_or_default() {
                 let refused = Effect::Answer(ask, Err(refusal.clone()));
                 self.out.push_back(refused);
@@ -422,19 +422,19 @@ impl References {
         self.out.push_back(Effect::Failed { cause });
     }
 
-    fn next_saying(&mut self) -> Option<Effect> {
+    fn next_send(&mut self) -> Option<Effect> {
         if self.failure.is_some() {
             return None;
         }
         let limits = self.limits;
-        let (peer, saying) = self
-            .book
+        let (peer, queued) = self
+            .remotes
             .iter_mut()
-            .find_map(|(_, far)| Some((far.did, far.next()?)))?;
-        let said = match &saying {
-            Saying::Begin(epoch) => Said::Begin(*epoch, limits),
-            Saying::Begun(epoch) => Said::Begun(*epoch, limits),
-            Saying::Numbered(_, bytes) | Saying::Other(_, bytes) => Said::Frame(bytes),
+            .find_map(|(_, remote)| Some((remote.did, remote.next()?)))?;
+        let said = match &queued {
+            Queued::Begin(epoch) => WireMessage::Begin(*epoch, limits),
+            Queued::Begun(epoch) => WireMessage::Begun(*epoch, limits),
+            Queued::Numbered(_, bytes) | Queued::Other(_, bytes) => WireMessage::Frame(bytes),
         };
         match said.to_data() {
             Ok(data) => Some(Effect::Say { peer, data }),
@@ -450,8 +450,8 @@ impl References {
     fn follow(&mut self, step: Step, now_ms: u64) {
         self.count(&step.counts);
         for transmit in step.transmits {
-            let saying = Saying::frame(transmit.seq, transmit.bytes);
-            self.say(transmit.link, saying);
+            let queued = Queued::frame(transmit.seq, transmit.bytes);
+            self.enqueue(transmit.link, queued);
             if transmit.seq.is_some() {
                 self.seek_route(transmit.link, now_ms);
             }
@@ -486,7 +486,7 @@ impl References {
                     reason,
                     error,
                     ..
-                } => self.taken_back(object, reason, &error),
+                } => self.revoked(object, reason, &error),
                 Event::Unreferenced(object) => self.unreferenced(object),
                 Event::Unwanted(_) => self.counters.answers_unwanted += 1,
                 Event::Ended { link, cause } => self.ended(link, &cause, now_ms),
@@ -522,14 +522,14 @@ impl References {
     }
 
     /// An object was revoked or lost. Updates its stored references and notifies the application.
-    fn taken_back(&mut self, object: LocalObject, reason: Reason, text: &Arc<[u8]>) {
+    fn revoked(&mut self, object: LocalObject, reason: Reason, text: &Arc<[u8]>) {
         self.said.insert(object, (reason, Arc::clone(text)));
         let local = Local::Object(object);
         let kept = self.kept.iter().filter(|(_, row)| row.local == local);
         let kept: Vec<_> = kept.map(|(&id, _)| id).collect();
         for id in kept {
             if let Some(row) = self.kept.get_mut(&id) {
-                row.taken_back = Some((reason, text.to_vec()));
+                row.revoked = Some((reason, text.to_vec()));
                 let change = Key::Kept(id).holds(row);
                 self.change(change);
             }

@@ -10,9 +10,9 @@ use overlane_relay::refs::store::Row;
 use overlane_relay::refs::table::{LoadError, Local, LocalObject, Tables};
 use overlane_relay::refs::wire::{Hardness, Reason};
 
-use super::book::{Book, Far};
 use super::calls::OpenCall;
-use super::rows::{FarRow, Key, Numbers};
+use super::remotes::{Remote, Remotes};
+use super::rows::{Key, Numbers, RemoteRow};
 use super::{Now, ReferenceCounters, References};
 
 /// An error loading the reference store.
@@ -67,7 +67,7 @@ impl References {
             tables: Tables::load(limits, of_tables)?,
             base_ms: now.wall_ms.saturating_sub(now.steady_ms),
             linked: BTreeSet::new(),
-            book: Book::default(),
+            remotes: Remotes::default(),
             routes: super::routes::Routes::default(),
             strays: 0,
             numbers: Numbers::default(),
@@ -88,24 +88,27 @@ impl References {
         for (key, value) in of_node {
             references.load(key, value).map_err(OpenError::Row)?;
         }
-        references.settle_with_the_past(now)?;
+        references.release_unstored(now)?;
         Ok(references)
     }
 
     fn load(&mut self, key: Key, value: &[u8]) -> Result<(), CborError> {
         match key {
             Key::Numbers => self.numbers = from_slice(value)?,
-            Key::Far(link) => {
-                let FarRow { did, floor, door } = from_slice(value)?;
-                self.book.load(link, Far::new(did, floor, door));
+            Key::Remote(link) => {
+                let RemoteRow {
+                    did,
+                    floor,
+                    bootstrap,
+                } = from_slice(value)?;
+                self.remotes.load(link, Remote::new(did, floor, bootstrap));
             }
             Key::Kept(id) => {
                 let row: super::rows::KeptRow = from_slice(value)?;
                 for &digest in &row.tickets {
                     self.tickets.insert(digest, id);
                 }
-                if let (Local::Object(object), Some((reason, said))) = (row.local, &row.taken_back)
-                {
+                if let (Local::Object(object), Some((reason, said))) = (row.local, &row.revoked) {
                     let said = said.as_slice().into();
                     self.said.insert(object, (*reason, said));
                 }
@@ -122,11 +125,15 @@ impl References {
 
     /// Releases the handles that the previous process did not store, and revokes its unstored
     /// services.
-    fn settle_with_the_past(&mut self, now: Now) -> Result<(), OpenError> {
+    fn release_unstored(&mut self, now: Now) -> Result<(), OpenError> {
         let now_ms = self.at(now);
         let links: Vec<_> = self.tables.links().collect();
         for link in links {
-            if self.book.far(link).is_none_or(|far| far.door.is_none()) {
+            if self
+                .remotes
+                .get(link)
+                .is_none_or(|remote| remote.bootstrap.is_none())
+            {
                 return Err(OpenError::Stray { what: "a link" });
             }
             let step = self.tables.handle_disconnected(link);
@@ -150,7 +157,7 @@ impl References {
             let gone = concern.own && !kept.contains(&local);
             if let Local::Object(object) = local
                 && gone
-                && self.numbers.door != Some(object)
+                && self.numbers.bootstrap != Some(object)
             {
                 self.end_service(object, now_ms);
             }
@@ -192,10 +199,13 @@ impl References {
             .calls
             .values()
             .flat_map(|call| call.row.body.refs().copied());
-        let doors = self.book.iter().filter_map(|(_, far)| far.door);
-        let doors = doors.chain(self.numbers.door).map(Local::Object);
+        let bootstraps = self
+            .remotes
+            .iter()
+            .filter_map(|(_, remote)| remote.bootstrap);
+        let bootstraps = bootstraps.chain(self.numbers.bootstrap).map(Local::Object);
         let mut expected = BTreeMap::new();
-        for local in kept.chain(calls).chain(doors) {
+        for local in kept.chain(calls).chain(bootstraps) {
             *expected.entry(local).or_default() += 1;
         }
         expected

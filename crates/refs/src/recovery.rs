@@ -21,7 +21,7 @@ impl References {
 
     /// The stored objects that this node exports and has not revoked, each with its note.
     pub fn offered(&self) -> impl Iterator<Item = (Token, LocalObject, &[u8])> {
-        let live = self.kept.iter().filter(|(_, row)| row.taken_back.is_none());
+        let live = self.kept.iter().filter(|(_, row)| row.revoked.is_none());
         live.filter_map(|(&token, row)| Some((token, self.own(row.local)?, &row.note[..])))
     }
 
@@ -48,14 +48,16 @@ impl References {
             match Key::read(&key) {
                 Some(Ok(Key::Numbers)) => {
                     if let Ok(numbers) = from_slice::<Numbers>(&value) {
-                        let door = None;
-                        fresh.numbers = Numbers { door, ..numbers };
+                        let bootstrap = None;
+                        fresh.numbers = Numbers {
+                            bootstrap,
+                            ..numbers
+                        };
                     }
                 }
                 Some(Ok(Key::Kept(token))) => {
                     let row = from_slice::<KeptRow>(&value).ok();
-                    if let Some(row) = row.filter(|it| it.taken_back.is_none() && is_own(&it.note))
-                    {
+                    if let Some(row) = row.filter(|it| it.revoked.is_none() && is_own(&it.note)) {
                         let local = Local::Object(fresh.tables.export());
                         fresh.change(Key::Kept(token).holds(&KeptRow { local, ..row }));
                         kept += 1;
@@ -65,7 +67,7 @@ impl References {
             }
             changes.push(Change { key, value: None });
         }
-        fresh.keep_numbers();
+        fresh.store_numbers();
         changes.extend(fresh.poll_commit().into_iter().flat_map(|it| it.changes));
         Ok((changes, kept))
     }

@@ -82,7 +82,7 @@ impl References {
     /// `peer` answered a ping or sent a sealed message.
     #[doc(hidden)]
     pub fn handle_reachable(&mut self, peer: Did, now: Now) {
-        if let Some(link) = self.book.link(peer) {
+        if let Some(link) = self.remotes.link(peer) {
             self.open_route(link, self.at(now));
         }
     }
@@ -95,10 +95,10 @@ impl References {
     /// Opens the relayed route to a node without a direct link, or keeps it open.
     pub(super) fn open_route(&mut self, link: LinkId, now_ms: u64) {
         let can_relay = self.can_relay();
-        let Some(far) = self
-            .book
-            .far_mut(link)
-            .filter(|far| can_relay && !far.linked)
+        let Some(remote) = self
+            .remotes
+            .get_mut(link)
+            .filter(|remote| can_relay && !remote.linked)
         else {
             return;
         };
@@ -106,7 +106,7 @@ impl References {
         self.routes
             .open
             .insert(link, now_ms.saturating_add(ROUTE_IDLE_MS));
-        if !std::mem::replace(&mut far.relayed, true) {
+        if !std::mem::replace(&mut remote.relayed, true) {
             let step = self.tables.handle_connected(link, now_ms);
             self.follow(step, now_ms);
         }
@@ -114,7 +114,11 @@ impl References {
 
     /// Pings an unreachable node at once if frames wait for it, unless a retry is imminent.
     pub(super) fn seek_route(&mut self, link: LinkId, now_ms: u64) {
-        let Some(far) = self.book.far(link).filter(|far| !far.is_reachable()) else {
+        let Some(remote) = self
+            .remotes
+            .get(link)
+            .filter(|remote| !remote.is_reachable())
+        else {
             return;
         };
         let due_ms = now_ms.saturating_add(PROBE_BACKOFF.delay_ms(0));
@@ -124,7 +128,7 @@ impl References {
             .get(&link)
             .is_some_and(|it| it.due_ms <= due_ms);
         if self.can_relay() && self.has_waiting(link) && !imminent {
-            self.routes.pings.push_back(far.did);
+            self.routes.pings.push_back(remote.did);
             self.routes
                 .probes
                 .insert(link, Probe { due_ms, retries: 1 });
@@ -137,8 +141,10 @@ impl References {
         if !self.can_relay() {
             return;
         }
-        for (link, far) in self.book.iter() {
-            if !far.is_reachable() && (self.has_waiting(link) || !self.is_idle(link, far.door)) {
+        for (link, remote) in self.remotes.iter() {
+            if !remote.is_reachable()
+                && (self.has_waiting(link) || !self.is_idle(link, remote.bootstrap))
+            {
                 self.routes.probes.insert(
                     link,
                     Probe {
@@ -165,22 +171,22 @@ impl References {
         };
         self.routes.next_retry_ms = now_ms.saturating_add(PROBE_SPACING_MS);
         if let Some(mut probe) = self.routes.probes.remove(&link)
-            && let Some(far) = self.book.far(link)
+            && let Some(remote) = self.remotes.get(link)
             && self.can_relay()
             && (probe.retries < ANNOUNCEMENTS_MAX || self.has_waiting(link))
         {
             probe.due_ms = now_ms.saturating_add(PROBE_BACKOFF.next_ms(&mut probe.retries));
             self.routes.probes.insert(link, probe);
-            self.routes.pings.push_back(far.did);
+            self.routes.pings.push_back(remote.did);
         }
     }
 
     /// Marks a node as unreachable after its link or route ended.
     pub(super) fn disconnect(&mut self, link: LinkId, now_ms: u64) {
         self.routes.forget(link);
-        if let Some(far) = self.book.far_mut(link) {
-            (far.linked, far.relayed) = (false, false);
-            far.forget_sayings();
+        if let Some(remote) = self.remotes.get_mut(link) {
+            (remote.linked, remote.relayed) = (false, false);
+            remote.clear_queue();
         }
         if self.failure.is_none() {
             let step = self.tables.handle_disconnected(link);
@@ -191,7 +197,10 @@ impl References {
 
     /// Whether unacknowledged frames or a request for an epoch wait for this node.
     fn has_waiting(&self, link: LinkId) -> bool {
-        let asked = self.book.far(link).is_some_and(|far| far.asked.is_some());
+        let asked = self
+            .remotes
+            .get(link)
+            .is_some_and(|remote| remote.asked.is_some());
         asked || self.tables.outbox(link).next().is_some()
     }
 }

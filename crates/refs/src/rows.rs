@@ -29,7 +29,7 @@ pub struct CallId {
 pub(super) enum Key {
     Numbers,
     Kept(Token),
-    Far(LinkId),
+    Remote(LinkId),
     Call(CallId),
 }
 
@@ -38,7 +38,7 @@ pub(super) enum Key {
 pub(super) struct Numbers {
     pub(super) next_kept: u64,
     pub(super) next_own_call: u64,
-    pub(super) door: Option<LocalObject>,
+    pub(super) bootstrap: Option<LocalObject>,
 }
 
 /// A reference that outlives the process.
@@ -48,17 +48,17 @@ pub(super) struct KeptRow {
     /// The application's note for recognising it.
     pub(super) note: Vec<u8>,
     /// The reason and explanation, if it was revoked.
-    pub(super) taken_back: Option<(Reason, Vec<u8>)>,
+    pub(super) revoked: Option<(Reason, Vec<u8>)>,
     /// The digests of its tickets' secrets.
     pub(super) tickets: Vec<[u8; 32]>,
 }
 
 /// A node that references are shared with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct FarRow {
+pub(super) struct RemoteRow {
     pub(super) did: Did,
     pub(super) floor: Epoch,
-    pub(super) door: Option<LocalObject>,
+    pub(super) bootstrap: Option<LocalObject>,
 }
 
 /// A call that was not answered yet.
@@ -104,7 +104,7 @@ impl Encode for Key {
         match self {
             Self::Numbers => writer.array(1).uint(0),
             Self::Kept(Token(number)) => writer.array(2).uint(1).value(number),
-            Self::Far(link) => writer.array(2).uint(2).value(link),
+            Self::Remote(link) => writer.array(2).uint(2).value(link),
             Self::Call(call) => writer
                 .array(5)
                 .uint(3)
@@ -123,7 +123,7 @@ impl<'a> Decode<'a> for Key {
         match (reader.u8()?, fields) {
             (0, 1) => Ok(Self::Numbers),
             (1, 2) => Ok(Self::Kept(Token(reader.value()?))),
-            (2, 2) => reader.value().map(Self::Far),
+            (2, 2) => reader.value().map(Self::Remote),
             (3, 5) => Ok(Self::Call(CallId {
                 link: reader.value()?,
                 epoch: reader.value()?,
@@ -138,7 +138,7 @@ impl<'a> Decode<'a> for Key {
 impl Encode for Numbers {
     fn encode(&self, writer: &mut Writer) {
         let writer = writer.array(3).value(&self.next_kept);
-        writer.value(&self.next_own_call).value(&self.door);
+        writer.value(&self.next_own_call).value(&self.bootstrap);
     }
 }
 
@@ -148,7 +148,7 @@ impl<'a> Decode<'a> for Numbers {
         Ok(Self {
             next_kept: reader.value()?,
             next_own_call: reader.value()?,
-            door: reader.value()?,
+            bootstrap: reader.value()?,
         })
     }
 }
@@ -156,7 +156,7 @@ impl<'a> Decode<'a> for Numbers {
 impl Encode for KeptRow {
     fn encode(&self, writer: &mut Writer) {
         writer.array(4).value(&self.local).bytes(&self.note);
-        match &self.taken_back {
+        match &self.revoked {
             Some((reason, said)) => writer.array(2).value(reason).bytes(said),
             None => writer.null(),
         };
@@ -173,7 +173,7 @@ impl<'a> Decode<'a> for KeptRow {
         if note.len() > NOTE_MAX_BYTES {
             return Err(Reader::invalid(reader.at(), "note of a stored reference"));
         }
-        let taken_back = match reader.peek()? {
+        let revoked = match reader.peek()? {
             Kind::Null => reader.null().map(|()| None)?,
             _ => {
                 reader.expect_array(2)?;
@@ -183,26 +183,26 @@ impl<'a> Decode<'a> for KeptRow {
         Ok(Self {
             local,
             note,
-            taken_back,
+            revoked,
             tickets: reader.list(super::TICKETS_MAX)?,
         })
     }
 }
 
-impl Encode for FarRow {
+impl Encode for RemoteRow {
     fn encode(&self, writer: &mut Writer) {
         let writer = writer.array(3).value(&self.did);
-        writer.value(&self.floor).value(&self.door);
+        writer.value(&self.floor).value(&self.bootstrap);
     }
 }
 
-impl<'a> Decode<'a> for FarRow {
+impl<'a> Decode<'a> for RemoteRow {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         reader.expect_array(3)?;
         Ok(Self {
             did: reader.value()?,
             floor: reader.value()?,
-            door: reader.value()?,
+            bootstrap: reader.value()?,
         })
     }
 }
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn law_rows_of_a_node_read_as_they_were_written_and_are_none_of_the_tables() {
+    fn law_node_rows_round_trip() {
         let call = CallId {
             link: LinkId(1),
             epoch: Epoch(2),
@@ -271,7 +271,7 @@ mod tests {
         let keys = [
             Key::Numbers,
             Key::Kept(Token(7)),
-            Key::Far(LinkId(9)),
+            Key::Remote(LinkId(9)),
             Key::Call(call),
         ];
         for key in keys {
@@ -282,20 +282,20 @@ mod tests {
         again(&Numbers {
             next_kept: 1,
             next_own_call: 2,
-            door: Some(LocalObject(3)),
+            bootstrap: Some(LocalObject(3)),
         });
-        for taken_back in [None, Some((Reason(300), b"why".to_vec()))] {
+        for revoked in [None, Some((Reason(300), b"why".to_vec()))] {
             again(&KeptRow {
                 local,
                 note: b"note".to_vec(),
-                taken_back,
+                revoked,
                 tickets: vec![[1; 32], [2; 32]],
             });
         }
-        again(&FarRow {
+        again(&RemoteRow {
             did: Did([1; 20]),
             floor: Epoch(2),
-            door: None,
+            bootstrap: None,
         });
         again(&CallRow {
             from: Source::Link(LinkId(3)),

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_ticket_has_one_form_is_bounded_and_notices_a_slip() {
+    fn law_tickets_are_bounded_and_checksummed() {
         let longest = "u".repeat(TICKET_URL_MAX_BYTES);
         for url in [None, Some("http://127.0.0.1:7420"), Some(longest.as_str())] {
             let text = ticket(url).to_string();

@@ -108,9 +108,9 @@ impl References {
 
     /// The nodes that references are shared with.
     pub fn fars(&self) -> impl Iterator<Item = FarView> {
-        self.book.iter().map(|(link, far)| FarView {
-            did: far.did,
-            linked: far.linked,
+        self.remotes.iter().map(|(link, remote)| FarView {
+            did: remote.did,
+            linked: remote.linked,
             link: self.tables.link(link),
         })
     }
@@ -119,7 +119,7 @@ impl References {
     pub fn kept(&self) -> impl Iterator<Item = KeptView> {
         self.kept.iter().map(|(&id, row)| {
             let own = self.own(row.local);
-            let did = |link| self.book.far(link).map(|far| far.did);
+            let did = |link| self.remotes.get(link).map(|remote| remote.did);
             let owner = match row.local {
                 Local::Object(object) if own.is_none() => self.tables.owner(object).and_then(did),
                 _ => None,
@@ -144,7 +144,7 @@ impl References {
             Local::Object(object) => self.tables.object(object),
             Local::Promise(_) => Some(ObjectState::Live),
         };
-        match (known, &row.taken_back) {
+        match (known, &row.revoked) {
             (None, Some((reason, said))) => RefState::Broken(super::TakenBack::new(*reason, said)),
             _ => self.state(local),
         }

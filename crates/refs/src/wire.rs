@@ -19,20 +19,17 @@ pub const REFERENCES_NAMESPACE: &str = "overlane/refs";
 pub const SEALED_REFERENCES_NAMESPACE: &str = "overlane/refs/sealed/1";
 
 /// A message's overhead: its tag, the CBOR heads and the namespace.
-const AROUND_A_FRAME_BYTES: usize = 32 + REFERENCES_NAMESPACE.len();
+const OVERHEAD_BYTES: usize = 32 + REFERENCES_NAMESPACE.len();
 
 const _: () = assert!(
-    FRAME_MAX_BYTES
-        + AROUND_A_FRAME_BYTES
-        + SEALED_OVERHEAD_BYTES
-        + SEALED_REFERENCES_NAMESPACE.len()
+    FRAME_MAX_BYTES + OVERHEAD_BYTES + SEALED_OVERHEAD_BYTES + SEALED_REFERENCES_NAMESPACE.len()
         <= DATA_MAX_BYTES,
     "every frame of references fits a transaction, also when sealed"
 );
 
 /// A wire message of the reference protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Said<'a> {
+pub(super) enum WireMessage<'a> {
     /// Requests this epoch.
     Begin(Epoch, Limits),
     /// Confirms that this epoch has begun.
@@ -41,7 +38,7 @@ pub(super) enum Said<'a> {
     Frame(&'a [u8]),
 }
 
-impl<'a> Said<'a> {
+impl<'a> WireMessage<'a> {
     /// Decodes the body of a message in [`REFERENCES_NAMESPACE`].
     pub(super) fn read(body: &'a [u8]) -> Result<Self, CborError> {
         from_slice(body)
@@ -58,7 +55,7 @@ impl<'a> Said<'a> {
     }
 }
 
-impl Encode for Said<'_> {
+impl Encode for WireMessage<'_> {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Begin(epoch, limits) => writer.array(3).uint(0).value(epoch).value(limits),
@@ -68,7 +65,7 @@ impl Encode for Said<'_> {
     }
 }
 
-impl<'a> Decode<'a> for Said<'a> {
+impl<'a> Decode<'a> for WireMessage<'a> {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         let fields = reader.array()?;
@@ -83,25 +80,25 @@ impl<'a> Decode<'a> for Said<'a> {
 
 /// A call to a node's bootstrap object, which each end gives the other when an epoch begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Knock {
+pub(super) enum BootstrapCall {
     /// Exchanges a ticket's secret for its reference.
     Redeem([u8; 32]),
 }
 
-impl Knock {
+impl BootstrapCall {
     pub(super) fn read(body: &[u8]) -> Result<Self, CborError> {
         from_slice(body)
     }
 }
 
-impl Encode for Knock {
+impl Encode for BootstrapCall {
     fn encode(&self, writer: &mut Writer) {
         let Self::Redeem(secret) = self;
         writer.array(2).uint(0).value(secret);
     }
 }
 
-impl<'a> Decode<'a> for Knock {
+impl<'a> Decode<'a> for BootstrapCall {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         reader.expect_array(2)?;
@@ -119,16 +116,19 @@ mod tests {
     #[test]
     fn law_the_largest_frame_of_references_fits_a_transaction() {
         let frame = vec![7; FRAME_MAX_BYTES];
-        let data = Said::Frame(&frame).to_data().unwrap();
+        let data = WireMessage::Frame(&frame).to_data().unwrap();
         let message = data.message();
-        assert_eq!(Said::read(message.body()), Ok(Said::Frame(&frame)));
+        assert_eq!(
+            WireMessage::read(message.body()),
+            Ok(WireMessage::Frame(&frame))
+        );
         for said in [
-            Said::Begin(Epoch(u64::MAX >> 2), Limits::default()),
-            Said::Begun(Epoch(1), Limits::default()),
+            WireMessage::Begin(Epoch(u64::MAX >> 2), Limits::default()),
+            WireMessage::Begun(Epoch(1), Limits::default()),
         ] {
             let data = said.to_data().unwrap();
-            assert_eq!(Said::read(data.message().body()), Ok(said));
+            assert_eq!(WireMessage::read(data.message().body()), Ok(said));
         }
-        assert!(Said::read(&[0x82, 9, 9]).is_err());
+        assert!(WireMessage::read(&[0x82, 9, 9]).is_err());
     }
 }

@@ -42,7 +42,7 @@ impl Refusal {
     /// The refusal that reports `error`.
     pub fn of(error: &(impl Coded + std::fmt::Display), refuser: Did) -> Self {
         let mut message: String = error.to_string();
-        message.retain(|letter| !may_disorder(letter));
+        message.retain(|letter| !is_unsafe_char(letter));
         let longest = (0..=REFUSAL_MESSAGE_MAX_BYTES).rev();
         let fits = longest.into_iter().find(|&at| message.is_char_boundary(at));
         message.truncate(fits.unwrap_or(message.len()));
@@ -87,8 +87,8 @@ impl<'a> Decode<'a> for Refusal {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         reader.expect_array(3)?;
         Ok(Self {
-            code: words(reader, REFUSAL_CODE_MAX_BYTES, "refusal code")?,
-            message: words(reader, REFUSAL_MESSAGE_MAX_BYTES, "refusal message")?,
+            code: read_printable(reader, REFUSAL_CODE_MAX_BYTES, "refusal code")?,
+            message: read_printable(reader, REFUSAL_MESSAGE_MAX_BYTES, "refusal message")?,
             refuser: Did(reader.byte_array()?),
         })
     }
@@ -96,7 +96,7 @@ impl<'a> Decode<'a> for Refusal {
 
 /// Whether a character can move a terminal's cursor, or reorder or hide text: controls, line and
 /// paragraph separators, and bidirectional or invisible formatting.
-fn may_disorder(letter: char) -> bool {
+fn is_unsafe_char(letter: char) -> bool {
     letter.is_control()
         || matches!(
             letter,
@@ -110,19 +110,19 @@ fn may_disorder(letter: char) -> bool {
 
 /// Untrusted text, shortened and safe to print in a terminal.
 pub fn printable(text: &str) -> String {
-    let letters = text.chars().filter(|letter| !may_disorder(*letter));
+    let letters = text.chars().filter(|letter| !is_unsafe_char(*letter));
     letters.take(URL_MAX_BYTES).collect()
 }
 
 /// Reads text that is bounded and safe to print in a terminal.
-fn words(
+fn read_printable(
     reader: &mut Reader<'_>,
     max_bytes: usize,
     what: &'static str,
 ) -> Result<String, CborError> {
     let at = reader.at();
     let text = reader.text()?;
-    if text.len() > max_bytes || text.chars().any(may_disorder) {
+    if text.len() > max_bytes || text.chars().any(is_unsafe_char) {
         return Err(Reader::invalid(at, what));
     }
     Ok(text.to_owned())

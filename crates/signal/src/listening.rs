@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn golden_a_port_has_one_form_and_is_none_of_zero() {
+    fn golden_a_port_is_canonical_and_nonzero() {
         let port = NonZeroU16::new(7_420);
         let sdp = told("v=0\r\na=sendrecv\r\n".to_owned(), port);
         assert_eq!(sdp, "v=0\r\na=sendrecv\r\na=x-overlane-listens:7420\r\n");

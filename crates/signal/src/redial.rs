@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn five_quick_tries_then_later_and_later_up_to_a_minute_until_linked() {
+    fn redial_backs_off_after_five_tries() {
         let mut backoff = Redial::default();
         let mut seconds = |random| backoff.pause(random).as_millis();
         let pauses: Vec<u128> = (0..12).map(|_| seconds(0) / 1_000).collect();

@@ -60,7 +60,7 @@ pub enum Direction {
 
 impl Direction {
     /// Whether both count against the same limit.
-    const fn is_as(self, other: Self) -> bool {
+    const fn shares_limit_with(self, other: Self) -> bool {
         matches!(
             (self, other),
             (Self::Outbound, Self::Outbound) | (Self::Inbound(_), Self::Inbound(_))
@@ -115,15 +115,18 @@ impl<H: Handle + Clone> Registry<H> {
         }
         // A closing link holds its socket until it has ended. It counts here, so that repeated
         // offers cannot make the number of sockets grow.
-        let under_way = self.entries.values();
-        let under_way = under_way.filter(|entry| entry.stage != Stage::Up);
-        let under_way = under_way.map(|entry| entry.direction);
-        let used = under_way.clone().filter(|of| of.is_as(direction)).count();
+        let pending = self.entries.values();
+        let pending = pending.filter(|entry| entry.stage != Stage::Up);
+        let pending = pending.map(|entry| entry.direction);
+        let used = pending
+            .clone()
+            .filter(|of| of.shares_limit_with(direction))
+            .count();
         let max = self.handshakes_max;
         if used >= max {
             return Err(HandshakeError::HandshakesFull { max });
         }
-        let held = under_way.filter(|&of| of == direction).count();
+        let held = pending.filter(|&of| of == direction).count();
         if let Direction::Inbound(source) = direction
             && !source.may_take(held, used, max)
         {
@@ -150,14 +153,14 @@ impl<H: Handle + Clone> Registry<H> {
         if self.stands_against(id, peer, mark).is_some() {
             return Err(HandshakeError::Crossed { peer });
         }
-        let used = self.peers_but(peer, |_| true);
+        let used = self.other_peers(peer, |_| true);
         let max = self.peers_max;
         if used >= max {
             return Err(HandshakeError::LinksFull { max });
         }
         let direction = self.entries.get(&id).map(|entry| entry.direction);
         if let Some(Direction::Inbound(source)) = direction {
-            let held = self.peers_but(peer, |of| of == Direction::Inbound(source));
+            let held = self.other_peers(peer, |of| of == Direction::Inbound(source));
             if !source.may_take(held, used, max) {
                 let places = "links";
                 return Err(HandshakeError::ShareFull { held, places });
@@ -278,7 +281,7 @@ impl<H: Handle + Clone> Registry<H> {
     }
 
     /// The number of other peers with a link, open or not, whose direction satisfies `counts`.
-    fn peers_but(&self, peer: Did, counts: impl Fn(Direction) -> bool) -> usize {
+    fn other_peers(&self, peer: Did, counts: impl Fn(Direction) -> bool) -> usize {
         let entries = self.entries.values();
         let peers = entries.filter(|entry| counts(entry.direction));
         let peers = peers.filter_map(|entry| entry.peer).map(|(did, _)| did);
@@ -366,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn law_handshakes_begun_at_one_source_leave_places_to_others() {
+    fn law_one_source_cannot_fill_the_handshakes() {
         let from = |last| Direction::Inbound(Source::V4([192, 0, 2, last]));
         let mut registry = Registry::<()>::new(PEERS, 8);
         let begun: Vec<_> = (0..4).map(|_| registry.begin(from(1)).unwrap()).collect();
@@ -419,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_never_used_again() {
+    fn link_ids_are_never_reused() {
         let mut registry = registry();
         let mut last = LinkId(0);
         for _ in 0..10 {
@@ -450,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn law_crossing_offers_leave_one_link_in_whatever_order_they_are_heard() {
+    fn law_crossing_offers_leave_one_link_in_any_order() {
         // This node is 2; its own offer and the one of peer 1 cross.
         let (mine, theirs) = (mark(2, 1_000), mark(1, 1_500));
         for first_up in [false, true] {

@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn law_of_two_offers_exactly_one_stands() {
+    fn law_of_two_offers_exactly_one_wins() {
         let marks: Vec<_> = [1, 2]
             .into_iter()
             .flat_map(|offerer| {

@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_description_must_not_be() {
+    fn invalid_descriptions_are_refused() {
         let video = "m=video 9 UDP/TLS/RTP/SAVPF 96";
         let data = "m=application 9 UDP/DTLS/SCTP webrtc-datachannel";
         let sha1 =
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bounds_are_filled_and_held() {
+    fn description_limits_are_exact() {
         let mut lines = vec![FINGERPRINT];
         lines.extend([CANDIDATE; SDP_MAX_CANDIDATES]);
         assert!(check(&sdp(&lines), Reach::Loopback).is_ok());

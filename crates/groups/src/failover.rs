@@ -1,6 +1,6 @@
 //! A member's choice of host, and failover.
 //!
-//! A member syncs with one **primary host** (`home`). While it follows that host, its log uses the
+//! A member syncs with one **primary host**. While it follows that host, its log uses the
 //! host's post numbers, and its own posts wait for them. A primary that has been silent for
 //! [`GONE_MS`](super::GONE_MS), or the configured time, has failed. The other hosts are then
 //! greeted too, and the first to answer becomes the primary. Hosts number independently, so the
@@ -24,16 +24,16 @@ use overlane_relay::log::{
     EVICTED, LogId, LogStore, LogsError, Misdated, Numbering, TOO_OLD, is_passing,
 };
 
-use super::book::{Course, Stage, Want};
 use super::rows::{COMPLETE_ROWS, HOME_ROWS, key};
+use super::state::{HostRequest, HostSync, Stage};
 use super::{Effect, GroupEvent, Groups, GroupsError};
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
     /// Recomputes the hosts to sync with, after the roster, the primary host or a host's state
     /// changed.
-    pub(super) fn set_courses(&mut self, log: LogId, now: Now) {
-        let home = self.home(&log);
+    pub(super) fn update_syncs(&mut self, log: LogId, now: Now) {
+        let home = self.primary_host(&log);
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log) else {
             return;
@@ -44,21 +44,21 @@ impl<S: LogStore> Groups<S> {
             .partition(|(host, _)| wanted.contains(host));
         group.courses = kept;
         for host in wanted {
-            group.courses.entry(host).or_insert_with(|| Course {
+            group.courses.entry(host).or_insert_with(|| HostSync {
                 due_ms: now.steady_ms,
-                ..Course::default()
+                ..HostSync::default()
             });
         }
-        for (host, course) in gone {
+        for (host, sync) in gone {
             self.logs.give_up(log, host);
-            for want in course.wants {
-                self.answer_want(want, Err(GroupsError::NotAHost { host }));
+            for want in sync.requests {
+                self.answer_request(want, Err(GroupsError::NotAHost { host }));
             }
         }
     }
 
     /// A member's primary host. A host has none, because it syncs with all others.
-    pub(super) fn home(&mut self, log: &LogId) -> Option<Did> {
+    pub(super) fn primary_host(&mut self, log: &LogId) -> Option<Did> {
         match self.logs.numbering(log) {
             Ok(Numbering::Of(host)) => Some(host),
             Ok(Numbering::Own) => {
@@ -79,7 +79,7 @@ impl<S: LogStore> Groups<S> {
 
     /// Whether this node reconciles with the host, instead of only sending it the roster.
     pub(super) fn reconciles(&mut self, log: &LogId, host: &Did) -> bool {
-        let home = self.home(log);
+        let home = self.primary_host(log);
         let Some(group) = self.groups.get(log) else {
             return false;
         };
@@ -114,28 +114,31 @@ impl<S: LogStore> Groups<S> {
     /// A host answered. It becomes the primary if the current one has failed or the user asked for
     /// it.
     pub(super) fn answered(&mut self, log: LogId, from: Did, now: Now) {
-        let home = self.home(&log);
+        let home = self.primary_host(&log);
         let (own, gone_ms) = (self.did, self.host_gone_ms);
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
         let gone = home.is_none_or(|home| group.is_gone(&home, gone_ms, now));
         let stands_in = group.is_host(&from) && !group.is_host(&own) && home != Some(from);
-        let Some(course) = group.courses.get_mut(&from) else {
+        let Some(sync) = group.courses.get_mut(&from) else {
             return;
         };
-        course.failing_since_ms = None;
-        let wanted = course.wants.iter().any(|it| matches!(it, Want::Sync(_)));
+        sync.failing_since_ms = None;
+        let wanted = sync
+            .requests
+            .iter()
+            .any(|it| matches!(it, HostRequest::Sync(_)));
         if stands_in && (gone || wanted) {
-            self.go_over(log, from, now);
+            self.fail_over(log, from, now);
         } else if !stands_in {
             // The possible replacements are no longer needed.
-            self.set_courses(log, now);
+            self.update_syncs(log, now);
         }
     }
 
     /// Makes `host` this member's primary. From now on the member numbers posts itself.
-    pub(super) fn go_over(&mut self, log: LogId, host: Did, now: Now) {
+    pub(super) fn fail_over(&mut self, log: LogId, host: Did, now: Now) {
         tracing::info!(group = %GroupId(log.0), %host, "switched to another host of the group");
         self.counters.went_over += 1;
         if let Some(group) = self.groups.get_mut(&log) {
@@ -144,7 +147,7 @@ impl<S: LogStore> Groups<S> {
             self.logs.put_row(row, Some(host.0.to_vec()));
         }
         self.number_here(log);
-        self.set_courses(log, now);
+        self.update_syncs(log, now);
         // Posts that in-order reads held back under the old numbering can be read now.
         let next = self.logs.next_seq(&log);
         if let Ok(to) = self.check(next) {
@@ -166,7 +169,7 @@ impl<S: LogStore> Groups<S> {
 
     /// Numbers the posts that waited for a former primary, as many as fit in a transaction. It
     /// reads them from the store, so it must follow a commit. Returns whether there was any work.
-    pub(super) fn number_what_waits(&mut self, now: Now) -> bool {
+    pub(super) fn number_waiting_posts(&mut self, now: Now) -> bool {
         let own = self.own();
         let groups = self.groups.iter().filter(|it| it.1.numbers_waiting);
         let logs: Vec<_> = groups.map(|(log, _)| *log).collect();
@@ -179,7 +182,7 @@ impl<S: LogStore> Groups<S> {
             if let Some(group) = self.groups.get_mut(log) {
                 group.numbers_waiting = more;
             }
-            self.ask_soon(log, now);
+            self.sync_soon(log, now);
         }
         !logs.is_empty()
     }
@@ -189,7 +192,7 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn take_refusals(&mut self, log: LogId, with: Did, report: &Report, now: Now) {
         let own = self.did;
         let hosts = self.groups.get(&log).is_none_or(|it| it.is_host(&own));
-        if hosts || self.home(&log) != Some(with) {
+        if hosts || self.primary_host(&log) != Some(with) {
             return;
         }
         // Posts below this number were accepted by an earlier host, whatever this one says.
@@ -253,10 +256,10 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn link_lost(&mut self, host: Did, now: Now) {
         let soon_ms = now.steady_ms.saturating_add(super::PAUSE_MS);
         for group in self.groups.values_mut() {
-            if let Some(course) = group.courses.get_mut(&host)
-                && course.stage == Stage::Idle
+            if let Some(sync) = group.courses.get_mut(&host)
+                && sync.stage == Stage::Idle
             {
-                course.due_ms = course.due_ms.min(soon_ms);
+                sync.due_ms = sync.due_ms.min(soon_ms);
             }
         }
     }

@@ -4,44 +4,44 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
 use overlane_relay::log::{Access, LogId, LogStore, LogsError, Peer, Rules};
 
-use super::book::Follower;
+use super::state::Follower;
 use super::wire::{FrameBytes, Said};
 use super::{FOLLOW_MS, Groups};
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
-    pub(super) fn hear(&mut self, from: Did, body: &[u8], now: Now) {
+    pub(super) fn dispatch_message(&mut self, from: Did, body: &[u8], now: Now) {
         self.counters.heard += 1;
         match Said::read(body) {
-            Ok(Said::Frames(frames)) => self.heard_frames(from, &frames, now),
+            Ok(Said::Frames(frames)) => self.handle_frames(from, &frames, now),
             Ok(Said::Greet {
                 log,
                 revision,
                 follows,
-            }) => self.greeted_by(from, log, revision, follows, now),
+            }) => self.handle_greeting(from, log, revision, follows, now),
             Ok(Said::Greeted {
                 log,
                 revision,
                 entries,
                 bytes,
             }) => self.greeting_answered(from, log, revision, (entries, bytes), now),
-            Ok(Said::Roster(bytes)) => self.heard_roster(from, bytes, now),
-            Ok(Said::News(log)) => self.heard_news(from, log, now),
-            Ok(Said::Leave(log)) => self.asked_to_remove(from, log, now),
-            Ok(Said::NotHere(log)) => self.told_not_here(from, log, now),
+            Ok(Said::Roster(bytes)) => self.handle_roster(from, bytes, now),
+            Ok(Said::News(log)) => self.handle_news(from, log, now),
+            Ok(Said::Leave(log)) => self.handle_leave(from, log, now),
+            Ok(Said::NotHere(log)) => self.handle_not_here(from, log, now),
             Ok(Said::AskEarlier {
                 log,
                 epoch,
                 revision,
-            }) => self.asked_for_earlier(from, log, epoch, revision),
-            Ok(Said::Earlier(bytes)) => self.heard_earlier(from, bytes, now),
-            Ok(Said::NoEarlier { log, epoch }) => self.told_no_earlier(from, log, epoch, now),
+            }) => self.serve_earlier(from, log, epoch, revision),
+            Ok(Said::Earlier(bytes)) => self.handle_earlier(from, bytes, now),
+            Ok(Said::NoEarlier { log, epoch }) => self.handle_no_earlier(from, log, epoch, now),
             Err(_) => self.counters.malformed += 1,
         }
     }
 
     /// Handles log frames, which only accounts on the log's roster may send.
-    fn heard_frames(&mut self, from: Did, frames: &[FrameBytes<'_>], now: Now) {
+    fn handle_frames(&mut self, from: Did, frames: &[FrameBytes<'_>], now: Now) {
         // A group's log is divided among authors, and a member brings only its own posts, so its
         // connection does not matter. Connection slots are for inboxes, which strangers write to.
         let peer = Peer {
@@ -55,7 +55,7 @@ impl<S: LogStore> Groups<S> {
             };
             if self.access(&log, &from) == Access::None {
                 // One short reply covers the rest of the message too.
-                return self.turn_away(from, log);
+                return self.reject_stranger(from, log);
             }
             if self.logs.is_full() {
                 self.commit(now);
@@ -63,7 +63,7 @@ impl<S: LogStore> Groups<S> {
             if self.failure.is_some() {
                 return;
             }
-            self.heard_follower(log, from);
+            self.rearm_follower(log, from);
             match self.logs.handle_frame(peer, frame, now.wall_ms) {
                 Ok(()) => self.redate_refused(now),
                 Err(LogsError::Peer(_)) => self.counters.malformed += 1,
@@ -72,7 +72,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    fn greeted_by(&mut self, from: Did, log: LogId, revision: u64, follows: bool, now: Now) {
+    fn handle_greeting(&mut self, from: Did, log: LogId, revision: u64, follows: bool, now: Now) {
         if self.access(&log, &from) == Access::None {
             // A node that this one asks for the first roster may be bringing it.
             let waits = self.groups.get(&log).is_some_and(|group| {
@@ -80,7 +80,7 @@ impl<S: LogStore> Groups<S> {
                 group.roster.is_none() && known
             });
             if !waits {
-                return self.turn_away(from, log);
+                return self.reject_stranger(from, log);
             }
         }
         let size = self.logs.size(&log);
@@ -98,7 +98,7 @@ impl<S: LogStore> Groups<S> {
             group.followers.insert(from, Follower { until_ms, told });
         }
         if let Some(roster) = newer {
-            self.say(from, &Said::Roster(&roster));
+            self.send(from, &Said::Roster(&roster));
         }
         let greeted = Said::Greeted {
             log,
@@ -106,11 +106,11 @@ impl<S: LogStore> Groups<S> {
             entries,
             bytes,
         };
-        self.say(from, &greeted);
+        self.send(from, &greeted);
     }
 
     /// Notifies the followers of new posts, each once until it syncs again.
-    pub(super) fn spread_news(&mut self, log: LogId, author: &Did, now: Now) {
+    pub(super) fn notify_followers(&mut self, log: LogId, author: &Did, now: Now) {
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
             return;
@@ -127,7 +127,7 @@ impl<S: LogStore> Groups<S> {
         }
         for did in told {
             self.counters.news += 1;
-            self.say(did, &Said::News(log));
+            self.send(did, &Said::News(log));
         }
     }
 
@@ -136,7 +136,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// A follower that syncs is notified of the next new post again.
-    fn heard_follower(&mut self, log: LogId, from: Did) {
+    fn rearm_follower(&mut self, log: LogId, from: Did) {
         let follower = self
             .groups
             .get_mut(&log)

@@ -24,8 +24,8 @@ use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{Access, LogId, LogStore, LogsError};
 
-use super::book::{Course, Group};
 use super::rows::{EARLIER_ROWS, FLOOR_ROWS, key};
+use super::state::{Group, HostSync};
 use super::wire::Said;
 use super::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, PAUSE_MS};
 
@@ -42,13 +42,13 @@ pub const EARLIER_MAX_BYTES: usize = 16 * 1024 * 1024;
 /// A host's index of past rosters, by epoch.
 #[derive(Debug, Default)]
 pub(super) struct EarlierRosters {
-    kept: BTreeMap<u64, Kept>,
+    kept: BTreeMap<u64, RosterInfo>,
     bytes: usize,
 }
 
 /// The metadata of a past roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Kept {
+pub(super) struct RosterInfo {
     pub(super) revision: u64,
     pub(super) bytes: usize,
     /// Whether it is known to be the last of its epoch. If not, another host may have a later one.
@@ -57,7 +57,7 @@ pub(super) struct Kept {
 
 /// The progress of fetching past rosters from one host.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Asking {
+pub(super) struct RosterFetch {
     /// The epoch of the unanswered request.
     asked: Option<u64>,
     /// Every missing epoch from this one upwards has been requested.
@@ -78,7 +78,7 @@ pub(super) struct EarlierRow {
 impl EarlierRosters {
     /// Inserts a roster, replacing an older one of its epoch. Returns the evicted epochs, which may
     /// include its own, or `None` if the stored roster is at least as new.
-    pub(super) fn put(&mut self, epoch: u64, new: Kept) -> Option<Vec<u64>> {
+    pub(super) fn put(&mut self, epoch: u64, new: RosterInfo) -> Option<Vec<u64>> {
         match self.kept.get(&epoch) {
             Some(old) if old.revision > new.revision => return None,
             Some(old) if old.revision == new.revision && (old.last || !new.last) => return None,
@@ -119,7 +119,7 @@ impl EarlierRosters {
     }
 }
 
-impl Asking {
+impl RosterFetch {
     /// The host lacks the requested roster. It may get it later, so the request is retried with
     /// backoff.
     fn missed(&mut self, now: Now) {
@@ -167,7 +167,7 @@ impl Group {
 
 impl<S: LogStore> Groups<S> {
     /// At a host: stores the previous roster if its epoch has ended.
-    pub(super) fn keep_before(&mut self, log: LogId, before: &Verified<Roster>) {
+    pub(super) fn store_previous_roster(&mut self, log: LogId, before: &Verified<Roster>) {
         let Some(now) = self.groups.get(&log).and_then(|it| it.roster.as_ref()) else {
             return;
         };
@@ -177,16 +177,16 @@ impl<S: LogStore> Groups<S> {
         // Revisions are consecutive, so the one just before an epoch's first is the last of the
         // previous epoch.
         let last = before.subject().revision().checked_add(1) == Some(now.subject().revision());
-        self.keep_earlier(log, before, last);
+        self.store_earlier(log, before, last);
         if let Some(group) = self.groups.get_mut(&log) {
-            for course in group.courses.values_mut() {
-                course.asking = Asking::default();
+            for sync in group.courses.values_mut() {
+                sync.asking = RosterFetch::default();
             }
         }
     }
 
     /// Stores the roster of a past epoch. Returns whether there was room.
-    fn keep_earlier(&mut self, log: LogId, roster: &Verified<Roster>, last: bool) -> bool {
+    fn store_earlier(&mut self, log: LogId, roster: &Verified<Roster>, last: bool) -> bool {
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
             return true;
@@ -196,7 +196,7 @@ impl<S: LogStore> Groups<S> {
             last,
             roster: roster.to_bytes(),
         };
-        let kept = Kept {
+        let kept = RosterInfo {
             revision: roster.subject().revision(),
             bytes: row.roster.len(),
             last,
@@ -215,11 +215,11 @@ impl<S: LogStore> Groups<S> {
 
     /// Requests missing rosters from a greeted host, unless it was asked recently.
     pub(super) fn ask_for_earlier(&mut self, log: LogId, host: Did, now: Now) {
-        let Some(course) = self.course(&log, &host) else {
+        let Some(sync) = self.sync(&log, &host) else {
             return;
         };
-        if course.asking.missed > 0 && course.asking.due_ms <= now.steady_ms {
-            course.asking.below = None;
+        if sync.asking.missed > 0 && sync.asking.due_ms <= now.steady_ms {
+            sync.asking.below = None;
         }
         self.ask_next_earlier(log, host);
     }
@@ -234,8 +234,8 @@ impl<S: LogStore> Groups<S> {
         };
         let lacks = group.lacks(&own, asking.below.unwrap_or(u64::MAX));
         let lacks = lacks.filter(|_| group.is_host(&host));
-        if let Some(course) = group.courses.get_mut(&host) {
-            course.asking.asked = lacks;
+        if let Some(sync) = group.courses.get_mut(&host) {
+            sync.asking.asked = lacks;
         }
         let revision = group.least_earlier(&own);
         if let Some(epoch) = lacks {
@@ -245,15 +245,15 @@ impl<S: LogStore> Groups<S> {
                 revision,
             };
             self.counters.earlier_asked += 1;
-            self.say(host, &ask);
+            self.send(host, &ask);
         }
     }
 
     /// Answers a member's or host's request for a past roster.
-    pub(super) fn asked_for_earlier(&mut self, from: Did, log: LogId, epoch: u64, revision: u64) {
+    pub(super) fn serve_earlier(&mut self, from: Did, log: LogId, epoch: u64, revision: u64) {
         let access = self.access(&log, &from);
         if access == Access::None {
-            return self.turn_away(from, log);
+            return self.reject_stranger(from, log);
         }
         let found = self.groups.get(&log);
         let found = found.and_then(|it| it.earlier.at_or_below(epoch));
@@ -271,10 +271,10 @@ impl<S: LogStore> Groups<S> {
         match bytes {
             Some(bytes) => {
                 self.counters.earlier_given += 1;
-                self.say(from, &Said::Earlier(&bytes));
+                self.send(from, &Said::Earlier(&bytes));
             }
             None => {
-                self.say(from, &Said::NoEarlier { log, epoch });
+                self.send(from, &Said::NoEarlier { log, epoch });
             }
         }
     }
@@ -287,7 +287,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Handles a past roster from a host.
-    pub(super) fn heard_earlier(&mut self, from: Did, bytes: &[u8], now: Now) {
+    pub(super) fn handle_earlier(&mut self, from: Did, bytes: &[u8], now: Now) {
         match self.try_earlier(from, bytes, now) {
             Ok(()) => self.counters.earlier += 1,
             Err(_) => self.counters.rosters_refused += 1,
@@ -315,18 +315,18 @@ impl<S: LogStore> Groups<S> {
         };
         let roster = Roster::read(bytes, &context)?;
         self.take_key(log, &roster);
-        let has_room = self.keep_earlier(log, &roster, from == owner);
+        let has_room = self.store_earlier(log, &roster, from == owner);
         let known = self.groups.get(&log);
         let has_key = known.is_some_and(|it| it.keys.contains_key(&epoch));
         // No host will supply the skipped epochs, and a member has no keys from before it joined.
         if !has_key || !keeps && epoch < asked {
             self.raise_floor(log, asked);
         }
-        if let Some(course) = self.course(&log, &from) {
-            course.asking.asked = None;
-            course.asking.below = Some(epoch);
+        if let Some(sync) = self.sync(&log, &from) {
+            sync.asking.asked = None;
+            sync.asking.below = Some(epoch);
             if epoch < asked {
-                course.asking.missed(now);
+                sync.asking.missed(now);
             }
         }
         match if keeps { has_room } else { has_key } {
@@ -338,8 +338,8 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// The host has no roster of this epoch or an earlier one for this node.
-    pub(super) fn told_no_earlier(&mut self, from: Did, log: LogId, epoch: u64, now: Now) {
-        let asked = self.course(&log, &from).and_then(|it| it.asking.asked);
+    pub(super) fn handle_no_earlier(&mut self, from: Did, log: LogId, epoch: u64, now: Now) {
+        let asked = self.sync(&log, &from).and_then(|it| it.asking.asked);
         if asked != Some(epoch) {
             return;
         }
@@ -351,7 +351,7 @@ impl<S: LogStore> Groups<S> {
 
     /// Stops requesting past rosters from this host until the next retry.
     fn denied_earlier(&mut self, log: LogId, host: Did, now: Now) {
-        if let Some(Course { asking, .. }) = self.course(&log, &host) {
+        if let Some(HostSync { asking, .. }) = self.sync(&log, &host) {
             asking.asked = None;
             asking.below = Some(0);
             asking.missed(now);
@@ -394,9 +394,9 @@ impl<'a> Decode<'a> for EarlierRow {
 mod tests {
     use super::*;
 
-    fn kept(revision: u64, bytes: usize) -> Kept {
+    fn kept(revision: u64, bytes: usize) -> RosterInfo {
         let last = false;
-        Kept {
+        RosterInfo {
             revision,
             bytes,
             last,
@@ -405,7 +405,7 @@ mod tests {
 
     /// With many small rosters or a few large ones, the oldest epochs are evicted.
     #[test]
-    fn law_rosters_of_epochs_that_are_over_are_bounded_in_number_and_bytes() {
+    fn law_past_rosters_are_bounded() {
         for (bytes, most) in [(1, EARLIER_MAX), (30_000, EARLIER_MAX_BYTES / 30_000)] {
             let mut earlier = EarlierRosters::default();
             for epoch in 1..=most as u64 {
@@ -426,7 +426,7 @@ mod tests {
         assert_eq!(earlier.put(3, kept(5, 10)), Some(vec![]));
         assert_eq!(earlier.put(3, kept(4, 10)), None);
         assert_eq!(earlier.put(3, kept(5, 10)), None, "nothing new");
-        let last = Kept {
+        let last = RosterInfo {
             last: true,
             ..kept(6, 20)
         };

@@ -16,29 +16,29 @@ use super::{AskId, IN_HAND_MAX};
 
 /// The state for one remote node.
 #[derive(Debug)]
-pub(super) struct Far {
+pub(super) struct Remote {
     pub(super) did: Did,
     /// The highest epoch that has begun with this node.
     pub(super) floor: Epoch,
     /// Its bootstrap object, while an epoch lasts.
-    pub(super) door: Option<LocalObject>,
+    pub(super) bootstrap: Option<LocalObject>,
     /// Whether there is a direct link.
     pub(super) linked: bool,
     /// Whether a route through relays is open.
     pub(super) relayed: bool,
     /// This node's request for an epoch, until the epoch begins.
-    pub(super) asked: Option<Asked>,
+    pub(super) asked: Option<EpochRequest>,
     /// When an epoch last began at the remote node's request.
     pub(super) began_ms: Option<u64>,
     /// The highest sequence among its messages since this process started.
     pub(super) newest: u64,
     queue: Queue,
-    in_hand: usize,
+    in_flight: usize,
 }
 
 /// A request to begin an epoch.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct EpochRequest {
     pub(super) epoch: Epoch,
     pub(super) again_ms: u64,
     pub(super) until_ms: u64,
@@ -48,7 +48,7 @@ pub(super) struct Asked {
 
 /// A queued message for one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Saying {
+pub(super) enum Queued {
     Begin(Epoch),
     Begun(Epoch),
     Numbered(Seq, Arc<[u8]>),
@@ -58,14 +58,14 @@ pub(super) enum Saying {
 
 #[derive(Debug, Default)]
 struct Queue {
-    line: VecDeque<Saying>,
+    line: VecDeque<Queued>,
     numbered: BTreeSet<Seq>,
 }
 
 impl Queue {
-    fn push(&mut self, saying: Saying) {
-        match &saying {
-            Saying::Numbered(seq, _) => {
+    fn push(&mut self, queued: Queued) {
+        match &queued {
+            Queued::Numbered(seq, _) => {
                 if !self.numbered.insert(*seq) {
                     return;
                 }
@@ -75,19 +75,19 @@ impl Queue {
                 self.line.retain(|waiting| waiting.kind() != kind);
             }
         }
-        self.line.push_back(saying);
+        self.line.push_back(queued);
     }
 
-    fn pop(&mut self) -> Option<Saying> {
-        let saying = self.line.pop_front()?;
-        if let Saying::Numbered(seq, _) = &saying {
+    fn pop(&mut self) -> Option<Queued> {
+        let queued = self.line.pop_front()?;
+        if let Queued::Numbered(seq, _) = &queued {
             self.numbered.remove(seq);
         }
-        Some(saying)
+        Some(queued)
     }
 }
 
-impl Saying {
+impl Queued {
     /// The kind within which a newer message replaces an older one.
     fn kind(&self) -> Option<u8> {
         match self {
@@ -107,19 +107,19 @@ impl Saying {
     }
 }
 
-impl Far {
-    pub(super) fn new(did: Did, floor: Epoch, door: Option<LocalObject>) -> Self {
+impl Remote {
+    pub(super) fn new(did: Did, floor: Epoch, bootstrap: Option<LocalObject>) -> Self {
         Self {
             did,
             floor,
-            door,
+            bootstrap,
             linked: false,
             relayed: false,
             asked: None,
             began_ms: None,
             newest: 0,
             queue: Queue::default(),
-            in_hand: 0,
+            in_flight: 0,
         }
     }
 
@@ -128,64 +128,64 @@ impl Far {
     }
 
     /// Queues a message, if the node is reachable.
-    pub(super) fn say(&mut self, saying: Saying) {
+    pub(super) fn enqueue(&mut self, queued: Queued) {
         if self.is_reachable() {
-            self.queue.push(saying);
+            self.queue.push(queued);
         }
     }
 
     /// The next message to send, unless too many are in flight.
-    pub(super) fn next(&mut self) -> Option<Saying> {
-        if !self.is_reachable() || self.in_hand >= IN_HAND_MAX {
+    pub(super) fn next(&mut self) -> Option<Queued> {
+        if !self.is_reachable() || self.in_flight >= IN_HAND_MAX {
             return None;
         }
-        let saying = self.queue.pop()?;
-        self.in_hand += 1;
-        Some(saying)
+        let queued = self.queue.pop()?;
+        self.in_flight += 1;
+        Some(queued)
     }
 
     /// A send finished, successfully or not.
-    pub(super) fn said(&mut self) {
-        self.in_hand = self.in_hand.saturating_sub(1);
+    pub(super) fn send_done(&mut self) {
+        self.in_flight = self.in_flight.saturating_sub(1);
     }
 
     /// Drops the queued messages.
-    pub(super) fn forget_sayings(&mut self) {
+    pub(super) fn clear_queue(&mut self) {
         self.queue = Queue::default();
     }
 
     #[cfg(test)]
-    fn waiting_sayings(&self) -> usize {
+    fn queue_len(&self) -> usize {
         self.queue.line.len()
     }
 }
 
 /// All remote nodes.
 #[derive(Debug, Default)]
-pub(super) struct Book {
-    fars: BTreeMap<LinkId, Far>,
+pub(super) struct Remotes {
+    fars: BTreeMap<LinkId, Remote>,
     by_did: BTreeMap<Did, LinkId>,
     next_link: u32,
 }
 
-impl Book {
+impl Remotes {
     /// Adds a node that was loaded from the store.
-    pub(super) fn load(&mut self, link: LinkId, far: Far) {
+    pub(super) fn load(&mut self, link: LinkId, remote: Remote) {
         self.next_link = self.next_link.max(link.0.saturating_add(1));
-        self.by_did.insert(far.did, link);
-        self.fars.insert(link, far);
+        self.by_did.insert(remote.did, link);
+        self.fars.insert(link, remote);
     }
 
     /// Adds a new node, under a link id that this process has not used.
     pub(super) fn add(&mut self, did: Did) -> LinkId {
         let link = LinkId(self.next_link);
-        self.load(link, Far::new(did, Epoch(0), None));
+        self.load(link, Remote::new(did, Epoch(0), None));
         link
     }
 
     pub(super) fn remove(&mut self, link: LinkId) {
-        if let Some(far) = self.fars.remove(&link) {
-            self.by_did.remove(&far.did);
+        if let Some(remote) = self.fars.remove(&link) {
+            self.by_did.remove(&remote.did);
         }
     }
 
@@ -197,25 +197,28 @@ impl Book {
         self.by_did.get(&did).copied()
     }
 
-    pub(super) fn far(&self, link: LinkId) -> Option<&Far> {
+    pub(super) fn get(&self, link: LinkId) -> Option<&Remote> {
         self.fars.get(&link)
     }
 
-    pub(super) fn far_mut(&mut self, link: LinkId) -> Option<&mut Far> {
+    pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Remote> {
         self.fars.get_mut(&link)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (LinkId, &Far)> {
-        self.fars.iter().map(|(&link, far)| (link, far))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (LinkId, &Remote)> {
+        self.fars.iter().map(|(&link, remote)| (link, remote))
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (LinkId, &mut Far)> {
-        self.fars.iter_mut().map(|(&link, far)| (link, far))
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (LinkId, &mut Remote)> {
+        self.fars.iter_mut().map(|(&link, remote)| (link, remote))
     }
 
     /// When the next request for an epoch must be retried or abandoned.
     pub(super) fn due_ms(&self) -> Option<u64> {
-        let asked = self.fars.values().filter_map(|far| far.asked.as_ref());
+        let asked = self
+            .fars
+            .values()
+            .filter_map(|remote| remote.asked.as_ref());
         asked.map(|asked| asked.again_ms.min(asked.until_ms)).min()
     }
 }
@@ -229,42 +232,42 @@ mod tests {
     }
 
     #[test]
-    fn law_said_within_bounds_each_frame_waits_once_and_newer_words_replace_older() {
-        let mut far = Far::new(Did([1; 20]), Epoch(1), None);
-        far.say(Saying::Begin(Epoch(1)));
-        assert_eq!(far.waiting_sayings(), 0, "nobody hears");
-        far.linked = true;
+    fn law_a_send_queue_holds_each_frame_once() {
+        let mut remote = Remote::new(Did([1; 20]), Epoch(1), None);
+        remote.enqueue(Queued::Begin(Epoch(1)));
+        assert_eq!(remote.queue_len(), 0, "nobody hears");
+        remote.linked = true;
         for _ in 0..3 {
             for seq in 1..=2 {
-                far.say(Saying::frame(Some(Seq(seq)), frame(0)));
+                remote.enqueue(Queued::frame(Some(Seq(seq)), frame(0)));
             }
             for tag in 1..=3 {
-                far.say(Saying::frame(None, frame(tag)));
+                remote.enqueue(Queued::frame(None, frame(tag)));
             }
-            far.say(Saying::Begin(Epoch(1)));
-            far.say(Saying::Begun(Epoch(1)));
+            remote.enqueue(Queued::Begin(Epoch(1)));
+            remote.enqueue(Queued::Begun(Epoch(1)));
         }
-        assert_eq!(far.waiting_sayings(), 7);
-        assert_eq!(far.next(), Some(Saying::Numbered(Seq(1), frame(0))));
-        far.say(Saying::frame(Some(Seq(1)), frame(0)));
+        assert_eq!(remote.queue_len(), 7);
+        assert_eq!(remote.next(), Some(Queued::Numbered(Seq(1), frame(0))));
+        remote.enqueue(Queued::frame(Some(Seq(1)), frame(0)));
         assert_eq!(
-            far.waiting_sayings(),
+            remote.queue_len(),
             7,
             "it is on its way, so it may wait again"
         );
         for _ in 1..IN_HAND_MAX {
-            far.say(Saying::Begin(Epoch(1)));
-            let _ = far.next();
+            remote.enqueue(Queued::Begin(Epoch(1)));
+            let _ = remote.next();
         }
-        far.say(Saying::Begin(Epoch(1)));
+        remote.enqueue(Queued::Begin(Epoch(1)));
         for seq in 10..40 {
-            far.say(Saying::frame(Some(Seq(seq)), frame(0)));
+            remote.enqueue(Queued::frame(Some(Seq(seq)), frame(0)));
         }
-        while far.next().is_some() {}
-        assert!(far.waiting_sayings() > 0, "what is on its way is bounded");
-        far.said();
-        assert!(far.next().is_some());
-        far.forget_sayings();
-        assert_eq!(far.waiting_sayings(), 0);
+        while remote.next().is_some() {}
+        assert!(remote.queue_len() > 0, "what is on its way is bounded");
+        remote.send_done();
+        assert!(remote.next().is_some());
+        remote.clear_queue();
+        assert_eq!(remote.queue_len(), 0);
     }
 }

@@ -5,8 +5,8 @@ use overlane_core::group::GroupId;
 use overlane_recon::{Bound, End, Report};
 use overlane_relay::log::{LogId, LogStore, LogsError, Numbering, is_numbered_anew};
 
-use super::book::{Course, Stage, Want};
 use super::rows::{COMPLETE_ROWS, key};
+use super::state::{HostRequest, HostSync, Stage};
 use super::wire::Said;
 use super::{
     AskId, EVERY_MS, Effect, GREETING_MS, GroupEvent, Groups, GroupsError, PAUSE_MS, RETRY, Reply,
@@ -19,38 +19,38 @@ const PAUSE_ITEMS: u64 = 100;
 
 impl<S: LogStore> Groups<S> {
     /// Queues a request for a host, and makes its sync due now.
-    pub(super) fn want(&mut self, log: LogId, host: Did, want: Want, now: Now) {
+    pub(super) fn queue_request(&mut self, log: LogId, host: Did, want: HostRequest, now: Now) {
         if let Some(group) = self.groups.get_mut(&log) {
             // A host that is not synced with regularly is contacted only for this request.
-            let course = group.courses.entry(host).or_insert_with(|| Course {
+            let sync = group.courses.entry(host).or_insert_with(|| HostSync {
                 due_ms: u64::MAX,
-                ..Course::default()
+                ..HostSync::default()
             });
-            let rests = course.stage == Stage::Idle && course.due_ms > now.steady_ms;
-            course.resumes_ms = match want {
-                Want::Plan(_) if rests => Some(course.due_ms),
-                Want::Plan(_) => course.resumes_ms,
-                Want::Sync(_) => None,
+            let rests = sync.stage == Stage::Idle && sync.due_ms > now.steady_ms;
+            sync.resumes_ms = match want {
+                HostRequest::Plan(_) if rests => Some(sync.due_ms),
+                HostRequest::Plan(_) => sync.resumes_ms,
+                HostRequest::Sync(_) => None,
             };
-            course.wants.push(want);
-            course.due_ms = now.steady_ms;
-            course.again = course.stage != Stage::Idle;
+            sync.requests.push(want);
+            sync.due_ms = now.steady_ms;
+            sync.again = sync.stage != Stage::Idle;
             self.waiting += 1;
         }
     }
 
     /// Starts the syncs that are due. Returns whether that left changes to commit.
-    pub(super) fn go_on(&mut self, now: Now) -> bool {
+    pub(super) fn start_due_work(&mut self, now: Now) -> bool {
         if self.failure.is_some() {
             return false;
         }
-        let mut began = self.number_what_waits(now);
+        let mut began = self.number_waiting_posts(now);
         let mut due = Vec::new();
         let mut ready = Vec::new();
         for (log, group) in &self.groups {
-            for (host, course) in &group.courses {
-                match course.stage {
-                    Stage::Idle if course.due_ms <= now.steady_ms => due.push((*log, *host)),
+            for (host, sync) in &group.courses {
+                match sync.stage {
+                    Stage::Idle if sync.due_ms <= now.steady_ms => due.push((*log, *host)),
                     Stage::Ready => ready.push((*log, *host)),
                     _ => {}
                 }
@@ -68,10 +68,10 @@ impl<S: LogStore> Groups<S> {
         began
     }
 
-    pub(super) fn courses_due_ms(&self) -> Option<u64> {
+    pub(super) fn syncs_due_ms(&self) -> Option<u64> {
         let courses = self.groups.values().flat_map(|it| it.courses.values());
-        let due = courses.filter_map(|course| match course.stage {
-            Stage::Idle => Some(course.due_ms),
+        let due = courses.filter_map(|sync| match sync.stage {
+            Stage::Idle => Some(sync.due_ms),
             Stage::Greeting(since_ms) => Some(since_ms.saturating_add(GREETING_MS)),
             // A ready sync starts when another ends, not on a timer.
             Stage::Ready | Stage::Planning | Stage::Syncing => None,
@@ -88,10 +88,10 @@ impl<S: LogStore> Groups<S> {
             revision: group.revision(),
             follows: true,
         };
-        let said = self.say(host, &greet);
-        if let Some(course) = self.course(&log, &host) {
-            course.stage = Stage::Greeting(now.steady_ms);
-            course.again = false;
+        let said = self.send(host, &greet);
+        if let Some(sync) = self.sync(&log, &host) {
+            sync.stage = Stage::Greeting(now.steady_ms);
+            sync.again = false;
         }
         if !said {
             self.failed(log, host, "group/no_answer", now);
@@ -99,8 +99,8 @@ impl<S: LogStore> Groups<S> {
     }
 
     fn begin(&mut self, log: LogId, host: Did, now: Now) -> bool {
-        let course = self.course(&log, &host);
-        let plans = course.is_some_and(|it| it.plans());
+        let sync = self.sync(&log, &host);
+        let plans = sync.is_some_and(|it| it.plans());
         let started = match plans {
             true => self.logs.start_plan(log, host, now.wall_ms),
             false => self.logs.start_sync(log, host, now.wall_ms),
@@ -111,8 +111,8 @@ impl<S: LogStore> Groups<S> {
                 if self.groups.get(&log).is_some_and(|it| !it.is_host(&own)) {
                     self.logs.send_only(log, host, own);
                 }
-                if let Some(course) = self.course(&log, &host) {
-                    course.stage = match plans {
+                if let Some(sync) = self.sync(&log, &host) {
+                    sync.stage = match plans {
                         true => Stage::Planning,
                         false => Stage::Syncing,
                     };
@@ -139,44 +139,44 @@ impl<S: LogStore> Groups<S> {
         there: (u64, u64),
         now: Now,
     ) {
-        let Some(course) = self.course(&log, &from) else {
+        let Some(sync) = self.sync(&log, &from) else {
             return;
         };
-        if !matches!(course.stage, Stage::Greeting(_)) {
+        if !matches!(sync.stage, Stage::Greeting(_)) {
             return;
         }
         let group = self.groups.get(&log);
-        let own = group.map_or(0, super::book::Group::revision);
+        let own = group.map_or(0, super::state::Group::revision);
         let newer = group.and_then(|it| it.row.roster.clone());
         if let Some(roster) = newer.filter(|_| own > revision) {
-            self.say(from, &Said::Roster(&roster));
+            self.send(from, &Said::Roster(&roster));
         }
         self.ask_for_earlier(log, from, now);
         self.answered(log, from, now);
         let reconciles = self.reconciles(&log, &from);
         let pause_ms = EVERY_MS.saturating_add(self.jitter_ms());
-        let Some(course) = self.course(&log, &from) else {
+        let Some(sync) = self.sync(&log, &from) else {
             return;
         };
-        course.there = there;
-        if own > 0 && (reconciles || course.plans()) {
-            course.stage = Stage::Ready;
+        sync.there = there;
+        if own > 0 && (reconciles || sync.plans()) {
+            sync.stage = Stage::Ready;
         } else {
-            course.rests(now, pause_ms);
-            course.failures = 0;
-            course.error = None;
+            sync.go_idle(now, pause_ms);
+            sync.failures = 0;
+            sync.error = None;
         }
     }
 
-    pub(super) fn heard_news(&mut self, from: Did, log: LogId, now: Now) {
+    pub(super) fn handle_news(&mut self, from: Did, log: LogId, now: Now) {
         let pause_ms = self.news_pause_ms(&log);
-        let Some(course) = self.course(&log, &from) else {
+        let Some(sync) = self.sync(&log, &from) else {
             return;
         };
-        let due_ms = course.ended_ms.saturating_add(pause_ms).max(now.steady_ms);
-        course.news = course.stage != Stage::Idle;
-        course.resumes_ms = None;
-        course.due_ms = course.due_ms.min(due_ms);
+        let due_ms = sync.ended_ms.saturating_add(pause_ms).max(now.steady_ms);
+        sync.news = sync.stage != Stage::Idle;
+        sync.resumes_ms = None;
+        sync.due_ms = sync.due_ms.min(due_ms);
     }
 
     /// The pause that limits how often a host can make this node reconcile. It grows with the log.
@@ -186,10 +186,10 @@ impl<S: LogStore> Groups<S> {
         PAUSE_ITEMS.saturating_add(items / PAUSE_ITEMS)
     }
 
-    pub(super) fn told_not_here(&mut self, from: Did, log: LogId, now: Now) {
-        self.has_left(from, log);
+    pub(super) fn handle_not_here(&mut self, from: Did, log: LogId, now: Now) {
+        self.confirm_left(from, log);
         self.failed(log, from, "group/not_here", now);
-        if self.course(&log, &from).is_some() {
+        if self.sync(&log, &from).is_some() {
             self.logs.give_up(log, from);
         }
     }
@@ -208,29 +208,29 @@ impl<S: LogStore> Groups<S> {
         let anew = |it: &overlane_recon::Refused| is_numbered_anew(&it.why);
         let anew = report.refused_here.iter().any(anew);
         self.take_refusals(log, with, &report, now);
-        let Some(course) = self.course(&log, &with) else {
+        let Some(sync) = self.sync(&log, &with) else {
             return;
         };
-        let wants = course
-            .wants
-            .extract_if(.., |it| matches!(it, Want::Sync(_)));
-        let wants: Vec<_> = wants.collect();
+        let requests = sync
+            .requests
+            .extract_if(.., |it| matches!(it, HostRequest::Sync(_)));
+        let requests: Vec<_> = requests.collect();
         if end == End::Settled || moved {
             let pause_ms = match () {
-                () if moved || course.again => 0,
-                () if course.news => news_pause_ms,
+                () if moved || sync.again => 0,
+                () if sync.news => news_pause_ms,
                 () if behind => PAUSE_MS,
                 () => EVERY_MS.saturating_add(jitter_ms),
             };
-            course.failures = 0;
-            course.error = None;
+            sync.failures = 0;
+            sync.error = None;
             if end == End::Settled {
-                course.settled_ms = Some(now.wall_ms);
+                sync.settled_ms = Some(now.wall_ms);
             }
-            course.rests(now, pause_ms);
+            sync.go_idle(now, pause_ms);
             self.counters.settled += 1;
             if anew {
-                self.go_over(log, with, now);
+                self.fail_over(log, with, now);
             } else if end == End::Settled && !behind {
                 self.complete(log, with);
             }
@@ -241,9 +241,9 @@ impl<S: LogStore> Groups<S> {
             };
             self.failed(log, with, &code, now);
         }
-        for want in wants {
+        for want in requests {
             let report = Box::new(report.clone());
-            self.answer_want(want, Ok(Reply::Synced(with, report)));
+            self.answer_request(want, Ok(Reply::Synced(with, report)));
         }
     }
 
@@ -270,14 +270,14 @@ impl<S: LogStore> Groups<S> {
 
     /// A node is unreachable, so everything in progress with it ends.
     pub(super) fn lost(&mut self, node: Did, code: &str, now: Now) {
-        if let Some(line) = self.lines.get_mut(&node) {
-            line.clear();
+        if let Some(queue) = self.lines.get_mut(&node) {
+            queue.clear();
         }
         self.logs.handle_disconnected(&node);
-        let greeting = |it: &super::book::Group| {
-            let course = it.courses.get(&node);
+        let greeting = |it: &super::state::Group| {
+            let sync = it.courses.get(&node);
             let driven = |it: Stage| matches!(it, Stage::Idle | Stage::Planning | Stage::Syncing);
-            course.is_some_and(|it| !driven(it.stage))
+            sync.is_some_and(|it| !driven(it.stage))
         };
         let groups = self.groups.iter().filter(|(_, group)| greeting(group));
         let logs: Vec<_> = groups.map(|(log, _)| *log).collect();
@@ -289,8 +289,8 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn greetings_late(&mut self, now: Now) {
         let mut late = Vec::new();
         for (log, group) in &self.groups {
-            for (host, course) in &group.courses {
-                if let Stage::Greeting(since_ms) = course.stage
+            for (host, sync) in &group.courses {
+                if let Stage::Greeting(since_ms) = sync.stage
                     && since_ms.saturating_add(GREETING_MS) <= now.steady_ms
                 {
                     late.push((*log, *host));
@@ -305,29 +305,29 @@ impl<S: LogStore> Groups<S> {
     /// An attempt with a host failed, and is retried with backoff.
     pub(super) fn failed(&mut self, log: LogId, host: Did, code: &str, now: Now) {
         let jitter_ms = self.jitter_ms();
-        let Some(course) = self.course(&log, &host) else {
+        let Some(sync) = self.sync(&log, &host) else {
             return;
         };
-        if course.stage == Stage::Idle {
+        if sync.stage == Stage::Idle {
             return;
         }
-        let pause_ms = RETRY.next_ms(&mut course.failures);
-        course.rests(now, pause_ms.saturating_add(jitter_ms));
-        course.failing_since_ms.get_or_insert(now.steady_ms);
-        course.error = Some(code.to_owned());
-        let wants = std::mem::take(&mut course.wants);
+        let pause_ms = RETRY.next_ms(&mut sync.failures);
+        sync.go_idle(now, pause_ms.saturating_add(jitter_ms));
+        sync.failing_since_ms.get_or_insert(now.steady_ms);
+        sync.error = Some(code.to_owned());
+        let requests = std::mem::take(&mut sync.requests);
         self.counters.failed += 1;
-        for want in wants {
+        for want in requests {
             let code = code.to_owned();
             let refused = match code.as_str() {
                 "group/not_here" => GroupsError::NotHere { host },
                 "group/no_answer" => GroupsError::NoAnswer { host },
                 _ => GroupsError::Unreachable { host, code },
             };
-            self.answer_want(want, Err(refused));
+            self.answer_request(want, Err(refused));
         }
         self.joins_failed(log);
-        self.set_courses(log, now);
+        self.update_syncs(log, now);
     }
 
     /// Answers the join requests once every node that may have the roster has been tried.
@@ -336,7 +336,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = group.filter(|it| it.roster.is_none()) else {
             return;
         };
-        if group.courses.values().all(|course| course.failures > 0) {
+        if group.courses.values().all(|sync| sync.failures > 0) {
             let joins = std::mem::take(&mut group.joining);
             self.answer_joins(log, joins);
         }
@@ -352,8 +352,8 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    pub(super) fn answer_want(&mut self, want: Want, answer: Result<Reply, GroupsError>) {
-        let (Want::Sync(id) | Want::Plan(id)) = want;
+    pub(super) fn answer_request(&mut self, want: HostRequest, answer: Result<Reply, GroupsError>) {
+        let (HostRequest::Sync(id) | HostRequest::Plan(id)) = want;
         self.waiting = self.waiting.saturating_sub(1);
         self.held.push(Effect::Answer(id, answer));
     }
@@ -363,9 +363,9 @@ impl<S: LogStore> Groups<S> {
         let mut ids = Vec::new();
         for group in self.groups.values_mut() {
             ids.append(&mut group.joining);
-            for course in group.courses.values_mut() {
-                let wants = std::mem::take(&mut course.wants).into_iter();
-                ids.extend(wants.map(|(Want::Sync(id) | Want::Plan(id))| id));
+            for sync in group.courses.values_mut() {
+                let requests = std::mem::take(&mut sync.requests).into_iter();
+                ids.extend(requests.map(|(HostRequest::Sync(id) | HostRequest::Plan(id))| id));
             }
         }
         self.waiting = 0;
@@ -373,21 +373,21 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Makes a sync due now, because there are local changes for the host.
-    pub(super) fn ask_soon(&mut self, log: &LogId, now: Now) {
-        let home = self.home(log);
+    pub(super) fn sync_soon(&mut self, log: &LogId, now: Now) {
+        let home = self.primary_host(log);
         let Some(group) = self.groups.get_mut(log) else {
             return;
         };
-        for (host, course) in &mut group.courses {
-            if home.is_none_or(|home| home == *host) && course.failures == 0 {
-                course.due_ms = course.due_ms.min(now.steady_ms);
-                course.resumes_ms = None;
-                course.again = course.stage != Stage::Idle;
+        for (host, sync) in &mut group.courses {
+            if home.is_none_or(|home| home == *host) && sync.failures == 0 {
+                sync.due_ms = sync.due_ms.min(now.steady_ms);
+                sync.resumes_ms = None;
+                sync.again = sync.stage != Stage::Idle;
             }
         }
     }
 
-    pub(super) fn course(&mut self, log: &LogId, host: &Did) -> Option<&mut Course> {
+    pub(super) fn sync(&mut self, log: &LogId, host: &Did) -> Option<&mut HostSync> {
         self.groups.get_mut(log)?.courses.get_mut(host)
     }
 
@@ -399,13 +399,15 @@ impl<S: LogStore> Groups<S> {
     }
 }
 
-impl Course {
+impl HostSync {
     /// Whether a request for a plan is waiting.
     fn plans(&self) -> bool {
-        self.wants.iter().any(|it| matches!(it, Want::Plan(_)))
+        self.requests
+            .iter()
+            .any(|it| matches!(it, HostRequest::Plan(_)))
     }
 
-    pub(super) fn rests(&mut self, now: Now, pause_ms: u64) {
+    pub(super) fn go_idle(&mut self, now: Now, pause_ms: u64) {
         self.stage = Stage::Idle;
         self.again = false;
         self.news = false;

@@ -8,7 +8,7 @@ use overlane_core::identity::Verified;
 use overlane_core::seal::SealingKey;
 
 use super::AskId;
-use super::earlier::{Asking, EarlierRosters};
+use super::past_rosters::{EarlierRosters, RosterFetch};
 use super::rows::GroupRow;
 use crate::Now;
 
@@ -25,7 +25,7 @@ pub(super) struct Group {
     pub(super) earlier: EarlierRosters,
     /// At the owner: the members' sealing keys, to which the group key is wrapped.
     pub(super) members: BTreeMap<Did, SealingKey>,
-    pub(super) courses: BTreeMap<Did, Course>,
+    pub(super) courses: BTreeMap<Did, HostSync>,
     /// At a host: the members to notify of new posts.
     pub(super) followers: BTreeMap<Did, Follower>,
     /// The primary host of a member that numbers posts itself. It is stored in a row.
@@ -40,7 +40,7 @@ pub(super) struct Group {
 
 /// The sync state for one host.
 #[derive(Debug, Default)]
-pub(super) struct Course {
+pub(super) struct HostSync {
     /// When the next sync is due, on the monotonic clock.
     pub(super) due_ms: u64,
     pub(super) stage: Stage,
@@ -57,13 +57,13 @@ pub(super) struct Course {
     pub(super) ended_ms: u64,
     /// When the last sync completed, on the wall clock.
     pub(super) settled_ms: Option<u64>,
-    pub(super) wants: Vec<Want>,
+    pub(super) requests: Vec<HostRequest>,
     /// The number and bytes of the posts that the host reported.
     pub(super) there: (u64, u64),
     /// When the next sync was due before a plan was requested, on the monotonic clock.
     pub(super) resumes_ms: Option<u64>,
     /// The progress of fetching past rosters from this host.
-    pub(super) asking: Asking,
+    pub(super) asking: RosterFetch,
 }
 
 /// The current step of a sync.
@@ -82,7 +82,7 @@ pub(super) enum Stage {
 
 /// A request that waits for a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Want {
+pub(super) enum HostRequest {
     Sync(AskId),
     Plan(AskId),
 }
@@ -144,8 +144,8 @@ impl Group {
 
     /// Whether a host has been silent long enough to try the others.
     pub(super) fn is_gone(&self, host: &Did, gone_ms: u64, now: Now) -> bool {
-        let course = self.courses.get(host);
-        let since_ms = course.and_then(|course| course.failing_since_ms);
+        let sync = self.courses.get(host);
+        let since_ms = sync.and_then(|sync| sync.failing_since_ms);
         since_ms.is_some_and(|since_ms| since_ms.saturating_add(gone_ms) <= now.steady_ms)
     }
 
@@ -170,8 +170,8 @@ impl Group {
             them.insert(owner);
         }
         let asked = |host: &&Did| {
-            let course = self.courses.get(*host);
-            course.is_some_and(|course| !course.wants.is_empty())
+            let sync = self.courses.get(*host);
+            sync.is_some_and(|sync| !sync.requests.is_empty())
         };
         them.extend(self.hosts().iter().filter(asked).copied());
         them.remove(own);

@@ -11,28 +11,28 @@ use super::{Effect, Groups, IN_HAND_MAX, LINES_MAX, STRAYS_MAX, WORDS_MAX, WORDS
 
 /// The outgoing queue for one node.
 #[derive(Debug, Default)]
-pub(super) struct Line {
-    words: VecDeque<Data>,
-    words_bytes: usize,
+pub(super) struct SendQueue {
+    control: VecDeque<Data>,
+    control_bytes: usize,
     /// A frame that did not fit in the previous message, and begins the next.
     pub(super) frame: Option<Vec<u8>>,
     /// The number of messages in flight.
-    pub(super) in_hand: usize,
+    pub(super) in_flight: usize,
 }
 
 impl<S: LogStore> Groups<S> {
     /// Queues a control message for a node of one of this node's groups. Returns whether there was
     /// room.
-    pub(super) fn say(&mut self, to: Did, said: &Said<'_>) -> bool {
+    pub(super) fn send(&mut self, to: Did, said: &Said<'_>) -> bool {
         if !self.lines.contains_key(&to) && self.lines.len() >= LINES_MAX {
             self.counters.not_said += 1;
             return false;
         }
-        let line = self.lines.entry(to).or_default();
+        let queue = self.lines.entry(to).or_default();
         match said.to_data() {
-            Ok(data) if line.has_room(&data) => {
-                line.words_bytes += data.as_bytes().len();
-                line.words.push_back(data);
+            Ok(data) if queue.has_room(&data) => {
+                queue.control_bytes += data.as_bytes().len();
+                queue.control.push_back(data);
                 true
             }
             _ => {
@@ -43,7 +43,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Replies `NotHere` to a node that is on no roster here, without keeping state for it.
-    pub(super) fn turn_away(&mut self, stranger: Did, log: LogId) {
+    pub(super) fn reject_stranger(&mut self, stranger: Did, log: LogId) {
         self.counters.turned_away += 1;
         if self.strays >= STRAYS_MAX {
             return;
@@ -61,40 +61,40 @@ impl<S: LogStore> Groups<S> {
         if self.failure.is_some() {
             return;
         }
-        let with_words = self.lines.iter().filter(|(_, line)| line.has_something());
-        let mut nodes: Vec<Did> = with_words.map(|(did, _)| *did).collect();
+        let with_queued = self.lines.iter().filter(|(_, queue)| queue.has_queued());
+        let mut nodes: Vec<Did> = with_queued.map(|(did, _)| *did).collect();
         nodes.extend(self.logs.owing());
         nodes.sort_unstable();
         nodes.dedup();
         for to in nodes {
             while let Some(data) = self.next_message(to) {
-                self.lines.entry(to).or_default().in_hand += 1;
+                self.lines.entry(to).or_default().in_flight += 1;
                 self.out.push_back(Effect::Say { to, data });
             }
-            self.forget_line(to);
+            self.remove_idle_queue(to);
         }
     }
 
     /// Removes a node's queue if it is idle.
-    pub(super) fn forget_line(&mut self, node: Did) {
-        let done = |line: &Line| line.in_hand == 0 && !line.has_something();
+    pub(super) fn remove_idle_queue(&mut self, node: Did) {
+        let done = |queue: &SendQueue| queue.in_flight == 0 && !queue.has_queued();
         if self.lines.get(&node).is_some_and(done) {
             self.lines.remove(&node);
         }
     }
 
     fn next_message(&mut self, to: Did) -> Option<Data> {
-        let line = self.lines.entry(to).or_default();
-        if line.in_hand >= IN_HAND_MAX {
+        let queue = self.lines.entry(to).or_default();
+        if queue.in_flight >= IN_HAND_MAX {
             return None;
         }
-        if let Some(word) = line.words.pop_front() {
-            line.words_bytes = line.words_bytes.saturating_sub(word.as_bytes().len());
-            return Some(word);
+        if let Some(message) = queue.control.pop_front() {
+            queue.control_bytes = queue.control_bytes.saturating_sub(message.as_bytes().len());
+            return Some(message);
         }
         let mut frames: Vec<Vec<u8>> = Vec::new();
         let mut bytes = 0;
-        let mut next = line.frame.take();
+        let mut next = queue.frame.take();
         while frames.len() < FRAMES_PER_MESSAGE {
             let frame = match next.take() {
                 Some(frame) => frame,
@@ -109,8 +109,8 @@ impl<S: LogStore> Groups<S> {
             };
             let takes = frame.len() + FRAME_HEAD_BYTES;
             if bytes + takes > FRAMES_BYTES {
-                if let Some(line) = self.lines.get_mut(&to) {
-                    line.frame = Some(frame);
+                if let Some(queue) = self.lines.get_mut(&to) {
+                    queue.frame = Some(frame);
                 }
                 break;
             }
@@ -127,21 +127,21 @@ impl<S: LogStore> Groups<S> {
     }
 }
 
-impl Line {
-    fn has_room(&self, word: &Data) -> bool {
-        let bytes = self.words_bytes.saturating_add(word.as_bytes().len());
-        self.words.len() < WORDS_MAX && bytes <= WORDS_MAX_BYTES
+impl SendQueue {
+    fn has_room(&self, message: &Data) -> bool {
+        let bytes = self.control_bytes.saturating_add(message.as_bytes().len());
+        self.control.len() < WORDS_MAX && bytes <= WORDS_MAX_BYTES
     }
 
     /// Drops everything that is queued.
     pub(super) fn clear(&mut self) {
-        self.words.clear();
-        self.words_bytes = 0;
+        self.control.clear();
+        self.control_bytes = 0;
         self.frame = None;
     }
 
-    fn has_something(&self) -> bool {
-        self.frame.is_some() || !self.words.is_empty()
+    fn has_queued(&self) -> bool {
+        self.frame.is_some() || !self.control.is_empty()
     }
 }
 
@@ -186,26 +186,26 @@ mod tests {
 
     /// A member requests a large roster repeatedly, and reads none.
     #[test]
-    fn law_what_waits_for_one_node_is_bounded_in_bytes() {
+    fn law_a_send_queue_is_bounded_in_bytes() {
         let mut groups = groups();
         let to = Did([7; 20]);
         let roster = vec![0; 50_000];
         let most = WORDS_MAX_BYTES / roster.len();
         for number in 0..WORDS_MAX {
-            let said = groups.say(to, &Said::Roster(&roster));
+            let said = groups.send(to, &Said::Roster(&roster));
             assert_eq!(said, number < most, "{number}");
         }
         assert!(
-            groups.say(to, &Said::News(LogId([0; 32]))),
+            groups.send(to, &Said::News(LogId([0; 32]))),
             "a short one fits"
         );
         assert_eq!(groups.counters.not_said, (WORDS_MAX - most) as u64);
         // Sent and dropped messages free their room.
         groups.pump();
-        assert!(groups.say(to, &Said::Roster(&roster)));
+        assert!(groups.send(to, &Said::Roster(&roster)));
         groups.lost(to, "link/closed", NOW);
         for _ in 0..most {
-            assert!(groups.say(to, &Said::Roster(&roster)));
+            assert!(groups.send(to, &Said::Roster(&roster)));
         }
     }
 }

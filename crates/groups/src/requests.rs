@@ -7,9 +7,9 @@ use overlane_core::group::{GroupId, GroupKey, Post};
 use overlane_core::seal::SealingKey;
 use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Numbering, Refusal};
 
-use super::book::{Group, Want};
 use super::rosters::Draft;
 use super::rows::GroupRow;
+use super::state::{Group, HostRequest};
 use super::{
     ASKS_WAITING_MAX, Ask, AskId, GROUPS_MAX, GroupTicket, GroupView, Groups, GroupsError,
     POSTS_PER_ASK, POSTS_WAITING_MAX, Posted, Reply, is_name,
@@ -21,7 +21,7 @@ const ROOM_PARTS_MAX: usize = 64;
 
 impl<S: LogStore> Groups<S> {
     /// Handles a request. Returns `None` if the reply must wait for other nodes.
-    pub(super) fn try_ask(
+    pub(super) fn handle_request(
         &mut self,
         id: AskId,
         ask: Ask,
@@ -57,13 +57,13 @@ impl<S: LogStore> Groups<S> {
             Ask::Sync { group, with } => {
                 self.check_waiting()?;
                 let host = self.host_for(group, with)?;
-                self.want(LogId::group(group), host, Want::Sync(id), now);
+                self.queue_request(LogId::group(group), host, HostRequest::Sync(id), now);
                 return Ok(None);
             }
             Ask::Plan { group, with } => {
                 self.check_waiting()?;
                 let host = self.host_for(group, with)?;
-                self.want(LogId::group(group), host, Want::Plan(id), now);
+                self.queue_request(LogId::group(group), host, HostRequest::Plan(id), now);
                 return Ok(None);
             }
             Ask::Leave { group } => {
@@ -146,7 +146,7 @@ impl<S: LogStore> Groups<S> {
         let listed = owned.filter(|it| it.has(&account) && !it.members.contains_key(&account));
         if let (Some(group), Some(key)) = (listed, key) {
             group.members.insert(account, key);
-            self.keep_group(log);
+            self.store_group(log);
         }
     }
 
@@ -198,8 +198,8 @@ impl<S: LogStore> Groups<S> {
             let row = super::rows::key(super::rows::LEFT_ROWS, &log, &[]);
             self.logs.put_row(row, None);
         }
-        self.keep_group(log);
-        self.set_courses(log, now);
+        self.store_group(log);
+        self.update_syncs(log, now);
         Ok(())
     }
 
@@ -241,7 +241,7 @@ impl<S: LogStore> Groups<S> {
         // Earlier posts that are still waiting must be numbered first.
         while self.groups.get(&log).is_some_and(|it| it.numbers_waiting) {
             self.commit(now);
-            self.number_what_waits(now);
+            self.number_waiting_posts(now);
             if let Some(cause) = self.failure.clone() {
                 return Err(GroupsError::StoreFailed { cause });
             }
@@ -267,7 +267,7 @@ impl<S: LogStore> Groups<S> {
             posted.push(Posted { id, seq });
         }
         if !hosts {
-            self.ask_soon(&log, now);
+            self.sync_soon(&log, now);
         }
         Ok(posted)
     }
@@ -303,9 +303,9 @@ impl<S: LogStore> Groups<S> {
             return Err(GroupsError::OwnerStays { members });
         }
         if owner != self.did && known.roster.is_some() {
-            self.leaves(log, owner, now);
+            self.start_leaving(log, owner, now);
         }
-        let ids = self.forget_wants(&log);
+        let ids = self.take_requests(&log);
         for id in ids {
             let refused = Err(GroupsError::NotKnown { group });
             self.held.push(super::Effect::Answer(id, refused));
@@ -314,14 +314,14 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    fn forget_wants(&mut self, log: &LogId) -> Vec<AskId> {
+    fn take_requests(&mut self, log: &LogId) -> Vec<AskId> {
         let Some(group) = self.groups.get_mut(log) else {
             return Vec::new();
         };
         let mut ids = std::mem::take(&mut group.joining);
-        for course in group.courses.values_mut() {
-            let wants = std::mem::take(&mut course.wants).into_iter();
-            ids.extend(wants.map(|(Want::Sync(id) | Want::Plan(id))| id));
+        for sync in group.courses.values_mut() {
+            let requests = std::mem::take(&mut sync.requests).into_iter();
+            ids.extend(requests.map(|(HostRequest::Sync(id) | HostRequest::Plan(id))| id));
         }
         self.waiting = self.waiting.saturating_sub(ids.len());
         ids

@@ -62,7 +62,7 @@ impl References {
         self.hold_answer(at, id, answer);
         if let Some(object) = attached {
             // The service is attached now, so its waiting calls can be delivered.
-            self.hand_out_waiting(object);
+            self.deliver_waiting(object);
         }
     }
 
@@ -113,15 +113,15 @@ impl References {
         let Local::Object(object) = local else {
             return RefState::Live;
         };
-        let taken_back = |reason| {
+        let revoked = |reason| {
             let said = self.said.get(&object).filter(|(of, _)| *of == reason);
             TakenBack::new(reason, said.map_or(&[], |(_, said)| said))
         };
         match self.tables.object(object) {
             Some(ObjectState::Live) => RefState::Live,
-            Some(ObjectState::Revoked(reason)) => RefState::Revoked(taken_back(reason)),
-            Some(ObjectState::Broken(reason)) => RefState::Broken(taken_back(reason)),
-            None => RefState::Broken(taken_back(Reason::DISCONNECTED)),
+            Some(ObjectState::Revoked(reason)) => RefState::Revoked(revoked(reason)),
+            Some(ObjectState::Broken(reason)) => RefState::Broken(revoked(reason)),
+            None => RefState::Broken(revoked(Reason::DISCONNECTED)),
         }
     }
 
@@ -176,7 +176,7 @@ impl References {
         let text = text.as_bytes();
         let step = self.tables.revoke(object, hardness, reason, text, now_ms)?;
         self.follow(step, now_ms);
-        self.taken_back(object, reason, &text.into());
+        self.revoked(object, reason, &text.into());
         Ok(Reply::Done)
     }
 
@@ -193,14 +193,14 @@ impl References {
             Local::Object(object) => self.said.get(&object),
             Local::Promise(_) => None,
         };
-        let taken_back = said.map(|(reason, said)| (*reason, said.to_vec()));
+        let revoked = said.map(|(reason, said)| (*reason, said.to_vec()));
         self.numbers.next_kept = self.numbers.next_kept.saturating_add(1);
-        self.keep_numbers();
+        self.store_numbers();
         let id = Token(self.numbers.next_kept);
         let row = KeptRow {
             local,
             note,
-            taken_back,
+            revoked,
             tickets: Vec::new(),
         };
         self.change(Key::Kept(id).holds(&row));
@@ -216,7 +216,7 @@ impl References {
 
     fn forget(&mut self, kept: Token, now_ms: u64) -> Result<Reply, ReferenceError> {
         let row = self.kept_row(kept)?;
-        let (local, live) = (row.local, row.taken_back.is_none());
+        let (local, live) = (row.local, row.revoked.is_none());
         if let Some(object) = self.own(local).filter(|_| live) {
             let holders = self.tables.importers(object).count();
             if holders > 0 {
@@ -261,11 +261,11 @@ impl References {
         let Some(link) = self.link_to(peer) else {
             return Some(Err(ReferenceError::PeersFull));
         };
-        let far = self.book.far(link)?;
-        if far.door.is_some() {
-            return Some(self.knock(link, secret, now_ms));
+        let remote = self.remotes.get(link)?;
+        if remote.bootstrap.is_some() {
+            return Some(self.call_bootstrap(link, secret, now_ms));
         }
-        if !far.linked && !self.can_relay() {
+        if !remote.linked && !self.can_relay() {
             return Some(Err(ReferenceError::Unreachable { peer }));
         }
         self.open_route(link, now_ms);
