@@ -1,5 +1,5 @@
-//! Drives the links: what sessions want sent goes through the network, what they tell goes to the
-//! peers. The simulated twin of `link::driver`.
+//! The simulated link driver, like `link::driver`: moves the sessions' messages through the network, and
+//! their events to the hosts.
 
 use overlane_core::Class;
 use overlane_core::lane::{CloseReason, SessionEvent};
@@ -14,7 +14,7 @@ use super::node::EndId;
 use super::report::Phase;
 use super::world::{Event, World};
 
-/// Messages that go by before a mutant lets one go that it held back.
+/// How many messages overtake one that a broken variant holds back.
 const HELD_FOR: u32 = 40;
 
 impl World<'_> {
@@ -22,7 +22,7 @@ impl World<'_> {
         self.links.get_mut(&link)?.end(side)
     }
 
-    /// Does what a session wants done.
+    /// Drains a session's messages and events.
     pub(super) fn pump(&mut self, at: EndId) {
         let (link, side) = at;
         loop {
@@ -43,7 +43,7 @@ impl World<'_> {
         self.schedule_end(at);
     }
 
-    /// Moves what the session wants sent to the channels, and what they take into the network.
+    /// Moves the session's messages to its channels, and as many as those accept into the network.
     fn transmit(&mut self, (link, side): EndId, steady_ms: u64) {
         while let Some(state) = self.links.get_mut(&link) {
             let Some(transmit) = state
@@ -101,7 +101,7 @@ impl World<'_> {
         }
     }
 
-    /// A message is on its way; it overtakes none of its channel.
+    /// Schedules the arrival of a message. A channel delivers in order.
     fn under_way(&mut self, (link, side): EndId, class: Class, takes_ms: u64, message: Vec<u8>) {
         let payload = is_payload(&message);
         if payload && self.is_broken(Broken::LostMessage) && self.permille(20) {
@@ -149,7 +149,7 @@ impl World<'_> {
         }
     }
 
-    /// A mutant's network holds a message back; gives what goes on instead.
+    /// The broken variant that reorders a channel. Returns the message to send now, if any.
     fn hold_back(
         &mut self,
         at: (usize, usize, Class),
@@ -177,7 +177,7 @@ impl World<'_> {
         }
     }
 
-    /// What is due on a channel arrives.
+    /// Delivers a channel's due messages.
     pub(super) fn arrive(&mut self, link: usize, from: usize, class: Class) {
         let Some(state) = self.links.get_mut(&link) else {
             return;
@@ -269,7 +269,7 @@ impl World<'_> {
         }
     }
 
-    /// The transport under an end is over, however that came.
+    /// The transport of a link end has closed.
     pub(super) fn transport_over(&mut self, at: EndId, words: &'static str) {
         let Some(node) = self.links.get(&at.0).map(|link| link.node(at.1)) else {
             return;
@@ -290,10 +290,10 @@ impl World<'_> {
         match event {
             SessionEvent::Open { .. } => self.session_open(at, node),
             SessionEvent::Closed { reason } => self.session_closed(at, node, &reason),
-            // Nobody here was told that it could send on it.
+            // The host does not know this link.
             SessionEvent::Room { .. } if !told => {}
             SessionEvent::Frames { class, frames } => {
-                // A link that gave way before it was told of is told now, with what it brought.
+                // A superseded link is reported late, because it has delivered frames.
                 self.tell_up(at, node, true);
                 if let Some(running) = self.running(node) {
                     running.host.receive(id, class, frames);
@@ -316,13 +316,13 @@ impl World<'_> {
         };
         let up = self.running(node).is_some_and(|it| it.registry.up(id));
         self.heed_registry(node);
-        // One that gave way is ending; the node hears of it only if it brings something.
+        // A superseded link is closing, and is reported only if it delivers frames.
         if up {
             self.tell_up(at, node, false);
         }
     }
 
-    /// Tells the node of a link, once.
+    /// Reports a link to its host, once.
     fn tell_up(&mut self, at: EndId, node: usize, leaving: bool) {
         let state = self.links.get(&at.0);
         let dialled = at.1 == 0 && state.is_some_and(|link| !link.by_ring);
@@ -400,7 +400,7 @@ impl World<'_> {
                 self.dirty_nodes.insert(node);
             }
         }
-        // The side that dialled is the first.
+        // Side 0 dialled.
         match far_did {
             _ if end.told || side != 0 => {}
             Some(far) if by_ring => self.connect_failed(node, far, "link/not_opened"),
@@ -408,7 +408,7 @@ impl World<'_> {
         }
     }
 
-    /// Ends what the node's registry ended.
+    /// Closes the sessions that the node's registry has ended.
     pub(super) fn heed_registry(&mut self, node: usize) {
         let steady_ms = self.now_at(node).steady_ms;
         let ended = self
@@ -468,7 +468,7 @@ mod tests {
 
     const BEYOND: usize = 8;
 
-    /// Nodes 0 and 1 of a mesh, linked, and node 0's end of their link.
+    /// Two linked nodes, and node 0's end of their link.
     fn linked() -> (World<'static>, EndId) {
         let config = SimConfig {
             nodes: 2,
@@ -493,7 +493,7 @@ mod tests {
         (world, end)
     }
 
-    /// Were the FIN to come without the frame before it, its receiver would rightly blame the sender.
+    /// If the FIN arrived without the frame before it, the receiver would blame the sender.
     #[test]
     fn a_channel_that_gave_a_message_up_carries_nothing_behind_it() {
         let (mut world, (link, side)) = linked();
@@ -511,8 +511,8 @@ mod tests {
         assert_eq!(under_way, [1, 0, 0]);
     }
 
-    /// As `runtime::driver` does: within frames that came together as well, no more checks are out than may be, the
-    /// rest waits in its order, and nothing more is taken of any link.
+    /// As in `runtime::driver`, the limit on outstanding verifications applies within one batch of frames.
+    /// The rest waits in order, and no link is read meanwhile.
     #[test]
     fn law_a_simulated_node_reads_no_frame_of_many_at_the_bound_of_outstanding_checks() {
         let (mut world, end) = linked();
@@ -530,7 +530,7 @@ mod tests {
             assert_eq!(running.host.queued_frames(), BEYOND - read);
             assert!(!running.host.wants_frames());
             let ticket = *running.jobs.keys().next().unwrap();
-            // An end that wants something meanwhile takes nothing of its session.
+            // Pumping the link meanwhile takes no event from its session.
             world.dirty_ends.insert(end);
             world.verified(life, ticket);
             world.settle();

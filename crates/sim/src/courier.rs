@@ -1,5 +1,4 @@
-//! Links by way of the ring: offers that go out and come in as control messages. The simulated twin of
-//! `runtime::courier`.
+//! Overlay signalling, as in the runtime: link offers and answers travel through the ring.
 
 use overlane_core::identity::VerifyContext;
 use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
@@ -16,13 +15,13 @@ use super::dial::{ANSWER_SDP, Brought, lifetime};
 use super::node::{NETWORK, seed_of};
 use super::world::{Event, Life, World};
 
-/// How often who waits for the link that stands looks for it.
+/// How often a node whose offer was superseded checks for the winning link.
 const CROSSED_EVERY_MS: u64 = 500;
 
-/// The code of an offer that gives way to the peer's own, whose link is to be waited for.
+/// The error code of an offer that the peer's simultaneous offer supersedes.
 const CROSSED: &str = "link/crossed";
 
-/// An offer of this node's on its way.
+/// An outgoing offer in flight.
 #[derive(Debug)]
 pub(super) struct RingDial {
     peer: Did,
@@ -31,7 +30,7 @@ pub(super) struct RingDial {
     digest: OfferDigest,
 }
 
-/// An offer of another node that the ring brought.
+/// An offer that arrived through the ring.
 #[derive(Debug)]
 pub(super) struct Carried {
     pub(super) offer: OfferId,
@@ -41,7 +40,7 @@ pub(super) struct Carried {
 }
 
 impl World<'_> {
-    /// The ring needs a link: an offer goes to its node as a control message.
+    /// Sends an offer for a link that the ring needs.
     pub(super) fn connect(&mut self, life: Life, peer: Did) {
         let (nonce, now) = (*seed_of(&mut self.chance), self.now_at(life.node));
         let sdp = format!("simulated offer {}", self.chance.next_u64());
@@ -82,7 +81,7 @@ impl World<'_> {
         self.dirty_nodes.insert(life.node);
     }
 
-    /// A node looks at an offer that the ring brought, and answers it.
+    /// Validates and answers an offer.
     pub(super) fn carried(&mut self, life: Life, carried: Carried) {
         let Carried {
             offer: id,
@@ -121,7 +120,7 @@ impl World<'_> {
         }
     }
 
-    /// What came of an offer.
+    /// Handles the result of an outgoing offer.
     pub(super) fn asked(&mut self, node: usize, id: AskId, result: Result<RingAnswer, RingError>) {
         let Some(dial) = self.running(node).and_then(|it| it.dials.remove(&id)) else {
             let words = format!("node {node} answered a question twice");
@@ -147,7 +146,7 @@ impl World<'_> {
         self.connect_failed(node, dial.peer, code);
     }
 
-    /// Judges the answer to an offer of this node's, and begins the link.
+    /// Verifies the answer to an offer, and starts the link.
     fn conclude(&mut self, node: usize, dial: &RingDial, bytes: &[u8]) -> Result<(), &'static str> {
         let context = VerifyContext {
             network: NETWORK,
@@ -171,7 +170,7 @@ impl World<'_> {
         }
     }
 
-    /// The offer of a node gave way to its peer's: that one's link is waited for.
+    /// Waits for the link of the peer's offer, which superseded this node's.
     pub(super) fn crossed(&mut self, life: Life, peer: Did, until_ms: u64) {
         let late = self.now_ms >= until_ms;
         let Some(running) = self.living(life) else {
@@ -186,7 +185,7 @@ impl World<'_> {
         }
     }
 
-    /// A link that the ring needed could not be had.
+    /// Reports a failed dial to the ring.
     pub(super) fn connect_failed(&mut self, node: usize, peer: Did, code: &'static str) {
         let now = self.now_at(node);
         if let Some(running) = self.running(node) {

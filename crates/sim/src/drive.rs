@@ -1,5 +1,4 @@
-//! Drives the peers: every event goes in, every effect is done. The simulated twin of
-//! `runtime::driver`.
+//! The simulated driver: feeds each host its inputs and carries out its outputs, like `runtime::driver`.
 
 use std::sync::Arc;
 
@@ -28,7 +27,7 @@ const BACKLOGGED_FOR_MS: u64 = 7_000;
 const DESCRIBED_WITHIN_MS: u64 = 50;
 
 impl World<'_> {
-    /// Does what a peer wants done.
+    /// Drains a host, resumes its links if it has room again, and schedules its timer.
     pub(super) fn drain(&mut self, node: usize) {
         self.read_frames(node);
         let full = self.running(node).filter(|it| it.is_full);
@@ -158,7 +157,7 @@ impl World<'_> {
         self.broke("nothing that was not asked for", words);
     }
 
-    /// A frame of a lane was taken: its credit goes back.
+    /// Returns the credit of one frame.
     pub(super) fn taken(&mut self, node: usize, link: LinkId, class: Class) {
         let steady_ms = self.now_at(node).steady_ms;
         let at = self
@@ -180,11 +179,11 @@ impl World<'_> {
         self.heed_registry(node);
     }
 
-    /// A frame goes to its lane.
+    /// Queues a frame on its lane, and shows it to the checkers.
     fn place(&mut self, node: usize, link: LinkId, class: Class, frame: Vec<u8>) {
         let now = self.now_at(node);
         let Some(frame) = self.twisted(node, frame) else {
-            // To its own code it is gone as it should be.
+            // A hostile node dropped the frame. Its peer believes that it was sent.
             if let Some(running) = self.running(node) {
                 running
                     .host
@@ -226,8 +225,7 @@ impl World<'_> {
         }
     }
 
-    /// What the bytes of a frame say that a node puts into a lane. Delegations that nodes signed under before are not
-    /// decoded again.
+    /// Decodes an outgoing frame for the checkers. Known delegations are not decoded again.
     fn seen(&mut self, node: usize, frame: &[u8]) -> Option<(Signed, RelayFields)> {
         if let Some(running) = self.running(node) {
             let own = Arc::clone(running.signer.delegation());
@@ -266,7 +264,7 @@ impl World<'_> {
         self.after(wait_ms, Event::Take(life, class));
     }
 
-    /// A message reaches its application.
+    /// Records that a message has reached its application.
     pub(super) fn handed_over(&mut self, node: usize, signed: Signed) {
         self.counts.dispatched += 1;
         let number = node.to_be_bytes();
@@ -406,7 +404,7 @@ impl World<'_> {
         }
     }
 
-    /// What a receiver without a window does.
+    /// The broken variant without a replay window dispatches a refused duplicate.
     fn maybe_open_window(&mut self, node: usize, refusal: &Refusal) {
         use overlane_core::replay::Refusal::Replay;
         if !self.is_broken(Broken::OpenWindow) {
@@ -425,9 +423,9 @@ impl World<'_> {
         }
     }
 
-    // What happens to a node.
+    // Scheduled events.
 
-    /// A worker has checked a frame.
+    /// Finishes a verification.
     pub(super) fn verified(&mut self, life: Life, mut ticket: VerifyTicket) {
         let swap = self.is_broken(Broken::SwappedAnswers);
         let cache = self.signatures.clone();
@@ -449,7 +447,7 @@ impl World<'_> {
         self.dirty_nodes.insert(life.node);
     }
 
-    /// The store's thread has written a batch, or not.
+    /// Finishes the write of a replay batch, which may fail.
     pub(super) fn written(&mut self, life: Life) {
         let now = self.now_at(life.node);
         let early = self.is_broken(Broken::EarlyRelease);
@@ -500,7 +498,7 @@ impl World<'_> {
         }
     }
 
-    /// A peer is due.
+    /// Fires a peer's timer.
     pub(super) fn wake_node(&mut self, life: Life) {
         if self.living(life).is_none() {
             return;
@@ -570,30 +568,30 @@ impl World<'_> {
         }
     }
 
-    /// How long the node's workers, disk and application still do nothing.
+    /// The remaining time for which the node's workers, disk and application are stalled.
     pub(super) fn idle_ms(&self, node: usize) -> u64 {
         let stalled = self.nodes.get(node).map_or(0, |node| node.stalled_until_ms);
         stalled.saturating_sub(self.now_ms)
     }
 
-    /// How long the node's application still takes nothing.
+    /// The remaining time for which the node's application takes no messages.
     pub(super) fn app_idle_ms(&self, node: usize) -> u64 {
         let idle = self.nodes.get(node).map_or(0, |node| node.idle_until_ms);
         idle.saturating_sub(self.now_ms).max(self.idle_ms(node))
     }
 }
 
-/// What the bytes of a payload frame say they are.
+/// The unverified stream, sequence and digest of a payload frame.
 pub(super) fn signed(frame: &[u8]) -> Option<Signed> {
     let payload = Payload::from_frame(frame).or_else(|_| Payload::from_whole(frame));
     says(payload.ok()?).map(|(signed, _)| signed)
 }
 
-/// What a payload says it is, and how it travels.
+/// The unverified identity and the relay fields of a payload.
 fn says(payload: Payload) -> Option<(Signed, RelayFields)> {
     let relay = *payload.relay();
     let transaction = payload.into_transaction();
-    // A chunk is no message, and has the sequence of the one that it is part of.
+    // A chunk is not a message, and shares the sequence of the message that it belongs to.
     if transaction.data().chunk().is_some() {
         return None;
     }

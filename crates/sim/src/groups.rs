@@ -1,4 +1,4 @@
-//! Groups, and the keeper of groups of each node. The simulated twin of `runtime::groups`.
+//! The simulated groups, and each node's group worker, like `runtime::groups`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,31 +19,31 @@ use super::names::{Act, Broken, BrokenRetention};
 use super::node::seed_of;
 use super::world::{Event, Life, World};
 
-/// Members of a group, its owner among them; one more hosts it and reads nothing.
+/// The members of a group, including its owner. One more node hosts it and cannot read it.
 const MEMBERS: usize = 5;
 
-/// Fewest nodes of a simulation with groups.
+/// The fewest nodes that a simulation with groups needs.
 const NODES_LEAST: usize = 4;
 
-/// A group, and how far its people are with it.
+/// A group, and the progress of its scenario.
 #[derive(Debug)]
 pub(super) struct SimGroup {
-    /// The owner first; the last is removed some time.
+    /// The owner comes first. The last member is eventually removed.
     pub(super) members: Vec<usize>,
     pub(super) host: usize,
     pub(super) ticket: Option<GroupTicket>,
     pub(super) invited: BTreeSet<usize>,
     pub(super) joined: BTreeSet<usize>,
-    /// The revision of the roster that the last member is not on.
+    /// The roster revision that removed the last member.
     pub(super) removed_at: Option<u64>,
-    /// What the last member wrote.
+    /// The last member's posts.
     pub(super) wrote: BTreeSet<EnvelopeId>,
     /// When each post was written, in simulated time.
     pub(super) posted_ms: BTreeMap<EnvelopeId, u64>,
     pub(super) posts: u64,
 }
 
-/// What an application waits for.
+/// The purpose of a pending request.
 #[derive(Debug)]
 pub(super) enum Doing {
     Create(usize),
@@ -56,16 +56,16 @@ pub(super) enum Doing {
     Follow(usize),
 }
 
-/// What a keeper is to hear.
+/// An input of the group worker.
 #[derive(Debug)]
 enum Input {
     Heard(Heard),
-    /// What a hostile host has its keeper hear, of this node.
+    /// A message from this node, as rewritten by a hostile host.
     Misheard(Did, Vec<u8>),
     Ask(AskId, Box<Ask>),
 }
 
-/// What a node's process has of groups.
+/// A node's group worker.
 #[derive(Debug)]
 pub(super) struct GroupRoom {
     pub(super) groups: Groups<LogsStore>,
@@ -74,20 +74,20 @@ pub(super) struct GroupRoom {
     wake_ms: Option<u64>,
     pub(super) doing: BTreeMap<AskId, Doing>,
     next_ask: u64,
-    /// Pages of groups that are being read.
+    /// The posts read so far, by group.
     pub(super) pages: BTreeMap<usize, Vec<Read>>,
-    /// The newest rosters that its application heard of.
+    /// The latest roster revision that the application has seen, by group.
     pub(super) revisions: BTreeMap<GroupId, u64>,
-    /// Questions to each host since it was greeted.
+    /// The reconciliation rounds with each host since its last greeting.
     rounds: BTreeMap<(Did, LogId), u32>,
     now: Now,
     deaf: bool,
-    /// What a broken reader takes for posts.
+    /// The forged posts that a broken reader accepts.
     pub(super) forged: Option<Forged>,
 }
 
 impl GroupRoom {
-    /// Does what waits, and makes it durable.
+    /// Handles the pending inputs and commits.
     fn work(&mut self, now: Now) -> Vec<Effect> {
         self.now = now;
         self.groups.handle_timeout(now);
@@ -114,12 +114,12 @@ impl GroupRoom {
         std::iter::from_fn(|| self.groups.poll_effect()).collect()
     }
 
-    /// The first of its tables that is over its bound.
+    /// Fails with the first table that exceeds its limit.
     pub(super) fn check_bounds(&self) -> Result<(), String> {
         of_groups(&self.groups.numbers())
     }
 
-    /// Notes what is said to a host; says what is wrong with that.
+    /// Counts an outgoing message's reconciliation rounds, and fails if there are too many.
     fn note_said(&mut self, to: Did, data: &Data) -> Result<(), String> {
         match Said::read(data.message().body()) {
             Ok(Said::Greet { log, .. }) => drop(self.rounds.insert((to, log), 0)),
@@ -161,7 +161,7 @@ impl OnDisk for GroupRoom {
 }
 
 impl SimGroup {
-    /// Its log and its members, if that node hosts it and there is something of it.
+    /// Its log and members, if it has been created and `node` hosts it.
     pub(super) fn hosted_by(&self, node: usize) -> Option<(LogId, &[usize])> {
         let ticket = self.ticket.as_ref().filter(|_| self.host == node)?;
         Some((LogId::group(ticket.group), &self.members))
@@ -169,7 +169,7 @@ impl SimGroup {
 }
 
 impl World<'_> {
-    /// Chooses the groups and their people.
+    /// Chooses the members and the host of each group.
     pub(super) fn begin_groups(&mut self) {
         if !self.config.has_groups() || self.nodes.len() < NODES_LEAST {
             return;
@@ -209,10 +209,7 @@ impl World<'_> {
         }
     }
 
-    /// Opens a node's store of groups.
-    ///
-    /// # Errors
-    /// As the store says.
+    /// Opens a node's group store, if the simulation has groups.
     pub(super) fn open_groups(&mut self, number: usize) -> Result<Option<LogsStore>, String> {
         let node = self.nodes.get_mut(number);
         match node.filter(|_| self.config.has_groups()) {
@@ -221,10 +218,7 @@ impl World<'_> {
         }
     }
 
-    /// A node that has just started keeps groups.
-    ///
-    /// # Errors
-    /// What the store holds does not read.
+    /// Starts a node's group worker. Fails if the store's contents cannot be read.
     pub(super) fn begin_keeping(
         &mut self,
         number: usize,
@@ -280,9 +274,9 @@ impl World<'_> {
         Ok(())
     }
 
-    // The keeper's thread.
+    // The worker's thread.
 
-    /// The peer has something for a keeper.
+    /// Queues an input from the peer.
     pub(super) fn hear(&mut self, node: usize, heard: Heard) {
         let input = match self.misheard(node, &heard) {
             Some((from, body)) => Input::Misheard(from, body),
@@ -314,7 +308,7 @@ impl World<'_> {
         }
     }
 
-    /// A node's keeper of groups works.
+    /// Runs a round of the group worker.
     pub(super) fn keeper_works(&mut self, life: Life) {
         let node = life.node;
         let now = self.now_at(node);
@@ -349,7 +343,7 @@ impl World<'_> {
         self.dirty_nodes.insert(node);
     }
 
-    /// A keeper is due.
+    /// Fires the group worker's timer.
     pub(super) fn keeper_due(&mut self, life: Life) {
         let now = self.now_at(life.node);
         let room = self.living(life).and_then(|it| it.groups.as_mut());
@@ -420,7 +414,7 @@ impl World<'_> {
         let noted = noted.map(|(room, data)| room.note_said(to, data));
         match data {
             Some(data) => self.report_store(node, Report::Groups(Effect::Say { to, data })),
-            // To its own code it is gone as it should be.
+            // A hostile node dropped the message. Its groups believe that it was sent.
             None => {
                 let result = Ok(());
                 self.hear(node, Heard::Said { to, result });

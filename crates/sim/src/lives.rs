@@ -1,4 +1,4 @@
-//! Nodes that start and stop: in order, killed, without power, and again.
+//! The lifecycle of a node: start, graceful shutdown, kill and power cut.
 
 use super::names::{Broken, Fault};
 use super::node::Running;
@@ -6,9 +6,9 @@ use super::report::Phase;
 use super::weather::Weather;
 use super::world::{Event, Life, World};
 
-/// How long a link's transport may take to find out that its other end is gone.
+/// The longest time that a transport takes to detect a dead peer.
 pub(super) const LINK_DEAD_WITHIN_MS: u64 = 15_000;
-/// How long a node that leaves leaves its links open, for its neighbours to be told: as in a daemon.
+/// How long a shutdown keeps the links open to notify the neighbours.
 const LEAVE_WITHIN_MS: u64 = 100;
 
 impl World<'_> {
@@ -44,7 +44,7 @@ impl World<'_> {
         let scan = match node.store.open() {
             Ok(scan) => scan,
             Err(error) => {
-                // A disk that fails is mended; one that does not must open.
+                // A disk with an injected fault is repaired. A healthy one must open.
                 if !node.store.heal() {
                     let words = format!("node {number}: the store does not open: {error}");
                     self.broke("a store opens after any crash", words);
@@ -102,7 +102,7 @@ impl World<'_> {
         self.dial_all(number);
     }
 
-    /// As with the records: a disk that fails is mended; one that does not must open.
+    /// Retries the start after repairing a faulty disk. A healthy one must open.
     fn logs_do_not_open(&mut self, number: usize, error: &str) {
         let healed = self.nodes.get_mut(number).is_some_and(|node| {
             node.store.kill(None);
@@ -116,7 +116,7 @@ impl World<'_> {
         self.after(wait_ms, Event::Start(number));
     }
 
-    /// A node stops in order.
+    /// Begins a graceful shutdown.
     pub(super) fn leave(&mut self, number: usize) {
         let (life, now) = (self.life(number), self.now_at(number));
         let Some(running) = self.running(number).filter(|it| !it.leaving) else {
@@ -127,11 +127,10 @@ impl World<'_> {
         self.dirty_nodes.insert(number);
         self.ring_lost_a_node();
         self.note_fault("leave", || format!("node {number} stops"));
-        // The neighbours are told first.
         self.after(LEAVE_WITHIN_MS, Event::EndLinks(life));
     }
 
-    /// A node that leaves ends its links.
+    /// Closes the links of a node that is shutting down.
     pub(super) fn end_links(&mut self, life: Life) {
         let Some(running) = self.living(life) else {
             return;
@@ -141,7 +140,7 @@ impl World<'_> {
         self.after(100, Event::Stop(life));
     }
 
-    /// A node that leaves ends once its links are down and its store has everything.
+    /// Finishes a shutdown once the links are down and the host is idle.
     pub(super) fn stop(&mut self, life: Life) {
         let Some(running) = self.living(life) else {
             return;
@@ -172,7 +171,7 @@ impl World<'_> {
         self.after(away_ms, Event::Start(life.node));
     }
 
-    /// A process ends at once, and its system goes on.
+    /// Kills the process. The operating system keeps its unsynced writes.
     pub(super) fn kill(&mut self, number: usize) {
         let handed = self.permille(500);
         let Some(mut running) = self.end_process(number) else {
@@ -197,7 +196,7 @@ impl World<'_> {
         self.after(away_ms, Event::Start(number));
     }
 
-    /// Every node is killed, and starts again this much later.
+    /// Kills every node, and moves all wall clocks forward by `for_ms`.
     pub(super) fn switch_off(&mut self, for_ms: u64) {
         self.note_fault("outage", || format!("all nodes are off for {for_ms} ms"));
         for node in 0..self.nodes.len() {
@@ -207,11 +206,11 @@ impl World<'_> {
             node.clock.ahead_ms += i64::try_from(for_ms).unwrap_or_default();
         }
         self.skipped_ms += for_ms;
-        // Messages that were signed before are offered again, and have expired.
+        // Resent messages from before the outage have expired.
         self.clocks_wrong = true;
     }
 
-    /// A node that is doomed starts to write: its power fails before that is done.
+    /// Schedules a power cut during a write, if the node is doomed.
     pub(super) fn maybe_cut_power(&mut self, life: Life, within_ms: u64) {
         let doomed = self.nodes.get_mut(life.node).map(|it| &mut it.doomed);
         if self.phase == Phase::Faults && doomed.is_some_and(std::mem::take) {
@@ -246,7 +245,7 @@ impl World<'_> {
         self.after(away_ms, Event::Start(number));
     }
 
-    /// The process is gone, and nobody says so to the other ends of its links.
+    /// Removes the process. The other ends of its links find out by timeout.
     fn end_process(&mut self, number: usize) -> Option<Running> {
         let now_ms = self.now_ms;
         let node = self.nodes.get_mut(number)?;
@@ -275,7 +274,7 @@ impl World<'_> {
         Some(running)
     }
 
-    /// A store failed: its node is started again some seconds later.
+    /// Schedules the restart of a node whose store has failed.
     pub(super) fn mend_later(&mut self, life: Life) {
         let wait_ms = self.between(2_000, 20_000);
         self.after(wait_ms, Event::Weather(Weather::Mend(life)));

@@ -1,4 +1,4 @@
-//! A node's stores of mail, of groups and of references: the production stores on disks in memory that crash.
+//! The production stores for mail, groups and references, on simulated disks that can crash.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -14,46 +14,45 @@ use super::check::Kept;
 use super::node::NETWORK;
 use super::store::{crashed, plan};
 
-/// Where a store lies.
 const FOLDER: &str = "/home/logs";
 
-/// Effects after which the disk forgets what no crash can lose.
+/// After this many operations, the disk discards the history that no crash can lose.
 const EFFECTS_KEPT: usize = 256;
 
-/// What a process does on a store of logs.
+/// A worker that owns a store.
 pub(super) trait OnDisk {
-    /// Whether nothing waits to be done, and nothing that was done is in doubt.
+    /// Whether no input is pending, and no write has an unknown outcome.
     fn rests(&self) -> bool;
 
-    /// Does what waits, and tells nobody.
+    /// Commits the pending inputs, and discards their outputs.
     fn finish(&mut self);
 }
 
-/// What outlives the process.
+/// The disk under one store.
 #[derive(Debug, Default)]
 pub(super) struct LogsDisk {
     disk: Disk,
-    /// What the disk held some flushes ago, for one that forgets.
+    /// An older image, to which a forgetful disk reverts.
     earlier: Option<Image>,
     flushes: u64,
-    /// The last process ended with nothing on its way to the store.
+    /// The last process ended without a write in flight.
     pub(super) ended_at_rest: bool,
 }
 
-/// What a node's process has of mail.
+/// A node's mail worker.
 #[derive(Debug)]
 pub(super) struct Mailroom {
     pub(super) keeper: Keeper<LogsStore>,
     pub(super) work: VecDeque<Work>,
-    /// The store's thread is at work, or will be.
+    /// A round is scheduled.
     pub(super) due: bool,
-    /// Transactions of the store that were looked at.
+    /// The store's flush count at the last inspection.
     pub(super) looked_at: Option<u64>,
     pub(super) takes: BTreeMap<TakeId, TransactionDigest>,
     pub(super) next_take: u64,
-    /// Mails on their way, and what they are once they are signed.
+    /// The mails in flight, with their digests once they are signed.
     pub(super) sending: BTreeMap<SendId, Option<TransactionDigest>>,
-    /// A transaction failed. It may be durable all the same, which the next start shows.
+    /// A transaction failed. Only the next start shows whether it is durable.
     in_doubt: bool,
 }
 
@@ -71,7 +70,7 @@ impl Mailroom {
         }
     }
 
-    /// Does what waits, up to so much of it, in one transaction.
+    /// Runs up to `most` pending jobs in one transaction.
     pub(super) fn work(&mut self, most: usize) -> Vec<Told> {
         let mut now_ms = 0;
         for work in self.work.drain(..most.min(self.work.len())) {
@@ -83,7 +82,7 @@ impl Mailroom {
         told
     }
 
-    /// What the store has, if something changed since it was looked at. `None` also of one that failed.
+    /// The stored mails. `None` if nothing has changed since the last call, or the store has failed.
     pub(super) fn look(&mut self) -> Option<BTreeMap<TransactionDigest, Kept>> {
         let inboxes = self.keeper.inboxes();
         let flushes = inboxes.logs().counters().flushes;
@@ -116,28 +115,16 @@ impl OnDisk for Mailroom {
 }
 
 impl LogsDisk {
-    /// Opens the store.
-    ///
-    /// # Errors
-    /// As the store says.
     pub(super) fn open_store(&mut self) -> Result<LogsStore, String> {
         let store = LogsStore::open_on(self.disk.vfs(), Path::new(FOLDER));
         store.map_err(|error| error.to_string())
     }
 
-    /// Opens the store of references.
-    ///
-    /// # Errors
-    /// As the store says.
     pub(super) fn open_references(&mut self) -> Result<RefsStore, String> {
         let store = RefsStore::open_on(self.disk.vfs(), Path::new(FOLDER));
         store.map_err(|error| error.to_string())
     }
 
-    /// Opens what it has of mail.
-    ///
-    /// # Errors
-    /// As the store says.
     pub(super) fn open_mail(
         &mut self,
         own: Did,
@@ -148,7 +135,7 @@ impl LogsDisk {
         keeper.map_err(|error| error.to_string())
     }
 
-    /// Something was written; `forgetful` for a disk that will not have.
+    /// Records a write. A `forgetful` disk may lose it in a power cut.
     pub(super) fn wrote(&mut self, forgetful: bool) {
         self.flushes += 1;
         if forgetful && self.flushes % 32 == 1 {
@@ -159,13 +146,13 @@ impl LogsDisk {
         }
     }
 
-    /// The process ends in order.
+    /// Shuts down gracefully.
     pub(super) fn close(&mut self, mut room: impl OnDisk) {
         room.finish();
         self.ended_at_rest = room.rests();
     }
 
-    /// The process ends at once; the system goes on. What waited may have been `handed` to the platform.
+    /// Kills the process. With `handed`, its pending writes have reached the operating system.
     pub(super) fn kill(&mut self, mut room: impl OnDisk, handed: bool) {
         self.ended_at_rest = room.rests();
         if handed {
@@ -174,7 +161,7 @@ impl LogsDisk {
         self.disk.cut_off(|| drop(room));
     }
 
-    /// The power fails, at some effect of what waited to be written, and else at rest.
+    /// Cuts the power at a random point of the pending writes, if there are any.
     pub(super) fn cut(&mut self, mut room: impl OnDisk, chance: &mut Seeded) {
         self.ended_at_rest = room.rests();
         let from = self.disk.position();
@@ -186,12 +173,12 @@ impl LogsDisk {
         }
     }
 
-    /// The power fails while the store is being opened.
+    /// Cuts the power while the store is being opened.
     pub(super) fn cut_while_opening(&mut self, chance: &mut Seeded) {
         self.cut_while(Self::open_store, chance);
     }
 
-    /// The same of a store of references.
+    /// The same for a reference store.
     pub(super) fn cut_while_opening_references(&mut self, chance: &mut Seeded) {
         self.cut_while(Self::open_references, chance);
     }
@@ -203,12 +190,12 @@ impl LogsDisk {
         self.disk = crashed(&self.disk, from, chance);
     }
 
-    /// Lets a call of the disk fail, soon.
+    /// Makes one of the next disk operations fail.
     pub(super) fn fail(&mut self, chance: &mut Seeded) {
         self.disk.fail(plan(chance));
     }
 
-    /// The disk fails no more; whether it had.
+    /// Removes the injected fault, and returns whether there was one.
     pub(super) fn heal(&mut self) -> bool {
         self.disk.heal()
     }
@@ -221,7 +208,8 @@ mod tests {
     use super::*;
     use overlane_peer::inbox::Job;
 
-    /// A holder that has handed on deletes; told that this failed, it may start without the mail all the same.
+    /// A holder deletes mail after a handoff. If that write fails, the mail may still be gone at the next
+    /// start.
     #[test]
     fn a_process_whose_transaction_failed_does_not_end_at_rest() {
         for fails in [false, true] {

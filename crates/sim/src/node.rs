@@ -1,4 +1,4 @@
-//! A simulated node: what outlives its process, and its process.
+//! A simulated node: its persistent state, and its process.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,7 +36,7 @@ use super::store::SimStore;
 /// The network of every simulation.
 pub(super) const NETWORK: NetworkId = NetworkId(7);
 
-/// One node.
+/// The state that survives a restart.
 #[derive(Debug)]
 pub(super) struct SimNode {
     pub(super) number: usize,
@@ -48,40 +48,40 @@ pub(super) struct SimNode {
     pub(super) mail: LogsDisk,
     pub(super) group_disk: LogsDisk,
     pub(super) refs_disk: LogsDisk,
-    /// What its application shares.
+    /// The objects that its application shares.
     pub(super) offered: Vec<Offered>,
-    /// How often it was started.
+    /// The number of times that it has started.
     pub(super) life: u32,
     /// `None` while it is down.
     pub(super) running: Option<Running>,
-    /// When it went down last.
+    /// When it last went down.
     pub(super) down_since_ms: Option<u64>,
     /// The nodes it keeps a link to.
     pub(super) wanted: BTreeMap<usize, Wanted>,
-    /// What its last life's store held when it started.
+    /// The contents of its replay store at the last start.
     pub(super) last_scan: Option<Scan>,
-    /// Until when its application takes nothing.
+    /// Its application takes no messages until this time.
     pub(super) idle_until_ms: u64,
-    /// Until when its workers, its disk and its application do nothing.
+    /// Its workers, disk and application are stalled until this time.
     pub(super) stalled_until_ms: u64,
-    /// Its power fails while it next writes to its store.
+    /// Its power fails during its next write.
     pub(super) doomed: bool,
-    /// What it sent last, by destination: what an application offers again that is not sure.
+    /// Its latest signed messages by destination, which an unsure application resends.
     pub(super) recent: BTreeMap<Did, VecDeque<Bytes>>,
-    /// Its store failed in this life.
+    /// A store has failed since the last start.
     pub(super) store_failed: bool,
     /// It was restored from a backup, so its replay store has a fence.
     pub(super) restored: bool,
     pub(super) next_number: u64,
-    /// When it last had nothing on its way.
+    /// When it was last idle.
     pub(super) settled_ms: u64,
 }
 
-/// A node that another keeps a link to.
+/// The redial state of a configured peer.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
     pub(super) backoff: Redial,
-    /// A dial is under way, or will be.
+    /// A dial is running or scheduled.
     pub(super) dialling: bool,
 }
 
@@ -92,51 +92,49 @@ pub(super) struct Running {
     pub(super) signer: Arc<Signer>,
     pub(super) registry: Registry<SimHandle>,
     pub(super) guard: OfferGuard,
-    /// Which end of which simulated link each of its links is.
+    /// The simulated link end behind each of its links.
     pub(super) links: BTreeMap<LinkId, EndId>,
-    /// Who is or was at the other end of each of its links of this life.
+    /// The remote node of every link since the start, including closed ones.
     pub(super) far: BTreeMap<LinkId, usize>,
     pub(super) jobs: BTreeMap<VerifyTicket, VerifyJob>,
-    /// Ends of its links have events that it did not take, as too many checks are out.
+    /// It has stopped reading its links, because too many verifications are outstanding.
     pub(super) is_full: bool,
-    /// Batches on their way to the store: one, unless a mutant releases early.
+    /// The batches in flight: one, unless a broken variant releases early.
     pub(super) writing: VecDeque<Batch>,
     /// Dispatched messages that the application has not taken.
     pub(super) waiting: [VecDeque<PlaceId>; Class::ALL.len()],
-    /// When it is next woken, if it is.
+    /// When its timer is scheduled.
     pub(super) wake_ms: Option<u64>,
-    /// Stops in order: no new work, and an end once its links are down.
+    /// It is shutting down gracefully, and takes no new work.
     pub(super) leaving: bool,
     pub(super) next_send: u64,
     pub(super) asked: BTreeMap<SendId, Asked>,
-    /// Its keeper of mail, if it has one.
     pub(super) mail: Option<Mailroom>,
-    /// Its keeper of groups, if it has one.
     pub(super) groups: Option<GroupRoom>,
-    /// Its store of references, if it has one, and what its application does with them.
+    /// Its reference store, and the state of the application that uses it.
     pub(super) refs: Option<RefsRoom>,
-    /// Its outbox and receive queue, if it has them.
+    /// Its outbox and receive queue.
     pub(super) queues: Option<Worker>,
-    /// Offers on their way by the ring.
+    /// Its offers in flight through the ring.
     pub(super) dials: BTreeMap<AskId, RingDial>,
     pub(super) next_ask: u64,
-    /// Until when it takes nothing of what it is sent, as a hostile node, and what it so kept back.
+    /// A hostile node withholds all credit until this time. `withheld` lists that credit.
     pub(super) mute_until_ms: u64,
     pub(super) withheld: Vec<(LinkId, Class)>,
-    /// Ends of links whose session the registry ended.
+    /// The link ends that the registry has closed.
     pub(super) ended: Ended,
 }
 
-/// What a send was asked for.
+/// A send that awaits its result.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Asked {
     pub(super) to: usize,
     pub(super) again: bool,
-    /// How often the way was congested for what it is sent in place of.
+    /// How many earlier attempts met congestion.
     pub(super) congested: u8,
 }
 
-/// One end of a simulated link.
+/// A simulated link and one of its two sides.
 pub(super) type EndId = (usize, usize);
 
 type Ended = Rc<RefCell<Vec<(EndId, bool, EndReason)>>>;
@@ -170,8 +168,8 @@ impl Handle for SimHandle {
 }
 
 impl SimNode {
-    /// A node that was never started, with a disk that is `forgetful` or not; `None` for a seed that makes no
-    /// account.
+    /// A node that has not started yet. A `forgetful` disk loses synced writes. `None` if the random key is
+    /// invalid.
     pub(super) fn new(
         number: usize,
         forgetful: bool,
@@ -215,7 +213,7 @@ impl SimNode {
         })
     }
 
-    /// Starts the process over what its store holds.
+    /// Starts the process from a scan of its replay store.
     pub(super) fn start(&mut self, scan: Scan, at_ms: u64, chance: &mut Seeded) -> Option<()> {
         self.clock.started_ms = at_ms;
         let now = self.clock.now(at_ms);
@@ -255,17 +253,16 @@ impl SimNode {
         Some(())
     }
 
-    /// What opens what is sealed to its account.
+    /// Its account's decryption key.
     pub(super) fn sealing(&self) -> Option<SealingSecret> {
         SealingSecret::of_account(&self.account)
     }
 
-    /// Its account's public key.
     pub(super) fn key(&self) -> AccountKey {
         self.account.key().clone()
     }
 
-    /// Draws another delegatee, as a node does whose delegation is due.
+    /// Rotates the delegatee if that is due.
     pub(super) fn rotate(&mut self, at_ms: u64, chance: &mut Seeded) -> Option<()> {
         let now_ms = self.clock.now(at_ms).wall_ms;
         let life = self.running.as_ref()?.signer.delegation().life();
@@ -281,7 +278,7 @@ impl SimNode {
             .then_some(())
     }
 
-    /// Its account's signer under another delegatee.
+    /// A signer with a new delegatee.
     pub(super) fn signer(&self, now_ms: u64, chance: &mut Seeded) -> Option<Signer> {
         let delegatee = Delegatee::from_seed(seed_of(chance));
         let signer = delegated(&self.account, delegatee, NETWORK, now_ms)?;
@@ -296,7 +293,7 @@ impl SimNode {
     }
 }
 
-/// A signer for this account, from now on.
+/// A signer whose delegation starts at `now_ms`.
 pub(super) fn delegated(
     account: &Account,
     delegatee: Delegatee,
@@ -312,7 +309,6 @@ pub(super) fn delegated(
     Signer::new(delegatee, delegation).ok()
 }
 
-/// Thirty-two drawn bytes.
 pub(super) fn seed_of(chance: &mut Seeded) -> Zeroizing<[u8; 32]> {
     let mut seed = Zeroizing::new([0; 32]);
     for bytes in seed.chunks_mut(8) {

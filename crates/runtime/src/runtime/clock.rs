@@ -1,28 +1,26 @@
-//! The clocks of the process, read in one place.
+//! The wall clock and the monotonic clock of the process.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use overlane_peer::Now;
 use tokio::time::{Duration, Instant};
 
-/// Stands for an instant that the platform cannot name.
+/// Substitutes for a deadline that overflows an `Instant`.
 const FAR: Duration = Duration::from_secs(86_400);
 
-/// Reads both clocks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     started: Instant,
 }
 
 impl Clock {
-    /// A clock whose monotonic milliseconds count from now.
+    /// Starts the monotonic clock at zero.
     pub(crate) fn start() -> Self {
         Self {
             started: Instant::now(),
         }
     }
 
-    /// This instant by both clocks.
     pub(crate) fn now(&self) -> Now {
         Now {
             wall_ms: Self::wall_ms(),
@@ -37,8 +35,7 @@ impl Clock {
             .map_or(0, millis)
     }
 
-    /// When the monotonic clock reads `steady_ms`; an instant past what the platform can name is
-    /// never reached, so any later one stands for it.
+    /// The instant at which the monotonic clock reads `steady_ms`.
     pub(crate) fn at(&self, steady_ms: u64) -> Instant {
         let at = self.started.checked_add(Duration::from_millis(steady_ms));
         at.unwrap_or_else(|| Instant::now() + FAR)

@@ -1,8 +1,7 @@
-//! Links by way of the ring: offers that go out and come in as control messages.
+//! Overlay signalling: link offers and answers travel through the ring as control messages.
 //!
-//! A dial makes the offer, has the driver ask for an answer, and goes on as any dial does: who is at the
-//! other end is proved by its signature and DTLS, whoever carried the two. Tasks hold the driver's
-//! inbox weakly, so that none keeps a node running.
+//! Signatures and DTLS authenticate the other end, so the nodes that forward them need no trust. Tasks hold
+//! the driver's channel weakly, so that none keeps a node running.
 
 use overlane_core::ring::RingError;
 use overlane_core::signal::Source;
@@ -15,7 +14,6 @@ use tokio::sync::{mpsc, oneshot};
 use super::driver::{Command, DialReply};
 use crate::diagnosis::{Observer, REPLACED};
 
-/// Has offers brought to their nodes.
 #[derive(Clone)]
 pub(crate) struct Courier {
     links: Links,
@@ -36,8 +34,7 @@ impl Courier {
         }
     }
 
-    /// Dials the node of this account by way of the ring. The peer hears of it as a link, or as one
-    /// that could not be had.
+    /// Dials a node through the ring. The host learns of the new link, or of the failure.
     pub(crate) fn dial(&self, peer: Did, reply: Option<DialReply>) {
         let courier = self.clone();
         tokio::spawn(async move {
@@ -63,7 +60,7 @@ impl Courier {
         });
     }
 
-    /// Answers an offer that `by` brought from `from`.
+    /// Answers an offer from `from`, which the linked node `by` forwarded.
     pub(crate) fn answer(&self, offer: OfferId, from: Did, by: Did, bytes: Vec<u8>) {
         let courier = self.clone();
         tokio::spawn(async move {
@@ -94,7 +91,6 @@ impl Courier {
 
     async fn tell(&self, command: Command) {
         if let Some(commands) = self.commands.upgrade() {
-            // A driver that ended needs to hear nothing.
             let _ = commands.send(command).await;
         }
     }

@@ -1,4 +1,4 @@
-//! The task that drives a peer: every event goes in here, every effect is done from here.
+//! The task that owns the [`Host`], feeds it inputs and carries out its outputs.
 
 mod clock_steps;
 mod outages;
@@ -43,26 +43,23 @@ use crate::refs::{Dropped, ReferenceError, STALE_HANDLE, SendBlocks};
 use crate::store_times::StoreWatch;
 use crate::watch::Teller;
 
-/// How often it is looked whether the delegatee is due for rotation.
+/// How often to check whether the delegatee is due for rotation.
 const ROTATION_CHECK: Duration = Duration::from_secs(60);
 
-/// How long the word that this node leaves the ring may take to its lanes, where a neighbour takes
-/// none. What is in a lane is waited for as the links close: until its FIN is answered.
+/// How long a shutdown waits to queue its leave notice on a full lane. Closing a link then waits until the
+/// queued frames and the FIN are acknowledged.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
-/// How long, once every link is down, what has no way any more is waited for: nobody brings it one.
+/// How long a shutdown waits for sends without a route, once every link is down.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 
-/// The reply to a send.
 pub(crate) type SendReply = oneshot::Sender<Result<Receipt, SendError>>;
 
-/// The reply to a question to another node.
 pub(crate) type AskReply = oneshot::Sender<Result<RingAnswer, RingError>>;
 
-/// The reply to a dial by way of the ring.
 pub(crate) type DialReply = oneshot::Sender<Result<LinkUp, LinkError>>;
 
-/// The reply to a send that was to be delivered or held, after its own.
+/// Follows the [`SendReply`], once the message is delivered or held as mail.
 pub(crate) type ArrivedReply = oneshot::Sender<Result<Arrived, InboxError>>;
 
 /// How much of a message has been queued on a link.
@@ -74,55 +71,51 @@ pub struct Progress {
     pub total_bytes: u64,
 }
 
-/// What a node has sent. It waits for nobody on its way to the driver: how much of it there can be is
-/// bounded by the places.
+/// A send for the driver. The channel is unbounded, because each send holds a permit.
 pub(crate) enum Posted {
-    /// Sign and send.
     Send(SendId, Outgoing, Option<watch::Sender<Progress>>, Awaited),
-    /// Sign and send, and have it delivered or held.
+    /// Sends, and falls back to mail.
     SendOrHold(SendId, Outgoing, Awaited, ArrivedReply),
-    /// Offer signed bytes again, to their destination or by way of another peer.
+    /// Resends signed bytes to their destination, optionally via another peer.
     Offer(SendId, Bytes, Option<Did>, Awaited),
-    /// Sign without sending.
+    /// Signs without sending.
     Sign(SendId, Outgoing, Awaited),
-    /// Offer signed bytes, and have them delivered or held.
+    /// Resends signed bytes, and falls back to mail.
     OfferOrHold(SendId, Bytes, Awaited, ArrivedReply),
-    /// Take a send back, if it has not left.
+    /// Cancels a send that has not left yet.
     Cancel(SendId),
 }
 
-/// Who waits for the result of a send, and its place until then.
+/// The caller of a send, and the permit that it holds until the result.
 pub(crate) struct Awaited {
     pub(crate) reply: SendReply,
     pub(crate) place: Place,
 }
 
-/// Who waits for a receipt.
 pub(crate) type ReceiptReply = oneshot::Sender<ReceivedReceipt>;
 
-/// What a node asks its driver.
+/// A request from a `Node` handle.
 pub(crate) enum Command {
-    /// Ask another node by way of the ring.
+    /// Sends a request to another node through the ring.
     Ask(Ask, AskReply),
-    /// Have a link to this node made by way of the ring.
+    /// Dials a node through the ring.
     Dial(Did, DialReply),
     /// Calls the host on the driver's task.
     Host(HostCall),
-    /// Ask for something about references.
     References(Box<Request>),
-    /// Send parts of a shared file.
+    /// Sends blocks of a shared file.
     Blocks(SendBlocks),
     /// Takes this mail from custody, or else the oldest.
     TakeMail(Option<TransactionDigest>, TakeReply),
-    /// Ask the destination of a transaction for its receipt; who asked before for the same waits no more.
+    /// Requests a transaction's receipt. It replaces an earlier request for the same one.
     Receipt(Admission, ReceiptReply),
-    /// Wait for it no longer.
+    /// Cancels that request.
     NoReceipt(Admission),
-    /// Sign with another delegatee from now on.
+    /// Rotates the delegatee.
     Rotate(oneshot::Sender<Result<(), NodeError>>),
-    /// Sign with this from now on, which an account that is kept elsewhere signed for.
+    /// Installs a signer that an offline account has delegated to.
     Renew(Box<Signer>, oneshot::Sender<Result<(), NodeError>>),
-    /// End everything in order.
+    /// Shuts down gracefully.
     Shutdown(oneshot::Sender<()>),
 }
 
@@ -134,7 +127,7 @@ impl Command {
     }
 }
 
-/// What comes to the driver from the rest of the node.
+/// The driver's input channels.
 pub(crate) struct Inbox {
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) posted: mpsc::UnboundedReceiver<Posted>,
@@ -145,7 +138,6 @@ pub(crate) struct Inbox {
     pub(crate) dropped: mpsc::UnboundedReceiver<Dropped>,
 }
 
-/// The driver's hands.
 pub(crate) struct Driver {
     pub(crate) host: Host,
     pub(crate) clock: Clock,
@@ -170,24 +162,23 @@ pub(crate) struct Driver {
     pub(crate) refs: Hands,
     pub(crate) mail: MailHands,
     pub(crate) neighbours: Neighbours,
-    /// Ends once the last of them is kept.
+    /// The task that saves the neighbours. It ends after the last save.
     pub(crate) keeping: Option<JoinHandle<()>>,
     pub(crate) replies: BTreeMap<SendId, Awaited>,
-    /// Who watches how far a large message came.
+    /// The progress watchers of large sends.
     pub(crate) progress: BTreeMap<SendId, watch::Sender<Progress>>,
-    /// Frames of a lane that were taken and whose link was not told yet.
+    /// Credit that has not been returned to the links yet, in frames.
     pub(crate) taken: Vec<(LinkId, Class, usize)>,
 }
 
-/// A shutdown under way: the neighbours are told, then every link closes once they have what is in
-/// its lanes.
+/// A graceful shutdown: the node notifies its neighbours, then drains and closes every link.
 struct Closing {
-    /// When the links close, whoever was not told.
+    /// When the links close even if a neighbour has not been notified.
     until: Instant,
     /// Resolves once every link is down; `None` before they close.
     links: Option<oneshot::Receiver<()>>,
     links_down: bool,
-    /// When what has no way any more is given up; set once every link is down.
+    /// When sends without a route are dropped. Set once every link is down.
     settled_by: Option<Instant>,
     replies: Vec<oneshot::Sender<()>>,
 }
@@ -203,14 +194,14 @@ impl Closing {
         }
     }
 
-    /// What is asked of a node that ends is given up at once: the links wait for those who ask.
+    /// Drops other commands at once: closing the links waits for the tasks that sent them.
     fn handle_command(&mut self, command: Option<Command>) {
         if let Some(Command::Shutdown(reply)) = command {
             self.replies.push(reply);
         }
     }
 
-    /// When there is something to do that nothing else wakes the driver for.
+    /// The next deadline of the shutdown.
     fn due(&self) -> Option<Instant> {
         if self.links.is_none() {
             return Some(self.until);
@@ -218,12 +209,12 @@ impl Closing {
         self.settled_by
     }
 
-    /// Whether all has been waited for that may still come.
+    /// Whether the wait for sends without a route is over.
     fn waited(&self) -> bool {
         self.settled_by.is_some_and(|by| Instant::now() >= by)
     }
 
-    /// Closes the links, if it is time.
+    /// Closes the links once the neighbours are notified or the deadline has passed.
     fn go_on(&mut self, has_left: bool, links: &Links) {
         if self.links_down && self.settled_by.is_none() {
             self.settled_by = Some(Instant::now() + SETTLE_MAX);
@@ -245,7 +236,7 @@ impl Closing {
 }
 
 impl Driver {
-    /// Drives the peer until the node is shut down, or nobody holds it any more.
+    /// Runs until the node is shut down or its last handle is dropped.
     pub(crate) async fn run(mut self, mut inbox: Inbox) {
         let mut rotation = interval(ROTATION_CHECK);
         rotation.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -269,7 +260,7 @@ impl Driver {
                 Some(output) = inbox.stored.recv() => self.handle_stored(output),
                 Some(worked) = inbox.worked.recv() => {
                     self.handle_worked(worked);
-                    // What is there already shares the next batch.
+                    // Results that are ready share the next batch.
                     while let Ok(worked) = inbox.worked.try_recv() {
                         self.handle_worked(worked);
                     }
@@ -314,13 +305,13 @@ impl Driver {
         self.finish(closing, inbox.commands).await;
     }
 
-    /// A command came, or nobody is left who could give one: whether the node is to end.
+    /// Handles a command, or with `None` the drop of the last handle. Returns the shutdown that this
+    /// starts, if any.
     fn handle_asked(&mut self, command: Option<Command>, inbox: &mut Inbox) -> Option<Closing> {
-        // What the application took before it asked is counted in the answer.
+        // The answer must reflect earlier acknowledgements, sends and store reports.
         while let Ok(taken) = inbox.taken.try_recv() {
             self.handle_taken(&taken);
         }
-        // So is what was sent before, and what the stores reported.
         while let Ok(posted) = inbox.posted.try_recv() {
             self.handle_posted(posted);
         }
@@ -485,7 +476,7 @@ impl Driver {
                 let renewed = self.identity.renew(*signer);
                 let _ = reply.send(renewed.and_then(|signer| self.sign_with(signer)));
             }
-            // Taken where it comes in.
+            // The caller handles it.
             Command::Shutdown(_) => {}
         }
     }
@@ -541,7 +532,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Where those that are linked take offers, for the next time that this node knows nobody.
+    /// Records the addresses of linked nodes, for the next time that this node has no links.
     fn note_neighbours(&self) {
         let links = self.links.status().into_iter();
         let listening: BTreeMap<Did, Neighbour> = links
@@ -557,7 +548,7 @@ impl Driver {
         let ring = self.host.ring();
         let needed = ring.map(|ring| ring.needs()).unwrap_or_default();
         let needed = needed.iter().filter_map(|did| listening.get(did));
-        // Who is named twice counts where it comes first.
+        // The ring's neighbours come first; duplicates keep their first position.
         self.neighbours
             .note(needed.chain(listening.values()).copied());
     }
@@ -568,8 +559,8 @@ impl Driver {
         due.map_or(deadline, |due| deadline.min(due))
     }
 
-    /// Whether nothing holds up the end any more: all is settled, or what is left has no way, is not on
-    /// its way to a store, and was waited for.
+    /// Whether the shutdown can finish: the host is idle, or everything is durable and only sends without a
+    /// route remain.
     fn may_end(&self, closing: &Closing) -> bool {
         if !closing.links_down {
             return false;
@@ -602,7 +593,7 @@ impl Driver {
         self.store_watch.gathered(self.host.engine().gathered());
     }
 
-    /// A frame was taken: its link is told once what else is to be done is done, of all together.
+    /// Counts a frame's credit, which is returned in one call per lane after the outputs are drained.
     fn note_taken(&mut self, link: LinkId, class: Class) {
         let mut noted = self.taken.iter_mut();
         match noted.find(|noted| (noted.0, noted.1) == (link, class)) {
@@ -677,7 +668,7 @@ impl Driver {
                     self.mail.not_sent(id);
                 }
                 if let Some(Awaited { reply, place }) = self.replies.remove(&id) {
-                    // Whoever asked may have gone: it abandoned only its wait.
+                    // A caller that stopped waiting has not cancelled its send.
                     let _ = reply.send(result);
                     drop(place);
                 }
@@ -720,7 +711,6 @@ impl Driver {
             }),
             _ => {}
         }
-        // Nobody may be watching.
         let _ = self.events.send(event);
     }
 
@@ -734,7 +724,7 @@ impl Driver {
         }
         self.messages.close();
         let mut replies = closing.map(|closing| closing.replies).unwrap_or_default();
-        // Who asked for the end while it came is told of it as well; nobody can ask any more.
+        // Callers that requested the shutdown meanwhile are answered too.
         commands.close();
         while let Some(command) = commands.recv().await {
             if let Command::Shutdown(reply) = command {

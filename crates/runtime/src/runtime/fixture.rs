@@ -1,4 +1,4 @@
-//! Frames for the tests of the runtime's parts.
+//! Signers and frames for the runtime's unit tests.
 
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::transaction::{Data, Draft, Message, Payload, RelayFields, Transaction};
@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 pub(super) const NETWORK: NetworkId = NetworkId(7);
 
-/// What is issued now and lives ten minutes.
+/// A lifetime of ten minutes.
 pub(super) fn life(issued_ms: u64) -> Life {
     Life {
         issued_ms,
@@ -30,12 +30,12 @@ pub(super) fn signer(now_ms: u64) -> Signer {
     Signer::new(delegatee, delegation.verify(&context).unwrap()).unwrap()
 }
 
-/// A control message of this signer to itself.
+/// A control message from this signer to itself.
 pub(super) fn frame(signer: &Signer, life: Life) -> Vec<u8> {
     frame_of(signer, life, 1)
 }
 
-/// The control message of this signer to itself that has this sequence.
+/// Like [`frame`], with this sequence number.
 pub(super) fn frame_of(signer: &Signer, life: Life, sequence: u64) -> Vec<u8> {
     let data = Data::parse(to_vec(&Message::Control(b"work"))).unwrap();
     let destination = signer.did();

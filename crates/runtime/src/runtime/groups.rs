@@ -19,7 +19,7 @@ use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, Worker};
 use crate::error::NodeError;
 
-/// Requests about groups that a node has taken and not answered; more wait in their callers.
+/// The most requests in flight to the worker. Further callers wait.
 const GROUP_ASKS_MAX: usize = 2 * ASKS_WAITING_MAX;
 
 /// An input of the groups worker.
@@ -37,7 +37,7 @@ pub(crate) enum GroupInput {
     ),
 }
 
-/// A request about groups, and who waits for its answer.
+/// A request and the channel for its reply.
 pub(crate) struct GroupAsk {
     ask: Ask,
     /// The idempotency key of a post.
@@ -45,14 +45,12 @@ pub(crate) struct GroupAsk {
     reply: oneshot::Sender<Result<Reply, GroupsError>>,
 }
 
-/// What a node's user says of its groups.
+/// The builder's settings for groups.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GroupSettings {
-    /// How long a host may be gone.
+    /// How long a host may be offline before a member fails over.
     pub(crate) host_gone: Duration,
-    /// How much of each log is kept.
     pub(crate) retention: Retention,
-    /// Whether the node is a leaf.
     pub(crate) leaf: bool,
 }
 
@@ -66,7 +64,7 @@ impl Default for GroupSettings {
     }
 }
 
-/// Opens the groups of a store, on the thread that is to have it.
+/// Opens a group store on its worker's thread.
 pub(crate) type OpenGroups = Box<
     dyn FnOnce(
             Own,
@@ -77,7 +75,7 @@ pub(crate) type OpenGroups = Box<
         + Send,
 >;
 
-/// What opens the groups that `store` holds.
+/// Erases the type of `store`.
 pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
     Box::new(move |own, events, settings, now| {
         let mut groups = Groups::open(store, own, now)?;
@@ -94,7 +92,7 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
     })
 }
 
-/// The way to a node's groups.
+/// The client of the groups worker.
 pub(crate) struct GroupDoor {
     worker: Option<Worker<GroupInput>>,
     asks: Semaphore,

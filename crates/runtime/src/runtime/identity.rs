@@ -1,4 +1,4 @@
-//! What a node signs with: its account, and the delegatee that is rotated.
+//! A node's account, and the rotating delegatee that signs for it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,6 @@ use zeroize::Zeroizing;
 use super::clock::Clock;
 use crate::error::NodeError;
 
-/// Who a node speaks for, and the signer that speaks for it now.
 pub(crate) struct Identity {
     own: Own,
     network: NetworkId,
@@ -31,14 +30,14 @@ pub(crate) struct Identity {
 }
 
 enum Own {
-    /// The account itself, which signs for each delegatee that follows.
+    /// The account's key is here, and signs each new delegation.
     Account { account: Box<Account>, ttl_ms: u64 },
-    /// An account that is kept elsewhere: what it signed is all there is of it.
+    /// The account is offline. The node has only its public key and a delegation.
     Delegated(Box<AccountKey>),
 }
 
-/// Numbers nobody can foresee, none twice: a keyed hash of a counter, under a key drawn at the
-/// start. So only the start can fail for want of randomness.
+/// Unique, unpredictable nonces: a keyed hash of a counter. The key is drawn at startup, so nothing fails
+/// later for lack of randomness.
 struct Nonces {
     key: Zeroizing<[u8; 32]>,
     drawn: AtomicU64,
@@ -46,9 +45,6 @@ struct Nonces {
 
 impl Identity {
     /// An identity with a fresh delegatee.
-    ///
-    /// # Errors
-    /// [`NodeError::Random`], [`NodeError::Delegation`].
     pub(crate) fn new(
         account: Account,
         network: NetworkId,
@@ -63,10 +59,7 @@ impl Identity {
         Self::of(Own::Account { account, ttl_ms }, network, signer, sealing)
     }
 
-    /// An identity of an account that is kept elsewhere.
-    ///
-    /// # Errors
-    /// [`NodeError::Random`]; [`NodeError::NotDelegated`]: what the account signed does not count here and now.
+    /// The identity of an offline account. Fails unless the delegation is valid now and on this network.
     pub(crate) fn delegated(
         signer: Signer,
         sealing: SealingSecret,
@@ -98,12 +91,10 @@ impl Identity {
         })
     }
 
-    /// The account's place.
     pub(crate) fn did(&self) -> Did {
         self.account().did()
     }
 
-    /// The account's public key.
     pub(crate) fn account(&self) -> &AccountKey {
         match &self.own {
             Own::Account { account, .. } => account.key(),
@@ -111,8 +102,8 @@ impl Identity {
         }
     }
 
-    /// What opens what is sealed to the account's own key; `None` for an account of a kind that has no such
-    /// key, and for one that is kept elsewhere.
+    /// The decryption key derived from the account's key. `None` if the account is offline, or its key type
+    /// has none.
     pub(crate) fn sealing_secret(&self) -> Option<SealingSecret> {
         match &self.own {
             Own::Account { account, .. } => SealingSecret::of_account(account),
@@ -120,44 +111,39 @@ impl Identity {
         }
     }
 
-    /// The network signed for.
     pub(crate) fn network(&self) -> NetworkId {
         self.network
     }
 
-    /// 32 bytes that nobody can foresee, never the same twice.
     pub(crate) fn nonce(&self) -> [u8; 32] {
         let drawn = self.nonces.drawn.fetch_add(1, Ordering::Relaxed);
         *blake3::keyed_hash(&self.nonces.key, &drawn.to_le_bytes()).as_bytes()
     }
 
-    /// What opens messages sealed to the account.
+    /// The key that opens messages sealed to this node.
     pub(crate) fn sealing(&self) -> Arc<SealingSecret> {
         Arc::clone(&self.sealing)
     }
 
-    /// What one message is sealed with.
+    /// The randomness for sealing one message.
     pub(crate) fn seal_seed(&self) -> SealSeed {
         SealSeed::new(Zeroizing::new(self.nonce()))
     }
 
-    /// A transaction's own name.
+    /// A random transaction id.
     pub(crate) fn tx_id(&self) -> TxId {
         let [name @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] = self.nonce();
         TxId(name)
     }
 
-    /// What signs now.
+    /// The current signer.
     pub(crate) fn signer(&self) -> Arc<Signer> {
         let signer = self.signer.read().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(&signer)
     }
 
-    /// Draws another delegatee and delegates to it; it signs from now on.
-    ///
-    /// # Errors
-    /// As [`new`](Self::new); [`NodeError::Delegated`] where the account is kept elsewhere. What signed before
-    /// still does.
+    /// Delegates to a new key, and signs with it from now on. Fails if the account is offline. After an
+    /// error, the old signer stays.
     pub(crate) fn rotate(&self) -> Result<Arc<Signer>, NodeError> {
         let Own::Account { account, ttl_ms } = &self.own else {
             return Err(NodeError::Delegated);
@@ -168,11 +154,11 @@ impl Identity {
         Ok(fresh)
     }
 
-    /// Signs with this from now on: what the account, which is kept elsewhere, signed for since.
+    /// Installs a signer that the offline account has delegated to. After an error, the old signer stays.
     ///
     /// # Errors
-    /// [`NodeError::OtherAccount`]: it is of another account or network, or this node has its account's own key;
-    /// [`NodeError::NotDelegated`]: it does not count now. What signed before still does.
+    /// [`NodeError::OtherAccount`] for another account or network, or if the account's key is here;
+    /// [`NodeError::NotDelegated`] if the delegation is not valid now.
     pub(crate) fn renew(&self, fresh: Signer) -> Result<Arc<Signer>, NodeError> {
         let delegation = fresh.delegation();
         let same = match &self.own {
@@ -190,18 +176,12 @@ impl Identity {
         Ok(fresh)
     }
 
-    /// Opens what is sealed to this account.
-    ///
-    /// # Errors
-    /// [`SealError`]
+    /// Decrypts a message that is sealed to this node.
     pub(crate) fn open(&self, context: &SealContext, sealed: &[u8]) -> Result<Data, SealError> {
         seal::open(&self.sealing, context, sealed)
     }
 
-    /// So many sealed items for this account, by one that was made for them and is forgotten.
-    ///
-    /// # Errors
-    /// [`NodeError::Random`], [`NodeError::Delegation`].
+    /// Creates `count` sealed mails to this node from a throwaway account.
     pub(crate) fn probes(
         &self,
         count: usize,
@@ -250,12 +230,12 @@ impl Identity {
         (0..count).map(one).collect()
     }
 
-    /// Whether the account of this node is here to sign for delegatees.
+    /// Whether the account's key is here to sign delegations.
     pub(crate) fn renews_itself(&self) -> bool {
         matches!(self.own, Own::Account { .. })
     }
 
-    /// Whether another delegatee is due, which the account of this node could sign for.
+    /// Whether the delegatee is due for rotation, and the node can rotate it.
     pub(crate) fn is_rotation_due(&self, wall_ms: u64) -> bool {
         self.renews_itself() && is_rotation_due(self.signer().delegation().life(), wall_ms)
     }
@@ -308,8 +288,8 @@ mod tests {
 
     use super::*;
 
-    /// A node that starts under a clock ahead of time is refused by all others, as from the future,
-    /// until it signs under a delegation of now.
+    /// Other nodes refuse a delegation that was issued under a fast clock, so it is replaced once the clock
+    /// is corrected.
     #[test]
     fn a_delegation_from_the_future_is_followed_by_one_of_now() {
         let life = Life {

@@ -15,7 +15,7 @@ use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use crate::error::NodeError;
 
-/// A keeper of mail, whatever its store is.
+/// The mail machine, with the type of its store erased.
 trait AnyKeeper: Send {
     fn handle(&mut self, work: Work, now: Now);
     fn flush(&mut self, now_ms: u64) -> Vec<Told>;
@@ -44,7 +44,7 @@ impl<S: LogStore + Send> AnyKeeper for Keeper<S> {
     }
 }
 
-/// Whose mail it is, and how much is kept.
+/// The owner and the limits of a mail store.
 #[derive(Debug, Clone)]
 pub(crate) struct Whose {
     pub(crate) network: NetworkId,
@@ -57,7 +57,7 @@ pub(crate) struct Whose {
 
 type Opened = Result<Box<dyn AnyKeeper>, String>;
 
-/// A store of mail that is opened on its thread.
+/// A mail store that is opened on its worker's thread.
 pub(crate) struct InboxStore(Box<dyn FnOnce(Whose) -> Opened + Send>);
 
 impl InboxStore {
@@ -172,7 +172,7 @@ fn stopped() -> String {
     "the mail store stopped during a request".to_owned()
 }
 
-/// Who waits for what became of mail.
+/// The callers that wait for mail results.
 #[derive(Default)]
 pub(crate) struct MailHands {
     takes: BTreeMap<TakeId, TakeReply>,
@@ -198,14 +198,13 @@ impl MailHands {
         self.arrivals.insert(id, reply);
     }
 
-    /// A send that was to be delivered or held failed: nothing more comes of it.
+    /// A send failed, so no delivery result will follow.
     pub(crate) fn not_sent(&mut self, id: SendId) {
         self.arrivals.remove(&id);
     }
 
     pub(crate) fn do_effect(&mut self, effect: Effect) {
-        // Whoever asked may have gone. A mail whose taker is gone is taken all the same: its
-        // application asked for it, as with any message.
+        // As with any message, a mail counts as taken even if its caller has stopped waiting.
         match effect {
             Effect::Arrived(id, result) => {
                 if let Some(reply) = self.arrivals.remove(&id) {

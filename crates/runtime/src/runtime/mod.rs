@@ -1,9 +1,8 @@
-//! Drives a peer on tokio.
+//! Drives a [`Host`] on tokio.
 //!
-//! One task owns the [`Peer`](overlane_peer::Peer) and does what it wants done: frames to the links,
-//! signatures to the verification workers, batches to the store's own thread, messages to the
-//! application. Nothing that blocks runs on an asynchronous worker, and every queue between the
-//! parts is bounded, or bounded by what the peer lets out.
+//! One task owns the host. It passes frames to the links, cryptography to a thread pool, writes to the
+//! store workers and messages to the application. Nothing blocks an asynchronous worker, and every queue is
+//! bounded, either itself or by its producer.
 
 mod clock;
 mod courier;
@@ -77,13 +76,12 @@ use stores::Stores;
 use verify::Workers;
 use worker::StoreWorkers;
 
-/// Commands that wait for the driver. More wait in their callers.
+/// The capacity of the command channel. Further callers wait.
 const COMMANDS_MAX: usize = 256;
 
-/// The number of events buffered for a slow receiver. It is told how many more it missed.
+/// The number of events buffered for a slow receiver, which learns how many more it missed.
 pub const EVENTS_KEPT_MAX: usize = 1_024;
 
-/// Starts a node.
 pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let peers: BTreeSet<_> = builder.peers.drain(..).collect();
     if peers.len() > PEERS_MAX {
@@ -100,7 +98,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let contacts = builder.contacts.clone();
     contacts.configure(identity.did(), builder.accept);
     builder.policies.set_contacts(contacts.clone());
-    // What may be refused comes first, so that a refused start leaves nothing running.
+    // Fallible steps come first, so that a failed start leaves nothing running.
     let listener = match builder.listen {
         Some(address) => Some(listen(address).await?),
         None => None,
@@ -154,7 +152,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         );
     }
 
-    // Of use where what links reach can reach the listener too.
+    // Advertise the listener only if the nodes that reach the links can reach it too.
     let reach = Reach::of(builder.connection.bind);
     let reached = listener.as_ref().map(|(_, address)| address);
     let reached = reached.filter(|it| !builder.addresses.pinned || Reach::of(it.ip()) == reach);
@@ -298,8 +296,7 @@ async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), NodeEr
     Ok((listener, bound))
 }
 
-/// Where others reach what listens at `bound`: at 0.0.0.0 nobody does, so where it listens at every address of this
-/// machine it is the one of its links.
+/// The address to advertise for a listener. An unspecified address is replaced by that of the links.
 fn reached_at(bound: SocketAddr, links: IpAddr) -> SocketAddr {
     match bound.ip().is_unspecified() {
         true => SocketAddr::new(links, bound.port()),
@@ -307,7 +304,7 @@ fn reached_at(bound: SocketAddr, links: IpAddr) -> SocketAddr {
     }
 }
 
-/// Serves strangers, each within its limits, until the sender is used or dropped.
+/// Serves the signalling endpoint, with limits per client, until the sender is used or dropped.
 fn serve(listener: TcpListener, router: axum::Router, links: Links) -> oneshot::Sender<()> {
     let (stop, stopped) = oneshot::channel::<()>();
     tokio::spawn(async move {
@@ -319,8 +316,8 @@ fn serve(listener: TcpListener, router: axum::Router, links: Links) -> oneshot::
     stop
 }
 
-/// Ends the application's stream with the driver, however that ends: one that panicked leaves
-/// nobody waiting for a message that cannot come.
+/// Closes the application's message stream when the driver ends, even by a panic, so that no reader waits
+/// forever.
 async fn watch_over(driver: tokio::task::JoinHandle<()>, messages: Messages) {
     if let Err(broken) = driver.await {
         tracing::error!(%broken, "the node stopped unexpectedly; committed data is intact; restart it");
@@ -335,7 +332,7 @@ fn random(bytes: &mut [u8]) -> Result<(), NodeError> {
     })
 }
 
-/// Spreads pauses; nothing secret depends on it, so a platform without randomness gives zero.
+/// Jitter for backoffs. It is not secret, so it falls back to zero.
 fn random_u64() -> u64 {
     getrandom::u64().unwrap_or_default()
 }

@@ -1,8 +1,8 @@
-//! Where a node's neighbours take offers, kept over restarts: whom it dials where it has no link and those it was
-//! told to stay linked to do not answer.
+//! The addresses of recent neighbours, saved across restarts. The node dials them when it has no link and
+//! its configured peers do not answer.
 //!
-//! Law **bounded, the nearest first**: so many addresses, those that the ring needs before others, and the newest
-//! before those that were known before; each is the address of a node that proved its account on a link there.
+//! The list is bounded. Nodes that the ring needs come first, then newer entries. Every address belongs to
+//! a node that authenticated itself there.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,10 +30,10 @@ impl Neighbour {
     }
 }
 
-/// Keeps them where the next process finds them; may block.
+/// Saves the list. It may block.
 pub(crate) type Keep = Box<dyn FnMut(&[Neighbour]) + Send>;
 
-/// The neighbours that are known. Clones share them.
+/// The known neighbours. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Neighbours(Arc<Mutex<Known>>);
 
@@ -41,12 +41,12 @@ pub(crate) struct Neighbours(Arc<Mutex<Known>>);
 struct Known {
     known: Vec<Neighbour>,
     keep: Option<watch::Sender<Vec<Neighbour>>>,
-    /// Where one of them was dialled last that nobody asked for a link to.
+    /// The URL last dialled to rejoin the ring. A link to it is not pinned.
     sought: Option<String>,
 }
 
 impl Neighbours {
-    /// Those of an earlier life, and who keeps what changes; its task ends with
+    /// Starts from a saved list. Also returns the task that saves changes, which ends after
     /// [`close`](Self::close).
     pub(crate) fn new(
         mut known: Vec<Neighbour>,
@@ -68,8 +68,7 @@ impl Neighbours {
         (Self(Arc::new(Mutex::new(known))), keeping)
     }
 
-    /// These are linked now, the most needed first. Whoever is linked no more is known still, while there is
-    /// room.
+    /// Records the linked nodes, the most important first. Earlier entries stay while there is room.
     pub(crate) fn note(&self, linked: impl IntoIterator<Item = Neighbour>) {
         self.with(|this| {
             let mut next: Vec<Neighbour> = Vec::new();
@@ -84,12 +83,12 @@ impl Neighbours {
         });
     }
 
-    /// Another node answers where this one did.
+    /// Removes an entry whose address now belongs to another node.
     pub(crate) fn forget(&self, neighbour: &Neighbour) {
         self.forget_all(|it| it == neighbour);
     }
 
-    /// None of these is dialled any more.
+    /// Removes the matching entries.
     pub(crate) fn forget_all(&self, gone: impl Fn(&Neighbour) -> bool) {
         self.with(|this| {
             let mut next = this.known.clone();
@@ -98,22 +97,23 @@ impl Neighbours {
         });
     }
 
-    /// One of them is dialled there, or somebody asks for a link to the one that is.
+    /// Marks a URL as dialled only to rejoin the ring. `None` clears the mark, once the user asks for that
+    /// link.
     pub(crate) fn seek_at(&self, url: Option<String>) {
         self.with(|this| this.sought = url);
     }
 
-    /// Whether a link that was dialled there is one that nobody asked for.
+    /// Whether this URL was dialled only to rejoin the ring.
     pub(crate) fn is_sought(&self, url: &str) -> bool {
         self.with(|this| this.sought.as_deref() == Some(url))
     }
 
-    /// All that are known, those to be tried first at the front.
+    /// The neighbours in dialling order.
     pub(crate) fn known(&self) -> Vec<Neighbour> {
         self.with(|this| this.known.clone())
     }
 
-    /// Nothing is kept any more.
+    /// Stops saving.
     pub(crate) fn close(&self) {
         self.with(|this| this.keep = None);
     }
@@ -124,7 +124,7 @@ impl Neighbours {
 }
 
 impl Known {
-    /// Takes over another list; it is kept if it has others in it.
+    /// Replaces the list, and saves it if its entries have changed.
     fn take_over(&mut self, next: Vec<Neighbour>) {
         let sorted = |of: &[Neighbour]| {
             let mut of = of.to_vec();
@@ -139,7 +139,7 @@ impl Known {
     }
 }
 
-/// Keeps what changes, off the asynchronous workers; of what waits, the last alone counts.
+/// Saves changes on a blocking thread. Only the latest pending list is written.
 async fn keep_all(mut keep: Keep, mut changes: watch::Receiver<Vec<Neighbour>>) {
     while changes.changed().await.is_ok() {
         let known = changes.borrow_and_update().clone();
@@ -173,7 +173,7 @@ mod tests {
         let old: Vec<Neighbour> = (0..20).map(|it| neighbour(it, 1)).collect();
         let (neighbours, keeping) = Neighbours::new(old.clone(), Some(Box::new(keep)));
         assert_eq!(neighbours.known(), old[..NEIGHBOURS_MAX]);
-        // One of them is elsewhere now, and two are new.
+        // One has moved, and two are new.
         neighbours.note([neighbour(3, 2), neighbour(90, 1), neighbour(91, 1)]);
         let known = neighbours.known();
         assert_eq!(known.len(), NEIGHBOURS_MAX);
@@ -182,11 +182,11 @@ mod tests {
             [neighbour(3, 2), neighbour(90, 1), neighbour(91, 1)]
         );
         assert_eq!(known[3..], [old[0], old[1], old[2], old[4], old[5]]);
-        // Strangers without end push out what is known of before, and nobody that comes first.
+        // A flood of strangers evicts old entries, but not the most important one.
         neighbours.note((3..4).chain(100..200).map(|it| neighbour(it, 2)));
         assert_eq!(neighbours.known().len(), NEIGHBOURS_MAX);
         assert_eq!(neighbours.known()[0], neighbour(3, 2));
-        // Nobody is linked: all are known still.
+        // Losing every link removes no entry.
         let known = neighbours.known();
         neighbours.note([]);
         neighbours.forget(&neighbour(3, 1));
@@ -194,13 +194,13 @@ mod tests {
         neighbours.forget(&neighbour(3, 2));
         neighbours.close();
         keeping.unwrap().await.unwrap();
-        // A link that was dialled there is one that nobody asked for, until somebody does.
+        // A URL counts as sought until the user asks for it.
         let url = neighbour(3, 1).url();
         neighbours.seek_at(Some(url.clone()));
         assert!(neighbours.is_sought(&url) && !neighbours.is_sought(&neighbour(3, 2).url()));
         neighbours.seek_at(None);
         assert!(!neighbours.is_sought(&url));
-        // The last that was kept is what is known.
+        // The last save holds the current list.
         assert_eq!(kept.try_iter().last().unwrap(), neighbours.known());
         assert_eq!(neighbours.known(), known[1..]);
     }

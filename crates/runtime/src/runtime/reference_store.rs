@@ -10,7 +10,7 @@ use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use crate::error::NodeError;
 
-/// A store of references, whatever its errors are.
+/// A reference store, with its error type erased.
 pub(crate) trait AnyStore: Send {
     fn rows(&mut self) -> Result<Vec<Row>, String>;
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), String>;
@@ -103,7 +103,7 @@ impl Machine for ReferenceMachine {
     }
 }
 
-/// Why a commit is not known to be durable: the thread, or the store in a call, stopped.
+/// The error of a commit whose worker has ended or whose store panicked.
 pub(crate) fn stopped() -> String {
     "the reference store stopped during a request".to_owned()
 }

@@ -1,5 +1,4 @@
-//! The driver's hands for references: requests that wait for their answers, promises that are
-//! awaited, services that are called.
+//! The driver's state for references: pending requests, awaited promises and running services.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,17 +14,16 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::refs::{Call, Pending, Ref, SendBlocks, Service, Shared, serve};
 
-/// A request about references.
 pub(crate) struct Request {
     pub(crate) ask: Ask,
-    /// Who answers the calls of what is made or restored.
+    /// The service of the object that the request exports or restores.
     pub(crate) service: Option<Arc<dyn Service>>,
-    /// What the request speaks of, held until it is taken.
+    /// Keeps the request's references alive until the host has it.
     pub(crate) holds: Vec<Ref>,
     pub(crate) reply: oneshot::Sender<Result<Given, ReferenceError>>,
 }
 
-/// What comes of a request.
+/// The result of a request.
 #[derive(Debug)]
 pub(crate) enum Given {
     Done,
@@ -34,7 +32,7 @@ pub(crate) enum Given {
     Token(Token),
 }
 
-/// A request that was taken.
+/// A request that awaits its answer.
 struct Asked {
     service: Option<Arc<dyn Service>>,
     reply: oneshot::Sender<Result<Given, ReferenceError>>,
@@ -49,7 +47,7 @@ pub(crate) struct Hands {
     /// The service of each object. Unlike its task, it outlasts a failure of the store.
     attached: BTreeMap<LocalObject, Arc<dyn Service>>,
     resumes_shares: bool,
-    /// Who waits for a run of blocks to leave, by the last of them.
+    /// The callers that wait for blocks to be sent, by the id of their last block.
     sending_blocks: BTreeMap<SendId, oneshot::Sender<()>>,
 }
 
@@ -92,12 +90,12 @@ impl Hands {
         asks
     }
 
-    /// Whether a handle of this generation still names what it named.
+    /// Whether handles of this generation are still valid.
     pub(crate) fn is_current(&self, generation: u64) -> bool {
         self.shared.generation() == generation
     }
 
-    /// Notes who waits for the answer to a request.
+    /// Registers a request's caller, and returns the request's id.
     pub(crate) fn note(
         &mut self,
         service: Option<Arc<dyn Service>>,
@@ -109,7 +107,7 @@ impl Hands {
         id
     }
 
-    /// Nobody holds a reference any more.
+    /// The application has dropped its last handle of a reference.
     pub(crate) fn dropped(&mut self, local: Local) {
         if let Local::Promise(promise) = local {
             self.awaited.remove(&promise);
@@ -139,7 +137,6 @@ impl Hands {
             Effect::Became { promise, outcome } => {
                 let outcome = self.outcome(outcome);
                 if let Some(awaited) = self.awaited.remove(&promise) {
-                    // Whoever waited may have gone.
                     let _ = awaited.send(outcome);
                 }
             }
@@ -184,7 +181,7 @@ impl Hands {
                 Given::Pending(Pending::new(promise, answer))
             }
         });
-        // Whoever asked may have gone; then what was given is let go of.
+        // If the caller has stopped waiting, dropping the result releases its reference.
         let _ = reply.send(given);
     }
 

@@ -1,9 +1,8 @@
-//! Keeps a link to each configured peer: dials, and dials again when the link is lost.
+//! Keeps a link to each configured peer, and redials when it is lost.
 //!
-//! These are the ring's bootstrap: while one of them is away, it is dialled later and later
-//! ([`Redial`], at most a minute apart). A node that loses its last link has no ring to go by any more, and one
-//! that has its first again is on a network that others come back to as well: either dials all of them anew at
-//! once, however long they were away, but none of them more often than it does at first.
+//! These peers bootstrap the ring. An offline one is redialled with a backoff ([`Redial`]) of at most a
+//! minute. When the node loses its last link or gains its first, the network has probably changed, so it
+//! redials all of them after the shortest backoff.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -23,10 +22,10 @@ use crate::status::{PeerState, PeerStatus};
 /// The maximum number of configured peers.
 pub const PEERS_MAX: usize = 64;
 
-/// How long an answered dial may take to be told as a link.
+/// How long to wait for the driver to report the link of a successful dial.
 const UP_WITHIN: Duration = Duration::from_secs(5);
 
-/// The admitted links, as the driver last told.
+/// The admitted links, as last published by the driver.
 pub(crate) type LinksUp = BTreeMap<LinkId, Did>;
 
 /// The configured peers, each with its task.
@@ -48,7 +47,6 @@ struct Entry {
 }
 
 impl Supervisor {
-    /// A supervisor of no peer yet.
     pub(crate) fn new(
         links: Links,
         up: watch::Receiver<LinksUp>,
@@ -77,17 +75,17 @@ impl Supervisor {
         roles::refusal(self.roles.clone(), link).await
     }
 
-    /// Dials the neighbours of before from now on whenever the node has no link for a moment.
+    /// Starts the task that dials saved neighbours whenever the node has no link.
     pub(crate) fn seek(&self) {
         let task = tokio::spawn(seek(self.clone())).abort_handle();
-        // One seeks at a time.
+        // Only one such task runs.
         if let Err(second) = self.seeking.set(task) {
             second.abort();
         }
     }
 
-    /// Keeps a link to the peer at `url` from now on. One that is kept already is dialled anew.
-    /// `false` when as many peers are kept as may be.
+    /// Keeps a link to the peer at `url`, and restarts its backoff if it is already configured. Returns
+    /// `false` at [`PEERS_MAX`].
     pub(crate) fn add(&self, url: &str) -> bool {
         let mut peers = self.lock();
         if !peers.contains_key(url) && peers.len() >= PEERS_MAX {
@@ -124,8 +122,8 @@ impl Supervisor {
         true
     }
 
-    /// Keeps a link to the peer at `url` no longer, closes the ones there are, and does not seek it as a neighbour of
-    /// before. `false` when it is none of the configured ones.
+    /// Removes a configured peer, closes its links and forgets it as a neighbour. Returns `false` if it is
+    /// not configured.
     pub(crate) async fn drop_peer(&self, url: &str) -> bool {
         let Some(entry) = self.lock().remove(url) else {
             return false;
@@ -259,7 +257,7 @@ impl Supervisor {
         self.note_next(url, None);
     }
 
-    /// Whether this one is dialled as a configured peer.
+    /// Whether this neighbour is also a configured peer.
     fn keeps(&self, neighbour: &Neighbour) -> bool {
         let (peers, url) = (self.lock(), neighbour.url());
         let mut dids = peers.values().map(|entry| entry.status.did);
@@ -284,8 +282,8 @@ impl Supervisor {
     }
 }
 
-/// Dials the neighbours of before while the node has no link, one after another until one answers, later and
-/// later. Those that it was told to stay linked to have a moment first, and are dialled by who keeps them alone.
+/// While the node has no link into the ring, dials the saved neighbours in turn, with backoff. Configured
+/// peers get a head start, and only their own tasks dial them.
 async fn seek(supervisor: Supervisor) {
     let Supervisor {
         links,
@@ -328,7 +326,8 @@ async fn seek(supervisor: Supervisor) {
             observer.dialled(&url, Some(neighbour.did), &result);
             match result {
                 Ok(dialed) if dialed.peer == neighbour.did => break,
-                // It is linked all the same: one that proved its account is as good a way in.
+                // Another node answered. Its link stays, because any authenticated node leads into the
+                // ring.
                 Ok(_) => neighbours.forget(&neighbour),
                 Err(error) => {
                     backoff.failed(&error);
@@ -339,18 +338,18 @@ async fn seek(supervisor: Supervisor) {
     }
 }
 
-/// Why a peer is looked at again.
+/// Why a backoff ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Woken {
-    /// Its time has come.
+    /// It expired.
     Time,
-    /// The node has no link any more, or one again.
+    /// The node lost its last link, or gained its first.
     Turned,
-    /// It is linked: it dialled this node.
+    /// The peer dialled this node.
     Linked,
 }
 
-/// Waits so long, or until something happens before.
+/// Waits for `pause`, or until the links change.
 async fn waited(pause: Duration, up: &mut watch::Receiver<LinksUp>, did: Option<Did>) -> Woken {
     let mut links = up.clone();
     let linked = async {
@@ -359,7 +358,7 @@ async fn waited(pause: Duration, up: &mut watch::Receiver<LinksUp>, did: Option<
             std::future::pending().await
         }
     };
-    // Whoever links and leaves again and again has this node dial nobody without end.
+    // A minimum delay stops a flapping link from causing endless dials.
     let least = pause.min(Duration::from_millis(QUICK_PAUSE_MS));
     let turned = async {
         tokio::join!(turned(up), sleep(least));
@@ -371,13 +370,13 @@ async fn waited(pause: Duration, up: &mut watch::Receiver<LinksUp>, did: Option<
     }
 }
 
-/// Resolves when the node loses its last link, or has its first.
+/// Resolves when the node loses its last link, or gains its first.
 async fn turned(up: &mut watch::Receiver<LinksUp>) {
     let had_none = up.borrow_and_update().is_empty();
     let turned = up.wait_for(|links| links.is_empty() != had_none);
     let ends = turned.await.is_err();
     if ends {
-        // The node ends, and this task with it.
+        // The node is shutting down, which aborts this task.
         std::future::pending().await
     }
 }
@@ -390,7 +389,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether it turned by then: polled once after each change.
+    /// Whether the future has resolved after each change in the number of links.
     fn turns(links_at_first: usize, changes: &[usize]) -> Vec<bool> {
         let links = |count: usize| {
             let link = |it: usize| (LinkId(it as u64), Did([7; 20]));
@@ -436,7 +435,7 @@ mod tests {
         assert_eq!(later.await.unwrap(), Woken::Linked);
         let mut up = tell.subscribe();
         assert_eq!(waited(Duration::ZERO, &mut up, None).await, Woken::Time);
-        // One that lost its last link has not dialled just now for nothing.
+        // Losing the last link ends the backoff only after the minimum delay.
         let mut later = pin!(waited(pause, &mut up, None));
         let mut context = Context::from_waker(Waker::noop());
         assert_eq!(later.as_mut().poll(&mut context), Poll::Pending);

@@ -1,8 +1,8 @@
-//! Verification workers: a bounded pool of threads that check signatures, and seal and open messages.
+//! A bounded thread pool that verifies signatures, and seals and opens messages.
 //!
-//! There is a worker a core, and each verifies its share of the waiting frames as one batch. Results
-//! come back in any order; the peer restores each lane's. A small job runs on the driver's task
-//! while nothing else is to be done, which saves a lone message two thread switches per job.
+//! It has one thread per core, and each verifies its share of the waiting frames as one batch. Results
+//! return in any order; the peer restores each lane's. A small job runs on the driver's task while that is
+//! idle, which saves a lone message two thread switches per job.
 
 use std::{iter, thread};
 
@@ -13,8 +13,8 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::worker::catch_panic;
 
-/// What the pool's queue holds at most: every frame that is to be verified, every send under way that is
-/// to be sealed, every admitted message of the one class that is sealed, to be opened.
+/// The capacity of the queue: every frame to verify, every pending send to seal, and every admitted
+/// application message to open.
 const JOBS_MAX: usize = VERIFY_OUTSTANDING_MAX + PENDING_SENDS_MAX + DISPATCH_QUEUE_MAX;
 
 /// Small jobs that run inline in one turn of the driver: enough to verify and open one message. More
@@ -32,13 +32,10 @@ pub(crate) struct Workers {
 }
 
 impl Workers {
-    /// Starts a worker a core.
-    ///
-    /// # Errors
-    /// When the platform starts no thread.
+    /// Starts one thread per core.
     pub(crate) fn start(results: &UnboundedSender<JobResult>) -> std::io::Result<Self> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        // The driver and the peer keep what is outstanding under the bounds, so this queue never fills.
+        // The host and the peer bound their outstanding jobs, so this queue never fills.
         let (jobs, queue) = async_channel::bounded(JOBS_MAX);
         for worker in 0..cores {
             let (queue, results) = (queue.clone(), results.clone());
@@ -58,7 +55,7 @@ impl Workers {
         }
     }
 
-    /// A pool without workers, and the queue they would take from.
+    /// A pool without threads, and its queue.
     #[cfg(test)]
     pub(super) fn idle() -> (Self, async_channel::Receiver<Job>) {
         let (jobs, queue) = async_channel::bounded(JOBS_MAX);
@@ -96,7 +93,7 @@ fn run(queue: &async_channel::Receiver<Job>, results: &UnboundedSender<JobResult
         let count = verify_batch_size(1 + queue.len(), workers);
         let jobs = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
         let (mut tickets, mut frames, mut done) = (Vec::new(), Vec::new(), Vec::new());
-        // One hostile frame that found a way to panic must not stop the pool.
+        // A frame that causes a panic must not stop the pool.
         for job in jobs.take(count) {
             if let Job::Verify(ticket, job) = job {
                 tickets.push(ticket);
@@ -156,7 +153,7 @@ mod tests {
             }
         }
         assert_eq!((taken.len(), refused.len()), (JOBS_MAX, 1));
-        // A worker that comes at last does all of it, and ends with the pool.
+        // A thread that starts late runs every queued job, then ends because the pool is gone.
         drop(workers);
         let (results, mut found) = mpsc::unbounded_channel();
         run(&queue, &results, 1);

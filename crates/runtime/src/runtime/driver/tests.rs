@@ -1,4 +1,4 @@
-//! What the driver reads, and what it leaves to the links.
+//! The driver's backpressure on its links, and its shutdown.
 
 use overlane_core::lane::QuotaHint;
 use overlane_link::LinkConfig;
@@ -11,10 +11,9 @@ use super::*;
 use crate::refs::Shared;
 
 const LINK: LinkId = LinkId(1);
-/// Frames that wait on the link beyond the bound.
+/// The number of frames beyond the limit.
 const BEYOND: usize = 10;
 
-/// The link is up, to this peer.
 fn up(peer: Did) -> LinkEvent {
     LinkEvent::Up {
         link: LINK,
@@ -27,7 +26,7 @@ fn up(peer: Did) -> LinkEvent {
     }
 }
 
-/// A driver whose workers the test is.
+/// A driver whose cryptographic jobs the test runs.
 struct Driven {
     links: mpsc::Sender<LinkEvent>,
     commands: mpsc::Sender<Command>,
@@ -102,7 +101,7 @@ impl Driven {
         self.links.max_capacity() - self.links.capacity()
     }
 
-    /// The driver has gone round its loop this often.
+    /// Waits for `count` turns of the driver's loop.
     async fn rounds(&self, count: usize) {
         for _ in 0..count {
             let (seen_out, seen) = oneshot::channel();
@@ -133,8 +132,8 @@ impl Driven {
     }
 }
 
-/// With as many checks out as may be, what is in the links stays there, and their credit holds the far
-/// side; each check that comes back lets one frame in.
+/// At the limit of outstanding verifications, frames stay in the links, whose credit holds the sender back.
+/// Each result admits one more frame.
 #[tokio::test]
 async fn law_the_driver_reads_no_link_at_the_bound_of_outstanding_checks() {
     let identity = Arc::new(Identity::new(account(), NETWORK, 86_400_000).unwrap());
@@ -148,7 +147,7 @@ async fn law_the_driver_reads_no_link_at_the_bound_of_outstanding_checks() {
     let driven = Driven::start([up(signer.did())].into_iter().chain(frames), &identity);
     driven.until_jobs(VERIFY_OUTSTANDING_MAX).await;
     for answered in 0..BEYOND {
-        // Each round would read a frame with an even chance, were it allowed to.
+        // Without the limit, each turn would read a frame with a probability of one half.
         driven.rounds(64).await;
         assert_eq!(driven.unread(), BEYOND - answered);
         assert_eq!(driven.jobs.len(), VERIFY_OUTSTANDING_MAX);
@@ -158,7 +157,7 @@ async fn law_the_driver_reads_no_link_at_the_bound_of_outstanding_checks() {
     assert_eq!(driven.unread(), 0);
 }
 
-/// So it is within frames that came together.
+/// The limit also applies within one batch of frames.
 #[tokio::test]
 async fn law_the_driver_reads_no_frame_of_many_at_the_bound_of_outstanding_checks() {
     let identity = Arc::new(Identity::new(account(), NETWORK, 86_400_000).unwrap());
@@ -184,8 +183,8 @@ async fn law_the_driver_reads_no_frame_of_many_at_the_bound_of_outstanding_check
     );
 }
 
-/// A link that is being made asks another node by way of the driver, and the links wait for it when a
-/// node ends: it is answered though nothing is asked any more.
+/// A dial sends its offer through the driver, and a shutdown waits for dials. The driver must therefore
+/// fail such requests while it closes.
 #[tokio::test]
 async fn law_whoever_asks_a_node_that_ends_is_not_left_waiting() {
     let identity = Arc::new(Identity::new(account(), NETWORK, 86_400_000).unwrap());
@@ -196,7 +195,7 @@ async fn law_whoever_asks_a_node_that_ends_is_not_left_waiting() {
         frames: vec![frame(&signer, life(Clock::wall_ms())).into()],
     };
     let driven = Driven::start([up(signer.did()), frame], &identity);
-    // A check that is out keeps the driver from its end.
+    // An outstanding verification keeps the driver running.
     driven.until_jobs(1).await;
     let (ended, end) = oneshot::channel();
     let (asks, answer) = oneshot::channel();
