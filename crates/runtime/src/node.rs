@@ -19,7 +19,7 @@ use crate::membership::Registrar;
 use crate::messages::Messages;
 use crate::places::Places;
 use crate::refs::Shared as SharedRefs;
-use crate::runtime::{Clock, Command, GroupDoor, Identity, LinksUp, Posted, Supervisor};
+use crate::runtime::{Clock, Command, GroupClient, Identity, LinksUp, Posted, Supervisor};
 use crate::status::{PeerStatus, QueueStatus, Status, StoreStatus};
 use crate::store_times::StoreTimes;
 use crate::watch::Watches;
@@ -72,7 +72,7 @@ pub(crate) struct Parts {
     pub(crate) queues: QueueClient,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) refs: Arc<SharedRefs>,
-    pub(crate) groups: Arc<GroupDoor>,
+    pub(crate) groups: Arc<GroupClient>,
     pub(crate) contacts: crate::contacts::Contacts,
     pub(crate) up: watch::Receiver<LinksUp>,
     pub(crate) watches: Watches,

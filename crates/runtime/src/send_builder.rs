@@ -11,7 +11,7 @@ use overlane_peer::{Outgoing, Receipt, SendError, SendId};
 use tokio::sync::{oneshot, watch};
 
 use crate::delivery::{DeliveryError, NewMessage, SendHandle};
-use crate::runtime::{ArrivedReply, Awaited, Posted};
+use crate::runtime::{ArrivedReply, Posted, SendWaiter};
 use crate::{Node, Progress, Sealing, Sending, SentMail};
 
 /// Options of one send. `What` is a durable message by default, or a [`Single`] or [`Presigned`]
@@ -138,7 +138,7 @@ impl<What> SendBuilder<'_, What> {
     async fn submit(
         &self,
         bytes: u64,
-        posted: impl FnOnce(SendId, Awaited) -> Posted,
+        posted: impl FnOnce(SendId, SendWaiter) -> Posted,
     ) -> Result<Sending, SendError> {
         let place = self.node.parts().places.take(self.to, bytes).await;
         self.node.give(place.ok_or(SendError::Closed)?, posted)
@@ -147,7 +147,7 @@ impl<What> SendBuilder<'_, What> {
     async fn submit_held(
         &self,
         bytes: u64,
-        posted: impl FnOnce(SendId, Awaited, ArrivedReply) -> Posted,
+        posted: impl FnOnce(SendId, SendWaiter, ArrivedReply) -> Posted,
     ) -> Result<SentMail, SendError> {
         let (reply, arrival) = oneshot::channel();
         let receipt = self

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::error::NodeError;
 use crate::node::Node;
 use crate::places::Place;
-use crate::runtime::{Awaited, Command, Posted, Progress};
+use crate::runtime::{Command, Posted, Progress, SendWaiter};
 
 /// Whether an application message is encrypted end to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -239,12 +239,12 @@ impl Node {
     pub(crate) fn give(
         &self,
         place: Place,
-        posted: impl FnOnce(SendId, Awaited) -> Posted,
+        posted: impl FnOnce(SendId, SendWaiter) -> Posted,
     ) -> Result<Sending, SendError> {
         let parts = self.parts();
         let id = SendId(parts.next_send.fetch_add(1, Ordering::Relaxed));
         let (reply, result) = oneshot::channel();
-        let given = parts.posts.send(posted(id, Awaited { reply, place }));
+        let given = parts.posts.send(posted(id, SendWaiter { reply, place }));
         given.map_err(|_| SendError::Closed)?;
         Ok(Sending {
             id,

@@ -294,7 +294,7 @@ impl World<'_> {
             SessionEvent::Room { .. } if !told => {}
             SessionEvent::Frames { class, frames } => {
                 // A superseded link is reported late, because it has delivered frames.
-                self.tell_up(at, node, true);
+                self.report_link_up(at, node, true);
                 if let Some(running) = self.running(node) {
                     running.host.receive(id, class, frames);
                     self.read_frames(node);
@@ -315,15 +315,15 @@ impl World<'_> {
             return;
         };
         let up = self.running(node).is_some_and(|it| it.registry.up(id));
-        self.heed_registry(node);
+        self.apply_registry(node);
         // A superseded link is closing, and is reported only if it delivers frames.
         if up {
-            self.tell_up(at, node, false);
+            self.report_link_up(at, node, false);
         }
     }
 
     /// Reports a link to its host, once.
-    fn tell_up(&mut self, at: EndId, node: usize, leaving: bool) {
+    fn report_link_up(&mut self, at: EndId, node: usize, leaving: bool) {
         let state = self.links.get(&at.0);
         let dialled = at.1 == 0 && state.is_some_and(|link| !link.by_ring);
         let far = state.map(|link| link.node(1 - at.1));
@@ -409,7 +409,7 @@ impl World<'_> {
     }
 
     /// Closes the sessions that the node's registry has ended.
-    pub(super) fn heed_registry(&mut self, node: usize) {
+    pub(super) fn apply_registry(&mut self, node: usize) {
         let steady_ms = self.now_at(node).steady_ms;
         let ended = self
             .running(node)

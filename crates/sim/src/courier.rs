@@ -132,7 +132,7 @@ impl World<'_> {
             Err(RingError::Declined { code, .. }) if code == CROSSED => Err(CROSSED),
             Err(error) => Err(error.code()),
         };
-        self.heed_registry(node);
+        self.apply_registry(node);
         let Err(code) = concluded else { return };
         *self.counts.offers_failed.entry(code).or_default() += 1;
         if let Some(running) = self.running(node) {

@@ -292,11 +292,11 @@ impl World<'_> {
                 if let Some(running) = self.running(to) {
                     running.registry.remove(id);
                 }
-                self.heed_registry(to);
+                self.apply_registry(to);
                 return Err(refused.err().map_or(GONE, |error| error.code()));
             }
         };
-        self.heed_registry(to);
+        self.apply_registry(to);
         self.next_link += 1;
         let end = End::new(id, self.session_config(to, jitter), now.steady_ms);
         let state = SimLink {
@@ -335,7 +335,7 @@ impl World<'_> {
             let peer = answer.signer();
             running.registry.admit(id, peer, mark).is_ok()
         });
-        self.heed_registry(to.node);
+        self.apply_registry(to.node);
         let opened = admitted.is_some_and(|answer| self.begin_link(to.node, id, link, &answer));
         if !opened {
             self.dial_fails(to, id, from);

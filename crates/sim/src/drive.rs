@@ -24,7 +24,7 @@ use super::world::{Event, Life, World};
 const BACKLOGGED_FOR_MS: u64 = 7_000;
 
 /// The longest time that a node takes to create an offer or an answer.
-const DESCRIBED_WITHIN_MS: u64 = 50;
+const SIGNALLING_DELAY_MAX_MS: u64 = 50;
 
 impl World<'_> {
     /// Drains a host, resumes its links if it has room again, and schedules its timer.
@@ -87,11 +87,11 @@ impl World<'_> {
                 if let Some(running) = self.running(node) {
                     running.registry.cut(link, EndReason::Payload { code });
                 }
-                self.heed_registry(node);
+                self.apply_registry(node);
                 self.blamed(node, link, code);
             }
             LinkCommand::Connect(peer) => {
-                let wait_ms = self.between(1, DESCRIBED_WITHIN_MS);
+                let wait_ms = self.between(1, SIGNALLING_DELAY_MAX_MS);
                 self.after(wait_ms, Event::Connect(life, peer));
             }
             LinkCommand::Answer {
@@ -100,7 +100,7 @@ impl World<'_> {
                 by,
                 bytes,
             } => {
-                let wait_ms = self.between(1, DESCRIBED_WITHIN_MS);
+                let wait_ms = self.between(1, SIGNALLING_DELAY_MAX_MS);
                 let carried = Carried {
                     offer,
                     from,
@@ -176,7 +176,7 @@ impl World<'_> {
         if let Some(running) = self.running(node) {
             running.registry.leave(link, reason);
         }
-        self.heed_registry(node);
+        self.apply_registry(node);
     }
 
     /// Queues a frame on its lane, and shows it to the checkers.
@@ -474,7 +474,7 @@ impl World<'_> {
         }
         self.dirty_nodes.insert(life.node);
         if failed {
-            self.mend_later(life);
+            self.restart_later(life);
         }
     }
 

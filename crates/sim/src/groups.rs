@@ -14,7 +14,7 @@ use overlane_storage_native::LogsStore;
 
 use super::check::{Read, of_groups, of_rounds};
 use super::forged::Forged;
-use super::mailbox::OnDisk;
+use super::mailbox::StoreWorker;
 use super::names::{Act, Broken, BrokenRetention};
 use super::node::seed_of;
 use super::world::{Event, Life, World};
@@ -67,7 +67,7 @@ enum Input {
 
 /// A node's group worker.
 #[derive(Debug)]
-pub(super) struct GroupRoom {
+pub(super) struct GroupWorker {
     pub(super) groups: Groups<LogsStore>,
     inputs: VecDeque<Input>,
     due: bool,
@@ -86,7 +86,7 @@ pub(super) struct GroupRoom {
     pub(super) forged: Option<Forged>,
 }
 
-impl GroupRoom {
+impl GroupWorker {
     /// Handles the pending inputs and commits.
     fn work(&mut self, now: Now) -> Vec<Effect> {
         self.now = now;
@@ -148,7 +148,7 @@ impl GroupRoom {
     }
 }
 
-impl OnDisk for GroupRoom {
+impl StoreWorker for GroupWorker {
     fn rests(&self) -> bool {
         self.inputs.is_empty()
     }
@@ -219,7 +219,7 @@ impl World<'_> {
     }
 
     /// Starts a node's group worker. Fails if the store's contents cannot be read.
-    pub(super) fn begin_keeping(
+    pub(super) fn start_group_worker(
         &mut self,
         number: usize,
         store: Option<LogsStore>,
@@ -253,7 +253,7 @@ impl World<'_> {
             groups.logs().rules().forget_evictions();
         }
         running.host.attach_keeper(Keeper::Groups, names);
-        running.groups = Some(GroupRoom {
+        running.groups = Some(GroupWorker {
             groups,
             inputs: VecDeque::new(),
             due: false,
@@ -270,7 +270,7 @@ impl World<'_> {
         if !self.breaks_retention(BrokenRetention::SilentRefusal) {
             self.read_refusals(number);
         }
-        self.keeper_soon(number);
+        self.schedule_group_round(number);
         Ok(())
     }
 
@@ -286,18 +286,18 @@ impl World<'_> {
             return self.broke("one keeper of groups", format!("node {node} has none"));
         };
         room.inputs.push_back(input);
-        self.keeper_soon(node);
+        self.schedule_group_round(node);
     }
 
     pub(super) fn ask_groups(&mut self, node: usize, ask: Ask, doing: Doing) {
         let running = self.running(node).filter(|it| !it.leaving);
         if let Some(room) = running.and_then(|it| it.groups.as_mut()) {
             room.ask(ask, doing);
-            self.keeper_soon(node);
+            self.schedule_group_round(node);
         }
     }
 
-    fn keeper_soon(&mut self, node: usize) {
+    fn schedule_group_round(&mut self, node: usize) {
         let life = self.life(node);
         let room = self.running(node).and_then(|it| it.groups.as_mut());
         if room.is_some_and(|room| !std::mem::replace(&mut room.due, true)) {
@@ -309,7 +309,7 @@ impl World<'_> {
     }
 
     /// Runs a round of the group worker.
-    pub(super) fn keeper_works(&mut self, life: Life) {
+    pub(super) fn run_group_worker(&mut self, life: Life) {
         let node = life.node;
         let now = self.now_at(node);
         let forgets = self.breaks_retention(BrokenRetention::EndlessOffers);
@@ -334,17 +334,17 @@ impl World<'_> {
             node.group_disk.wrote(false);
         }
         for effect in effects {
-            self.keeper_did(life, effect);
+            self.handle_group_output(life, effect);
         }
         if more {
-            self.keeper_soon(node);
+            self.schedule_group_round(node);
         }
-        self.wake_keeper(node);
+        self.schedule_group_timer(node);
         self.dirty_nodes.insert(node);
     }
 
     /// Fires the group worker's timer.
-    pub(super) fn keeper_due(&mut self, life: Life) {
+    pub(super) fn group_timer_fired(&mut self, life: Life) {
         let now = self.now_at(life.node);
         let room = self.living(life).and_then(|it| it.groups.as_mut());
         let Some(room) = room else {
@@ -353,13 +353,13 @@ impl World<'_> {
         room.wake_ms = None;
         let due = room.groups.poll_timeout();
         if due.is_some_and(|due_ms| due_ms <= now.steady_ms) {
-            self.keeper_soon(life.node);
+            self.schedule_group_round(life.node);
         } else {
-            self.wake_keeper(life.node);
+            self.schedule_group_timer(life.node);
         }
     }
 
-    fn wake_keeper(&mut self, node: usize) {
+    fn schedule_group_timer(&mut self, node: usize) {
         let (life, now_ms) = (self.life(node), self.now_ms);
         let clock = self.nodes.get(node).map(|it| it.clock);
         let room = self.running(node).and_then(|it| it.groups.as_mut());
@@ -376,10 +376,10 @@ impl World<'_> {
         }
     }
 
-    fn keeper_did(&mut self, life: Life, effect: Effect) {
+    fn handle_group_output(&mut self, life: Life, effect: Effect) {
         let node = life.node;
         match effect {
-            Effect::Say { to, data } => self.keeper_says(node, to, data),
+            Effect::Say { to, data } => self.send_group_message(node, to, data),
             Effect::Taken => self.report_store(node, Report::Groups(effect)),
             Effect::Answer(id, result) => {
                 let room = self.running(node).and_then(|it| it.groups.as_mut());
@@ -397,12 +397,12 @@ impl World<'_> {
                 if let Some(state) = self.nodes.get_mut(node) {
                     state.store_failed = true;
                 }
-                self.mend_later(life);
+                self.restart_later(life);
             }
         }
     }
 
-    fn keeper_says(&mut self, node: usize, to: Did, data: Data) {
+    fn send_group_message(&mut self, node: usize, to: Did, data: Data) {
         self.note_group_traffic(node, &data);
         let data = self.misspoken(node, data);
         let watched = self.config.hostile.has(Act::Hosts) && !self.hostile.contains(&node);

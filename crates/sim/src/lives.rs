@@ -89,13 +89,13 @@ impl World<'_> {
         self.limit_replay(number);
         self.begin_mail(number, mail);
         self.begin_references(number, references);
-        if let Err(error) = self.begin_keeping(number, groups) {
+        if let Err(error) = self.start_group_worker(number, groups) {
             let node = self.nodes.get_mut(number);
             if !node.is_some_and(|it| it.group_disk.heal()) {
                 let words = format!("node {number}: what it has of groups does not open: {error}");
                 self.broke("a store opens after any crash", words);
             }
-            self.mend_later(self.life(number));
+            self.restart_later(self.life(number));
         }
         self.begin_queues(number);
         self.join(number);
@@ -136,7 +136,7 @@ impl World<'_> {
             return;
         };
         running.registry.shut_down();
-        self.heed_registry(life.node);
+        self.apply_registry(life.node);
         self.after(100, Event::Stop(life));
     }
 
@@ -275,7 +275,7 @@ impl World<'_> {
     }
 
     /// Schedules the restart of a node whose store has failed.
-    pub(super) fn mend_later(&mut self, life: Life) {
+    pub(super) fn restart_later(&mut self, life: Life) {
         let wait_ms = self.between(2_000, 20_000);
         self.after(wait_ms, Event::Weather(Weather::Mend(life)));
     }

@@ -16,7 +16,7 @@ use overlane_storage_native::LogsStore;
 
 use super::check::{Looked, Seen, Signed, Start, Stored};
 use super::load::data;
-use super::mailbox::Mailroom;
+use super::mailbox::MailWorker;
 use super::names::Broken;
 use super::node::{Asked, seed_of};
 use super::report::Phase;
@@ -59,7 +59,7 @@ impl World<'_> {
                 running.host.open_with(Arc::new(secret));
             }
             running.host.open_inbox(seed, now);
-            running.mail = Some(Mailroom::new(keeper));
+            running.mail = Some(MailWorker::new(keeper));
         }
         let (did, life) = (node.did, self.life(number));
         if let Some(mails) = &mut self.checks.mail {
@@ -284,7 +284,7 @@ impl World<'_> {
             self.trace.note(self.now_ms, &noted, || {
                 format!("node {node}: the store of mail failed")
             });
-            self.mend_later(life);
+            self.restart_later(life);
         }
     }
 
@@ -299,7 +299,7 @@ impl World<'_> {
             return;
         };
         let room = node.running.as_mut().and_then(|it| it.mail.as_mut());
-        let Some(mails) = room.and_then(Mailroom::look) else {
+        let Some(mails) = room.and_then(MailWorker::look) else {
             return;
         };
         let stored = Stored {

@@ -20,7 +20,7 @@ const FOLDER: &str = "/home/logs";
 const EFFECTS_KEPT: usize = 256;
 
 /// A worker that owns a store.
-pub(super) trait OnDisk {
+pub(super) trait StoreWorker {
     /// Whether no input is pending, and no write has an unknown outcome.
     fn rests(&self) -> bool;
 
@@ -41,7 +41,7 @@ pub(super) struct LogsDisk {
 
 /// A node's mail worker.
 #[derive(Debug)]
-pub(super) struct Mailroom {
+pub(super) struct MailWorker {
     pub(super) keeper: Keeper<LogsStore>,
     pub(super) work: VecDeque<Work>,
     /// A round is scheduled.
@@ -56,7 +56,7 @@ pub(super) struct Mailroom {
     in_doubt: bool,
 }
 
-impl Mailroom {
+impl MailWorker {
     pub(super) fn new(keeper: Keeper<LogsStore>) -> Self {
         Self {
             keeper,
@@ -102,7 +102,7 @@ impl Mailroom {
     }
 }
 
-impl OnDisk for Mailroom {
+impl StoreWorker for MailWorker {
     fn rests(&self) -> bool {
         self.work.is_empty() && !self.in_doubt
     }
@@ -147,13 +147,13 @@ impl LogsDisk {
     }
 
     /// Shuts down gracefully.
-    pub(super) fn close(&mut self, mut room: impl OnDisk) {
+    pub(super) fn close(&mut self, mut room: impl StoreWorker) {
         room.finish();
         self.ended_at_rest = room.rests();
     }
 
     /// Kills the process. With `handed`, its pending writes have reached the operating system.
-    pub(super) fn kill(&mut self, mut room: impl OnDisk, handed: bool) {
+    pub(super) fn kill(&mut self, mut room: impl StoreWorker, handed: bool) {
         self.ended_at_rest = room.rests();
         if handed {
             room.finish();
@@ -162,7 +162,7 @@ impl LogsDisk {
     }
 
     /// Cuts the power at a random point of the pending writes, if there are any.
-    pub(super) fn cut(&mut self, mut room: impl OnDisk, chance: &mut Seeded) {
+    pub(super) fn cut(&mut self, mut room: impl StoreWorker, chance: &mut Seeded) {
         self.ended_at_rest = room.rests();
         let from = self.disk.position();
         room.finish();
@@ -214,7 +214,7 @@ mod tests {
     fn a_process_whose_transaction_failed_does_not_end_at_rest() {
         for fails in [false, true] {
             let mut disk = LogsDisk::default();
-            let mut room = Mailroom::new(disk.open_mail(Did([1; 20]), 64, 1).unwrap());
+            let mut room = MailWorker::new(disk.open_mail(Did([1; 20]), 64, 1).unwrap());
             if fails {
                 disk.disk.fail(FaultPlan {
                     kind: FaultKind::FileFlush,

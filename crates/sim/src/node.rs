@@ -28,8 +28,8 @@ use zeroize::Zeroizing;
 use super::clock::{Clock, SLOWEST};
 use super::courier::RingDial;
 use super::delivery::Worker;
-use super::groups::GroupRoom;
-use super::mailbox::{LogsDisk, Mailroom};
+use super::groups::GroupWorker;
+use super::mailbox::{LogsDisk, MailWorker};
 use super::refs::{Offered, RefsRoom};
 use super::store::SimStore;
 
@@ -109,8 +109,8 @@ pub(super) struct Running {
     pub(super) leaving: bool,
     pub(super) next_send: u64,
     pub(super) asked: BTreeMap<SendId, Asked>,
-    pub(super) mail: Option<Mailroom>,
-    pub(super) groups: Option<GroupRoom>,
+    pub(super) mail: Option<MailWorker>,
+    pub(super) groups: Option<GroupWorker>,
     /// Its reference store, and the state of the application that uses it.
     pub(super) refs: Option<RefsRoom>,
     /// Its outbox and receive queue.

@@ -15,7 +15,7 @@ use overlane_relay::refs::wire::{Body, Hardness, Outcome, Reason};
 use overlane_storage_native::RefsStore;
 
 use super::check::Shared;
-use super::mailbox::OnDisk;
+use super::mailbox::StoreWorker;
 use super::names::Broken;
 use super::node::seed_of;
 use super::report::Phase;
@@ -76,7 +76,7 @@ pub(super) struct RefsRoom {
     given: BTreeSet<CallId>,
 }
 
-impl OnDisk for RefsRoom {
+impl StoreWorker for RefsRoom {
     fn rests(&self) -> bool {
         self.writing.is_none()
     }
@@ -360,7 +360,7 @@ impl World<'_> {
         }
         if failed {
             self.counts.stores_failed += 1;
-            self.mend_later(life);
+            self.restart_later(life);
         }
     }
 

@@ -24,7 +24,7 @@ use super::clock::START_MS;
 use super::config::SimConfig;
 use super::courier::Carried;
 use super::delivery::{Change, Step, Workload};
-use super::groups::{GroupRoom, SimGroup};
+use super::groups::{GroupWorker, SimGroup};
 use super::holders::Seized;
 use super::hosts::Liar;
 use super::link::SimLink;
@@ -329,8 +329,8 @@ impl<'t> World<'t> {
             Event::Kept(life) => self.kept(life),
             Event::TakeMail(life, digest) => self.take_mail(life, digest),
             Event::Group(number) => self.group_step(number),
-            Event::Keeper(life) => self.keeper_works(life),
-            Event::KeeperDue(life) => self.keeper_due(life),
+            Event::Keeper(life) => self.run_group_worker(life),
+            Event::KeeperDue(life) => self.group_timer_fired(life),
             Event::Reference(node) => self.use_references(node),
             Event::Committed(life) => self.committed(life),
             Event::SendAgain(again) => self.send_again(again),
@@ -442,7 +442,7 @@ impl<'t> World<'t> {
             if let Err(words) = of_node(&running.host, jobs, waiting, links) {
                 found.push(format!("node {}: {words}", node.number));
             }
-            if let Some(Err(words)) = running.groups.as_ref().map(GroupRoom::check_bounds) {
+            if let Some(Err(words)) = running.groups.as_ref().map(GroupWorker::check_bounds) {
                 found.push(format!("node {}: {words}", node.number));
             }
             if running.host.engine().forks().next().is_some() {

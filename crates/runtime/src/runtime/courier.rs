@@ -15,13 +15,13 @@ use super::driver::{Command, DialReply};
 use crate::diagnosis::{Observer, REPLACED};
 
 #[derive(Clone)]
-pub(crate) struct Courier {
+pub(crate) struct Signalling {
     links: Links,
     commands: mpsc::WeakSender<Command>,
     observer: Observer,
 }
 
-impl Courier {
+impl Signalling {
     pub(crate) fn new(
         links: Links,
         commands: mpsc::WeakSender<Command>,

@@ -24,15 +24,15 @@ use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::clock::Clock;
-use super::courier::Courier;
+use super::courier::Signalling;
 use super::groups::GroupInput;
 use super::identity::Identity;
-use super::mailroom::{MailHands, TakeReply};
+use super::mailroom::{MailWaiters, TakeReply};
 use super::neighbours::{Neighbour, Neighbours};
-use super::references::{Hands, Request};
+use super::references::{ReferenceWaiters, Request};
 use super::stores::Stores;
 use super::supervisor::LinksUp;
-use super::verify::Workers;
+use super::verify::CryptoPool;
 use super::worker::Output;
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
@@ -73,21 +73,26 @@ pub struct Progress {
 
 /// A send for the driver. The channel is unbounded, because each send holds a permit.
 pub(crate) enum Posted {
-    Send(SendId, Outgoing, Option<watch::Sender<Progress>>, Awaited),
+    Send(
+        SendId,
+        Outgoing,
+        Option<watch::Sender<Progress>>,
+        SendWaiter,
+    ),
     /// Sends, and falls back to mail.
-    SendOrHold(SendId, Outgoing, Awaited, ArrivedReply),
+    SendOrHold(SendId, Outgoing, SendWaiter, ArrivedReply),
     /// Resends signed bytes to their destination, optionally via another peer.
-    Offer(SendId, Bytes, Option<Did>, Awaited),
+    Offer(SendId, Bytes, Option<Did>, SendWaiter),
     /// Signs without sending.
-    Sign(SendId, Outgoing, Awaited),
+    Sign(SendId, Outgoing, SendWaiter),
     /// Resends signed bytes, and falls back to mail.
-    OfferOrHold(SendId, Bytes, Awaited, ArrivedReply),
+    OfferOrHold(SendId, Bytes, SendWaiter, ArrivedReply),
     /// Cancels a send that has not left yet.
     Cancel(SendId),
 }
 
 /// The caller of a send, and the permit that it holds until the result.
-pub(crate) struct Awaited {
+pub(crate) struct SendWaiter {
     pub(crate) reply: SendReply,
     pub(crate) place: Place,
 }
@@ -145,7 +150,7 @@ pub(crate) struct Driver {
     pub(crate) links: Links,
     /// The links that are up.
     pub(crate) handles: BTreeMap<LinkId, LinkHandle>,
-    pub(crate) workers: Workers,
+    pub(crate) workers: CryptoPool,
     pub(crate) stores: Stores,
     pub(crate) store_watch: StoreWatch,
     pub(crate) messages: Messages,
@@ -153,18 +158,18 @@ pub(crate) struct Driver {
     pub(crate) up: watch::Sender<LinksUp>,
     pub(crate) roles: super::roles::RoleWatch,
     pub(crate) teller: Teller,
-    pub(crate) courier: Courier,
+    pub(crate) courier: Signalling,
     pub(crate) observer: Observer,
     pub(crate) registrar: Registrar,
     pub(crate) questions: BTreeMap<AskId, AskReply>,
     pub(crate) receipts: BTreeMap<Admission, ReceiptReply>,
     pub(crate) next_ask: u64,
-    pub(crate) refs: Hands,
-    pub(crate) mail: MailHands,
+    pub(crate) refs: ReferenceWaiters,
+    pub(crate) mail: MailWaiters,
     pub(crate) neighbours: Neighbours,
     /// The task that saves the neighbours. It ends after the last save.
     pub(crate) keeping: Option<JoinHandle<()>>,
-    pub(crate) replies: BTreeMap<SendId, Awaited>,
+    pub(crate) replies: BTreeMap<SendId, SendWaiter>,
     /// The progress watchers of large sends.
     pub(crate) progress: BTreeMap<SendId, watch::Sender<Progress>>,
     /// Credit that has not been returned to the links yet, in frames.
@@ -215,7 +220,7 @@ impl Closing {
     }
 
     /// Closes the links once the neighbours are notified or the deadline has passed.
-    fn go_on(&mut self, has_left: bool, links: &Links) {
+    fn close_links_if_due(&mut self, has_left: bool, links: &Links) {
         if self.links_down && self.settled_by.is_none() {
             self.settled_by = Some(Instant::now() + SETTLE_MAX);
         }
@@ -250,7 +255,7 @@ impl Driver {
             self.drain();
             self.teller.look(&self.host);
             if let Some(closing) = &mut closing {
-                closing.go_on(self.host.has_left(), &self.links);
+                closing.close_links_if_due(self.host.has_left(), &self.links);
             }
             if closing.as_ref().is_some_and(|it| self.may_end(it)) {
                 break;
@@ -275,7 +280,7 @@ impl Driver {
                     asked = command.is_some();
                     match &mut closing {
                         Some(closing) => closing.handle_command(command),
-                        None => closing = self.handle_asked(command, &mut inbox),
+                        None => closing = self.handle_command_or_drop(command, &mut inbox),
                     }
                 }
                 () = links_down(&mut closing) => {
@@ -307,7 +312,11 @@ impl Driver {
 
     /// Handles a command, or with `None` the drop of the last handle. Returns the shutdown that this
     /// starts, if any.
-    fn handle_asked(&mut self, command: Option<Command>, inbox: &mut Inbox) -> Option<Closing> {
+    fn handle_command_or_drop(
+        &mut self,
+        command: Option<Command>,
+        inbox: &mut Inbox,
+    ) -> Option<Closing> {
         // The answer must reflect earlier acknowledgements, sends and store reports.
         while let Ok(taken) = inbox.taken.try_recv() {
             self.handle_taken(&taken);
@@ -594,7 +603,7 @@ impl Driver {
     }
 
     /// Counts a frame's credit, which is returned in one call per lane after the outputs are drained.
-    fn note_taken(&mut self, link: LinkId, class: Class) {
+    fn defer_credit(&mut self, link: LinkId, class: Class) {
         let mut noted = self.taken.iter_mut();
         match noted.find(|noted| (noted.0, noted.1) == (link, class)) {
             Some((_, _, frames)) => *frames += 1,
@@ -613,7 +622,7 @@ impl Driver {
                 };
                 self.host.handle_lane(link, class, answer, self.clock.now());
             }
-            LinkCommand::Credit(link, class) => self.note_taken(link, class),
+            LinkCommand::Credit(link, class) => self.defer_credit(link, class),
             LinkCommand::Close(link) => {
                 let links = self.links.clone();
                 tokio::spawn(async move { links.close(link).await });
@@ -667,7 +676,7 @@ impl Driver {
                 if result.is_err() {
                     self.mail.not_sent(id);
                 }
-                if let Some(Awaited { reply, place }) = self.replies.remove(&id) {
+                if let Some(SendWaiter { reply, place }) = self.replies.remove(&id) {
                     // A caller that stopped waiting has not cancelled its send.
                     let _ = reply.send(result);
                     drop(place);

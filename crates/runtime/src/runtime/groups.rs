@@ -93,13 +93,13 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
 }
 
 /// The client of the groups worker.
-pub(crate) struct GroupDoor {
+pub(crate) struct GroupClient {
     worker: Option<Worker<GroupInput>>,
     asks: Semaphore,
     events: broadcast::Sender<GroupEvent>,
 }
 
-impl GroupDoor {
+impl GroupClient {
     pub(crate) fn new(
         worker: Option<Worker<GroupInput>>,
         events: broadcast::Sender<GroupEvent>,

@@ -46,7 +46,7 @@ impl<S: LogStore + Send> AnyKeeper for Keeper<S> {
 
 /// The owner and the limits of a mail store.
 #[derive(Debug, Clone)]
-pub(crate) struct Whose {
+pub(crate) struct MailSettings {
     pub(crate) network: NetworkId,
     pub(crate) own: Did,
     pub(crate) mails_max: u64,
@@ -58,19 +58,19 @@ pub(crate) struct Whose {
 type Opened = Result<Box<dyn AnyKeeper>, String>;
 
 /// A mail store that is opened on its worker's thread.
-pub(crate) struct InboxStore(Box<dyn FnOnce(Whose) -> Opened + Send>);
+pub(crate) struct InboxStore(Box<dyn FnOnce(MailSettings) -> Opened + Send>);
 
 impl InboxStore {
     pub(crate) fn new<S: LogStore + Send + 'static>(store: S) -> Self {
-        Self(Box::new(move |whose: Whose| {
-            let Whose {
+        Self(Box::new(move |settings: MailSettings| {
+            let MailSettings {
                 network,
                 own,
                 mails_max,
                 lifetime_ms,
                 policies,
                 now_ms,
-            } = whose;
+            } = settings;
             let keeper = Keeper::open(store, network, own, mails_max, now_ms);
             let mut keeper = keeper.map_err(|error| error.to_string())?;
             keeper.ask_policy(policies);
@@ -80,10 +80,13 @@ impl InboxStore {
     }
 
     /// Opens the store. Also returns its contents, which the peer needs before any request.
-    pub(super) fn open(self, whose: Whose) -> Result<(BoxMachine<Work>, Vec<Told>), NodeError> {
-        let now_ms = whose.now_ms;
+    pub(super) fn open(
+        self,
+        settings: MailSettings,
+    ) -> Result<(BoxMachine<Work>, Vec<Told>), NodeError> {
+        let now_ms = settings.now_ms;
         let opened = catch_panic(|| {
-            let mut keeper = (self.0)(whose)?;
+            let mut keeper = (self.0)(settings)?;
             Ok((keeper.flush(now_ms), keeper))
         });
         let (held, keeper) = opened
@@ -174,7 +177,7 @@ fn stopped() -> String {
 
 /// The callers that wait for mail results.
 #[derive(Default)]
-pub(crate) struct MailHands {
+pub(crate) struct MailWaiters {
     takes: BTreeMap<TakeId, TakeReply>,
     next_take: u64,
     arrivals: BTreeMap<SendId, oneshot::Sender<Result<Arrived, InboxError>>>,
@@ -182,7 +185,7 @@ pub(crate) struct MailHands {
 
 pub(crate) type TakeReply = oneshot::Sender<Result<Delivery, InboxError>>;
 
-impl MailHands {
+impl MailWaiters {
     pub(crate) fn note_take(&mut self, reply: TakeReply) -> TakeId {
         let id = TakeId(self.next_take);
         self.next_take += 1;
@@ -240,8 +243,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_keeper_of_mail_that_breaks_off_is_told_and_takes_nothing_more() {
-        let whose = Whose {
+    async fn a_panic_of_the_mail_worker_is_reported() {
+        let settings = MailSettings {
             network: NetworkId(7),
             own: Did([7; 20]),
             mails_max: 1,
@@ -251,7 +254,10 @@ mod tests {
         };
         let (mut workers, mut outputs) = StoreWorkers::new(Clock::start());
         let store = InboxStore(Box::new(|_| Ok(Box::new(Breaks) as _)));
-        let (worker, held) = workers.spawn("inbox", |_| store.open(whose)).await.unwrap();
+        let (worker, held) = workers
+            .spawn("inbox", |_| store.open(settings))
+            .await
+            .unwrap();
         assert!(matches!(held[..], [Told::Done(0)]));
         let work = |holds_place| Work {
             job: Job::Maintain,

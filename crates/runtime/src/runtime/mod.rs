@@ -53,8 +53,8 @@ use crate::watch::Teller;
 
 pub(crate) use clock::Clock;
 pub use driver::Progress;
-pub(crate) use driver::{ArrivedReply, Awaited, Command, Posted};
-pub(crate) use groups::{GroupDoor, GroupSettings, OpenGroups, opens};
+pub(crate) use driver::{ArrivedReply, Command, Posted, SendWaiter};
+pub(crate) use groups::{GroupClient, GroupSettings, OpenGroups, opens};
 pub(crate) use identity::Identity;
 pub(crate) use mailroom::InboxStore;
 pub(crate) use neighbours::Keep;
@@ -68,12 +68,12 @@ pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
 pub(crate) use worker::Worker;
 
-use courier::Courier;
+use courier::Signalling;
 use driver::{Driver, Inbox};
-use mailroom::MailHands;
-use references::Hands;
+use mailroom::MailWaiters;
+use references::ReferenceWaiters;
 use stores::Stores;
-use verify::Workers;
+use verify::CryptoPool;
 use worker::StoreWorkers;
 
 /// The capacity of the command channel. Further callers wait.
@@ -108,7 +108,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let policies = builder.policies.clone().holding_mail(builder.holds_mail);
     builder.policies = policies.in_overlay(registrar.gate().clone());
     let (worked_out, worked) = mpsc::unbounded_channel();
-    let workers = Workers::start(&worked_out).map_err(|error| NodeError::Thread {
+    let workers = CryptoPool::start(&worked_out).map_err(|error| NodeError::Thread {
         cause: error.to_string(),
     })?;
     let (store_workers, stored) = StoreWorkers::new(clock);
@@ -222,14 +222,14 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         events: events.clone(),
         up: up_out,
         roles,
-        courier: Courier::new(links.clone(), commands.downgrade(), observer.clone()),
+        courier: Signalling::new(links.clone(), commands.downgrade(), observer.clone()),
         observer,
         registrar: registrar.clone(),
         questions: BTreeMap::new(),
         receipts: BTreeMap::new(),
         next_ask: 0,
-        refs: Hands::new(Arc::clone(&refs)).resuming_shares(builder.restore_shares),
-        mail: MailHands::default(),
+        refs: ReferenceWaiters::new(Arc::clone(&refs)).resuming_shares(builder.restore_shares),
+        mail: MailWaiters::default(),
         neighbours,
         keeping,
         replies: BTreeMap::new(),
@@ -250,7 +250,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         taken,
         dropped,
     };
-    tokio::spawn(watch_over(
+    tokio::spawn(supervise_driver(
         tokio::spawn(driver.run(inbox)),
         messages.clone(),
     ));
@@ -272,7 +272,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         queues,
         events,
         refs,
-        groups: Arc::new(GroupDoor::new(groups, group_events)),
+        groups: Arc::new(GroupClient::new(groups, group_events)),
         contacts,
         up,
         watches,
@@ -318,7 +318,7 @@ fn serve(listener: TcpListener, router: axum::Router, links: Links) -> oneshot::
 
 /// Closes the application's message stream when the driver ends, even by a panic, so that no reader waits
 /// forever.
-async fn watch_over(driver: tokio::task::JoinHandle<()>, messages: Messages) {
+async fn supervise_driver(driver: tokio::task::JoinHandle<()>, messages: Messages) {
     if let Err(broken) = driver.await {
         tracing::error!(%broken, "the node stopped unexpectedly; committed data is intact; restart it");
     }
@@ -346,7 +346,7 @@ mod tests {
         let (taken, _reported) = mpsc::unbounded_channel();
         let messages = Messages::new(taken);
         let driver = tokio::spawn(async { panic!("a driver that breaks off") });
-        let watched = tokio::spawn(watch_over(driver, messages.clone()));
+        let watched = tokio::spawn(supervise_driver(driver, messages.clone()));
         assert!(messages.next().await.is_none());
         watched.await.unwrap();
     }

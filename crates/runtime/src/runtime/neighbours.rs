@@ -56,7 +56,7 @@ impl Neighbours {
         let (changes, keeping) = match keep {
             Some(keep) => {
                 let (out, changes) = watch::channel(known.clone());
-                (Some(out), Some(tokio::spawn(keep_all(keep, changes))))
+                (Some(out), Some(tokio::spawn(save_changes(keep, changes))))
             }
             None => (None, None),
         };
@@ -79,7 +79,7 @@ impl Neighbours {
                     next.push(*neighbour);
                 }
             }
-            this.take_over(next);
+            this.replace_list(next);
         });
     }
 
@@ -93,7 +93,7 @@ impl Neighbours {
         self.with(|this| {
             let mut next = this.known.clone();
             next.retain(|it| !gone(it));
-            this.take_over(next);
+            this.replace_list(next);
         });
     }
 
@@ -125,7 +125,7 @@ impl Neighbours {
 
 impl Known {
     /// Replaces the list, and saves it if its entries have changed.
-    fn take_over(&mut self, next: Vec<Neighbour>) {
+    fn replace_list(&mut self, next: Vec<Neighbour>) {
         let sorted = |of: &[Neighbour]| {
             let mut of = of.to_vec();
             of.sort_unstable();
@@ -140,7 +140,7 @@ impl Known {
 }
 
 /// Saves changes on a blocking thread. Only the latest pending list is written.
-async fn keep_all(mut keep: Keep, mut changes: watch::Receiver<Vec<Neighbour>>) {
+async fn save_changes(mut keep: Keep, mut changes: watch::Receiver<Vec<Neighbour>>) {
     while changes.changed().await.is_ok() {
         let known = changes.borrow_and_update().clone();
         let kept = spawn_blocking(move || {

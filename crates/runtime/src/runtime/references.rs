@@ -38,7 +38,7 @@ struct Asked {
     reply: oneshot::Sender<Result<Given, ReferenceError>>,
 }
 
-pub(crate) struct Hands {
+pub(crate) struct ReferenceWaiters {
     shared: Arc<Shared>,
     asked: BTreeMap<AskId, Asked>,
     next_ask: u64,
@@ -51,7 +51,7 @@ pub(crate) struct Hands {
     sending_blocks: BTreeMap<SendId, oneshot::Sender<()>>,
 }
 
-impl Hands {
+impl ReferenceWaiters {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared,

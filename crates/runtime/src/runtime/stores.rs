@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 use super::clock::Clock;
 use super::groups::{self, GroupInput, OpenGroups};
 use super::identity::Identity;
-use super::mailroom::{self, InboxStore, Whose};
+use super::mailroom::{self, InboxStore, MailSettings};
 use super::queues::{QueueInput, QueueSetup};
 use super::recovery::{Failure, Opened, Outage, Source};
 use super::worker::{BoxMachine, Output, StoreWorkers, Worker};
@@ -120,7 +120,7 @@ impl Stores {
             peer.carry(references, identity.nonce());
         }
         if let Some(source) = Source::of(builder.inbox_store.take(), home.mail) {
-            let whose = Whose {
+            let settings = MailSettings {
                 network: builder.network,
                 own,
                 mails_max: builder.inbox_mails,
@@ -130,9 +130,9 @@ impl Stores {
             };
             let start = move |store: InboxStore, now: Now| {
                 let now_ms = now.wall_ms;
-                let (machine, held) = store.open(Whose {
+                let (machine, held) = store.open(MailSettings {
                     now_ms,
-                    ..whose.clone()
+                    ..settings.clone()
                 })?;
                 Ok((machine, Opened::Mail(held)))
             };

@@ -235,7 +235,7 @@ impl Supervisor {
             let pause = backoff.pause(super::random_u64());
             self.note_next(&url, Instant::now().checked_add(pause));
             let is_fresh_start = tokio::select! {
-                woken = waited(pause, &mut up, did) => woken == Woken::Turned,
+                woken = waited(pause, &mut up, did) => woken == WakeReason::Turned,
                 () = roles::clock_step(self.roles.clone(), clock_steps) => true,
             };
             if is_fresh_start {
@@ -340,7 +340,7 @@ async fn seek(supervisor: Supervisor) {
 
 /// Why a backoff ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Woken {
+enum WakeReason {
     /// It expired.
     Time,
     /// The node lost its last link, or gained its first.
@@ -350,7 +350,11 @@ enum Woken {
 }
 
 /// Waits for `pause`, or until the links change.
-async fn waited(pause: Duration, up: &mut watch::Receiver<LinksUp>, did: Option<Did>) -> Woken {
+async fn waited(
+    pause: Duration,
+    up: &mut watch::Receiver<LinksUp>,
+    did: Option<Did>,
+) -> WakeReason {
     let mut links = up.clone();
     let linked = async {
         let told = links.wait_for(|links| links.values().any(|peer| Some(*peer) == did));
@@ -364,9 +368,9 @@ async fn waited(pause: Duration, up: &mut watch::Receiver<LinksUp>, did: Option<
         tokio::join!(turned(up), sleep(least));
     };
     tokio::select! {
-        () = sleep(pause) => Woken::Time,
-        () = turned => Woken::Turned,
-        () = linked => Woken::Linked,
+        () = sleep(pause) => WakeReason::Time,
+        () = turned => WakeReason::Turned,
+        () = linked => WakeReason::Linked,
     }
 }
 
@@ -411,14 +415,14 @@ mod tests {
     }
 
     #[test]
-    fn who_loses_its_last_link_or_has_its_first_again_dials_at_once_and_nobody_else() {
+    fn only_the_first_and_last_link_end_a_backoff() {
         assert_eq!(turns(2, &[1, 3, 1, 0]), [false, false, false, false, true]);
         assert_eq!(turns(0, &[0, 1]), [false, false, true]);
         assert_eq!(turns(1, &[2, 1]), [false, false, false]);
     }
 
     #[tokio::test]
-    async fn who_was_dialled_by_the_peer_it_waits_for_sees_that_at_once() {
+    async fn an_inbound_link_ends_a_backoff() {
         let (tell, mut up) = watch::channel(LinksUp::new());
         let peer = Did([7; 20]);
         let pause = Duration::from_secs(300);
@@ -432,9 +436,12 @@ mod tests {
         tell.send_modify(|links| {
             links.insert(LinkId(2), peer);
         });
-        assert_eq!(later.await.unwrap(), Woken::Linked);
+        assert_eq!(later.await.unwrap(), WakeReason::Linked);
         let mut up = tell.subscribe();
-        assert_eq!(waited(Duration::ZERO, &mut up, None).await, Woken::Time);
+        assert_eq!(
+            waited(Duration::ZERO, &mut up, None).await,
+            WakeReason::Time
+        );
         // Losing the last link ends the backoff only after the minimum delay.
         let mut later = pin!(waited(pause, &mut up, None));
         let mut context = Context::from_waker(Waker::noop());

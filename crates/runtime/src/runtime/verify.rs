@@ -22,7 +22,7 @@ const JOBS_MAX: usize = VERIFY_OUTSTANDING_MAX + PENDING_SENDS_MAX + DISPATCH_QU
 const INLINE_MAX: usize = 2;
 
 /// The pool. Dropping it ends the workers once the queue is empty.
-pub(crate) struct Workers {
+pub(crate) struct CryptoPool {
     jobs: async_channel::Sender<Job>,
     /// Jobs whose results the driver has not taken.
     outstanding: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Workers {
     inline_max: usize,
 }
 
-impl Workers {
+impl CryptoPool {
     /// Starts one thread per core.
     pub(crate) fn start(results: &UnboundedSender<JobResult>) -> std::io::Result<Self> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
@@ -138,7 +138,7 @@ mod tests {
         let did = signer.did();
         let mut peer = Peer::new(signer.into(), Some(Scan::default()), NOW);
         peer.handle_link_up(LinkId(1), did, None, NOW);
-        let (mut workers, queue) = Workers::idle();
+        let (mut workers, queue) = CryptoPool::idle();
         let mut taken = Vec::new();
         let mut refused = Vec::new();
         for _ in 0..=JOBS_MAX {
@@ -177,8 +177,8 @@ mod tests {
         let mut peer = Peer::new(signer.into(), Some(Scan::default()), NOW);
         peer.handle_link_up(LinkId(1), did, None, NOW);
         let (jobs, _queue) = async_channel::bounded(JOBS_MAX);
-        let mut workers = Workers::new(jobs, INLINE_MAX);
-        let mut runs_inline = |workers: &mut Workers| {
+        let mut workers = CryptoPool::new(jobs, INLINE_MAX);
+        let mut runs_inline = |workers: &mut CryptoPool| {
             peer.handle_frame(LinkId(1), Class::Control, &frame, NOW);
             let job = iter::from_fn(|| peer.poll_effect()).find_map(|effect| match effect {
                 Effect::Verify { ticket, job } => Some(Job::Verify(ticket, job)),

@@ -213,7 +213,7 @@ impl World<'_> {
         if let Some(error) = failure {
             self.counts.stores_failed += 1;
             self.note_delivery(node, "the store failed");
-            self.mend_later(self.life(node));
+            self.restart_later(self.life(node));
             if !fails {
                 let full = matches!(error, StoreError::Full { .. });
                 self.broke(
@@ -245,7 +245,7 @@ impl World<'_> {
         }
         let bodies = self.disk_of(node).lock().sync();
         for serial in bodies {
-            self.observe(&Observed::OnDisk(node, serial));
+            self.observe(&Observed::StoreWorker(node, serial));
         }
     }
 

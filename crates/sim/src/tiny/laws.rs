@@ -55,7 +55,7 @@ impl World<'_> {
             let from = readers.entry((node, number)).or_default().from;
             let reads = |it: &Doing| matches!(it, Doing::Follow(of) if *of == number);
             let room = self.running(node).and_then(|it| it.groups.as_ref());
-            let ready = |room: &crate::groups::GroupRoom| !room.doing.values().any(reads);
+            let ready = |room: &crate::groups::GroupWorker| !room.doing.values().any(reads);
             if room.is_some_and(ready) && self.is_in_group(node, number) {
                 let ask = Ask::Read {
                     group,

@@ -27,17 +27,17 @@ fn up(peer: Did) -> LinkEvent {
 }
 
 /// A driver whose cryptographic jobs the test runs.
-struct Driven {
+struct TestDriver {
     links: mpsc::Sender<LinkEvent>,
     commands: mpsc::Sender<Command>,
     jobs: async_channel::Receiver<Job>,
     worked: mpsc::UnboundedSender<JobResult>,
 }
 
-impl Driven {
+impl TestDriver {
     fn start(waiting: impl IntoIterator<Item = LinkEvent>, identity: &Arc<Identity>) -> Self {
         let clock = Clock::start();
-        let (workers, jobs) = Workers::idle();
+        let (workers, jobs) = CryptoPool::idle();
         let (links, _) = Links::start(LinkConfig::default(), Arc::clone(identity) as _);
         let (worked_out, worked) = mpsc::unbounded_channel();
         let (store_workers, stored) = StoreWorkers::new(clock);
@@ -56,15 +56,15 @@ impl Driven {
             host: Host::new(peer),
             clock,
             identity: Arc::clone(identity),
-            courier: Courier::new(links.clone(), commands_out.downgrade(), Default::default()),
+            courier: Signalling::new(links.clone(), commands_out.downgrade(), Default::default()),
             observer: Default::default(),
             registrar: Registrar::new(None, Arc::clone(identity)),
             questions: BTreeMap::new(),
             receipts: BTreeMap::new(),
             next_ask: 0,
-            refs: Hands::new(refs),
+            refs: ReferenceWaiters::new(refs),
             roles: crate::runtime::roles::RoleWatch::default(),
-            mail: MailHands::default(),
+            mail: MailWaiters::default(),
             neighbours: Neighbours::default(),
             keeping: None,
             links,
@@ -135,7 +135,7 @@ impl Driven {
 /// At the limit of outstanding verifications, frames stay in the links, whose credit holds the sender back.
 /// Each result admits one more frame.
 #[tokio::test]
-async fn law_the_driver_reads_no_link_at_the_bound_of_outstanding_checks() {
+async fn no_link_is_read_at_the_verification_limit() {
     let identity = Arc::new(Identity::new(account(), NETWORK, 86_400_000).unwrap());
     let signer = identity.signer();
     let bytes = frame(&signer, life(Clock::wall_ms()));
@@ -144,7 +144,7 @@ async fn law_the_driver_reads_no_link_at_the_bound_of_outstanding_checks() {
         class: Class::Control,
         frames: vec![bytes.clone().into()],
     });
-    let driven = Driven::start([up(signer.did())].into_iter().chain(frames), &identity);
+    let driven = TestDriver::start([up(signer.did())].into_iter().chain(frames), &identity);
     driven.until_jobs(VERIFY_OUTSTANDING_MAX).await;
     for answered in 0..BEYOND {
         // Without the limit, each turn would read a frame with a probability of one half.
@@ -159,7 +159,7 @@ async fn law_the_driver_reads_no_link_at_the_bound_of_outstanding_checks() {
 
 /// The limit also applies within one batch of frames.
 #[tokio::test]
-async fn law_the_driver_reads_no_frame_of_many_at_the_bound_of_outstanding_checks() {
+async fn the_verification_limit_applies_within_a_batch() {
     let identity = Arc::new(Identity::new(account(), NETWORK, 86_400_000).unwrap());
     let signer = identity.signer();
     let bytes: Bytes = frame(&signer, life(Clock::wall_ms())).into();
@@ -168,7 +168,7 @@ async fn law_the_driver_reads_no_frame_of_many_at_the_bound_of_outstanding_check
         class: Class::Control,
         frames: vec![bytes; VERIFY_OUTSTANDING_MAX + BEYOND],
     };
-    let driven = Driven::start([up(signer.did()), frames], &identity);
+    let driven = TestDriver::start([up(signer.did()), frames], &identity);
     for _ in 0..=BEYOND {
         driven.until_jobs(VERIFY_OUTSTANDING_MAX).await;
         driven.rounds(64).await;
@@ -186,7 +186,7 @@ async fn law_the_driver_reads_no_frame_of_many_at_the_bound_of_outstanding_check
 /// A dial sends its offer through the driver, and a shutdown waits for dials. The driver must therefore
 /// fail such requests while it closes.
 #[tokio::test]
-async fn law_whoever_asks_a_node_that_ends_is_not_left_waiting() {
+async fn requests_fail_during_a_shutdown() {
     let identity = Arc::new(Identity::new(account(), NETWORK, 86_400_000).unwrap());
     let signer = identity.signer();
     let frame = LinkEvent::Frames {
@@ -194,7 +194,7 @@ async fn law_whoever_asks_a_node_that_ends_is_not_left_waiting() {
         class: Class::Control,
         frames: vec![frame(&signer, life(Clock::wall_ms())).into()],
     };
-    let driven = Driven::start([up(signer.did()), frame], &identity);
+    let driven = TestDriver::start([up(signer.did()), frame], &identity);
     // An outstanding verification keeps the driver running.
     driven.until_jobs(1).await;
     let (ended, end) = oneshot::channel();

@@ -35,7 +35,7 @@ impl Invariant for Durable {
     fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         let (serial, sent) = sent?;
         match *observed {
-            Observed::OnDisk(node, _) if node == sent.from => {
+            Observed::StoreWorker(node, _) if node == sent.from => {
                 self.on_disk.insert(serial);
                 None
             }
@@ -82,7 +82,7 @@ struct Stored {
 impl Invariant for Stored {
     fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
-            Observed::OnDisk(node, serial) if node == sent?.1.to => {
+            Observed::StoreWorker(node, serial) if node == sent?.1.to => {
                 self.lost.remove(&serial);
                 self.on_disk.insert(serial)
             }
@@ -286,7 +286,9 @@ struct Bounded {
 impl Invariant for Bounded {
     fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
-            Observed::OnDisk(node, serial) if node == sent?.1.to && self.stored.insert(serial) => {
+            Observed::StoreWorker(node, serial)
+                if node == sent?.1.to && self.stored.insert(serial) =>
+            {
                 let unacked = self.unacked.entry(node).or_default();
                 unacked.insert(serial, sent?.1.bytes);
                 let bytes: u64 = unacked.values().sum();

@@ -124,7 +124,7 @@ pub(crate) enum Observed<'a> {
     /// A transaction that was sent without the outbox was reported as delivered to this node.
     Confirmed(usize, MessageId),
     /// The end of a body became durable at this node.
-    OnDisk(usize, Serial),
+    StoreWorker(usize, Serial),
     /// A consumer at this node got a message.
     Leased(usize, &'a QueuedMessage),
     /// The application of a node without queues got a message.
@@ -170,7 +170,7 @@ impl Observed<'_> {
             | Self::Unknown(serial)
             | Self::Repeated(serial, _)
             | Self::KeyReused(serial, _)
-            | Self::OnDisk(_, serial)
+            | Self::StoreWorker(_, serial)
             | Self::Dispatched(serial) => Some(serial),
             Self::Leased(_, message) => serials_in(&message.body).next(),
             _ => None,
@@ -279,7 +279,7 @@ impl QueueChecks {
             Observed::State(serial, state) if state.is_final() && sent?.ended.is_none() => {
                 self.undone.get_mut(&sent?.from)?.ended.insert(serial)
             }
-            Observed::OnDisk(node, serial) if node == sent?.to => {
+            Observed::StoreWorker(node, serial) if node == sent?.to => {
                 self.undone.get_mut(&node)?.stored.insert(serial)
             }
             Observed::Confirmed(node, id) => self.undone.get_mut(&node)?.confirmed.insert(id),
@@ -331,7 +331,7 @@ impl QueueChecks {
         let before = (sent.stored, sent.ended);
         match *observed {
             Observed::Accepted(_, id) => (sent.id, sent.accepted_ms) = (Some(id), now_ms),
-            Observed::OnDisk(node, _) => sent.stored |= node == sent.to,
+            Observed::StoreWorker(node, _) => sent.stored |= node == sent.to,
             Observed::State(_, state) if state.is_final() => {
                 sent.ended = sent.ended.or(Some(state))
             }
