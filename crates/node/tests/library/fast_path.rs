@@ -13,7 +13,7 @@ async fn linked_nodes_acknowledge_without_transactions() {
     let to = Node::open(homes.path().join("to")).await.unwrap();
     from.connect(to.url().unwrap()).await.unwrap();
     for _ in 0..MESSAGES {
-        let id = from.message(to.did(), "hello").await.unwrap().id;
+        let id = from.message(to.did(), "hello").await.unwrap().id();
         let status = from.outbox().status(id, Until::Final).await.unwrap();
         assert_eq!(status.state, SendState::Delivered);
     }
