@@ -36,7 +36,7 @@ use overlane_core::transaction::{
 use overlane_core::{NetworkId, TxId};
 use overlane_node::link::LinkId;
 use overlane_node::peer::Peer;
-use world::{Chance, World};
+use world::{World, random_did};
 use zeroize::Zeroizing;
 
 const NODES: usize = 1_024;
@@ -57,7 +57,7 @@ fn simulated_ring() {
     let mut world = World::new(7);
     let mut dids: Vec<Did> = Vec::new();
     for _ in 0..NODES {
-        let did = world.chance.did();
+        let did = random_did(&mut world.random);
         let contact = (!dids.is_empty()).then(|| dids[pick(&mut world, dids.len())]);
         world.join(did, contact);
         dids.push(did);
@@ -83,7 +83,7 @@ fn simulated_ring() {
     );
 
     for _ in 0..NODES / 10 {
-        let did = world.chance.did();
+        let did = random_did(&mut world.random);
         let contact = dids[pick(&mut world, dids.len())];
         world.join(did, Some(contact));
     }
@@ -111,13 +111,13 @@ fn memory() {
         steady_ms: 0,
     };
     let own = Arc::new(signer(9));
-    let mut chance = Chance(7);
+    let mut random = overlane_core::Seeded::new(7);
     let mut held = |peers: u32| {
         let mut peer = Peer::new(Arc::clone(&own), Some(Scan::default()), now);
         peer.join_ring([3; 32], now);
         for number in 0..peers {
             let link = LinkId(u64::from(number));
-            peer.handle_link_up(link, chance.did(), None, now);
+            peer.handle_link_up(link, random_did(&mut random), None, now);
             while peer.poll_effect().is_some() {}
         }
         -measure(|| drop(peer)).bytes_current
@@ -130,7 +130,7 @@ fn memory() {
 }
 
 fn pick(world: &mut World, bound: usize) -> usize {
-    usize::try_from(world.chance.next() % bound as u64).unwrap()
+    usize::try_from(world.random.next_u64() % bound as u64).unwrap()
 }
 
 fn hops(world: &mut World, when: &str) {
