@@ -111,8 +111,7 @@ pub(super) fn select<'p>(
     (from..numbers.end)
         .zip(entries)
         .filter(move |(_, (record, mark))| {
-            !mark.acked
-                && !(filter.at_most_once && mark.shown)
+            !(mark.acked || filter.at_most_once && mark.shown)
                 && filter.selects_namespace(split_label(&record.namespace).0)
         })
 }

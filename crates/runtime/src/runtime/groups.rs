@@ -225,7 +225,9 @@ impl<S: LogStore> Machine for GroupMachine<S> {
         loop {
             match self.groups.poll_effect()? {
                 Effect::Answer(id, answer) => {
-                    let _ = self.asked.remove(&id).map(|reply| reply.send(answer));
+                    if let Some(reply) = self.asked.remove(&id) {
+                        let _ = reply.send(answer);
+                    }
                 }
                 Effect::Event(event) => drop(self.events.send(event)),
                 effect => {
